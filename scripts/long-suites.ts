@@ -48,7 +48,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   readers: {
     module: "test/compat/readers/suite.ts",
-    what: "generated certificates, URLs and settings, read by Go and by Skein; --only NAME --count N",
+    what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",
     inCi: true,
   },
   "multiraft-sim": {

@@ -145,8 +145,8 @@ function serverError(socket: Tls.TLSSocket, name: string, given?: Certificate[])
 }
 
 /**
- * Opens a TLS connection, and verifies the server by Go's rules. Files are read each time, so that a
- * reconnect picks up rotated certificates. @throws TlsConfigError
+ * Opens a TLS connection, and verifies the server by Go's rules. Files are read each time, so that
+ * a reconnect picks up rotated certificates. @throws TlsConfigError
  *
  * Invariant: if the server is not trusted, the socket is destroyed before any data is sent or read.
  * Listeners of "secureConnect" are still called, and must check `destroyed`.

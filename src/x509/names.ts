@@ -15,7 +15,9 @@ export interface Names {
   readonly ips: readonly Buffer[];
 }
 
-/** The names that a CA may and may not certify. An empty `permitted` list permits its whole kind. */
+/**
+ * The names that a CA may and may not certify. An empty `permitted` list permits its whole kind.
+ */
 export interface NameConstraints {
   readonly permitted: Names;
   readonly excluded: Names;

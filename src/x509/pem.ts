@@ -1,5 +1,5 @@
-// Reads PEM files as etcd does with Go's `encoding/pem` and `crypto/tls`. OpenSSL is given only what
-// was decoded here, never the text of a file.
+// Reads PEM files as etcd does with Go's `encoding/pem` and `crypto/tls`. OpenSSL is given only
+// what was decoded here, never the text of a file.
 
 import type { KeyObject } from "node:crypto";
 import { type Certificate, readCertificate } from "./certificate.ts";
@@ -62,8 +62,8 @@ export function usableCertificates(blocks: readonly PemBlock[]): Certificate[] {
 }
 
 /**
- * The trust anchors of a CA bundle; none if all are commented out. As in etcd, a certificate may have
- * any label. Other blocks, such as keys, are skipped.
+ * The trust anchors of a CA bundle; none if all are commented out. As in etcd, a certificate may
+ * have any label. Other blocks, such as keys, are skipped.
  * @throws Error if a certificate is invalid, or if the text is no bundle at all.
  */
 export function parseRoots(text: string): Certificate[] {
@@ -74,7 +74,9 @@ export function parseRoots(text: string): Certificate[] {
   throw new Error("the file contains no PEM certificate");
 }
 
-/** The certificates that one side presents, leaf first. @throws Error if none or not all are valid. */
+/**
+ * The certificates that one side presents, leaf first. @throws Error if none or not all are valid.
+ */
 export function parseOwnChain(text: string): Certificate[] {
   const blocks = pemBlocks(text).filter(({ label }) => label === "CERTIFICATE");
   if (blocks.length === 0) throw new Error("the file contains no PEM certificate");

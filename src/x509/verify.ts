@@ -1,5 +1,6 @@
-// Decides whether the certificates of a TLS handshake are trusted, by the rules of Go's `crypto/tls`
-// and `crypto/x509`. OpenSSL checks each signature; its verdict on the chain is not used.
+// Decides whether the certificates of a TLS handshake are trusted, by the rules of Go's
+// `crypto/tls` and `crypto/x509`. OpenSSL checks each signature; its verdict on the chain is not
+// used.
 // Invariant: a chain that Go rejects for the same roots, usage and time is rejected.
 
 import type { X509Certificate } from "node:crypto";
@@ -65,8 +66,8 @@ function chainProblem(sent: readonly Certificate[], trust: Trust): string | null
 }
 
 /**
- * All paths from `leaf` to a root, or why there is none. Every certificate with the issuer's name is
- * tried, whatever its key identifier says.
+ * All paths from `leaf` to a root, or why there is none. Every certificate with the issuer's name
+ * is tried, whatever its key identifier says.
  */
 function findPaths(leaf: Certificate, intermediates: Path, trust: Trust): Path[] | string {
   const complete: Path[] = [];

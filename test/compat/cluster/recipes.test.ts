@@ -22,7 +22,7 @@ const RECIPES = {
     printf '%s\\n' authorityKeyIdentifier=keyid,issuer:always basicConstraints=CA:FALSE \\
       keyUsage=keyEncipherment,dataEncipherment extendedKeyUsage=serverAuth,clientAuth \\
       subjectAltName=DNS:kubernetes,IP:127.0.0.1 >ext
-    openssl x509 -req -in csr -CA ca.pem -CAkey ca.key -CAcreateserial -extfile ext -out server.pem`,
+    openssl x509 -req -in csr -CA ca.pem -CAkey ca.key -CAcreateserial -extfile ext >server.pem`,
   // The member has the subject of its CA, and no authority key identifier.
   cfssl: `
     echo '{"CN": "kubernetes", "key": {"algo": "rsa", "size": 2048}, "names": [{"O": "k"}]}' >csr

@@ -33,10 +33,18 @@ const ORDINARY_KEYS = 8;
 
 /** The time that the odd validity periods begin or end at. */
 export const BOUNDARY_MS = Date.UTC(2020, 0, 1);
-const ODD_TIMES =
-  "200101000000Z 20200101000000Z 2001010000Z 200101010000+0100 200101000000+0000 190230000000Z 191231240000Z 500101000000Z 99991231235959Z 20200101000000.5Z".split(
-    " ",
-  );
+const ODD_TIMES = [
+  "200101000000Z",
+  "20200101000000Z",
+  "2001010000Z",
+  "200101010000+0100",
+  "200101000000+0000",
+  "190230000000Z",
+  "191231240000Z",
+  "500101000000Z",
+  "99991231235959Z",
+  "20200101000000.5Z",
+];
 
 /** For each hash: the last numbers of its identifiers with ECDSA, with RSA, and alone. */
 const HASHES = {

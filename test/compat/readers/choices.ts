@@ -28,7 +28,9 @@ export class Choices extends Prng {
     return items.flatMap(() => left.splice(this.below(left.length), 1));
   }
 
-  /** Inserts one of `pieces`, possibly in place of a character. The ends are the likeliest places. */
+  /**
+   * Inserts one of `pieces`, possibly in place of a character. The ends are the likeliest places.
+   */
   mutated(text: string, pieces: readonly string[]): string {
     const at = this.chance(0.3) ? this.pick([0, text.length]) : this.below(text.length + 1);
     return (text.slice(0, at) + this.pick(pieces) + text.slice(at + this.below(2))).toWellFormed();

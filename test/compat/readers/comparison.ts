@@ -1,4 +1,5 @@
-// Gives generated inputs to Go (test/compat/oracles/readers) and to Skein, and compares the answers.
+// Gives generated inputs to Go (test/compat/oracles/readers) and to Skein, and compares the
+// answers.
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -60,7 +61,7 @@ export async function compare<Input>(
   const counts: Record<string, number> = {};
   for (const [at, input] of inputs.entries()) {
     const theirs = answers[at]!;
-    const ours = await Promise.try(() => reader.read(input)).then(
+    const ours = await new Promise((resolve) => resolve(reader.read(input))).then(
       (value): Answer => ({ value }),
       (error: Error): Answer => ({ error: error.message }),
     );

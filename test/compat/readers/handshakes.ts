@@ -78,7 +78,9 @@ async function presentAsClient(scope: Scope, input: Handshake): Promise<unknown>
   throw new Error(/"error":"(.*)"/u.exec(rig.warnings.join())?.[1]);
 }
 
-/** Writes as early as the API allows. Resolves with the error text when the connection has ended. */
+/**
+ * Writes as early as the API allows. Resolves with the error text when the connection has ended.
+ */
 async function dial(scope: Scope, input: Handshake, port: number): Promise<string> {
   const target = { kind: "tcp", host: "127.0.0.1", port } as const;
   if (input.verifier === "dialling member") {

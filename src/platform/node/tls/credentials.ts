@@ -164,9 +164,10 @@ export class Credentials {
       cert: pair && certificatesPem(pair.chain),
       key: pair?.key,
       ca: announced.map(({ x509 }) => x509.toString()),
-      ciphers: [TLS13_SUITES, ...suites, SECURITY_LEVEL].join(":"),
+      // OpenSSL takes a security level only together with a TLS 1.2 suite, even an unused one.
+      ciphers: [TLS13_SUITES, suites.join(":") || "ECDHE+AESGCM", SECURITY_LEVEL].join(":"),
       honorCipherOrder: true,
-      minVersion: VERSIONS[minVersion],
+      minVersion: VERSIONS[suites.length > 0 ? minVersion : "TLS1.3"],
       maxVersion: VERSIONS[maxVersion],
       secureOptions: SECURE_OPTIONS,
       sessionIdContext: role,
