@@ -11,6 +11,7 @@ import {
 } from "./transport/credentials.ts";
 import { type Endpoint, parseEndpoint } from "./transport/endpoint.ts";
 import { failOver, PROBE_MS } from "./transport/failover.ts";
+import { HistoryGuard } from "./transport/history-guard.ts";
 import { waitingFor, within } from "./transport/within.ts";
 import { KeySpace } from "./key-space.ts";
 import type { Kv } from "./kv.ts";
@@ -42,6 +43,8 @@ const MAX_RECEIVE_BYTES = 2 ** 31 - 1;
 const RETRIES_MAX = 100;
 /** A connection that takes longer to open is closed and dialled again. */
 const CONNECT_TIMEOUT_MS = 5000;
+/** Attempts per call of a connection check: one more for a new token. The guard repeats checks. */
+const CHECK_ATTEMPTS_MAX = 2;
 
 /** Where and how to connect. */
 export interface ClientOptions {
@@ -53,6 +56,7 @@ export interface ClientOptions {
   /**
    * Instead of `endpoints`: the endpoints of each cluster of a federation, the preferred one first.
    * The client uses one cluster at a time, and moves to another when that one stops serving.
+   * It does not use a cluster that was wiped, restored or rolled back: see `ClusterHistoryError`.
    */
   readonly clusters?: readonly (readonly string[] | string)[] | undefined;
   /** Certificates. If this is given, endpoints without a scheme use TLS. */
@@ -236,11 +240,24 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.changes = new Changes(this.#rpc);
     this.federation = new Federation(this.#rpc);
     this.shards = new Shards(this.#rpc);
-    if (clusters.length > 1) this.#failOverBetween(clusters, options);
+    if (options.clusters !== undefined) this.#failOverBetween(clusters, options, channel);
   }
 
-  #failOverBetween(clusters: readonly Endpoint[][], options: ClientOptions): void {
+  #failOverBetween(
+    clusters: readonly Endpoint[][],
+    options: ClientOptions,
+    channel: Channel,
+  ): void {
     const { platform, closed: signal } = this;
+    const checks = new Channel({
+      ...channel.options,
+      timeoutMs: this.#connectTimeoutMs,
+      retriesMax: CHECK_ATTEMPTS_MAX,
+      onRetry: undefined,
+    });
+    this.#channels.push(checks);
+    const guard = new HistoryGuard(platform, new Rpc(checks), () => this.#pool.wake());
+    this.#pool.guard = guard;
     const { onRetry: _onRetry, ...shared } = options;
     // An auth token is valid in one cluster only, so each needs a client of its own.
     const probes = clusters.map((cluster) => {
@@ -254,7 +271,8 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       this.#pool.setEndpoints(clusters[index]!);
       this.#pool.closeDropped("the client has moved to another cluster");
     };
-    void failOver({ platform, probes, use, signal });
+    const onRefused = this.#pool.refuseWaiting.bind(this.#pool);
+    void failOver({ platform, probes, use, guard, onRefused, signal });
   }
 
   /** Aborts when the client is closed. */

@@ -9,6 +9,7 @@ export const GrpcCode = {
   deadlineExceeded: 4,
   notFound: 5,
   resourceExhausted: 8,
+  failedPrecondition: 9,
   outOfRange: 11,
   unimplemented: 12,
   internal: 13,
@@ -106,6 +107,30 @@ export class EtcdError extends Error {
     this.isEtcd = known !== undefined;
     this.code = known ?? CODE_NAMES[grpcCode] ?? "Unknown";
     this.grpcCode = grpcCode;
+  }
+}
+
+/**
+ * A client with `clusters` refuses its cluster, which lacks history that the client knows, and no
+ * other cluster can take over. The client has not sent the call to the refused member.
+ */
+export class ClusterHistoryError extends EtcdError {
+  override readonly code = "ClusterHistory";
+  /** The member that was refused. */
+  readonly endpoint: string;
+  /** The cluster has another lineage or none, a lower epoch or revision, or has fenced itself. */
+  readonly reason: "lineage" | "epoch" | "revision" | "fenced";
+
+  constructor(endpoint: string, reason: ClusterHistoryError["reason"], finding: string) {
+    super(
+      GrpcCode.failedPrecondition,
+      `the cluster at ${endpoint} ${finding}`,
+      'it may have been wiped, restored, rolled back or replaced. Run "skeinctl federation status" ' +
+        "at each cluster, and start or promote the one that has the data. To accept this " +
+        "cluster's data instead, create a new client that lists only this cluster",
+    );
+    this.endpoint = endpoint;
+    this.reason = reason;
   }
 }
 

@@ -190,7 +190,8 @@ export class Federation {
   }
 
   #call(name: string, policy: Policy, request: Uint8Array, options: CallOptions) {
-    return this.#rpc.unary({ path: `/skeinpb.Federation/${name}`, policy }, request, options);
+    const method = { path: `/skeinpb.Federation/${name}`, policy, isUnguarded: true };
+    return this.#rpc.unary(method, request, options);
   }
 }
 

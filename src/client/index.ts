@@ -34,7 +34,7 @@ export { transact } from "./concurrency/stm.ts";
 export type { Isolation, Transacted, TransactOptions, Transaction } from "./concurrency/stm.ts";
 export { CODE_NAMES } from "../wire/grpc/status.ts";
 export { encodeResult } from "./encode-result.ts";
-export { EtcdError, GrpcCode } from "./errors.ts";
+export { ClusterHistoryError, EtcdError, GrpcCode } from "./errors.ts";
 export type {
   DivergenceReport,
   Federation,

@@ -190,7 +190,8 @@ export class Kv {
   /** All keys that `key` and the options select, in one response. */
   async range(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<RangeResult> {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
-    const reply = await this.#rpc.unary(METHODS.range, request, options);
+    const method = options.serializable === true ? METHODS.serializableRange : METHODS.range;
+    const reply = await this.#rpc.unary(method, request, options);
     const result = rangeResult(decodeRangeResponse(reply, 0, reply.length));
     this.#space.strip(result.kvs);
     return result;
@@ -236,7 +237,9 @@ export class Kv {
     options: RangeOptions & CallOptions = {},
   ): AsyncGenerator<RangeChunk, void, undefined> {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
-    for await (const message of this.#rpc.stream(METHODS.rangeStream, request, options)) {
+    const method =
+      options.serializable === true ? METHODS.serializableRangeStream : METHODS.rangeStream;
+    for await (const message of this.#rpc.stream(method, request, options)) {
       const chunk = decodeRangeStreamResponse(message, 0, message.length).rangeResponse;
       if (chunk === undefined) continue;
       const result = rangeResult(chunk);

@@ -1,7 +1,7 @@
 /** `skeinctl federation`, and a client with the endpoints of two clusters. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import { type TestContext, test } from "node:test";
@@ -27,9 +27,13 @@ function world(t: TestContext) {
     closers.push(() => client.close());
     return client;
   };
-  const start = async (name: string, more: Record<string, FlagValue> = {}) => {
+  const start = async (
+    name: string,
+    more: Record<string, FlagValue> = {},
+    url = "http://127.0.0.1:0",
+  ) => {
     const flags = { "federation-name": name, "bcrypt-cost": 4, ...more };
-    const listenClientUrls = ["http://127.0.0.1:0"];
+    const listenClientUrls = [url];
     const member = await startMember({ name, dataDir: `${dir}/${name}`, listenClientUrls, flags });
     closers.push(() => member.close());
     return { url: member.clientUrls[0]!, close: () => member.close() };
@@ -184,6 +188,49 @@ test("a client moves to another cluster with its login, its watch and its lease"
     client.watch("key", { startRevision: 5, signal }).next(),
     WatchCompactedError,
   );
+});
+
+test("a user's client refuses a primary that was rolled back or wiped", async (t) => {
+  const { dir, start, connect } = world(t);
+  writeFileSync(`${dir}/password`, "secret");
+  const flags = { "federation-user": "root", "federation-password-file": `${dir}/password` };
+  const root = { username: "root", password: "secret" };
+  let east = await start("east", flags);
+  const direct = connect({ endpoints: east.url, auth: root });
+  for (const name of ["root", "app"]) await direct.auth.userAdd(name, "secret");
+  await direct.auth.userGrantRole("root", "root");
+  await direct.auth.enable();
+  const standbyFlags = { ...flags, "standby-of": east.url };
+  const west = await start("west", standbyFlags);
+  const standby = connect({ endpoints: west.url, auth: root });
+  await until("the seed", async () => (await standby.federation.status()).serving);
+  // The standby is down, so only the client can notice the loss.
+  await west.close();
+  const restart = async (change: () => void): Promise<void> => {
+    await east.close();
+    change();
+    east = await start("east", flags, east.url);
+  };
+  const recursive = { recursive: true };
+  await restart(() => cpSync(`${dir}/east`, `${dir}/copy`, recursive));
+  await direct.kv.put("key", "1");
+
+  // This user has no permissions.
+  const client = connect({ clusters: [east.url, west.url], auth: { ...root, username: "app" } });
+  const lease = await client.lease.grant(600);
+  await restart(() => {
+    rmSync(`${dir}/east`, recursive);
+    cpSync(`${dir}/copy`, `${dir}/east`, recursive);
+  });
+  await assert.rejects(client.lease.keepAliveOnce(lease), { reason: "revision" });
+  await restart(() => rmSync(`${dir}/east`, recursive));
+  await assert.rejects(client.kv.put("key", "2"), { reason: "lineage", message: /promote/u });
+  assert.equal(await direct.kv.exists("key"), false);
+
+  await start("west", standbyFlags, west.url);
+  await until("the promotion", () => standby.federation.promote());
+  await until("the move", () => client.lease.grant(600).catch(() => null));
+  assert.equal((await client.federation.status()).name, "west");
 });
 
 test("a client refuses clusters without endpoints, and endpoints beside clusters", () => {

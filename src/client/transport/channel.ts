@@ -3,7 +3,7 @@ import { encodeGrpcTimeout } from "../../wire/grpc/timeout.ts";
 import type { Connection } from "./connection.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { CallHandler, LiveCall } from "./live-call.ts";
-import { encodeMethodBlock } from "./method.ts";
+import { encodeMethodBlock, isGuarded } from "./method.ts";
 import type { Method } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Pool } from "./pool.ts";
@@ -108,7 +108,7 @@ export class Channel {
     },
     handler: CallHandler,
   ): LiveCall | null {
-    const connection = this.options.pool.pick();
+    const connection = this.options.pool.pick(method);
     if (connection === null) return null;
     const extraFields: [string, string][] = [];
     if (how.deadlineMs !== null) {
@@ -122,18 +122,19 @@ export class Channel {
     const isOpen = method.isOpen ?? false;
     const call = connection.start(
       { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
-      handler,
+      this.options.pool.guard?.observe(method, handler) ?? handler,
     );
     if (call !== null) call.endpoint = connection.endpoint.text;
     return call;
   }
 
   /**
-   * Calls `onReady` once when a connection may be ready, or `giveUp` if no endpoint is connected
-   * after the connect timeout. Returns a function that cancels both.
+   * Calls `onReady` once when a connection may be ready, or with the error if the cluster is
+   * refused. Calls `giveUp` instead if no endpoint is connected after the connect timeout.
+   * Returns a function that cancels both.
    */
-  whenReady(onReady: () => void, giveUp: GiveUp): () => void {
-    return this.#wait((done) => this.options.pool.whenReady(() => done(null)), onReady, giveUp);
+  whenReady(method: Method, onReady: Done, giveUp: GiveUp): () => void {
+    return this.#wait((done) => this.options.pool.whenReady(done, method), onReady, giveUp);
   }
 
   /** Like `whenReady`, but waits for a new token. */
@@ -171,13 +172,17 @@ export class Channel {
     failure: string,
   ): EtcdError {
     const { pool, credentials } = this.options;
+    const refusal = live === null && isGuarded(method) ? pool.guard?.refusal : null;
+    if (refusal) return refusal;
     let reason: string;
     if (live !== null) {
       reason = `no response from ${live.endpoint}`;
       if (method.policy === "write") reason += ", which may have applied the write";
     } else if (!pool.isConnected) reason = `cannot connect: ${pool.diagnosis()}`;
     else if (credentials?.ready === false) reason = `no response to the login from ${pool.names}`;
-    else reason = `still waiting for ${pool.names}`;
+    else if (pool.guard?.hasPassed === false) {
+      reason = `no member of ${pool.names} has shown that it has the data that this client has seen`;
+    } else reason = `still waiting for ${pool.names}`;
     if (failure !== "") reason += ` (the last attempt failed at ${failure})`;
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
     const error = deadlineExceeded(

@@ -77,7 +77,9 @@ export class DuplexCall implements CallHandler {
     const how = { deadlineMs: null, hasBackpressure: false };
     const live = this.#channel.attempt(this.#method, null, how, this);
     if (live === null) {
-      this.#forget.push(this.#channel.options.pool.whenReady(() => this.#start()));
+      const done = (refusal: EtcdError | null): void =>
+        refusal === null ? this.#start() : this.#end(refusal);
+      this.#forget.push(this.#channel.options.pool.whenReady(done, this.#method));
       return;
     }
     this.#live = live;

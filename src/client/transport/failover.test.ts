@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { failOver } from "./failover.ts";
+import { HistoryGuard } from "./history-guard.ts";
+import type { Rpc } from "./rpc.ts";
 
 /**
  * A round has a word per cluster: its epoch, with "!" if it does not serve, or "-" for no answer.
@@ -23,12 +25,19 @@ async function moves(...rounds: string[]): Promise<string[]> {
   const probes = rounds[0]!.split(" ").map((_, at) => async () => {
     const word = rounds[round]?.split(" ")[at] ?? "-";
     if (word === "-") throw new EtcdError(GrpcCode.unavailable, "down");
-    return { epoch: Number.parseInt(word, 10), serving: !word.endsWith("!") };
+    return {
+      epoch: Number.parseInt(word, 10),
+      serving: !word.endsWith("!"),
+      lineage: 7,
+      header: { revision: 1 },
+    };
   });
   await failOver({
     platform,
     probes,
     use: (at) => made.push(`${round}:${at}`),
+    guard: new HistoryGuard(platform, {} as Rpc, () => {}),
+    onRefused: assert.fail,
     signal: end.signal,
   });
   return made;

@@ -1,4 +1,5 @@
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
+import type { Connection } from "./connection.ts";
 
 /**
  * The retry policy after an unknown outcome. A `read` is retried. A `write` is retried only if the
@@ -17,6 +18,17 @@ export interface Method {
   readonly isOpen?: boolean;
   /** Sends `hasleader`, so that a member without a leader ends the call instead of stalling it. */
   readonly needsLeader?: boolean;
+  /** The caller accepts old data, so `HistoryGuard` allows a standby that is cut off and lags. */
+  readonly isSerializable?: boolean;
+  /** The call is needed to check or to repair a cluster, so `HistoryGuard` never blocks it. */
+  readonly isUnguarded?: boolean;
+  /** For the calls of `HistoryGuard` itself: the connection that is being checked. */
+  readonly connection?: Connection;
+}
+
+/** True if a client with `clusters` sends the method only on a connection that it has checked. */
+export function isGuarded({ isUnguarded, connection }: Method): boolean {
+  return isUnguarded !== true && connection === undefined;
 }
 
 function method(path: string, policy: Policy): Method {
@@ -31,6 +43,12 @@ function slow(path: string, policy: Policy): Method {
 export const METHODS = {
   range: method("/etcdserverpb.KV/Range", "read"),
   rangeStream: method("/etcdserverpb.KV/RangeStream", "read"),
+  serializableRange: { path: "/etcdserverpb.KV/Range", policy: "read", isSerializable: true },
+  serializableRangeStream: {
+    path: "/etcdserverpb.KV/RangeStream",
+    policy: "read",
+    isSerializable: true,
+  },
   put: method("/etcdserverpb.KV/Put", "write"),
   deleteRange: method("/etcdserverpb.KV/DeleteRange", "write"),
   txn: method("/etcdserverpb.KV/Txn", "write"),
@@ -64,7 +82,7 @@ export const METHODS = {
   memberPromote: method("/etcdserverpb.Cluster/MemberPromote", "write"),
   memberDemote: method("/skeinpb.Members/Demote", "write"),
   memberList: method("/etcdserverpb.Cluster/MemberList", "read"),
-  authenticate: method("/etcdserverpb.Auth/Authenticate", "read"),
+  authenticate: { path: "/etcdserverpb.Auth/Authenticate", policy: "read", isUnguarded: true },
 } as const;
 
 /** Header fields that are the same for all calls of a method on one endpoint. */

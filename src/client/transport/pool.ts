@@ -1,6 +1,9 @@
 import { Connection } from "./connection.ts";
 import type { Keepalive } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";
+import type { EtcdError } from "../errors.ts";
+import type { HistoryGuard } from "./history-guard.ts";
+import { isGuarded, type Method } from "./method.ts";
 import type { ClientPlatform, TimerHandle, TlsOptions } from "../platform.ts";
 
 /** Exponential reconnect backoff: initial delay, factor and maximum. */
@@ -41,10 +44,15 @@ function newSlot(endpoint: Endpoint): Slot {
  * ready connections, and wait if there is none.
  */
 export class Pool {
+  /**
+   * Null without the option `clusters`. It must be set before a connection is ready. With a guard,
+   * `pick` and `whenReady` need their `method`.
+   */
+  guard: HistoryGuard | null = null;
   #options: PoolOptions;
   #slots: Slot[];
   #next = 0;
-  #waiting = new Set<() => void>();
+  #waiting = new Map<(refusal: EtcdError | null) => void, Method | undefined>();
   /** Connections that finish their calls and take no new ones. */
   #leaving = new Set<Connection>();
   #closed = false;
@@ -105,21 +113,34 @@ export class Pool {
     for (const connection of this.#leaving) connection.close(reason);
   }
 
-  /** The next ready connection, or null. */
-  pick(): Connection | null {
+  /** The next ready connection that may carry `method`, or null. */
+  pick(method?: Method): Connection | null {
     const count = this.#slots.length;
     for (let i = 0; i < count; i++) {
       const slot = this.#slots[(this.#next + i) % count] as Slot;
-      if (slot.connection?.ready !== true) continue;
+      if (!this.#takes(slot, method)) continue;
       this.#next = (this.#next + i + 1) % count;
       return slot.connection;
     }
     return null;
   }
 
+  #takes({ connection }: Slot, method: Method | undefined): boolean {
+    if (connection?.ready !== true) return false;
+    return this.guard === null || this.guard.allows(connection, method!);
+  }
+
+  /** Fails the calls that wait for a connection which the guard has refused. */
+  refuseWaiting(refusal: EtcdError): void {
+    // A callback may begin to wait again.
+    for (const [callback, method] of new Map(this.#waiting)) {
+      if (isGuarded(method!) && this.#waiting.delete(callback)) callback(refusal);
+    }
+  }
+
   /** Calls back once when a connection may be ready. Returns a function that cancels this. */
-  whenReady(callback: () => void): () => void {
-    this.#waiting.add(callback);
+  whenReady(callback: (refusal: EtcdError | null) => void, method?: Method): () => void {
+    this.#waiting.set(callback, method);
     return () => this.#waiting.delete(callback);
   }
 
@@ -150,12 +171,13 @@ export class Pool {
       { platform, endpoint: slot.endpoint, tls, keepalive, connectTimeoutMs, maxReceiveBytes },
       {
         onReady: () => {
+          if (slot.readyAtMs === null) this.guard?.add(connection);
           slot.readyAtMs ??= platform.monotonicMs();
           slot.lastError = "";
-          this.#wake();
+          this.wake();
         },
         onFree: () => {
-          if (this.#waiting.size > 0) this.#wake();
+          if (this.#waiting.size > 0) this.wake();
         },
         onGone: (reason) => this.#gone(slot, connection, reason),
         onClosed: () => this.#leaving.delete(connection),
@@ -166,6 +188,7 @@ export class Pool {
   }
 
   #gone(slot: Slot, connection: Connection, reason: string): void {
+    this.guard?.remove(connection);
     if (this.#closed) return;
     slot.connection = null;
     slot.lastError = reason;
@@ -184,11 +207,12 @@ export class Pool {
   }
 
   /** Resumes waiting calls in FIFO order while a connection has capacity. */
-  #wake(): void {
-    for (const callback of this.#waiting) {
+  wake(): void {
+    for (const [callback, method] of this.#waiting) {
       if (!this.#slots.some((slot) => slot.connection?.ready === true)) return;
+      if (this.guard !== null && !this.#slots.some((slot) => this.#takes(slot, method))) continue;
       this.#waiting.delete(callback);
-      callback();
+      callback(null);
     }
   }
 }

@@ -141,7 +141,9 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
-      this.#forget.push(this.#channel.whenReady(() => this.#try(), this.#giveUp));
+      const done = (refusal: EtcdError | null): void =>
+        refusal === null ? this.#try() : this.#stop(refusal);
+      this.#forget.push(this.#channel.whenReady(this.#method, done, this.#giveUp));
     }
   }
 

@@ -118,7 +118,9 @@ export class UnaryCall implements CallHandler {
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
       const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
-      this.#forget.push(this.#channel.whenReady(() => this.#try(), giveUp));
+      const done = (refusal: EtcdError | null): void =>
+        refusal === null ? this.#try() : this.#fail(refusal);
+      this.#forget.push(this.#channel.whenReady(this.#method, done, giveUp));
     }
   }
 
