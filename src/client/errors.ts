@@ -125,8 +125,9 @@ export class ClusterHistoryError extends EtcdError {
     super(
       GrpcCode.failedPrecondition,
       `the cluster at ${endpoint} ${finding}`,
-      'it may have been wiped, restored, rolled back or replaced. Run "skeinctl federation status" ' +
-        "at each cluster, and start or promote the one that has the data. To accept this " +
+      "it may have been wiped, restored, rolled back or replaced. " +
+        'Run "skeinctl federation status" at each cluster, ' +
+        "and start or promote the one that has the data. To accept this " +
         "cluster's data instead, create a new client that lists only this cluster",
     );
     this.endpoint = endpoint;

@@ -181,7 +181,7 @@ export class Channel {
     } else if (!pool.isConnected) reason = `cannot connect: ${pool.diagnosis()}`;
     else if (credentials?.ready === false) reason = `no response to the login from ${pool.names}`;
     else if (pool.guard?.hasPassed === false) {
-      reason = `no member of ${pool.names} has shown that it has the data that this client has seen`;
+      reason = `no member of ${pool.names} has shown the history that this client has seen`;
     } else reason = `still waiting for ${pool.names}`;
     if (failure !== "") reason += ` (the last attempt failed at ${failure})`;
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);

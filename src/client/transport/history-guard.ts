@@ -11,13 +11,17 @@ import type { Connection } from "./connection.ts";
 import type { CallHandler } from "./live-call.ts";
 import { isGuarded, type Method, METHODS } from "./method.ts";
 import { pause } from "./pause.ts";
-import type { Rpc } from "./rpc.ts";
 
 /** The pause before a connection is checked again, in ms. It is short against an election. */
 const RECHECK_MS = 500;
 const STATUS: Method = { path: "/skeinpb.Federation/Status", policy: "read" };
 /** The services whose responses have a header as their first field. */
 const WITH_HEADER = /^\/(?:etcdserverpb|v3lockpb|v3electionpb)\./u;
+
+/** The part of `Rpc` that the checks use. */
+interface UnaryRpc {
+  unary(method: Method, request: Uint8Array, options: { signal: AbortSignal }): Promise<Uint8Array>;
+}
 
 /** A point in the history of a federation. The lineage is 0 outside a federation. */
 interface Position {
@@ -44,7 +48,7 @@ interface Check {
  */
 export class HistoryGuard {
   readonly #platform: ClientPlatform;
-  readonly #rpc: Rpc;
+  readonly #rpc: UnaryRpc;
   readonly #onChange: () => void;
   readonly #seen: Position = { lineage: 0, epoch: 0, revision: 0 };
   readonly #checks = new Map<Connection, Check>();
@@ -53,7 +57,7 @@ export class HistoryGuard {
   readonly #survey = new Promise<void>((resolve) => (this.#endSurvey = resolve));
 
   /** The calls of `rpc` need a time limit. `onChange` says that more calls may be allowed. */
-  constructor(platform: ClientPlatform, rpc: Rpc, onChange: () => void) {
+  constructor(platform: ClientPlatform, rpc: UnaryRpc, onChange: () => void) {
     this.#platform = platform;
     this.#rpc = rpc;
     this.#onChange = onChange;
