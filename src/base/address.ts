@@ -1,7 +1,9 @@
 // Parses, normalises and classifies addresses as Go's `net` and `net/url` do. Flags, membership
 // changes and peer connections all use this module. Names are resolved by `platform/resolver.ts`.
 
-import { canonicalIp } from "./ip.ts";
+import { parseGoUrl, splitHostPort } from "./go-url.ts";
+import { canonicalIp, withoutZone } from "./ip.ts";
+import { trimSpace } from "./text.ts";
 
 /** An IP address or host name with a port, or the path of a unix socket. */
 export type SocketAddress =
@@ -13,15 +15,13 @@ export interface MemberUrl {
   /** Plain or TLS, over TCP or a unix socket. */
   readonly scheme: "http" | "https" | "unix" | "unixs";
   readonly address: SocketAddress;
-  /** The URL as written, with the scheme in lower case. This text is advertised and logged. */
+  /** The URL as Go prints it. This text is advertised and logged, and determines member ids. */
   readonly text: string;
 }
 
 type Parsed<T> = { readonly value: T } | { readonly error: string };
 
 const PORT_MAX = 65_535;
-const BAD_HOST_CHARACTER = /[^\P{ASCII}\w.~!$&'()*+,;=<>":-]/u;
-const URL_PARTS = /^(?:([a-zA-Z][a-zA-Z\d+.-]*):)?(?:\/\/([^/?#]*))?([^?#]*)/u;
 
 /** True if `host` is a name, as opposed to an IP address or the empty host. */
 export function isHostName(host: string): boolean {
@@ -51,30 +51,32 @@ export function isUnspecified({ address }: Pick<MemberUrl, "address">): boolean 
  * Parses a URL, with etcd's or Go's error text. etcd checks the port's range only when it dials;
  * pass Infinity as `portMax` for that behaviour.
  *
- * Invariant: etcd accepts every URL that this function accepts. The reverse does not hold for user
- * information and for escapes in a host name.
+ * Invariant: no etcd member panics on a URL that this function accepts, or on its `text`.
  */
 export function parseUrl(given: string, portMax = PORT_MAX): Parsed<MemberUrl> {
-  const written = given.trim();
-  const [, prefix = "", authority = "", path = ""] = URL_PARTS.exec(written)!;
-  const cause = syntaxError(written, prefix) ?? authorityError(authority);
-  if (cause !== null) return { error: `parse ${JSON.stringify(written)}: ${cause}` };
-  const scheme = prefix.toLowerCase();
-  const text = scheme + written.slice(scheme.length);
+  const written = trimSpace(given);
+  const url = parseGoUrl(written);
+  if ("error" in url) return { error: `parse ${JSON.stringify(written)}: ${url.error}` };
+  const { scheme, path, text } = url;
+  // Members send their URLs to each other in one header, and parse each part of it again.
+  if (text.includes(",") || "error" in parseGoUrl(text)) {
+    return { error: `URL must not contain a comma, or a zone that is not ASCII: ${written}` };
+  }
   if (scheme === "unix" || scheme === "unixs") {
-    return { value: { scheme, address: { kind: "unix", path: authority + decode(path) }, text } };
+    return {
+      value: { scheme, address: { kind: "unix", path: url.opaque + url.host + path }, text },
+    };
   }
   if (scheme !== "http" && scheme !== "https") {
     return { error: `URL scheme must be http, https, unix, or unixs: ${written}` };
   }
-  const parts = /^(?:\[(.*)\]|([^:]*)):(\d*)$/u.exec(authority);
+  const parts = splitHostPort(url.host);
   if (parts === null) {
     return { error: `URL address does not have the form "host:port": ${written}` };
   }
   if (path !== "") return { error: `URL must not contain a path: ${written}` };
-  const port = Number(parts[3]);
+  const [host, port] = [parts[0], Number(parts[1])];
   if (port > portMax) return { error: `port above ${portMax}: ${written}` };
-  const host = decode(parts[1] ?? parts[2]!);
   return { value: { scheme, address: { kind: "tcp", host, port }, text } };
 }
 
@@ -84,40 +86,18 @@ export function addressOf(url: string): SocketAddress | null {
   return "error" in parsed ? null : parsed.value.address;
 }
 
-function syntaxError(text: string, scheme: string): string | null {
-  if (/\p{Cc}/u.test(text)) return "net/url: invalid control character in URL";
-  if (text.startsWith(":")) return "missing protocol scheme";
-  if (scheme === "" && /^[^/?#]*:/u.test(text)) {
-    return "first path segment in URL cannot contain colon";
-  }
-  const escape = /%(?![\da-f]{2}).{0,2}/iu.exec(text);
-  return escape === null ? null : `invalid URL escape "${escape[0]}"`;
-}
-
-function authorityError(authority: string): string | null {
-  let port: string;
-  if (authority.startsWith("[")) {
-    const end = authority.lastIndexOf("]");
-    if (end < 0) return "missing ']' in host";
-    const ip = /^([^%]*)(?:%25[\w.~-]+)?$/u.exec(authority.slice(1, end))?.[1] ?? "";
-    // Some Go releases refuse an IPv4-mapped address in brackets.
-    if (canonicalIp(ip)?.includes(":") !== true) return "invalid IP-literal";
-    port = authority.slice(end + 1);
-  } else {
-    const bad = BAD_HOST_CHARACTER.exec(authority);
-    if (bad !== null) return `invalid character ${JSON.stringify(bad[0])} in host name`;
-    port = authority.replace(/^[^:]*/u, "");
-  }
-  return /^(?::\d*)?$/u.test(port) ? null : `invalid port "${port}" after host`;
-}
-
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    // The escapes are not UTF-8.
-    return text;
-  }
+/**
+ * One text for all spellings of a URL's scheme and address. Compare URLs by this, but never store
+ * it. Host names are not resolved, and an invalid URL is returned unchanged.
+ */
+export function comparableUrl(url: string): string {
+  const parsed = parseUrl(url);
+  if ("error" in parsed) return url;
+  const { scheme, address } = parsed.value;
+  if (address.kind === "unix") return `${scheme}://${address.path}`;
+  const bare = withoutZone(address.host);
+  const host = (canonicalIp(bare) ?? bare) + address.host.slice(bare.length);
+  return `${scheme}://${joinHostPort(host, address.port)}`;
 }
 
 /** How a dual-stack listener reports an IPv4 client. */

@@ -11,6 +11,8 @@ export interface GoUrl {
   readonly host: string;
   /** Without escapes. */
   readonly path: string;
+  /** What follows the scheme if that is no slash, as in `mailto:a@b`. */
+  readonly opaque: string;
   /** What Go prints for the URL. */
   readonly text: string;
 }
@@ -52,7 +54,7 @@ export function parseGoUrl(written: string): GoUrl | { readonly error: string } 
     fragment && "#",
     WELL_ESCAPED.test(fragment) ? fragment : escape(fragment, PLAIN_IN_FRAGMENT),
   ].join("");
-  return { scheme, host: unescape(host), path: unescape(path), text };
+  return { scheme, host: unescape(host), path: unescape(path), opaque, text };
 }
 
 /** Splits `host:port` or `[host]:port`, like Go's `SplitHostPort`. Null for any other form. */

@@ -65,3 +65,8 @@ export function wallMsOf(text: string): number | null {
   const zoneMinutes = (match[7] === "-" ? -1 : 1) * (part(8) * 60 + part(9));
   return days * DAY_MS + (part(4) * 60 + part(5) - zoneMinutes) * 60_000 + part(6) * 1000;
 }
+
+/** Go's `strings.TrimSpace`. Unlike JavaScript's `trim`, it removes U+0085 and keeps U+FEFF. */
+export function trimSpace(text: string): string {
+  return /\P{White_Space}(?:.*\P{White_Space})?/su.exec(text)?.[0] ?? "";
+}

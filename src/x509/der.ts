@@ -35,6 +35,16 @@ export function check(isValid: boolean, problem = "malformed certificate"): asse
   if (!isValid) throw new Error(`x509: ${problem}`);
 }
 
+/** Encodes one element, whose content is `parts`. */
+export function encodeDer(tag: number, ...parts: readonly Buffer[]): Buffer {
+  const content = Buffer.concat(parts);
+  const digits = [];
+  for (let rest = content.length; rest > 0; rest >>>= 8) digits.unshift(rest & 0xff);
+  const length =
+    content.length < HIGH_BIT ? [content.length] : [HIGH_BIT + digits.length, ...digits];
+  return Buffer.concat([Buffer.of(tag, ...length), content]);
+}
+
 /** One element, and a cursor over its children. Every method throws Error on malformed input. */
 export class Der {
   readonly tag: number;

@@ -12,7 +12,7 @@ export const SECURITY_LEVEL = "!kDHE:@SECLEVEL=1";
 
 /** OpenSSL insists on this key usage during the handshake, and has no option to ignore it. */
 export const ECDSA_USAGE_REMEDY =
-  "with TLS 1.2, a server's ECDSA certificate needs the key usage digitalSignature; " +
+  "with TLS 1.2, a server's ECDSA or Ed25519 certificate needs the key usage digitalSignature; " +
   "add that usage, or use TLS 1.3";
 
 /** Loads `node:crypto` on first use, so that a plaintext client starts without it. */

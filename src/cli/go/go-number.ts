@@ -17,7 +17,8 @@ function digitsToBigInt(digits: string, base: number): bigint | null {
 /** With base 0 the prefix gives the base, and digits may be grouped by underscores. */
 function splitBase(text: string, base: number): { digits: string; base: number } {
   if (base !== 0) return { digits: text, base };
-  const grouped = /^0?[xobXOB]?_?[0-9a-fA-F]+(_[0-9a-fA-F]+)*$/.test(text);
+  const grouped =
+    /^(0[xobXOB]|\d)[0-9a-fA-F]*(_[0-9a-fA-F]+)*$/.test(text) && !/^0_[bB]/.test(text);
   const plain = grouped ? text.replaceAll("_", "") : text;
   const lower = plain.slice(0, 2).toLowerCase();
   if (lower === "0x") return { digits: plain.slice(2), base: 16 };
@@ -91,7 +92,7 @@ export function parseDurationMs(text: string, quoted: string): Parsed<number> {
     const unit = /^[^0-9.]*/.exec(rest)?.[0] ?? "";
     rest = rest.slice(unit.length);
     if (unit === "") return { error: `time: missing unit in duration ${quoted}` };
-    const scale = UNIT_MS[unit];
+    const scale = Object.hasOwn(UNIT_MS, unit) ? UNIT_MS[unit] : undefined;
     if (scale === undefined) {
       return { error: `time: unknown unit ${goQuote(unit)} in duration ${quoted}` };
     }

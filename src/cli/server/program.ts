@@ -26,7 +26,10 @@ const SURROUNDINGS: Surroundings = {
   defaultRouteHost,
   readFile(file) {
     try {
-      return readFileSync(file, "utf8");
+      const bytes = readFileSync(file);
+      // YAML may be in UTF-16 with a byte order mark, which is what PowerShell writes.
+      const mark = bytes.toString("hex", 0, 2);
+      return new TextDecoder({ fffe: "utf-16le", feff: "utf-16be" }[mark]).decode(bytes);
     } catch (error) {
       const code = (error as NodeJS.ErrnoException).code ?? "";
       const text = code === "ENOENT" ? "no such file or directory" : code;

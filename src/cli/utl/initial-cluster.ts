@@ -3,7 +3,7 @@ import type { Crypto } from "../../platform/crypto.ts";
 import type { RestoredCluster } from "../../storage/restore/restore.ts";
 import type { MemberRecord } from "../../storage/schema/members.ts";
 import { ToolError, Exit } from "../common/exit.ts";
-import { parseUrl } from "../../base/address.ts";
+import { comparableUrl, parseUrl } from "../../base/address.ts";
 import { quoted } from "./print/print.ts";
 
 /** The flags that describe the restored member and its cluster. */
@@ -75,7 +75,7 @@ function bootstrapProblem(
   if (own === undefined) {
     return `couldn't find local name ${quoted(name)} in the initial cluster configuration`;
   }
-  const [told, wanted] = [advertised.join(","), own.join(",")];
+  const [told, wanted] = [advertised, own].map((urls) => urls.map(comparableUrl).sort().join());
   if (told !== wanted) return differenceOf(name, advertised, own);
   const all = [...named.values()].flat();
   if (new Set(all).size === all.length) return null;

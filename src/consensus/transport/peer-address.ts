@@ -1,4 +1,5 @@
 import { parseUrl } from "../../base/address.ts";
+import { trimSpace } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Address, ByteSocket, Network } from "../../platform/network.ts";
 
@@ -32,5 +33,5 @@ export function dialPeer(
 /** The `Host` header for a request to a peer URL. */
 export function hostField(url: string): readonly ["Host", string] {
   // A socket's path is not a valid host: Go's server would answer 400.
-  return ["Host", /^\w+:\/\/([^/?#]+)/u.exec(url.trim())?.[1] ?? "localhost"];
+  return ["Host", /^\w+:\/\/(?:[^/?#]*@)?([^/?#@]+)/u.exec(trimSpace(url))?.[1] ?? "localhost"];
 }

@@ -1,16 +1,13 @@
+import { comparableUrl } from "../../base/address.ts";
 import type { MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
 import { firstClusterError } from "./own-urls.ts";
-import {
-  type DnsPlatform,
-  asWritten,
-  needsResolving,
-  type Resolved,
-  resolveUrls,
-} from "./resolved-urls.ts";
+import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 import { srvCluster } from "./srv-cluster.ts";
 
-/** Whether a member without a WAL needs `fetchCluster`. Otherwise its flags were checked already. */
+/**
+ * Whether a member without a WAL needs `fetchCluster`. Otherwise its flags were checked already.
+ */
 export function needsLookup(config: MemberConfig): boolean {
   if (config.discoverySrv !== "" || config.discoverCluster !== undefined) return true;
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
@@ -44,7 +41,7 @@ export async function fetchCluster(
   const cluster = { name: config.name, advertised, cluster: initialCluster };
   const resolved = await new Promise<Resolved | Error>((resolve) => {
     if (needsDns) resolveUrls(platform, [...advertised, ...own], resolve);
-    else resolve(asWritten);
+    else resolve(comparableUrl);
   });
   const error = firstClusterError(cluster, resolved);
   if (error === null) return known;

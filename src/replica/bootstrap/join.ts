@@ -1,3 +1,4 @@
+import { comparableUrl } from "../../base/address.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -14,13 +15,7 @@ import { tryUrls } from "./try-urls.ts";
 import { checkFirstStart } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
 import { readMemberList } from "./member-list.ts";
-import {
-  type DnsPlatform,
-  asWritten,
-  needsResolving,
-  type Resolved,
-  resolveUrls,
-} from "./resolved-urls.ts";
+import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 
 /** etcd's request timeouts. */
 const MEMBERS_MS = 10_000;
@@ -98,7 +93,7 @@ function identify(
   const named = config.initialCluster.flatMap(({ peerUrls }) => peerUrls).sort();
   const known = reported.members.flatMap(({ peerUrls }) => peerUrls).sort();
   if (!needsResolving(named, known)) {
-    done(match({ config, reported }, asWritten));
+    done(match({ config, reported }, comparableUrl));
     return;
   }
   resolveUrls(platform, [...named, ...known], (resolved) => {
@@ -118,7 +113,7 @@ function match({ config, reported }: BothSides, resolved: Resolved | Error): Joi
   if (members.length !== initialCluster.length) return refuse("member count is unequal");
   const local = ({ peerUrls }: ClusterMember): InitialMember | undefined =>
     initialCluster.find((each) => addressesOf(each.peerUrls) === addressesOf(peerUrls));
-  const resolve = resolved instanceof Error ? asWritten : resolved;
+  const resolve = resolved instanceof Error ? comparableUrl : resolved;
   const addressesOf = (urls: readonly string[]): string => urls.map(resolve).sort().join(",");
   const unknown = members.find((member) => local(member) === undefined);
   if (unknown !== undefined) {

@@ -1,5 +1,6 @@
+import { comparableUrl } from "../../base/address.ts";
 import type { InitialMember } from "../config.ts";
-import { asWritten, type Resolved } from "./resolved-urls.ts";
+import type { Resolved } from "./resolved-urls.ts";
 
 /** A new member's name and URLs, and its initial cluster. */
 export interface FirstCluster {
@@ -15,7 +16,7 @@ export interface FirstCluster {
  */
 export function firstClusterError(
   { name, advertised, cluster }: FirstCluster,
-  resolved: Resolved | Error = asWritten,
+  resolved: Resolved | Error = comparableUrl,
 ): string | null {
   const own = cluster.find((member) => member.name === name);
   if (own === undefined) {

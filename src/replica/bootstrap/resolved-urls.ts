@@ -1,4 +1,4 @@
-import { addressOf, isHostName, joinHostPort } from "../../base/address.ts";
+import { addressOf, comparableUrl, isHostName, joinHostPort } from "../../base/address.ts";
 import type { Platform } from "../../platform/platform.ts";
 
 /** How long etcd waits for names that DNS does not know yet. */
@@ -8,11 +8,8 @@ const RETRY_MS = 1000;
 /** The parts of the platform that DNS lookups use. */
 export type DnsPlatform = Pick<Platform, "clock" | "resolver" | "logger">;
 
-/** Replaces the host name in a URL with its IP address. */
+/** Like `comparableUrl`, but may also replace the host name with its IP address. */
 export type Resolved = (url: string) => string;
-
-/** For URLs that need no DNS. */
-export const asWritten: Resolved = (url) => url;
 
 /** The host name of a URL if it needs a lookup, else null. etcd does not resolve localhost. */
 function nameIn(url: string): string | null {
@@ -21,9 +18,9 @@ function nameIn(url: string): string | null {
   return isHostName(address.host) ? address.host : null;
 }
 
-/** True if `a` and `b` differ as text but might resolve to the same addresses. */
+/** True if `a` and `b` differ but might resolve to the same addresses. */
 export function needsResolving(a: readonly string[], b: readonly string[]): boolean {
-  const isSame = a.length === b.length && a.every((url) => b.includes(url));
+  const isSame = a.every((url) => b.map(comparableUrl).includes(comparableUrl(url)));
   return !isSame && a.length === b.length && [...a, ...b].some((url) => nameIn(url) !== null);
 }
 
@@ -42,7 +39,7 @@ export function resolveUrls(
   const next = (): void => {
     const url = named.pop();
     if (url === undefined) {
-      done((each) => found.get(each) ?? each);
+      done((each) => comparableUrl(found.get(each) ?? each));
       return;
     }
     resolveUrl(platform, { url, untilMs }, (resolved) => {
@@ -64,13 +61,13 @@ function resolveUrl(
 ): void {
   const { clock, logger, resolver } = platform;
   const name = nameIn(url)!;
-  const host = url.replace(/^\w+:\/\//u, "");
+  const [scheme, host = ""] = comparableUrl(url).split("://");
   const attempt = (): void => {
     resolver.lookupHost(name, (address) => {
       if (typeof address === "string") {
         const authority = joinHostPort(address, parseInt(host.slice(name.length + 1), 10) || 0);
         logger.log("info", "resolved URL Host", { url, host, "resolved-addr": authority });
-        done(url.replace(host, authority));
+        done(`${scheme}://${authority}`);
         return;
       }
       const fields = { url, host, "retry-interval": "1s", error: address.message };

@@ -1,6 +1,7 @@
 // Repairs a member that has lost its log, term or vote. Its old id has made promises that it cannot
 // keep, so that id is removed, and the member joins as a learner with a new one.
 
+import { comparableUrl } from "../../base/address.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
 import { identityFields } from "../../consensus/transport/identity.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
@@ -109,7 +110,7 @@ function oldMember({ members, oldId }: Plan): ClusterMember {
 }
 
 function urlsKey(urls: readonly string[]): string {
-  return urls.toSorted().join();
+  return urls.map(comparableUrl).sort().join();
 }
 
 /** The other members according to the database. If it is lost too, files and flags name them. */

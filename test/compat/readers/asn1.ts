@@ -1,17 +1,15 @@
 // Encodes ASN.1 without any checks, so that generators can write what no library would.
 
-import { Tag } from "../../../src/x509/der.ts";
+import { encodeDer, Tag } from "../../../src/x509/der.ts";
 
 type Content = Buffer | string | false;
 
 /** One element. A string is written as Latin-1, and `false` is left out. */
 export function element(tag: number, ...parts: readonly Content[]): Buffer {
-  const content = Buffer.concat(
-    parts.map((part) => (Buffer.isBuffer(part) ? part : Buffer.from(part || "", "latin1"))),
+  const bytes = parts.map((part) =>
+    Buffer.isBuffer(part) ? part : Buffer.from(part || "", "latin1"),
   );
-  const { length } = content;
-  const long = length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
-  return Buffer.concat([Buffer.of(tag, ...(length < 0x80 ? [length] : long)), content]);
+  return encodeDer(tag, ...bytes);
 }
 
 /** A SEQUENCE. */

@@ -1,14 +1,18 @@
 // The chains of chains.ts in real handshakes: with a member that accepts, a member that dials, the
 // client library and the tools' HTTPS requests. A chain counts as trusted if any data gets through.
 
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import https from "node:https";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { Duplex } from "node:stream";
+import { setImmediate } from "node:timers/promises";
 import tls from "node:tls";
 import { connectVerified, httpsOptions, socketErrorText } from "../../../src/client/tls.ts";
+import { STRAY_ERROR_REMEDY } from "../../../src/platform/node/tls/failures.ts";
 import { issueCertificate } from "../../../src/platform/node/tls/generate.ts";
 import { attach, type Scope, TlsRig } from "../../../src/platform/node/testing/tls-rig.ts";
 import { ECDSA_USAGE_REMEDY, privateKeyPem } from "../../../src/x509/openssl.ts";
@@ -23,6 +27,8 @@ interface Handshake extends Chain {
   readonly maxVersion: tls.SecureVersion;
 }
 
+/** A part of the Finished message, which follows the certificates. */
+const LATE_BYTES = 40;
 const OWN = await issueCertificate({ days: 1 });
 
 function generate(c: Choices): Handshake {
@@ -65,10 +71,27 @@ function openMember(scope: Scope, { roots }: Handshake): Promise<TlsRig> {
   return TlsRig.open(scope, { ...files, clientCertAuth: true });
 }
 
+/** A connection on which the server reads a handshake in several parts, as on a real network. */
+function fragmenting(scope: Scope, port: number): Duplex {
+  const raw = connect({ port, host: "127.0.0.1", noDelay: true }).on("error", () => {});
+  scope.after(() => raw.destroy());
+  const send = async (chunk: Buffer): Promise<void> => {
+    raw.write(chunk.subarray(0, -LATE_BYTES));
+    await setImmediate().then(() => setImmediate());
+    raw.write(chunk.subarray(-LATE_BYTES));
+  };
+  const stream = new Duplex({
+    read: () => {},
+    write: (chunk: Buffer, _, done) => void send(chunk).then(() => done()),
+  });
+  raw.on("data", (chunk) => stream.push(chunk)).on("close", () => stream.destroy());
+  return stream;
+}
+
 async function presentAsClient(scope: Scope, input: Handshake): Promise<unknown> {
   const rig = await openMember(scope, input);
   const options = { ...presenter(input), rejectUnauthorized: false };
-  const socket = tls.connect(rig.port, "127.0.0.1", options);
+  const socket = tls.connect({ ...options, socket: fragmenting(scope, rig.port) });
   socket
     .on("error", () => socket.destroy())
     .on("data", () => socket.destroy())
@@ -123,6 +146,19 @@ function commonName({ sent }: Handshake): string | null {
   }
 }
 
+function hasWrongIssuer({ sent }: Handshake): boolean {
+  const all = sent.map((text) => new X509Certificate(pem([text])));
+  const fold = (name = ""): string => name.toLowerCase().replace(/\\? /gu, "");
+  return all.some((child) =>
+    all.some(
+      (other) =>
+        other !== child &&
+        fold(other.subject) === fold(child.issuer) &&
+        !child.verify(other.publicKey),
+    ),
+  );
+}
+
 /** Compares the verdict and, at an accepting member, the identity. */
 export const HANDSHAKES: Reader<Handshake> = {
   kind: "chains",
@@ -132,16 +168,25 @@ export const HANDSHAKES: Reader<Handshake> = {
     const present = input.usage === "clientAuth" ? presentAsClient : presentAsServer;
     try {
       return await present({ after: (cleanup) => void cleanups.push(cleanup) }, input);
+    } catch (error) {
+      // The client library wraps the errors of parsers.
+      throw (error as Error).cause ?? error;
     } finally {
       for (const cleanup of cleanups) cleanup();
     }
   },
   reasonFor(ours, theirs, input) {
     const { error = "" } = ours;
-    const isEcdsa = KEYS[input.key]!.privateKey.asymmetricKeyType === "ec";
+    const isElliptic = KEYS[input.key]!.privateKey.asymmetricKeyType !== "rsa";
     const isOld = input.maxVersion === "TLSv1.2" && input.usage === "serverAuth";
-    if (isEcdsa && isOld && /handshake failure|digitalSignature/u.test(error))
+    if (isElliptic && isOld && /handshake failure|digitalSignature/u.test(error))
       return ECDSA_USAGE_REMEDY;
+    if (
+      error.includes(STRAY_ERROR_REMEDY) &&
+      (!/signature|padding/u.test(error) || hasWrongIssuer(input))
+    ) {
+      return "OpenSSL fails on a wrong issuer among the sent certificates, or a malformed extension";
+    }
     if (error.includes("key values mismatch"))
       return "the test has no private key for the damaged public key";
     return CHAINS.reasonFor(ours, theirs, input);

@@ -5,8 +5,11 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { CHAINS } from "./chains.ts";
 import { Choices } from "./choices.ts";
 import { compare, type Reader, UNLISTED } from "./comparison.ts";
+import { CONFIG_FILES } from "./config-files.ts";
+import { COMMAND_LINES, LOG_OUTPUTS } from "./flags.ts";
 import { HANDSHAKES } from "./handshakes.ts";
 import { BUNDLES, KEY_PAIRS } from "./pem-files.ts";
+import { CLUSTERS, URLS } from "./urls.ts";
 
 const FULL_COUNT = 20_000;
 /** A generator must have this share both of accepted and of refused inputs, or it tests little. */
@@ -17,6 +20,11 @@ const READERS: Readonly<Record<string, readonly [reader: Reader<unknown>, ciCoun
   "key-pairs": [KEY_PAIRS, 500],
   chains: [CHAINS, 1500],
   handshakes: [HANDSHAKES, 200],
+  urls: [URLS, 10_000],
+  clusters: [CLUSTERS, 1000],
+  flags: [COMMAND_LINES, 3000],
+  "config-files": [CONFIG_FILES, 1000],
+  "log-outputs": [LOG_OUTPUTS, 300],
 };
 
 /** Each generator is one scenario. */

@@ -39,7 +39,13 @@ export const SECURITY_FLAGS = section("Security", [
     "Requires client certificates; the common name identifies the user.",
     tls("client", "client-cert-auth"),
   ],
-  ["client-crl-file", "string", "", "Revoked client certificates.", { file: "-" }],
+  [
+    "client-crl-file",
+    "string",
+    "",
+    "Revoked client certificates.",
+    { file: "ClientTLSInfo.CRLFile" },
+  ],
   [
     "client-cert-allowed-hostname",
     "list",
@@ -100,7 +106,7 @@ export const SECURITY_FLAGS = section("Security", [
     "Generates a self-signed peer certificate.",
     tls("peer", "auto-tls"),
   ],
-  ["peer-crl-file", "string", "", "Revoked peer certificates.", { file: "-" }],
+  ["peer-crl-file", "string", "", "Revoked peer certificates.", { file: "PeerTLSInfo.CRLFile" }],
   [
     "peer-skip-client-san-verification",
     "bool",

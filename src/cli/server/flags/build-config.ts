@@ -102,13 +102,13 @@ function parseCluster(text: string): Parsed<readonly InitialMember[]> {
   for (const part of text.split(",").map((each) => each.trim())) {
     if (part === "") continue;
     const [member, url] = [part.slice(0, part.indexOf("=")), part.slice(part.indexOf("=") + 1)];
-    if (!part.includes("=") || member === "" || url === "") {
+    if (!part.includes("=") || url === "") {
       return { error: `empty URL given for "${part.replace(/=.*/, "")}"` };
     }
     const parsed = parseUrl(url);
     if ("error" in parsed) return parsed;
     if (!members.has(member)) members.set(member, new Set());
-    members.get(member)!.add(url);
+    members.get(member)!.add(parsed.value.text);
   }
   return {
     value: [...members].map(([member, urls]) => ({ name: member, peerUrls: [...urls].sort() })),

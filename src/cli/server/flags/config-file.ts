@@ -1,8 +1,7 @@
-import type * as Yaml from "yaml";
-import { loadModule } from "../../../platform/node/assets.ts";
-import type { Parsed } from "../../go/go-number.ts";
+import { type Parsed, parseInt64 } from "../../go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { SETTINGS } from "../flag-table/flag-table.ts";
+import { parseGoYaml, type YamlValue } from "./go-yaml.ts";
 import type { Value } from "./values.ts";
 import { parseValue } from "./values.ts";
 
@@ -26,49 +25,59 @@ const URL_LABELS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Reads etcd's configuration file: YAML 1.1 (or JSON), keys in any case, unknown keys ignored,
+ * Reads etcd's configuration file: YAML (or JSON), keys in any case, unknown keys ignored,
  * durations as integer nanoseconds, URLs as comma separated strings. Of a repeated key, the last
  * counts.
  */
 export function readConfigFile(text: string): FileResult {
-  // Loaded lazily: the parser's seventy modules would slow down every start.
-  const { parse } = loadModule("yaml") as typeof Yaml;
-  let root: unknown;
+  let root: YamlValue;
   try {
-    root = parse(text, { version: "1.1", intAsBigInt: true, uniqueKeys: false });
+    root = parseGoYaml(text);
   } catch (error) {
     const reason = error instanceof Error ? error.message.split("\n")[0] : String(error);
     return { error: `error converting YAML to JSON: yaml: ${reason}`, plain: false };
   }
   const values = new Map<string, Value>();
-  if (root === null || root === undefined) return { values };
-  if (typeof root !== "object" || Array.isArray(root)) {
-    return { error: mismatch(root, null, "embed.configYAML"), plain: false };
-  }
   for (const flag of SETTINGS) {
     if (flag.fileKey === null || flag.name === "config-file") continue;
-    const found = lookUp(root, flag.fileKey);
-    if (found === undefined || found === null) continue;
+    const all = lookUp(root, flag.fileKey);
+    if ("error" in all) return { error: all.error, plain: false };
     const isString = GO_TYPES[flag.kind] === "string" || COMMA_STRINGS.has(flag.name);
-    if (found === "" && flag.kind !== "string" && isString) continue;
-    const parsed = fileValue(flag, found);
-    if ("value" in parsed) values.set(flag.name, parsed.value);
-    else if (flag.kind === "urls" && typeof found === "string") {
-      const label = URL_LABELS[flag.name] ?? flag.name;
-      return { error: `unexpected error setting up ${label}: ${parsed.error}`, plain: true };
-    } else return { error: parsed.error, plain: false };
+    for (const found of all.value) {
+      if (found === null && !isString && GO_TYPES[flag.kind] === "[]string")
+        values.delete(flag.name);
+      if (found === null || (found === "" && flag.kind !== "string" && isString)) continue;
+      const parsed = fileValue(flag, found);
+      if ("value" in parsed) values.set(flag.name, parsed.value);
+      else if (flag.kind === "urls" && typeof found === "string") {
+        const label = URL_LABELS[flag.name] ?? flag.name;
+        return { error: `unexpected error setting up ${label}: ${parsed.error}`, plain: true };
+      } else return { error: parsed.error, plain: false };
+    }
   }
   return { values };
 }
 
-function lookUp(root: object, path: readonly string[]): unknown {
-  let at: unknown = root;
-  for (const step of path) {
-    if (typeof at !== "object" || at === null) return undefined;
-    const key = Object.keys(at).findLast((each) => each.toLowerCase() === step);
-    at = key === undefined ? undefined : (at as Record<string, unknown>)[key];
+/**
+ * The values at `path`. etcd applies keys that differ only in case in the order of their bytes. A
+ * block of the wrong type is an error: to ignore it could turn off a check of certificates.
+ */
+function lookUp(root: YamlValue, path: readonly string[]): Parsed<YamlValue[]> {
+  let found = [root];
+  for (const [depth, step] of path.entries()) {
+    const wrong = found.find((each) => each !== null && !(each instanceof Map));
+    if (wrong !== undefined) {
+      if (depth === 0) return { error: mismatch(wrong, null, "embed.configYAML") };
+      return { error: `${path.slice(0, depth).join(".")} must be a block of "key: value" lines` };
+    }
+    found = found
+      .filter((each) => each instanceof Map)
+      .flatMap((block) => {
+        const keys = [...block.keys()].filter((key) => key.toLowerCase() === step.toLowerCase());
+        return keys.sort().map((key) => block.get(key)!);
+      });
   }
-  return at;
+  return { value: found };
 }
 
 const GO_TYPES: Readonly<Record<FlagKind, string>> = {
@@ -131,7 +140,9 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
       return "value" in parsed ? parsed : { error: `${flag.name}: ${parsed.error}` };
     }
     case "duration":
-      return isInteger(found) ? { value: Number(found) / NS_PER_MS } : wrong;
+      return isInteger(found) && "value" in parseInt64(String(found), 10, "")
+        ? { value: Number(found) / NS_PER_MS }
+        : wrong;
     case "uint":
     case "uint32":
     case "uint64":
@@ -146,11 +157,7 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
           ? parseValue(flag, found)
           : { error: mismatch(found, flag.fileKey, "string") };
       }
-      if (!Array.isArray(found)) return wrong;
-      for (const item of found as unknown[]) {
-        if (typeof item !== "string") return { error: mismatch(item, flag.fileKey, "string") };
-      }
-      return { value: flag.kind === "list" ? found.map(String) : found.map(String).sort() };
+      return Array.isArray(found) ? listValue(flag, found) : wrong;
     case "enum":
       return typeof found === "string" ? { value: found } : wrong;
     case "string":
@@ -158,6 +165,14 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
     case "gates":
       return typeof found === "string" ? parseValue(flag, found) : wrong;
   }
+}
+
+/** Go reads an empty item as an empty string. */
+function listValue(flag: FlagSpec, found: readonly unknown[]): Parsed<Value> {
+  const items = found.map((item) => item ?? "");
+  const wrong = items.find((item) => typeof item !== "string");
+  if (wrong !== undefined) return { error: mismatch(wrong, flag.fileKey, "string") };
+  return { value: flag.kind === "list" ? (items as string[]) : (items as string[]).sort() };
 }
 
 function isNumber(value: unknown): value is number | bigint {

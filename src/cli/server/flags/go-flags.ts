@@ -1,7 +1,7 @@
 import { FLAGS, findFlag } from "../flag-table/flag-table.ts";
 import { SILENT_FLAGS } from "../flag-table/other-flags.ts";
 import type { Value } from "./values.ts";
-import { parseValue } from "./values.ts";
+import { afterEarlier, parseValue } from "./values.ts";
 
 /**
  * The result of parsing a command line. `leftover`: the first word that is not a flag, and all
@@ -20,10 +20,11 @@ function error(message: string, hint: string | null = null): CommandLine {
 /**
  * Parses arguments as Go's flag package does. `-x` is `--x`; a value follows as `--x=v` or `--x v`,
  * for a bool only with `=`. The first word that is not a flag, or `--`, ends the flags. If a flag
- * is given more than once the last value counts.
+ * is given more than once the last value counts, but see `afterEarlier`.
  */
 export function parseCommandLine(argv: readonly string[]): CommandLine {
   const values = new Map<string, Value>();
+  const texts = new Map<string, string>();
   for (let at = 0; at < argv.length; at += 1) {
     const word = argv[at]!;
     if (word.length < 2 || !word.startsWith("-")) {
@@ -46,7 +47,9 @@ export function parseCommandLine(argv: readonly string[]): CommandLine {
       text = argv[at];
       if (text === undefined) return error(`flag needs an argument: -${name}`);
     }
-    const parsed = parseValue(flag, text);
+    const effective = afterEarlier(flag, texts.get(name), text);
+    texts.set(name, effective);
+    const parsed = parseValue(flag, effective);
     if ("error" in parsed) {
       const quoted = JSON.stringify(text);
       return flag.kind === "bool"

@@ -12,6 +12,7 @@ import { withDefaultHost } from "./default-host.ts";
 import type { Environment } from "./environment.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
+import { logOutputs } from "./log-outputs.ts";
 import { exposureNotes, ignoredNotes } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { logRotation } from "./rotation.ts";
@@ -123,7 +124,8 @@ function fromSettings(
   if ("error" in auth) return invalid(auth.error, early);
   const chosen = settings.text("log-format") === "console" ? "console" : "json";
   const format = settings.isSet("log-format") ? chosen : "auto";
-  const outputs = settings.list("log-outputs");
+  const outputs = logOutputs(settings);
+  if ("error" in outputs) return invalid(outputs.error, early);
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
   return {
@@ -131,7 +133,7 @@ function fromSettings(
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     enableV2: settings.bool("enable-v2"),
     log: {
-      outputs: outputs.length === 0 ? ["default"] : outputs,
+      outputs: outputs.value,
       level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",
       format,
       rotation: rotation.value,

@@ -1,3 +1,4 @@
+import { trimSpace } from "../../../base/text.ts";
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../go/go-number.ts";
@@ -56,9 +57,9 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
     case "urls":
       return parseUrls(text);
     case "list":
-      return { value: splitList(text) };
+      return { value: splitList(flag, text) };
     case "sortedList":
-      return { value: [...new Set(splitList(text))].sort() };
+      return { value: [...new Set(splitList(flag, text))].sort() };
     case "enum":
       if (flag.choices.includes(text)) return { value: text };
       return {
@@ -71,12 +72,27 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
 
 /** The value of a flag that is not set. */
 export function defaultValue(flag: FlagSpec): Value {
+  if (flag.kind === "list" && flag.defaultText === "") return [];
   const parsed = parseValue(flag, flag.defaultText);
   if ("error" in parsed) throw new Error(`default of --${flag.name}: ${parsed.error}`);
   return parsed.value;
 }
 
-function splitList(text: string): readonly string[] {
+/**
+ * The text that counts for a flag that may have been given before. In etcd, feature gates add up,
+ * and a list of URLs is not replaced by an empty text or by one of its own URLs.
+ */
+export function afterEarlier(flag: FlagSpec, earlier: string | undefined, text: string): string {
+  if (earlier === undefined) return text;
+  if (flag.kind === "gates") return `${earlier},${text}`;
+  const urls = flag.kind === "urls" ? parseUrls(earlier) : null;
+  if (urls === null || "error" in urls) return text;
+  return text === "" || urls.value.some((url) => url.text === text) ? earlier : text;
+}
+
+/** An allow list is taken literally, as in etcd: to drop a space or an entry would allow more. */
+function splitList({ name }: FlagSpec, text: string): readonly string[] {
+  if (name.includes("-allowed-") || name === "host-whitelist") return text.split(",");
   return text
     .split(",")
     .map((part) => part.trim())
@@ -94,9 +110,7 @@ function parseSize(text: string): Parsed<number> {
 
 function parseInteger(kind: FlagKind, text: string): Parsed<number> {
   const max = UNSIGNED_MAX[kind];
-  // etcd's own uint32 type takes no base prefix.
-  const base = kind === "uint32" ? 10 : 0;
-  const parsed = (max === undefined ? parseInt64 : parseUint64)(text, base, "");
+  const parsed = (max === undefined ? parseInt64 : parseUint64)(text, 0, "");
   let cause: string | null = null;
   if ("error" in parsed) cause = /range/.test(parsed.error) ? "range" : "syntax";
   else if (max !== undefined && parsed.value > max) cause = "range";
@@ -111,8 +125,8 @@ function parseInteger(kind: FlagKind, text: string): Parsed<number> {
 function parseGates(text: string): Parsed<FeatureGates> {
   const named: Partial<Record<keyof FeatureGates, boolean>> = {};
   const stages: { alpha?: boolean; beta?: boolean } = {};
-  for (const part of splitList(text)) {
-    const [name, given] = part.split("=", 2).map((word) => word.trim()) as [string, string?];
+  for (const part of text.split(",").filter((each) => each !== "")) {
+    const [name, given] = part.split(/=(.*)/su, 2).map(trimSpace) as [string, string?];
     const known = name === "AllAlpha" || name === "AllBeta" || Object.hasOwn(GATE_STAGES, name);
     if (given === undefined) return { error: `missing bool value for ${name}` };
     if (!known) return { error: `unrecognized feature gate: ${name}` };

@@ -5,6 +5,7 @@ import { certificatesPem, SECURITY_LEVEL } from "../../../x509/openssl.ts";
 import { pemBlocks, usableCertificates } from "../../../x509/pem.ts";
 import type { Logger } from "../../logger.ts";
 import { CIPHER_SUITES, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
+import { standInFor } from "./announced-names.ts";
 import {
   checkComplete,
   type FileName,
@@ -151,7 +152,6 @@ export class Credentials {
     if (this.#authorities) yield [trustedCaFile!, this.#authorities.value];
   }
 
-  /** A server names the `announced` CAs to its clients, which choose their certificate by them. */
   #context(pair: KeyPair | undefined, announced: readonly Certificate[]): SecureContext {
     const { cipherSuites, minVersion, maxVersion, role } = this.#options;
     // As in Go, the order of preference is ours and not that of the flag.
@@ -163,7 +163,7 @@ export class Credentials {
     return createSecureContext({
       cert: pair && certificatesPem(pair.chain),
       key: pair?.key,
-      ca: announced.map(({ x509 }) => x509.toString()),
+      ca: announced.map(standInFor),
       // OpenSSL takes a security level only together with a TLS 1.2 suite, even an unused one.
       ciphers: [TLS13_SUITES, suites.join(":") || "ECDHE+AESGCM", SECURITY_LEVEL].join(":"),
       honorCipherOrder: true,

@@ -11,6 +11,11 @@ export const NOT_TLS = "tls: first record does not look like a TLS handshake";
 /** A certificate was required but not sent. */
 export const NO_CERTIFICATE = "tls: client didn't provide a certificate";
 
+/** For an error that OpenSSL's own look at the chain has left behind; see announced-names.ts. */
+export const STRAY_ERROR_REMEDY =
+  "the remote certificate file should have only " +
+  "a well-formed certificate and the CAs that issued it";
+
 const TEXTS: Readonly<Record<string, string>> = {
   ECONNRESET: EOF,
   ERR_SSL_ECC_CERT_NOT_FOR_SIGNING: `tls: ${ECDSA_USAGE_REMEDY}`,
@@ -25,10 +30,13 @@ const TEXTS: Readonly<Record<string, string>> = {
 };
 
 /** One line for an error of OpenSSL or of a socket. */
-export function errorText(error: Error & { code?: string; reason?: string }): string {
+export function errorText(
+  error: Error & { code?: string; reason?: string; library?: string },
+): string {
   const known = TEXTS[error.code ?? ""];
   if (known !== undefined) return known;
   if (error.reason === undefined) return error.message;
+  if (error.library !== "SSL routines") return `tls: ${error.reason} (${STRAY_ERROR_REMEDY})`;
   const alert = / alert (.+)/u.exec(error.reason)?.[1];
   return alert === undefined ? `tls: ${error.reason}` : `remote error: tls: ${alert}`;
 }

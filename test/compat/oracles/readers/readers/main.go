@@ -9,9 +9,14 @@ import (
 )
 
 var kinds = map[string]func(){
-	"bundles":   serve(readBundle),
-	"chains":    serve(verifyChain),
-	"key-pairs": serve(readKeyPair),
+	"bundles":      serve(readBundle),
+	"chains":       serve(verifyChain),
+	"key-pairs":    serve(readKeyPair),
+	"urls":         serve(readURL),
+	"clusters":     serve(readCluster),
+	"flags":        serve(readFlags),
+	"config-files": serve(readConfigFile),
+	"log-outputs":  serve(readLogOutputs),
 }
 
 func main() {

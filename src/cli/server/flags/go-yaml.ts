@@ -1,0 +1,94 @@
+// Reads YAML as etcd's parser (go-yaml 2) does. The library finds the structure; the types of plain
+// scalars and the order of merges follow no version of the standard, so they are decided here.
+
+import type * as Yaml from "yaml";
+import { loadModule } from "../../../platform/node/assets.ts";
+import { parseInt64, parseUint64 } from "../../go/go-number.ts";
+
+/** A YAML value. Integers are bigints. */
+export type YamlValue =
+  | null
+  | boolean
+  | bigint
+  | number
+  | string
+  | YamlValue[]
+  | Map<string, YamlValue>;
+
+const TAG_PREFIX = "tag:yaml.org,2002:";
+const FLOAT = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:[eE][-+]?\d+)?$/u;
+/** The library's errors for a line inside quotes or brackets that is not indented. */
+const NEEDS_INDENT = /^Missing closing .quote|must be sufficiently indented/u;
+/** Deeper than any key of a configuration file. */
+const INDENT = " ".repeat(40);
+
+/** The first document of `text`. @throws Error if it is malformed. */
+export function parseGoYaml(text: string): YamlValue {
+  // Loaded lazily: the parser's seventy modules would slow down every start.
+  const yaml = loadModule("yaml") as typeof Yaml;
+  const document = firstDocument(yaml, text.replace(/^\ufeff/u, "").replace(/\r\n?/gu, "\n"));
+  const anchors = new Map<string, YamlValue>();
+  const convert = (node: unknown): YamlValue => {
+    if (yaml.isAlias(node)) {
+      if (!anchors.has(node.source)) throw new Error(`unknown anchor '${node.source}' referenced`);
+      return anchors.get(node.source)!;
+    }
+    let value: YamlValue;
+    if (yaml.isScalar(node)) value = scalarValue(node);
+    else if (yaml.isSeq(node)) value = node.items.map(convert);
+    else if (yaml.isMap(node)) {
+      value = new Map(
+        node.items.flatMap((pair) => entries(convert(pair.key), convert(pair.value))),
+      );
+    } else return null;
+    if (node.anchor !== undefined) anchors.set(node.anchor, value);
+    return value;
+  };
+  return convert(document?.contents);
+}
+
+/**
+ * Go needs no space before a comment, and no indentation inside quotes or brackets. Indentation has
+ * no meaning there, so it is added where the library misses it.
+ */
+function firstDocument(yaml: typeof Yaml, text: string): Yaml.Document | undefined {
+  const [document] = yaml.parseAllDocuments(text, { schema: "failsafe", uniqueKeys: false });
+  const errors = document?.errors.filter(({ message }) => !message.startsWith("Comments must be"));
+  const error = errors?.[0];
+  if (error === undefined) return document;
+  // The error is at the start of that line, or at the end of an earlier one.
+  const next = error.pos[0] + text.slice(error.pos[0]).search(/\S|$/u);
+  const before = text.slice(0, next);
+  if (!NEEDS_INDENT.test(error.message) || !/\n[ \t]*$/u.test(before)) throw error;
+  const lineStart = before.lastIndexOf("\n") + 1;
+  if (next === text.length || text.startsWith(INDENT, lineStart)) throw error;
+  return firstDocument(yaml, before.slice(0, lineStart) + INDENT + text.slice(next));
+}
+
+/** A merge overrides the keys above it. In a list of merges, the first map wins. */
+function entries(key: YamlValue, value: YamlValue): [string, YamlValue][] {
+  if (key !== "<<") return typeof key === "string" ? [[key, value]] : [];
+  return (Array.isArray(value) ? value.toReversed() : [value]).flatMap((map) => {
+    if (map instanceof Map) return [...map];
+    throw new Error("map merge requires map or sequence of maps as the value");
+  });
+}
+
+function scalarValue({ source = "", type, tag }: Yaml.Scalar): YamlValue {
+  const name = tag?.replace(TAG_PREFIX, "");
+  if (name === "binary") return String(Buffer.from(source, "base64"));
+  const isTyped = name === undefined ? type === "PLAIN" : /^(?:null|bool|int|float)$/u.test(name);
+  return isTyped ? plainValue(source) : source;
+}
+
+/** Dates and times such as `2024-01-01` and `1:30` remain strings. */
+function plainValue(text: string): YamlValue {
+  if (/^(?:|~|[nN]ull|NULL)$/u.test(text)) return null;
+  if (/^(?:[yY]|[yY]es|YES|[tT]rue|TRUE|[oO]n|ON)$/u.test(text)) return true;
+  if (/^(?:[nN]|[nN]o|NO|[fF]alse|FALSE|[oO]ff|OFF)$/u.test(text)) return false;
+  const digits = /^[-+\d]/u.test(text) ? text.replaceAll("_", "") : text;
+  for (const parsed of [parseInt64(digits, 0, ""), parseUint64(digits, 0, "")]) {
+    if ("value" in parsed) return parsed.value;
+  }
+  return FLOAT.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text;
+}
