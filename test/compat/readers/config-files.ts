@@ -72,7 +72,8 @@ function list(c: Choices): string {
 function entry(c: Choices, values: Readonly<Record<string, () => string>>): string {
   const key = c.pick(Object.keys(values));
   const written = key === "<<" ? key : c.usually(key, [key.toUpperCase(), `"${key}"`, `${key} `]);
-  return `${written}:${c.usually(" ", ["\t", "  "])}${values[key]!()}${c.usually("", [" # c", " ", "\t", "\n", "\n# c"])}`;
+  const end = c.usually("", [" # c", " ", "\t", "\n", "\n# c"]);
+  return `${written}:${c.usually(" ", ["\t", "  "])}${values[key]!()}${end}`;
 }
 
 function securityBlock(c: Choices): string {

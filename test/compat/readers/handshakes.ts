@@ -16,7 +16,7 @@ import { STRAY_ERROR_REMEDY } from "../../../src/platform/node/tls/failures.ts";
 import { issueCertificate } from "../../../src/platform/node/tls/generate.ts";
 import { attach, type Scope, TlsRig } from "../../../src/platform/node/testing/tls-rig.ts";
 import { ECDSA_USAGE_REMEDY, privateKeyPem } from "../../../src/x509/openssl.ts";
-import { parseCertificate, pemText } from "../../../src/x509/pem.ts";
+import { parseCertificate, parseRoots, pemText } from "../../../src/x509/pem.ts";
 import { KEYS } from "./certificates.ts";
 import { type Chain, CHAINS } from "./chains.ts";
 import type { Choices } from "./choices.ts";
@@ -113,6 +113,8 @@ async function dial(scope: Scope, input: Handshake, port: number): Promise<strin
     return new Promise((resolve) => attach(socket, { onClose: (error) => resolve(error ?? "") }));
   }
   const options = { ca: pem(input.roots), serverName: input.host };
+  // The client library would replace the error of a parser with its own.
+  parseRoots(options.ca);
   const stream =
     input.verifier === "client"
       ? connectVerified(target, options, "h2").end("secret").resume()
@@ -168,9 +170,6 @@ export const HANDSHAKES: Reader<Handshake> = {
     const present = input.usage === "clientAuth" ? presentAsClient : presentAsServer;
     try {
       return await present({ after: (cleanup) => void cleanups.push(cleanup) }, input);
-    } catch (error) {
-      // The client library wraps the errors of parsers.
-      throw (error as Error).cause ?? error;
     } finally {
       for (const cleanup of cleanups) cleanup();
     }
@@ -185,7 +184,7 @@ export const HANDSHAKES: Reader<Handshake> = {
       error.includes(STRAY_ERROR_REMEDY) &&
       (!/signature|padding/u.test(error) || hasWrongIssuer(input))
     ) {
-      return "OpenSSL fails on a wrong issuer among the sent certificates, or a malformed extension";
+      return "OpenSSL fails on a wrong issuer that was sent, or on a malformed extension";
     }
     if (error.includes("key values mismatch"))
       return "the test has no private key for the damaged public key";

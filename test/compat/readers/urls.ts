@@ -82,8 +82,10 @@ export const CLUSTERS: Reader<Record<"name" | "advertised" | "cluster", string>>
   kind: "clusters",
   generate(c) {
     const spell = (hosts: string[], port: number): string => {
-      const authority = `${c.usually("", ["u@"])}${c.pick(c.usually(hosts, ADDRESSES))}:${c.usually("", ["0", "1"])}${port}`;
-      return `${c.usually("http", ["HTTP", " http", "https"])}://${authority}${c.usually("", [" ", "#", "?"])}`;
+      const scheme = c.usually("http", ["HTTP", " http", "https"]);
+      const host = c.usually("", ["u@"]) + c.pick(c.usually(hosts, ADDRESSES));
+      const end = c.usually("", [" ", "#", "?"]);
+      return `${scheme}://${host}:${c.usually("", ["0", "1"])}${port}${end}`;
     };
     const own = c.several(1, 2, () => c.pick(ADDRESSES));
     const other = c.pick(["", `${c.usually("b", ["", "A"])}=${spell(["b.test"], 2390)}`]);
