@@ -3,6 +3,29 @@ import { FEDERATION } from "../proto/features.ts";
 import type { FederationHooks } from "../service/federation.ts";
 import type { EntryRouter } from "../state/apply/results.ts";
 import { checksumsPathOf } from "../storage/bolt/checksums/load-checksums.ts";
+import { readEntry } from "../storage/schema/entry.ts";
+import type { Place } from "../storage/schema/error.ts";
+import type { MemberConfig } from "./config.ts";
+import type { OpenedStorage } from "./storage/open-storage.ts";
+
+/** Where the database has a federation's state. A restore keeps it, but disables the feature. */
+export const FEDERATION_RECORD: Place = { bucket: "cluster", key: "skein/federation/record" };
+/** The term of a new or restored data directory, before its first election. */
+const BOOTSTRAP_TERM = 1;
+
+/**
+ * True at the first start of a member whose flags or restored data suggest a federation. Such a
+ * member lets the other clusters call before it serves, because it may have lost its state.
+ */
+export function mayBeRemembered(
+  { federation }: MemberConfig,
+  { start, backend }: Pick<OpenedStorage, "start" | "backend">,
+): boolean {
+  if (start.hardState.term > BOOTSTRAP_TERM) return false;
+  const { name, advertiseUrls, credentials } = federation;
+  const hasFlags = [name, ...advertiseUrls, credentials.user, credentials.certFile].some(Boolean);
+  return hasFlags || readEntry(backend, FEDERATION_RECORD) !== null;
+}
 
 /** The part of a replica that `scale/federation` implements. */
 export interface ReplicaFederation extends FederationHooks {
@@ -32,9 +55,14 @@ export class FederationSlot {
   /** Call once the replica is built, and whenever its features may have changed. */
   update(features: readonly string[], isWanted = false): void {
     if (this.active !== null) return this.active.featuresChanged(features);
-    if (isWanted || features.includes(FEDERATION)) this.active = this.#load();
+    if (isWanted || features.includes(FEDERATION)) this.activate();
     this.isOpening = false;
-    if (this.#isRunning) this.active?.start();
+  }
+
+  /** Loads the federation's code, unless it is loaded. */
+  activate(): void {
+    this.active ??= this.#load();
+    if (this.#isRunning) this.active.start();
   }
 
   start(): void {

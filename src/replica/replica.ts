@@ -48,7 +48,7 @@ import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
-import { FederationSlot, type ReplicaFederation } from "./federation-slot.ts";
+import { FederationSlot, mayBeRemembered, type ReplicaFederation } from "./federation-slot.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -176,7 +176,10 @@ export class Replica {
     this.group = this.#newGroup();
     const parts = { ...options, replica: this, onFatal: this.#stopFor };
     this.selfCheck = config.selfRepair === "off" ? null : new SelfCheck(parts);
-    this.federation.update(this.membership.features, config.federation.standbyOf.length > 0);
+    const isWanted =
+      config.federation.standbyOf.length > 0 ||
+      (options.extend === undefined && mayBeRemembered(config, opened));
+    this.federation.update(this.membership.features, isWanted);
   }
 
   /**

@@ -31,6 +31,7 @@ export interface FederationHooks {
 /** `active` is null until the feature is enabled, which can happen at any log entry. */
 export interface FederationSeam {
   readonly active: FederationHooks | null;
+  activate(): void;
 }
 
 /** The federation's view of `local`, or else `local` itself. */
@@ -77,6 +78,8 @@ export function federationHandler(options: HandlerOptions): Handler {
       if (options.extend !== undefined && method.name !== "Status") {
         return sink.finish(callId, Code.failedPrecondition, SHARDED);
       }
+      // The caller may remember a federation that this cluster has forgotten.
+      if (method.name === "Peer") federation?.activate();
       if (federation?.active) return federation.active.handle(callId, method, request);
       const { code, message } = WIRE_ERRORS.notFederated;
       if (method.name !== "Status") return sink.finish(callId, code, message);

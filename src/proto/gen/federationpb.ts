@@ -149,6 +149,10 @@ export interface Epoch {
   lossless: boolean;
   ttlMinSeconds: number;
   removesWitness: boolean;
+  id: number;
+  previousId: number;
+  digest: number;
+  isSynchronous: boolean;
 }
 
 export function createEpoch(): Epoch {
@@ -163,6 +167,10 @@ export function createEpoch(): Epoch {
     lossless: false,
     ttlMinSeconds: 0,
     removesWitness: false,
+    id: 0,
+    previousId: 0,
+    digest: 0,
+    isSynchronous: false,
   };
 }
 
@@ -215,6 +223,18 @@ export function mergeEpoch(m: Epoch, c: Cursor): void {
       case 80:
         m.removesWitness = readBool(c);
         break;
+      case 88:
+        m.id = readUint(c);
+        break;
+      case 96:
+        m.previousId = readUint(c);
+        break;
+      case 104:
+        m.digest = readUint32(c);
+        break;
+      case 112:
+        m.isSynchronous = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -251,6 +271,18 @@ export function sizeEpoch(m: Epoch): number {
     n += 1 + varintSize(m.ttlMinSeconds);
   }
   if (m.removesWitness) {
+    n += 1 + 1;
+  }
+  if (m.id !== 0) {
+    n += 1 + varintSize(m.id);
+  }
+  if (m.previousId !== 0) {
+    n += 1 + varintSize(m.previousId);
+  }
+  if (m.digest !== 0) {
+    n += 1 + varintSize(m.digest);
+  }
+  if (m.isSynchronous) {
     n += 1 + 1;
   }
   return n;
@@ -299,12 +331,544 @@ export function encodeEpoch(m: Epoch, into: Uint8Array, start: number): number {
     into[at++] = 80;
     into[at++] = m.removesWitness ? 1 : 0;
   }
+  if (m.id !== 0) {
+    into[at++] = 88;
+    at = writeVarint(m.id, into, at);
+  }
+  if (m.previousId !== 0) {
+    into[at++] = 96;
+    at = writeVarint(m.previousId, into, at);
+  }
+  if (m.digest !== 0) {
+    into[at++] = 104;
+    at = writeVarint(m.digest, into, at);
+  }
+  if (m.isSynchronous) {
+    into[at++] = 112;
+    into[at++] = m.isSynchronous ? 1 : 0;
+  }
   return finish(into, at);
 }
 
 export function encodeEpochToBytes(m: Epoch): Uint8Array {
   const into = new Uint8Array(sizeEpoch(m));
   encodeEpoch(m, into, 0);
+  return into;
+}
+
+/** federationpb.Timeline */
+export interface Timeline {
+  id: number;
+  epoch: number;
+  term: number;
+  index: number;
+  sequence: number;
+  revision: number;
+}
+
+export function createTimeline(): Timeline {
+  return {
+    id: 0,
+    epoch: 0,
+    term: 0,
+    index: 0,
+    sequence: 0,
+    revision: 0,
+  };
+}
+
+export function decodeTimeline(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Timeline {
+  const m = createTimeline();
+  const c = new Cursor(bytes, start, end);
+  mergeTimeline(m, c);
+  return m;
+}
+
+export function mergeTimeline(m: Timeline, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint(c);
+        break;
+      case 16:
+        m.epoch = readUint(c);
+        break;
+      case 24:
+        m.term = readUint(c);
+        break;
+      case 32:
+        m.index = readUint(c);
+        break;
+      case 40:
+        m.sequence = readUint(c);
+        break;
+      case 48:
+        m.revision = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeTimeline(m: Timeline): number {
+  let n = 0;
+  if (m.id !== 0) {
+    n += 1 + varintSize(m.id);
+  }
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.sequence !== 0) {
+    n += 1 + varintSize(m.sequence);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  return n;
+}
+
+export function encodeTimeline(m: Timeline, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.id, into, at);
+  }
+  if (m.epoch !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.term, into, at);
+  }
+  if (m.index !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.sequence !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.sequence, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.revision, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeTimelineToBytes(m: Timeline): Uint8Array {
+  const into = new Uint8Array(sizeTimeline(m));
+  encodeTimeline(m, into, 0);
+  return into;
+}
+
+/** federationpb.Point */
+export interface Point {
+  epoch: number;
+  epochId: number;
+  timeline: number;
+  index: number;
+  sequence: number;
+  released: number;
+}
+
+export function createPoint(): Point {
+  return {
+    epoch: 0,
+    epochId: 0,
+    timeline: 0,
+    index: 0,
+    sequence: 0,
+    released: 0,
+  };
+}
+
+export function decodePoint(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Point {
+  const m = createPoint();
+  const c = new Cursor(bytes, start, end);
+  mergePoint(m, c);
+  return m;
+}
+
+export function mergePoint(m: Point, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.epoch = readUint(c);
+        break;
+      case 16:
+        m.epochId = readUint(c);
+        break;
+      case 24:
+        m.timeline = readUint(c);
+        break;
+      case 32:
+        m.index = readUint(c);
+        break;
+      case 40:
+        m.sequence = readUint(c);
+        break;
+      case 48:
+        m.released = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePoint(m: Point): number {
+  let n = 0;
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.epochId !== 0) {
+    n += 1 + varintSize(m.epochId);
+  }
+  if (m.timeline !== 0) {
+    n += 1 + varintSize(m.timeline);
+  }
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.sequence !== 0) {
+    n += 1 + varintSize(m.sequence);
+  }
+  if (m.released !== 0) {
+    n += 1 + varintSize(m.released);
+  }
+  return n;
+}
+
+export function encodePoint(m: Point, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.epoch !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.epochId !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.epochId, into, at);
+  }
+  if (m.timeline !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.timeline, into, at);
+  }
+  if (m.index !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.sequence !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.sequence, into, at);
+  }
+  if (m.released !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.released, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePointToBytes(m: Point): Uint8Array {
+  const into = new Uint8Array(sizePoint(m));
+  encodePoint(m, into, 0);
+  return into;
+}
+
+/** federationpb.Claim */
+export interface Claim {
+  lineage: number;
+  name: string;
+  point: Point | undefined;
+  addressee: Addressee | undefined;
+  wasRefused: boolean;
+}
+
+export function createClaim(): Claim {
+  return {
+    lineage: 0,
+    name: "",
+    point: undefined,
+    addressee: undefined,
+    wasRefused: false,
+  };
+}
+
+export function decodeClaim(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Claim {
+  const m = createClaim();
+  const c = new Cursor(bytes, start, end);
+  mergeClaim(m, c);
+  return m;
+}
+
+export function mergeClaim(m: Claim, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.lineage = readUint(c);
+        break;
+      case 18:
+        m.name = readString(c);
+        break;
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = (m.point ??= createPoint());
+        mergePoint(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = (m.addressee ??= createAddressee());
+        mergeAddressee(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 40:
+        m.wasRefused = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeClaim(m: Claim): number {
+  let n = 0;
+  if (m.lineage !== 0) {
+    n += 1 + varintSize(m.lineage);
+  }
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.point !== undefined) {
+    n += 1 + delimitedSize(sizePoint(m.point));
+  }
+  if (m.addressee !== undefined) {
+    n += 1 + delimitedSize(sizeAddressee(m.addressee));
+  }
+  if (m.wasRefused) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeClaim(m: Claim, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.lineage !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.lineage, into, at);
+  }
+  if (m.name.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.name, into, at);
+  }
+  if (m.point !== undefined) {
+    into[at++] = 26;
+    at = writeVarint(sizePoint(m.point), into, at);
+    at = encodePoint(m.point, into, at);
+  }
+  if (m.addressee !== undefined) {
+    into[at++] = 34;
+    at = writeVarint(sizeAddressee(m.addressee), into, at);
+    at = encodeAddressee(m.addressee, into, at);
+  }
+  if (m.wasRefused) {
+    into[at++] = 40;
+    into[at++] = m.wasRefused ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeClaimToBytes(m: Claim): Uint8Array {
+  const into = new Uint8Array(sizeClaim(m));
+  encodeClaim(m, into, 0);
+  return into;
+}
+
+/** federationpb.Addressee */
+export interface Addressee {
+  name: string;
+  isAdvertised: boolean;
+  otherUrls: string[];
+}
+
+export function createAddressee(): Addressee {
+  return {
+    name: "",
+    isAdvertised: false,
+    otherUrls: [],
+  };
+}
+
+export function decodeAddressee(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Addressee {
+  const m = createAddressee();
+  const c = new Cursor(bytes, start, end);
+  mergeAddressee(m, c);
+  return m;
+}
+
+export function mergeAddressee(m: Addressee, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.name = readString(c);
+        break;
+      case 16:
+        m.isAdvertised = readBool(c);
+        break;
+      case 26:
+        m.otherUrls.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeAddressee(m: Addressee): number {
+  let n = 0;
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.isAdvertised) {
+    n += 1 + 1;
+  }
+  for (const v of m.otherUrls) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodeAddressee(m: Addressee, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.name.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.name, into, at);
+  }
+  if (m.isAdvertised) {
+    into[at++] = 16;
+    into[at++] = m.isAdvertised ? 1 : 0;
+  }
+  for (const v of m.otherUrls) {
+    into[at++] = 26;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeAddresseeToBytes(m: Addressee): Uint8Array {
+  const into = new Uint8Array(sizeAddressee(m));
+  encodeAddressee(m, into, 0);
+  return into;
+}
+
+/** federationpb.Fence */
+export interface Fence {
+  reason: string;
+  lineage: number;
+  urls: string[];
+}
+
+export function createFence(): Fence {
+  return {
+    reason: "",
+    lineage: 0,
+    urls: [],
+  };
+}
+
+export function decodeFence(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Fence {
+  const m = createFence();
+  const c = new Cursor(bytes, start, end);
+  mergeFence(m, c);
+  return m;
+}
+
+export function mergeFence(m: Fence, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.reason = readString(c);
+        break;
+      case 16:
+        m.lineage = readUint(c);
+        break;
+      case 26:
+        m.urls.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeFence(m: Fence): number {
+  let n = 0;
+  if (m.reason.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.reason));
+  }
+  if (m.lineage !== 0) {
+    n += 1 + varintSize(m.lineage);
+  }
+  for (const v of m.urls) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodeFence(m: Fence, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.reason.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.reason, into, at);
+  }
+  if (m.lineage !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.lineage, into, at);
+  }
+  for (const v of m.urls) {
+    into[at++] = 26;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeFenceToBytes(m: Fence): Uint8Array {
+  const into = new Uint8Array(sizeFence(m));
+  encodeFence(m, into, 0);
   return into;
 }
 
@@ -325,6 +889,8 @@ export interface Shared {
   witness: Witness | undefined;
   witnessRetiring: boolean;
   generation: number;
+  timelines: Timeline[];
+  digest: number;
 }
 
 export function createShared(): Shared {
@@ -344,6 +910,8 @@ export function createShared(): Shared {
     witness: undefined,
     witnessRetiring: false,
     generation: 0,
+    timelines: [],
+    digest: 0,
   };
 }
 
@@ -425,6 +993,17 @@ export function mergeShared(m: Shared, c: Cursor): void {
       case 120:
         m.generation = readUint(c);
         break;
+      case 130: {
+        const outer = enter(c, readUint(c));
+        const value = createTimeline();
+        m.timelines.push(value);
+        mergeTimeline(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 136:
+        m.digest = readUint32(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -477,6 +1056,12 @@ export function sizeShared(m: Shared): number {
   }
   if (m.generation !== 0) {
     n += 1 + varintSize(m.generation);
+  }
+  for (const v of m.timelines) {
+    n += 2 + delimitedSize(sizeTimeline(v));
+  }
+  if (m.digest !== 0) {
+    n += 2 + varintSize(m.digest);
   }
   return n;
 }
@@ -547,6 +1132,17 @@ export function encodeShared(m: Shared, into: Uint8Array, start: number): number
     into[at++] = 120;
     at = writeVarint(m.generation, into, at);
   }
+  for (const v of m.timelines) {
+    into[at++] = 130;
+    into[at++] = 1;
+    at = writeVarint(sizeTimeline(v), into, at);
+    at = encodeTimeline(v, into, at);
+  }
+  if (m.digest !== 0) {
+    into[at++] = 136;
+    into[at++] = 1;
+    at = writeVarint(m.digest, into, at);
+  }
   return finish(into, at);
 }
 
@@ -564,6 +1160,7 @@ export interface Stored {
   cursor: Position | undefined;
   hints: string[];
   seed: Seed | undefined;
+  fence: Fence | undefined;
 }
 
 export function createStored(): Stored {
@@ -574,6 +1171,7 @@ export function createStored(): Stored {
     cursor: undefined,
     hints: [],
     seed: undefined,
+    fence: undefined,
   };
 }
 
@@ -622,6 +1220,13 @@ export function mergeStored(m: Stored, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 58: {
+        const outer = enter(c, readUint(c));
+        const value = (m.fence ??= createFence());
+        mergeFence(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -647,6 +1252,9 @@ export function sizeStored(m: Stored): number {
   }
   if (m.seed !== undefined) {
     n += 1 + delimitedSize(sizeSeed(m.seed));
+  }
+  if (m.fence !== undefined) {
+    n += 1 + delimitedSize(sizeFence(m.fence));
   }
   return n;
 }
@@ -679,6 +1287,11 @@ export function encodeStored(m: Stored, into: Uint8Array, start: number): number
     into[at++] = 50;
     at = writeVarint(sizeSeed(m.seed), into, at);
     at = encodeSeed(m.seed, into, at);
+  }
+  if (m.fence !== undefined) {
+    into[at++] = 58;
+    at = writeVarint(sizeFence(m.fence), into, at);
+    at = encodeFence(m.fence, into, at);
   }
   return finish(into, at);
 }
@@ -790,6 +1403,7 @@ export type ControlChange =
   | { case: "configure"; value: ConfigureRequest }
   | { case: "step"; value: Step }
   | { case: "end"; value: End }
+  | { case: "fence"; value: Fence }
   | undefined;
 
 /** federationpb.Control */
@@ -966,6 +1580,17 @@ export function mergeControl(m: Control, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 122: {
+        const outer = enter(c, readUint(c));
+        let o = m.change;
+        if (o?.case !== "fence") {
+          m.change = o = { case: "fence", value: createFence() };
+        }
+        const value = o.value;
+        mergeFence(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1030,6 +1655,10 @@ export function sizeControl(m: Control): number {
       }
       case "end": {
         n += 1 + delimitedSize(sizeEnd(o0.value));
+        break;
+      }
+      case "fence": {
+        n += 1 + delimitedSize(sizeFence(o0.value));
         break;
       }
     }
@@ -1124,6 +1753,12 @@ export function encodeControl(m: Control, into: Uint8Array, start: number): numb
         at = encodeEnd(o0.value, into, at);
         break;
       }
+      case "fence": {
+        into[at++] = 122;
+        at = writeVarint(sizeFence(o0.value), into, at);
+        at = encodeFence(o0.value, into, at);
+        break;
+      }
     }
   }
   return finish(into, at);
@@ -1140,6 +1775,8 @@ export interface Init {
   site: Site | undefined;
   lineage: number;
   ttlMinSeconds: number;
+  epochId: number;
+  fence: Fence | undefined;
 }
 
 export function createInit(): Init {
@@ -1147,6 +1784,8 @@ export function createInit(): Init {
     site: undefined,
     lineage: 0,
     ttlMinSeconds: 0,
+    epochId: 0,
+    fence: undefined,
   };
 }
 
@@ -1178,6 +1817,16 @@ export function mergeInit(m: Init, c: Cursor): void {
       case 24:
         m.ttlMinSeconds = readInt(c);
         break;
+      case 32:
+        m.epochId = readUint(c);
+        break;
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = (m.fence ??= createFence());
+        mergeFence(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1194,6 +1843,12 @@ export function sizeInit(m: Init): number {
   }
   if (m.ttlMinSeconds !== 0) {
     n += 1 + varintSize(m.ttlMinSeconds);
+  }
+  if (m.epochId !== 0) {
+    n += 1 + varintSize(m.epochId);
+  }
+  if (m.fence !== undefined) {
+    n += 1 + delimitedSize(sizeFence(m.fence));
   }
   return n;
 }
@@ -1212,6 +1867,15 @@ export function encodeInit(m: Init, into: Uint8Array, start: number): number {
   if (m.ttlMinSeconds !== 0) {
     into[at++] = 24;
     at = writeVarint(m.ttlMinSeconds, into, at);
+  }
+  if (m.epochId !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.epochId, into, at);
+  }
+  if (m.fence !== undefined) {
+    into[at++] = 42;
+    at = writeVarint(sizeFence(m.fence), into, at);
+    at = encodeFence(m.fence, into, at);
   }
   return finish(into, at);
 }
@@ -1722,6 +2386,7 @@ export interface Request {
   epoch: number;
   primary: number;
   request: RequestRequest;
+  claim: Claim | undefined;
 }
 
 export function createRequest(): Request {
@@ -1730,6 +2395,7 @@ export function createRequest(): Request {
     epoch: 0,
     primary: 0,
     request: undefined,
+    claim: undefined,
   };
 }
 
@@ -1802,6 +2468,13 @@ export function mergeRequest(m: Request, c: Cursor): void {
       case 80:
         m.request = { case: "timeToLive", value: readInt64(c) };
         break;
+      case 90: {
+        const outer = enter(c, readUint(c));
+        const value = (m.claim ??= createClaim());
+        mergeClaim(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1851,6 +2524,9 @@ export function sizeRequest(m: Request): number {
         break;
       }
     }
+  }
+  if (m.claim !== undefined) {
+    n += 1 + delimitedSize(sizeClaim(m.claim));
   }
   return n;
 }
@@ -1911,6 +2587,11 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
         break;
       }
     }
+  }
+  if (m.claim !== undefined) {
+    into[at++] = 90;
+    at = writeVarint(sizeClaim(m.claim), into, at);
+    at = encodeClaim(m.claim, into, at);
   }
   return finish(into, at);
 }
@@ -2132,6 +2813,12 @@ export interface View {
   revision: number;
   primaryUrls: string[];
   isHandingOver: boolean;
+  claim: Claim | undefined;
+  isFenced: boolean;
+  problem: string;
+  refusal: Reason | undefined;
+  isDiskShort: boolean;
+  generation: number;
 }
 
 export function createView(): View {
@@ -2146,6 +2833,12 @@ export function createView(): View {
     revision: 0,
     primaryUrls: [],
     isHandingOver: false,
+    claim: undefined,
+    isFenced: false,
+    problem: "",
+    refusal: undefined,
+    isDiskShort: false,
+    generation: 0,
   };
 }
 
@@ -2198,6 +2891,32 @@ export function mergeView(m: View, c: Cursor): void {
       case 80:
         m.isHandingOver = readBool(c);
         break;
+      case 90: {
+        const outer = enter(c, readUint(c));
+        const value = (m.claim ??= createClaim());
+        mergeClaim(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 96:
+        m.isFenced = readBool(c);
+        break;
+      case 106:
+        m.problem = readString(c);
+        break;
+      case 114: {
+        const outer = enter(c, readUint(c));
+        const value = (m.refusal ??= createReason());
+        mergeReason(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 120:
+        m.isDiskShort = readBool(c);
+        break;
+      case 128:
+        m.generation = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2235,6 +2954,24 @@ export function sizeView(m: View): number {
   }
   if (m.isHandingOver) {
     n += 1 + 1;
+  }
+  if (m.claim !== undefined) {
+    n += 1 + delimitedSize(sizeClaim(m.claim));
+  }
+  if (m.isFenced) {
+    n += 1 + 1;
+  }
+  if (m.problem.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.problem));
+  }
+  if (m.refusal !== undefined) {
+    n += 1 + delimitedSize(sizeReason(m.refusal));
+  }
+  if (m.isDiskShort) {
+    n += 1 + 1;
+  }
+  if (m.generation !== 0) {
+    n += 2 + varintSize(m.generation);
   }
   return n;
 }
@@ -2282,11 +3019,120 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 80;
     into[at++] = m.isHandingOver ? 1 : 0;
   }
+  if (m.claim !== undefined) {
+    into[at++] = 90;
+    at = writeVarint(sizeClaim(m.claim), into, at);
+    at = encodeClaim(m.claim, into, at);
+  }
+  if (m.isFenced) {
+    into[at++] = 96;
+    into[at++] = m.isFenced ? 1 : 0;
+  }
+  if (m.problem.length !== 0) {
+    into[at++] = 106;
+    at = writeText(m.problem, into, at);
+  }
+  if (m.refusal !== undefined) {
+    into[at++] = 114;
+    at = writeVarint(sizeReason(m.refusal), into, at);
+    at = encodeReason(m.refusal, into, at);
+  }
+  if (m.isDiskShort) {
+    into[at++] = 120;
+    into[at++] = m.isDiskShort ? 1 : 0;
+  }
+  if (m.generation !== 0) {
+    into[at++] = 128;
+    into[at++] = 1;
+    at = writeVarint(m.generation, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeViewToBytes(m: View): Uint8Array {
   const into = new Uint8Array(sizeView(m));
   encodeView(m, into, 0);
+  return into;
+}
+
+/** federationpb.Reason */
+export interface Reason {
+  name: string;
+  message: string;
+  refusesReads: boolean;
+}
+
+export function createReason(): Reason {
+  return {
+    name: "",
+    message: "",
+    refusesReads: false,
+  };
+}
+
+export function decodeReason(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Reason {
+  const m = createReason();
+  const c = new Cursor(bytes, start, end);
+  mergeReason(m, c);
+  return m;
+}
+
+export function mergeReason(m: Reason, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.name = readString(c);
+        break;
+      case 18:
+        m.message = readString(c);
+        break;
+      case 24:
+        m.refusesReads = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeReason(m: Reason): number {
+  let n = 0;
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.message.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.message));
+  }
+  if (m.refusesReads) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeReason(m: Reason, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.name.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.name, into, at);
+  }
+  if (m.message.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.message, into, at);
+  }
+  if (m.refusesReads) {
+    into[at++] = 24;
+    into[at++] = m.refusesReads ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeReasonToBytes(m: Reason): Uint8Array {
+  const into = new Uint8Array(sizeReason(m));
+  encodeReason(m, into, 0);
   return into;
 }

@@ -4,13 +4,14 @@ import * as pb from "../../proto/gen/skeinpb.ts";
 import { rangeProblem } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { readReport } from "./divergence.ts";
-import type { PrimaryDuties } from "./duties.ts";
+import { founding, type PrimaryDuties } from "./duties.ts";
+import type { Fencing } from "./fencing.ts";
 import { explain, type Links } from "./links.ts";
 import { CallError, urlProblem } from "./remote.ts";
 import { configurationProblem, findSite, nameOf, removalProblem, unknownSite } from "./shared.ts";
 import { type Change, REVISION_BUMP } from "./state.ts";
 import type { Plan, Takeover } from "./takeover.ts";
-import { Witness } from "./witness.ts";
+import { WitnessSetup } from "./witness-setup.ts";
 
 /** With the grace period and an election, a standby then takes over within 15 s. */
 const WITNESS_TTL_DEFAULT_S = 8;
@@ -26,6 +27,7 @@ export interface AdminServiceOptions {
   readonly links: Links;
   readonly duties: PrimaryDuties;
   readonly takeover: Takeover;
+  readonly fencing: Fencing;
   readonly status: () => pb.FederationStatus;
 }
 
@@ -41,7 +43,7 @@ export class AdminService {
   readonly #options: AdminServiceOptions;
   readonly #waits = new Set<Wait>();
   /** Witnesses that are being tried. */
-  readonly #probes = new Set<Witness>();
+  readonly #setups = new Set<WitnessSetup>();
 
   constructor(context: Context, options: AdminServiceOptions) {
     this.#context = context;
@@ -54,7 +56,7 @@ export class AdminService {
     if (method === "Divergence") return this.#divergence(request as pb.DivergenceRequest, reply);
     afterLocalRead((isCurrent) => {
       if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
-      else if (state.shared === undefined) reply("this cluster has no data of a federation yet");
+      else if (state.shared === undefined) this.#withoutState(method, request, reply);
       else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);
       else if (method === "Rejoin") this.#rejoin(request as pb.RejoinRequest, reply);
       else if (method === "Switchover") this.#switchover(request as pb.ClusterName, reply);
@@ -73,7 +75,41 @@ export class AdminService {
   }
 
   stop(): void {
-    for (const witness of this.#probes) witness.close();
+    for (const setup of this.#setups) setup.close();
+  }
+
+  /** A cluster that has lost its federation's state can only rejoin it, or give it up. */
+  #withoutState(method: string, request: unknown, reply: Reply): void {
+    const { fence } = this.#options.fencing;
+    if (fence === undefined) return reply("this cluster has no data of a federation yet");
+    if (this.#context.state.stored === null)
+      return reply("start all members of this cluster first");
+    if (method === "Rejoin") {
+      const { endpoints } = request as pb.RejoinRequest;
+      return this.#rejoin({ endpoints: endpoints.length > 0 ? endpoints : fence.urls }, reply);
+    }
+    const { force, dryRun } = request as pb.PromoteRequest;
+    if (method === "Promote" && force) this.#beginFederation(dryRun, reply);
+    else reply(fence.reason);
+  }
+
+  #beginFederation(isDryRun: boolean, reply: Reply): void {
+    const { state, replica, propose } = this.#context;
+    const response = pb.encodePromoteResponseToBytes({
+      ...pb.createPromoteResponse(),
+      header: this.#options.status().header,
+      epoch: 1,
+      revision: replica.store.currentRevision,
+      behindMs: -1,
+      warnings: [
+        "This cluster begins a new federation with the keys and users that it has now.",
+        "The clusters of the old federation keep their data, and do not follow it. Stop them first.",
+      ],
+    });
+    if (isDryRun) return reply(response);
+    propose(founding(this.#context, state.stored!.id), () =>
+      reply(state.isPrimary ? response : "the promotion timed out; see the status"),
+    );
   }
 
   #replyStatus(reply: Reply): void {
@@ -119,14 +155,13 @@ export class AdminService {
     if (problem !== null) return reply(problem);
     const apply = (): void => this.#change({ case: "configure", value: request }, reply);
     if (change?.case !== "witness" || change.value.endpoints.length === 0) return apply();
-    // A witness that does not work would stop the primary.
-    const witness = new Witness(this.#context, state.shared!.lineage, change.value.endpoints);
-    this.#probes.add(witness);
-    witness.probe((failure) => {
-      this.#probes.delete(witness);
-      witness.close();
+    const setup = new WitnessSetup(this.#context, change.value.endpoints);
+    this.#setups.add(setup);
+    setup.run((failure) => {
+      this.#setups.delete(setup);
+      setup.close();
       if (failure === null) apply();
-      else reply(`${failure}; check its endpoints and the --witness flags of all members`);
+      else reply(failure);
     });
   }
 
@@ -211,12 +246,19 @@ export class AdminService {
     const age = behindMs < 0 ? "" : ` This cluster last had all of them ${behindMs} ms ago.`;
     const isSynchronous =
       shared.waitsFor === state.stored!.id && shared.state === pb.SynchronousState.ACTIVE;
+    const { ahead, highestEpoch, fence } = this.#options.fencing;
+    const lacksEpoch = highestEpoch > state.epoch!.number;
     const warnings = [
+      fence !== undefined && "This cluster is fenced: another one has writes that it lacks.",
+      lacksEpoch && `Another cluster has epoch ${highestEpoch}, whose writes this one lacks.`,
+      ahead !== undefined && `This cluster lacks acknowledged writes that ${ahead} has.`,
       !lossless &&
         `Writes after revision ${revision} may be lost, also to locks and permissions.${age}`,
       !lossless &&
         isSynchronous &&
-        "It is the synchronous standby, so none is lost unless it was dropped.",
+        ahead === undefined &&
+        !lacksEpoch &&
+        "It is the synchronous standby, so none is lost unless it was dropped or rolled back.",
       !lossless &&
         `The revision jumps by ${REVISION_BUMP} or more and is compacted, so clients list again.`,
       !fenced && `Stop ${primary} first: it serves until it hears of the new epoch.`,

@@ -8,6 +8,7 @@ import type { ConfigureRequest } from "../../proto/gen/skeinpb.ts";
 import { EntryType } from "../../raft/types.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { Refusal } from "../../rpc/refusal.ts";
 import { ForwardedProposals } from "../../service/propose/forwarded.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
 import { ANONYMOUS } from "../../state/auth/auth-store.ts";
@@ -29,9 +30,11 @@ const UNCHECKED_AT_APPLY: ReadonlySet<number> = new Set([
   RequestField.leaseGrant,
 ]);
 
-const PRIMARY_DISK_FULL: WireError = {
-  code: WIRE_ERRORS.diskFull.code,
-  message: "skein: the primary's disk is almost full; free space on its members",
+/** Why a standby refuses writes that add data, although its own disk has room. */
+export const PRIMARY_DISK_FULL: Refusal = {
+  name: "PRIMARY_DISK_FULL",
+  message: "the primary's disk is almost full; free space on its members",
+  refusesReads: false,
 };
 
 /** Why a standby's request is malformed, or null. Such an entry would stop all clusters. */
@@ -96,7 +99,9 @@ export function refusalOf(
   const needsUser = authStore.isEnabled && UNCHECKED_AT_APPLY.has(requestFieldOf(data));
   if (!isDiskShort && !needsUser) return null;
   const { header: user = ANONYMOUS, request } = decodeInternalRaftRequest(data, 0, data.length);
-  if (isDiskShort && requestCost(request!) > 0) return PRIMARY_DISK_FULL;
+  if (isDiskShort && requestCost(request!) > 0) {
+    return { code: WIRE_ERRORS.diskFull.code, message: `skein: ${PRIMARY_DISK_FULL.message}` };
+  }
   if (!needsUser) return null;
   const isRead = request!.case === "alarm" && request!.value.action === AlarmRequestAlarmAction.GET;
   const { authorizer, access } = service.context;

@@ -31,10 +31,17 @@ export interface Context {
   afterLocalRead(done: (isCurrent: boolean) => void): void;
   /** True if this member may now answer for the primary: writes, reads and lease renewals. */
   mayServe(): boolean;
+  /** True if this cluster is a standby, or is meant to become one. */
+  isStandby(): boolean;
   /** This cluster as the others should know it. */
   ownSite(): Site;
   /** Has `update` of all parts called soon, outside of apply. */
   wake(): void;
+}
+
+/** True if the member has a leader, and has applied all that earlier leaders have committed. */
+export function hasAppliedTerm({ group }: Replica): boolean {
+  return group.leader !== 0n && group.appliedTerm === group.term;
 }
 
 /** A random id from 1 to 2^53 - 1. */

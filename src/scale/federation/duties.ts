@@ -1,13 +1,22 @@
 /** The control entries that a cluster proposes by itself. */
 import { FEDERATION } from "../../proto/features.ts";
-import type { Progress, Shared, Step } from "../../proto/gen/federationpb.ts";
+import {
+  createInit,
+  createSite,
+  type Fence,
+  type Progress,
+  type Shared,
+  type Step,
+} from "../../proto/gen/federationpb.ts";
 import { encodeSettingsChangeToBytes, SynchronousState } from "../../proto/gen/skeinpb.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
 import { pollMembers } from "../../service/settings/member-reports.ts";
-import { type Context, newId, Problem } from "./context.ts";
-import type { Links } from "./links.ts";
-import { findSite } from "./shared.ts";
+import { ttlMinSeconds } from "../../state/lease/limits.ts";
+import { type Context, hasAppliedTerm, newId, Problem } from "./context.ts";
+import type { Fencing } from "./fencing.ts";
+import { findSite, wantedStandby } from "./shared.ts";
 import type { Change } from "./state.ts";
+import { hasData } from "./store-effects.ts";
 import type { WitnessLease } from "./witness-lease.ts";
 
 /** A standby reports every second. After this time without a report it is not connected. */
@@ -25,25 +34,33 @@ export interface Report {
   readonly revision: number;
 }
 
-/** Invariant: writes stop waiting for a standby only after the witness no longer counts on it. */
+/**
+ * Invariant: writes stop waiting for a standby only after the witness no longer counts on it.
+ * Invariant: in synchronous mode they then wait for the next standby, unless the operator's time
+ * limit has run out.
+ */
 export class PrimaryDuties {
   /** By site. */
   readonly reports = new Map<number, Report>();
   readonly #context: Context;
-  readonly #links: Links;
+  readonly #fencing: Fencing;
   readonly #lease: WitnessLease;
   #isBusy = false;
   /** Silence counts only while this member leads, as a report needs a leader. */
   #ledSinceMs = 0;
+  /** The standby that writes waited for at the last tick. A new one gets the full time limit. */
+  #awaited = 0;
 
-  constructor(context: Context, links: Links, lease: WitnessLease) {
+  constructor(context: Context, fencing: Fencing, lease: WitnessLease) {
     this.#context = context;
-    this.#links = links;
+    this.#fencing = fencing;
     this.#lease = lease;
   }
 
   progressed({ site, revision, lagMs }: Progress): void {
     const { state, replica, now } = this.#context;
+    // A report in the WAL says nothing about the present.
+    if (!hasAppliedTerm(replica)) return;
     const lagRevisions = Math.max(0, replica.store.currentRevision - revision);
     this.reports.set(site, {
       epoch: state.epoch!.number,
@@ -66,12 +83,15 @@ export class PrimaryDuties {
   tick(): void {
     const { state, replica, now, propose } = this.#context;
     const isLeading = state.isPrimary && replica.group.isLeader;
-    if (!isLeading) this.#ledSinceMs = now();
+    const awaited = state.shared?.waitsFor ?? 0;
+    if (!isLeading || (awaited !== 0 && awaited !== this.#awaited)) this.#ledSinceMs = now();
+    this.#awaited = awaited;
     if (!state.isPrimary || this.#isBusy) return;
     // Any member may be the first to hear of a newer epoch.
-    const isFenced = this.#links.highestEpoch > state.epoch!.number;
-    const duty = isLeading ? this.#next(state.shared!) : null;
-    const change = isFenced ? ({ case: "end", value: { successor: 0 } } as const) : duty;
+    const { highestEpoch, fence } = this.#fencing;
+    const isSuperseded = highestEpoch > state.epoch!.number;
+    const duty = isLeading && fence === undefined ? this.#next(state.shared!) : null;
+    const change = isSuperseded ? ({ case: "end", value: { successor: 0 } } as const) : duty;
     if (change === null) return;
     this.#isBusy = true;
     propose(change, () => void (this.#isBusy = false));
@@ -88,12 +108,16 @@ export class PrimaryDuties {
   }
 
   #nextStep(shared: Shared): Partial<Step> | null {
-    const { state, waitsFor, mode, witnessRetiring } = shared;
+    const { state, waitsFor, witnessRetiring } = shared;
     const { isRecorded } = this.#lease;
-    const wanted = findSite(shared, mode?.standby ?? "")?.id ?? 0;
+    const wanted = wantedStandby(shared);
     if (witnessRetiring && isRecorded) return { removesWitness: true };
-    if (state === SynchronousState.LEAVING)
-      return isRecorded ? { state: SynchronousState.OFF } : null;
+    if (state === SynchronousState.LEAVING) {
+      if (!isRecorded) return null;
+      const isOff = wanted === 0 || (wanted === waitsFor && this.#isSilent(wanted, shared));
+      if (isOff) return { state: SynchronousState.OFF };
+      return { state: SynchronousState.JOINING, waitsFor: wanted };
+    }
     if (state === SynchronousState.OFF) {
       const isReady = wanted !== 0 && this.isCaughtUp(wanted) && !this.#isSilent(wanted, shared);
       return isReady ? { state: SynchronousState.JOINING, waitsFor: wanted } : null;
@@ -109,7 +133,19 @@ export class PrimaryDuties {
   }
 }
 
-/** Makes a new cluster with `--standby-of` a standby: enables the feature, and takes an id. */
+/** The entry that makes this cluster, as the site `id`, the primary of a new federation. */
+export function founding({ platform, config, ownSite }: Context, id: number): Change {
+  const value = {
+    site: { ...ownSite(), id },
+    lineage: newId(platform),
+    epochId: newId(platform),
+    ttlMinSeconds: ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs),
+    fence: undefined,
+  };
+  return { case: "init", value };
+}
+
+/** Makes a cluster with `--standby-of` or a fence a standby: enables the feature, takes an id. */
 export class Enrolment {
   readonly problem: Problem;
   readonly #context: Context;
@@ -120,16 +156,20 @@ export class Enrolment {
     this.problem = new Problem(context, "cannot become a standby yet");
   }
 
-  /** Call on each tick while the cluster is no standby yet. */
-  tick(): void {
-    const { platform, replica, now, timeoutMs, propose, ownSite } = this.#context;
+  /** Call on each tick until the first seed. `wantsPrimary`: `--standby-of` is in effect. */
+  tick(fence: Fence | undefined, wantsPrimary: boolean): void {
+    const { platform, replica, state, now, timeoutMs, propose, ownSite } = this.#context;
+    // For an empty cluster, the flag says the same as the command `rejoin`.
+    const rejoins = fence !== undefined && wantsPrimary && !hasData(replica);
+    if (state.stored !== null && !rejoins) return;
     const { membership, group, service, start } = replica;
     if (now() < this.#dueMs || group.leader === 0n) return;
     this.#dueMs = now() + 2 * timeoutMs;
     const end = (): void => void (this.#dueMs = 0);
+    if (state.stored !== null) return void propose({ case: "hints", value: createSite() }, end);
     if (membership.features.includes(FEDERATION)) {
       const site = { ...ownSite(), id: newId(platform) };
-      return void propose({ case: "init", value: { site, lineage: 0, ttlMinSeconds: 0 } }, end);
+      return void propose({ case: "init", value: { ...createInit(), site, fence } }, end);
     }
     pollMembers(platform, start.memberId, membership, (members) => {
       const lacking = members.find(({ capabilities }) => !capabilities.includes(FEDERATION));

@@ -15,19 +15,21 @@ import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { Consensus } from "../../service/consensus.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
 import { AdminService, type Reply } from "./admin-service.ts";
-import { controlProblem } from "./admission.ts";
-import type { Context } from "./context.ts";
+import { controlProblem, PRIMARY_DISK_FULL } from "./admission.ts";
+import { type Context, hasAppliedTerm } from "./context.ts";
 import { listReports } from "./divergence.ts";
 import { Enrolment, PrimaryDuties } from "./duties.ts";
-import { kindOf, requestIdOf } from "./entries.ts";
+import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
+import { Fencing } from "./fencing.ts";
 import { Follower } from "./follower.ts";
 import { Installer } from "./install.ts";
 import { FederatedKeeper, LessorDuty } from "./leases.ts";
-import { Links } from "./links.ts";
+import { HELLO_INTERVAL_MS, Links } from "./links.ts";
 import { Outbox } from "./outbox.ts";
 import { PeerService } from "./peer-service.ts";
 import { FederatedReads } from "./reads.ts";
-import { readLeft, writeLeft } from "./records.ts";
+import { leaveLineage, readLeft, writeLeft } from "./records.ts";
+import { Refusals } from "./refusals.ts";
 import { adjustStores, hasData, storeEffects } from "./store-effects.ts";
 import { nameOf } from "./shared.ts";
 import { type Change, FederatedState, isEnd } from "./state.ts";
@@ -38,15 +40,8 @@ import { CurrentWitness } from "./witness.ts";
 
 /** Only retries and time-outs wait for a tick. */
 const TICK_MS = 100;
-/** After this time without a primary, clients that require a leader are sent elsewhere. */
-const CUT_OFF_MS = 10_000;
-
-/** An unseeded standby has no users yet, so it would serve anybody. */
-const UNSEEDED: WireError = {
-  code: Code.unavailable,
-  message: "skein: this standby has no data yet; see skeinctl federation status",
-};
-const ALLOWED_UNSEEDED = /^grpc\.health|\/Status$|\/MemberList$|\/Peer$/u;
+/** How long a cluster that may have lost its state waits for the hello of one that remembers it. */
+const LISTEN_MS = 1.5 * HELLO_INTERVAL_MS;
 
 /** A member's part of a federation. It lives as long as its replica. */
 export class Federation implements ReplicaFederation {
@@ -55,6 +50,8 @@ export class Federation implements ReplicaFederation {
   readonly keeper: FederatedKeeper;
   readonly #options: ReplicaOptions;
   readonly #context: Context;
+  readonly #fencing: Fencing;
+  readonly #refusals: Refusals;
   readonly #links: Links;
   readonly #witness: CurrentWitness;
   readonly #lease: WitnessLease;
@@ -72,10 +69,10 @@ export class Federation implements ReplicaFederation {
   #isEnabled: boolean;
   /** `--standby-of` is set, and the cluster has never left a federation. */
   #wantsPrimary = false;
-  /** False after a restart until the other clusters were asked for a newer epoch. */
+  /** False after a start, until the other clusters have had their chance to fence this one. */
   #hasAsked: boolean;
-  /** When this member could last serve writes. */
-  #servedMs: number;
+  /** When this member first had a leader and had applied its log. */
+  #caughtUpMs: number | null = null;
   #loggedRole = "";
   /** What `#isEnding` found, and for which state of the log. */
   #ending = { lastIndex: 0, appliedIndex: 0, isFound: false };
@@ -89,23 +86,26 @@ export class Federation implements ReplicaFederation {
     this.router = this.#newState(replica);
     const context = this.#newContext(replica);
     const { consensus: local, leaseKeeper, data } = replica.service.context;
-    const isStandby = (): boolean => this.isStandby;
     this.#context = context;
     this.#isEnabled = replica.membership.features.includes(FEDERATION);
     // A feature that an entry has just enabled has no records, unless a restore left old ones.
     if (this.#isEnabled && replica.federation.isOpening) this.router.load();
     else if (this.#isEnabled) this.router.erase();
     this.#readFlag();
-    this.#hasAsked = !this.router.isPrimary;
-    this.#servedMs = context.now();
+    this.#hasAsked = !replica.federation.isOpening && hasAppliedTerm(replica);
     const refusal = this.#standbyRefusal();
     if (refusal !== null && replica.federation.isOpening) throw refusal;
-    const links = (this.#links = new Links(context));
+    const fencing = (this.#fencing = new Fencing(context, () => this.#wantsPrimary));
+    const links = (this.#links = new Links(context, fencing));
     this.#witness = new CurrentWitness(context);
-    const lease = (this.#lease = new WitnessLease(context, this.#witness, links));
-    const duties = (this.#duties = new PrimaryDuties(context, links, lease));
-    const takeover = (this.#takeover = new Takeover(context, this.#witness, links));
-    const outbox = (this.#outbox = new Outbox(context, links, local));
+    const lease = (this.#lease = new WitnessLease(context, this.#witness, fencing));
+    const duties = (this.#duties = new PrimaryDuties(context, fencing, lease));
+    const takeover = (this.#takeover = new Takeover(context, this.#witness, links, fencing));
+    const problem = (): string => this.#problem();
+    const hasAsked = (): boolean => this.#hasAsked;
+    const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
+    this.#refusals = refusals;
+    const outbox = (this.#outbox = new Outbox(context, links, local, refusals));
     this.#enrolment = new Enrolment(context);
     this.#reads = new FederatedReads(context, links, data.reads);
     this.#follower = new Follower(context, links);
@@ -113,16 +113,19 @@ export class Federation implements ReplicaFederation {
     this.#lessor = new LessorDuty(context);
     this.keeper = new FederatedKeeper(context, links, leaseKeeper);
     this.consensus = this.#newConsensus(local);
-    const sources = { links, duties, lease, isStandby, problem: () => this.#problem() };
     const startedMs = context.now();
-    this.#status = () => statusOf(context, { ...sources, startedMs });
-    this.#admin = new AdminService(context, {
-      links,
+    this.#status = () => statusOf(context, { links, duties, lease, refusals, problem, startedMs });
+    const status = (): pb.FederationStatus => this.status();
+    this.#admin = new AdminService(context, { links, duties, takeover, fencing, status });
+    const isEnabled = (): boolean => this.#isEnabled;
+    this.#peers = new PeerService(context, {
+      fencing,
+      refusals,
+      outbox,
       duties,
-      takeover,
-      status: () => this.status(),
+      problem,
+      isEnabled,
     });
-    this.#peers = new PeerService(context, { links, outbox, duties, isStandby });
     registerMetrics(
       options.platform.metrics,
       context,
@@ -135,7 +138,7 @@ export class Federation implements ReplicaFederation {
 
   get isStandby(): boolean {
     const { stored, isPrimary } = this.router;
-    return stored === null ? this.#wantsPrimary : !isPrimary;
+    return stored === null ? this.#wantsPrimary || this.#fencing.fence !== undefined : !isPrimary;
   }
 
   start(): void {
@@ -155,7 +158,9 @@ export class Federation implements ReplicaFederation {
     if (features.includes(FEDERATION) === this.#isEnabled) return;
     this.#isEnabled = !this.#isEnabled;
     const { storage, start } = this.#context.replica;
-    if (this.router.stored !== null) writeLeft(storage.backend, start.clusterId);
+    const { stored, shared } = this.router;
+    if (stored !== null) writeLeft(storage.backend, start.clusterId);
+    if (shared !== undefined) leaveLineage(storage.backend, shared.lineage);
     this.router.erase();
     this.#readFlag();
     this.#adjustReplica();
@@ -170,12 +175,13 @@ export class Federation implements ReplicaFederation {
   }
 
   admit({ method }: Call): WireError | null {
-    if (this.router.shared !== undefined || !this.isStandby) return null;
-    return ALLOWED_UNSEEDED.test(method.path) ? null : UNSEEDED;
+    return this.#refusals.admit(method);
   }
 
   refusals(): readonly Refusal[] {
-    return NO_REFUSALS;
+    const { reported } = this.#refusals;
+    if (reported !== null) return [reported];
+    return this.#links.primary?.view!.isDiskShort ? [PRIMARY_DISK_FULL] : NO_REFUSALS;
   }
 
   problemOf(control: Uint8Array): string | null {
@@ -194,7 +200,7 @@ export class Federation implements ReplicaFederation {
         message.startsWith("skein: ") ? message : `skein: ${message}`,
       );
     };
-    if (name !== "Status" && !this.#isEnabled && !this.isStandby)
+    if (name !== "Status" && name !== "Peer" && !this.#isEnabled && !this.isStandby)
       return reply(WIRE_ERRORS.notFederated.message);
     if (name !== "Peer") return this.#admin.handle(name, request, reply);
     const { payload } = request as pb.PeerMessage;
@@ -219,9 +225,22 @@ export class Federation implements ReplicaFederation {
 
   #mayServe(): boolean {
     const { stored, isPrimary, epoch } = this.router;
-    if (stored === null) return !this.isStandby;
-    if (!isPrimary || this.#links.highestEpoch > epoch!.number) return false;
-    return this.router.shared!.witness === undefined ? this.#hasAsked : this.#lease.isHeld;
+    const { fence, highestEpoch } = this.#fencing;
+    if (!this.#hasAsked || fence !== undefined) return false;
+    if (stored === null) return !this.#wantsPrimary;
+    return isPrimary && highestEpoch <= epoch!.number && this.#lease.isHeld;
+  }
+
+  /** Only the applied log says which other clusters there are. */
+  #finishAsking(): void {
+    if (this.#hasAsked || !hasAppliedTerm(this.#context.replica)) return;
+    const nowMs = this.#context.now();
+    this.#caughtUpMs ??= nowMs;
+    this.#links.refresh();
+    const { replica } = this.#context;
+    const listens = !this.#isEnabled && !readLeft(replica.storage.backend, replica.start.clusterId);
+    if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
+    this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
   }
 
   /**
@@ -252,8 +271,8 @@ export class Federation implements ReplicaFederation {
         storage.compact();
       },
       applying: (data) => {
-        if (!this.router.isPrimary || this.#lease.isHeld) return;
-        // The request takes effect, but a primary without its lease does not confirm that.
+        if (!this.router.isPrimary || this.#mayServe()) return;
+        // The request takes effect, but a primary that may not serve does not confirm that.
         const { code, message } = WIRE_ERRORS.timeout;
         const callId = take(data);
         if (callId >= 0) this.#options.dispatcher.sink.finish(callId, code, message);
@@ -261,6 +280,7 @@ export class Federation implements ReplicaFederation {
       refused: (data) => this.#outbox.refused(data),
       progressed: (progress) => this.#duties.progressed(progress),
       changed: (data) => {
+        this.#fencing.changed();
         this.#adjustReplica();
         service.proposer.take(requestIdOf(start.memberId, data));
         this.#wake();
@@ -279,7 +299,11 @@ export class Federation implements ReplicaFederation {
       if (done !== undefined) platform.clock.defer(() => this.#phase !== "stopped" && done(isDone));
     };
     return {
-      ...{ platform, config, replica, state },
+      platform,
+      config,
+      replica,
+      state,
+      isStandby: () => this.isStandby,
       timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
       now: () => platform.clock.monotonicMs(),
       propose: (change, done) => {
@@ -311,12 +335,11 @@ export class Federation implements ReplicaFederation {
   }
 
   #newConsensus(local: Consensus): Consensus {
-    const { now } = this.#context;
     return {
       ...local,
       // The entry that enables the feature on a new standby has no primary to go to.
       propose: (data, hasPriority) =>
-        this.router.stored === null
+        this.router.stored === null && requestFieldOf(data) === RequestField.settingsChange
           ? local.propose(data, hasPriority)
           : this.#outbox.propose(data, hasPriority),
       proposeAsLeader: (data) =>
@@ -327,7 +350,7 @@ export class Federation implements ReplicaFederation {
       readNow: () => local.readNow() && this.#mayServe(),
       ledMs: () =>
         this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY,
-      hasLeader: () => local.hasLeader() && now() - this.#servedMs < CUT_OFF_MS,
+      hasLeader: () => local.hasLeader() && !this.#refusals.isCutOff,
     };
   }
 
@@ -339,14 +362,14 @@ export class Federation implements ReplicaFederation {
 
   #standbyRefusal(): StartError | null {
     const { replica, config } = this.#context;
-    if (this.router.stored !== null || !this.isStandby) return null;
+    if (this.router.stored !== null || !this.#wantsPrimary) return null;
     if (this.#options.extend !== undefined) {
       return new StartError("a sharded cluster cannot be a standby", "Remove --standby-of.");
     }
     if (!hasData(replica)) return null;
     return new StartError(
       `--standby-of would overwrite the keys, leases or users in ${config.dataDir}`,
-      "Start a standby with empty data directories, or remove the flag.",
+      "Remove the flag; or move the data aside, and start a standby with empty data directories.",
     );
   }
 
@@ -359,13 +382,15 @@ export class Federation implements ReplicaFederation {
   readonly #update = (): void => {
     this.#isWaking = false;
     if (this.#phase !== "running") return;
+    this.#finishAsking();
+    this.#fencing.update();
     this.#links.update();
-    this.#lease.update();
+    if (this.#hasAsked) this.#lease.update();
     this.#lessor.update();
     this.#reads.update();
     this.#outbox.update();
     this.#follower.update();
-    this.#takeover.update();
+    if (this.#hasAsked) this.#takeover.update();
     this.#installer.update();
     this.#admin.update();
   };
@@ -375,11 +400,11 @@ export class Federation implements ReplicaFederation {
     const refusal = this.#standbyRefusal();
     if (refusal !== null) return events.onFatal(refusal);
     this.#timer = platform.clock.startTimer(TICK_MS, this.#tick);
-    if (this.router.stored === null && this.isStandby) this.#enrolment.tick();
+    if (this.router.shared === undefined && this.isStandby)
+      this.#enrolment.tick(this.#fencing.fence, this.#wantsPrimary);
     this.#links.refresh();
-    this.#hasAsked ||= this.#links.wereTried;
-    if (this.#mayServe() || this.#links.current !== undefined) this.#servedMs = this.#context.now();
-    this.#duties.tick();
+    this.#refusals.tick();
+    if (this.#hasAsked) this.#duties.tick();
     this.keeper.tick();
     this.#logRole();
     this.#update();

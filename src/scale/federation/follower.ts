@@ -8,7 +8,9 @@ import * as pb from "../../proto/gen/skeinpb.ts";
 import { type Context, newId, Problem } from "./context.ts";
 import { callPeer, explain, type Links } from "./links.ts";
 import { CallError, Remote, type RemoteCall } from "./remote.ts";
-import { continuesWith, findSite, isSameEpoch } from "./shared.ts";
+import { claimOf } from "./fencing.ts";
+import { continuesWith, isSameEpoch } from "./history.ts";
+import { findSite } from "./shared.ts";
 import type { Change } from "./state.ts";
 
 const RETRY_MS = 250;
@@ -22,6 +24,8 @@ const SNAPSHOT_IDLE_MAX_MS = 60_000;
 const IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024;
 const CHUNK_BYTES = 256 * 1024;
 const DIGEST_BYTES = 32;
+/** Part of the error with which a change stream refuses a position. */
+const OTHER_HISTORY = "the position is not in this cluster's history";
 /** How often a standby reports if no write waits for it. Each report is a log entry. */
 const REPORT_INTERVAL_MS = 1000;
 /** Reports that overlap, so that a write need not wait for the round trip of an earlier one. */
@@ -38,6 +42,8 @@ interface Session {
   heardMs: number;
   idleMaxMs: number;
   isSeeding: boolean;
+  /** The change stream has accepted this cluster's position. */
+  isAccepted: boolean;
 }
 
 /**
@@ -68,7 +74,10 @@ export class Follower {
   update(): void {
     const { state, replica, now } = this.#context;
     const { group } = replica;
-    const isDue = group.isLeader && state.stored !== null && !state.isPrimary && !state.isBlocked;
+    const { stored } = state;
+    // A cluster that has lost its state may be on a wrong directory, which a seed would hide.
+    const mayFollow = stored !== null && (stored.shared !== undefined || !stored.fence);
+    const isDue = group.isLeader && mayFollow && !state.isPrimary && !state.isBlocked;
     const session = this.#session;
     if (session !== null && (!isDue || this.#isOutdated(session))) this.#end(session, "", 0);
     else if (session !== null && now() - session.heardMs > session.idleMaxMs) {
@@ -111,10 +120,18 @@ export class Follower {
       remote.use(link.remote.urls, link.remote.url);
     }
     const session: Session = {
-      ...{ term: replica.group.term, own: state.epoch, theirs: undefined, call: null },
-      ...{ inFlightBytes: 0, heardMs: now(), idleMaxMs: 2 * timeoutMs, isSeeding: false },
+      term: replica.group.term,
+      own: state.epoch,
+      theirs: undefined,
+      call: null,
+      inFlightBytes: 0,
+      heardMs: now(),
+      idleMaxMs: 2 * timeoutMs,
+      isSeeding: false,
+      isAccepted: false,
     };
     this.#session = session;
+    this.#reported = { sequence: -1, atMs: Number.NEGATIVE_INFINITY };
     if (!link.view!.isFree) return this.#join(session);
     const method = { path: "/skeinpb.Settings/FeatureEnable", timeoutMs };
     const request = pb.encodeFeatureRequestToBytes({ name: FEDERATION });
@@ -158,6 +175,8 @@ export class Follower {
       const { entries, position } = pb.decodeChangesResponse(message, 0, message.length);
       this.#misses = 0;
       this.problem.set("");
+      if (!session.isAccepted) this.#context.wake();
+      session.isAccepted = true;
       if (entries.length === 0) return;
       this.#propose(
         session,
@@ -214,9 +233,19 @@ export class Follower {
       wantsMore: () => session.inFlightBytes < IN_FLIGHT_BYTES_MAX,
       onEnd: (error) => {
         if (error?.code === GrpcCode.outOfRange) this.#misses += 1;
-        this.#end(session, error === null ? "the stream has ended" : explain(error));
+        const end = (): void =>
+          this.#end(session, error === null ? "the stream has ended" : explain(error));
+        if (error?.message.includes(OTHER_HISTORY) === true) this.#reportRefusal(end);
+        else end();
       },
     });
+  }
+
+  /** The primary lacks an entry that it once sent, although the timelines do not show that. */
+  #reportRefusal(done: () => void): void {
+    const claim = { ...claimOf(this.#context)!, wasRefused: true };
+    const target = { remote: this.#remote, timeoutMs: this.#context.timeoutMs, claim };
+    callPeer(this.#context, target, { case: "hello", value: true }, done);
   }
 
   #propose(session: Session, change: Change, bytes: number, done?: () => void): void {
@@ -253,8 +282,7 @@ export class Follower {
   #report(): void {
     const { state, replica, now, wake, timeoutMs, ownSite } = this.#context;
     const remote = this.#links.current;
-    const session = this.#session;
-    if (remote === undefined || !session?.call || session.isSeeding) return;
+    if (remote === undefined || this.#session?.isAccepted !== true) return;
     const shared = state.shared!;
     const { id: site } = state.stored!;
     const { sequence } = shared;

@@ -14,7 +14,7 @@ import { FEDERATION } from "../../proto/features.ts";
 import type { Context } from "./context.ts";
 import { writingReport } from "./divergence.ts";
 import { chunkPlace, readStored, writeStored } from "./records.ts";
-import { commonRevision, epochOf, isSameEpoch } from "./shared.ts";
+import { contains, epochOf, forkOf, pointOf } from "./history.ts";
 
 /** Chunks between two syncs, which block: about 4 MB. */
 const SYNC_CHUNKS = 16;
@@ -74,12 +74,10 @@ export class Installer {
     this.#next = next;
     const theirs = readSettings(next).features.includes(FEDERATION) ? readStored(next) : null;
     if (theirs?.shared === undefined || !isUsable(own, theirs.id, theirs.shared)) return false;
-    if (own.shared !== undefined) {
-      yield* writingReport(this.#context, commonRevision(own.shared, theirs.shared));
-    }
+    yield* writingReport(this.#context, forkOf(own.shared, theirs.shared), next);
     copyLocalRecords(replica.storage.backend, next);
     const cursor = own.seed!.position;
-    writeStored(next, { ...own, shared: theirs.shared, cursor, seed: undefined });
+    writeStored(next, { ...own, shared: theirs.shared, cursor, seed: undefined, fence: undefined });
     writeConsistentIndex(next, replica.storage.committer.applied);
     next.commit();
     return true;
@@ -134,7 +132,7 @@ function isUsable(own: Stored, sourceId: number, theirs: Shared): boolean {
   if (own.shared === undefined) return true;
   if (theirs.lineage !== own.shared.lineage) return false;
   if (epoch.number > epochOf(own.shared).number) return true;
-  return isSameEpoch(epoch, epochOf(own.shared)) && theirs.sourceIndex >= own.shared.sourceIndex;
+  return contains(theirs, pointOf(own.shared));
 }
 
 function copyLocalRecords(from: Backend, to: Backend): void {

@@ -1,15 +1,17 @@
-/** Finds the primary, and tells an old primary about a newer epoch. */
+/** Finds the primary, and exchanges claims with all other clusters. */
 import { GrpcCode } from "../../client/errors.ts";
 import * as pb from "../../proto/gen/federationpb.ts";
 import { decodePeerMessage, encodePeerMessageToBytes } from "../../proto/gen/skeinpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type Context, Problem } from "./context.ts";
+import { claimOf, type Fencing } from "./fencing.ts";
+import { isSameEpoch } from "./history.ts";
 import { CallError, Remote } from "./remote.ts";
-import { isSameEpoch } from "./shared.ts";
+import { nameOf } from "./shared.ts";
 
 const PEER_PATH = "/skeinpb.Federation/Peer";
 /** How often each member greets each other cluster, and how often while it seeks the primary. */
-const HELLO_INTERVAL_MS = 1000;
+export const HELLO_INTERVAL_MS = 1000;
 const SEEK_INTERVAL_MS = 100;
 /** After this time a cluster is down rather than changing its role, and seeking slows down. */
 const SEEK_MS = 3000;
@@ -17,16 +19,24 @@ const HELLO_TIMEOUT_MS = 2500;
 /** The key of the link to the URLs that an operator gave. */
 const HINTS = 0;
 
+/** Where a request goes, and what it says about the sender. */
+interface Target {
+  readonly remote: Remote;
+  readonly timeoutMs: number;
+  /** Default: that of the present state. */
+  readonly claim?: pb.Claim | undefined;
+}
+
 /** Sends a request to another cluster, in the name of the present epoch. */
 export function callPeer(
   { state }: Pick<Context, "state">,
-  { remote, timeoutMs }: { readonly remote: Remote; readonly timeoutMs: number },
+  { remote, timeoutMs, claim = claimOf({ state }) }: Target,
   request: pb.Request["request"],
   done: (result: pb.Response | CallError) => void,
 ): void {
   const { number: epoch = 0, primary = 0 } = state.epoch ?? {};
   const lineage = state.shared?.lineage ?? 0;
-  const payload = pb.encodeRequestToBytes({ lineage, epoch, primary, request });
+  const payload = pb.encodeRequestToBytes({ lineage, epoch, primary, claim, request });
   const decode = (bytes: Uint8Array, start: number, end: number): pb.Response => {
     const inner = decodePeerMessage(bytes, start, end).payload;
     return pb.decodeResponse(inner, 0, inner.length);
@@ -44,7 +54,8 @@ export interface Link {
   isBusy: boolean;
   /** In a row, each at another member. */
   failures: number;
-  wasTried: boolean;
+  /** From this time on, the cluster counts as asked. An answer or a failure brings it forward. */
+  askedMs: number;
 }
 
 /** How far a standby is behind. */
@@ -55,12 +66,11 @@ export interface Lag {
 
 /** Every member has its own links, because each forwards the requests of its own clients. */
 export class Links {
-  /** The highest epoch of this lineage that this member has heard of. */
-  highestEpoch = 0;
   /** When this standby last had all that the primary had; −Infinity if not since its start. */
   completeMs = Number.NEGATIVE_INFINITY;
   readonly problem: Problem;
   readonly #context: Context;
+  readonly #fencing: Fencing;
   readonly #links = new Map<number, Link>();
   /** The primary's URLs according to a standby that an operator named. */
   #referred: readonly string[] = [];
@@ -71,7 +81,8 @@ export class Links {
   #seekUntilMs = 0;
   readonly #startedMs: number;
 
-  constructor(context: Context) {
+  constructor(context: Context, fencing: Fencing) {
+    this.#fencing = fencing;
     this.#context = context;
     this.problem = new Problem(context, "cannot reach the primary");
     this.#foundMs = this.#startedMs = context.now();
@@ -98,16 +109,31 @@ export class Links {
 
   /** True once each other cluster has answered or failed to. */
   get wereTried(): boolean {
-    const isLate = this.#context.now() - this.#startedMs > HELLO_TIMEOUT_MS;
-    return isLate || [...this.#links.values()].every(({ wasTried }) => wasTried);
+    return [...this.#links.values()].every(({ askedMs }) => this.#context.now() >= askedMs);
+  }
+
+  /** For how long this standby has been trying to reach a state of the primary. */
+  get behindMs(): number {
+    return this.#goal === null ? 0 : this.#context.now() - this.#goal.atMs;
+  }
+
+  /** The last answer from the URLs of a site. It may be that of a cluster that replaced the site. */
+  viewOf(site: number): pb.View | null {
+    return this.#links.get(site)?.view ?? null;
+  }
+
+  /** Why a standby does not follow, as far as this member knows. */
+  problemOf(site: number): string {
+    const { view, error = "" } = this.#links.get(site) ?? {};
+    if (view?.site !== site) return error;
+    return view.problem === "" ? "it is catching up" : `it reports: ${view.problem}`;
   }
 
   /** Of this cluster, as a standby. */
   get lag(): Lag {
     const nowMs = this.#context.now();
     const silentMs = nowMs - Math.max(this.completeMs, this.#startedMs);
-    const waitedMs = this.#goal === null ? 0 : nowMs - this.#goal.atMs;
-    const ms = silentMs > 2 * HELLO_INTERVAL_MS ? silentMs : Math.max(waitedMs, this.#lag.ms);
+    const ms = silentMs > 2 * HELLO_INTERVAL_MS ? silentMs : Math.max(this.behindMs, this.#lag.ms);
     return { revisions: this.#lag.revisions, ms: Math.round(ms) };
   }
 
@@ -149,7 +175,8 @@ export class Links {
     for (const [id, urls] of wanted) {
       if (!this.#links.has(id)) {
         const remote = new Remote(platform, config.federation.credentials, urls);
-        const initial = { view: null, error: "", dueMs: 0, isBusy: false, wasTried: false };
+        const askedMs = now() + HELLO_TIMEOUT_MS;
+        const initial = { view: null, error: "", dueMs: 0, isBusy: false, askedMs };
         this.#links.set(id, { remote, failures: 0, ...initial });
       }
       this.#links.get(id)!.remote.urls = urls;
@@ -172,23 +199,18 @@ export class Links {
     for (const { remote } of this.#links.values()) remote.close();
   }
 
-  /** Takes note of another cluster's epoch. */
-  heard(lineage: number, epoch: number): void {
-    if (lineage !== this.#context.state.shared?.lineage || epoch <= this.highestEpoch) return;
-    this.highestEpoch = epoch;
-    this.#context.wake();
-  }
-
   /** Why this cluster cannot follow the one that gave `view`, or null. */
-  #objection({ lineage, isPrimary, isFree, isHandingOver, epoch: theirs }: pb.View): string | null {
+  #objection(view: pb.View): string | null {
+    const { lineage, isPrimary, isFree, isFenced, isHandingOver, epoch: theirs } = view;
     const { shared, epoch } = this.#context.state;
     if (shared === undefined) return isPrimary || isFree ? null : "is not a primary";
     if (lineage !== shared.lineage) {
       return (
-        "has data of another lineage (it was restored, recreated, or is another cluster); " +
-        "check the URLs, or start this cluster again with empty data directories"
+        "has no data, or data of another lineage (it was wiped, restored, or is another " +
+        "cluster); keep this cluster's data directories, as they may be the only copy"
       );
     }
+    if (isFenced) return "is fenced, because its history is behind or has forked";
     const hasTail = isHandingOver && theirs !== undefined && isSameEpoch(theirs, epoch!);
     if (!(isPrimary || hasTail) || theirs === undefined) return "is not the primary";
     if (theirs.number > epoch!.number) return null;
@@ -196,28 +218,42 @@ export class Links {
     return `is the primary of epoch ${theirs.number}, and this cluster is in ${epoch!.number}`;
   }
 
+  /** Names the cluster that should be at a link's URLs. */
+  #claimFor(id: number): pb.Claim | undefined {
+    const { shared, epoch } = this.#context.state;
+    const claim = claimOf(this.#context);
+    // A federation that began in the place of an older one must not fence that one in turn.
+    if (claim === undefined || (this.#fencing.fence?.lineage ?? 0) !== 0) return claim;
+    const site = id === HINTS ? epoch!.primary : id;
+    const otherUrls = shared!.sites.flatMap((each) => (each.id === site ? [] : each.urls));
+    const addressee = { name: nameOf(shared!, site), isAdvertised: id !== HINTS, otherUrls };
+    return { ...claim, addressee };
+  }
+
   #hello(id: number, link: Link): void {
-    const { now, wake } = this.#context;
+    const { state, now, wake } = this.#context;
     const { remote } = link;
     const { url } = remote;
     const atMs = now();
     link.isBusy = true;
-    const target = { remote, timeoutMs: HELLO_TIMEOUT_MS };
+    const target = { remote, timeoutMs: HELLO_TIMEOUT_MS, claim: this.#claimFor(id) };
     callPeer(this.#context, target, { case: "hello", value: true }, (result) => {
       link.isBusy = false;
       const view = result instanceof CallError ? viewOf(result) : (result.view ?? null);
       const objection = view === null ? null : this.#objection(view);
       const reason = view?.hasLeader === false ? "has no leader" : objection;
       link.view = view?.hasLeader === true ? view : null;
-      link.failures = link.view === null ? link.failures + 1 : 0;
-      link.wasTried ||= link.view !== null || link.failures >= remote.urls.length;
-      const hasOther = link.failures > 0 && link.failures < remote.urls.length;
+      // Each member of a cluster that has lost its state must hear of that.
+      const isStranger = state.shared !== undefined && view?.lineage !== state.shared.lineage;
+      link.failures = link.view === null || isStranger ? link.failures + 1 : 0;
+      const hasOther = link.failures > 0 && link.failures % remote.urls.length > 0;
+      if (!hasOther) link.askedMs = Math.min(link.askedMs, now());
       link.dueMs = now() + (hasOther ? 0 : HELLO_INTERVAL_MS);
       const failure = view === null && result instanceof CallError ? explain(result) : reason;
       link.error = failure === null ? "" : `${url}: ${failure}`;
-      if (view !== null) this.heard(view.lineage, view.epoch?.number ?? 0);
+      this.#fencing.check(view?.claim, () => {});
       if (id === HINTS && view !== null && objection !== null) this.#referred = view.primaryUrls;
-      const isUseless = link.view === null || (id === HINTS && objection !== null);
+      const isUseless = link.failures > 0 || (id === HINTS && objection !== null);
       if (isUseless && remote.url === url) remote.rotate();
       if (link === this.primary) this.#aim(view!, atMs);
       wake();
@@ -253,5 +289,8 @@ export function explain({ code, message }: CallError): string {
   if (code === GrpcCode.unimplemented) return "runs etcd or an older Skein; upgrade it";
   const refusals = [WIRE_ERRORS.userEmpty, WIRE_ERRORS.permissionDenied, WIRE_ERRORS.authFailed];
   if (!refusals.some((refusal) => message.endsWith(refusal.message))) return message;
-  return `${message}; give this member the credentials of a user with the root role`;
+  return (
+    `${message}; give this member the credentials of a user with the root role, and after a ` +
+    "change of the password update its --federation-password-file"
+  );
 }

@@ -7,6 +7,7 @@ import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
 import { callPeer, type Links } from "./links.ts";
+import type { Refusals } from "./refusals.ts";
 import { CallError, type Remote } from "./remote.ts";
 
 /** The primary admits no more requests while this much waits for the synchronous standby. */
@@ -40,13 +41,15 @@ export class Outbox {
   readonly #context: Context;
   readonly #links: Links;
   readonly #local: Consensus;
+  readonly #refusals: Refusals;
   /** Bounded by the proposer, which counts the bytes of all calls that wait. */
   readonly #held = new Queue<Request>();
   readonly #sent = new Queue<Batch>();
   #inFlight = 0;
   #retryMs = 0;
 
-  constructor(context: Context, links: Links, local: Consensus) {
+  constructor(context: Context, links: Links, local: Consensus, refusals: Refusals) {
+    this.#refusals = refusals;
     this.#context = context;
     this.#links = links;
     this.#local = local;
@@ -55,7 +58,7 @@ export class Outbox {
   /** True if a request may enter this cluster's log now. */
   get isOpen(): boolean {
     const { mayServe, state } = this.#context;
-    return state.queue.bytes < QUEUE_BYTES_MAX && mayServe();
+    return state.queue.bytes < QUEUE_BYTES_MAX && mayServe() && this.#refusals.writeError === null;
   }
 
   /** See `Consensus.propose`. */
@@ -64,7 +67,7 @@ export class Outbox {
     if (isDirect) return this.#local.propose(data, hasPriority);
     // An alarm stops all clusters, so the members of a standby raise none.
     const isOwnAlarm = requestFieldOf(data) === RequestField.alarm && !this.#isAwaited(data);
-    if (isOwnAlarm && !this.#context.state.isPrimary) return "too many requests";
+    if (isOwnAlarm && this.#context.isStandby()) return "too many requests";
     this.#hold({ data, hasPriority, atMs: this.#context.now() });
     return null;
   }
@@ -81,6 +84,8 @@ export class Outbox {
     const held = this.#held;
     this.#review();
     while (held.size > 0 && now() - held.peek()!.atMs > timeoutMs) held.shift();
+    const { writeError } = this.#refusals;
+    if (writeError !== null) while (held.size > 0) this.#reject(held.shift()!.data, writeError);
     while (held.size > 0 && this.isOpen) {
       const { data, hasPriority } = held.peek()!;
       // This cluster may have been a standby that lagged when it admitted the call.

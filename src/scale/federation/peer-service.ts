@@ -1,12 +1,14 @@
 /** Federation.Peer: what a member does for the members of other clusters. */
 import type * as pb from "../../proto/gen/federationpb.ts";
 import type { KeeperFailure } from "../../service/lease/lease-keeper.ts";
-import { ttlMinSeconds } from "../../state/lease/limits.ts";
+import { SynchronousState } from "../../proto/gen/skeinpb.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { refusalOf, requestsProblem } from "./admission.ts";
 import { type Context, newId } from "./context.ts";
-import type { PrimaryDuties } from "./duties.ts";
-import { SILENT_MS } from "./duties.ts";
-import type { Links } from "./links.ts";
+import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import { claimOf, type Fencing } from "./fencing.ts";
+import { isInEpoch } from "./history.ts";
+import type { Refusals } from "./refusals.ts";
 import type { Outbox } from "./outbox.ts";
 import { findSite } from "./shared.ts";
 
@@ -17,11 +19,14 @@ const NOT_PRIMARY = "this cluster is not the primary of that epoch";
 const NOT_SERVING = "the primary has no quorum or no lease";
 
 export interface PeerServiceOptions {
-  readonly links: Links;
+  readonly fencing: Fencing;
+  readonly refusals: Refusals;
+  /** Why this cluster does not follow the primary. */
+  readonly problem: () => string;
+  /** True if the feature is enabled. */
+  readonly isEnabled: () => boolean;
   readonly outbox: Outbox;
   readonly duties: PrimaryDuties;
-  /** True if this cluster is meant to be a standby, even if it is none yet. */
-  readonly isStandby: () => boolean;
 }
 
 /**
@@ -37,11 +42,22 @@ export class PeerService {
     this.#options = options;
   }
 
+  /** No request is answered before the sender's history has been compared with this cluster's. */
   handle(message: pb.Request, reply: Reply): void {
-    const { request, lineage, epoch } = message;
-    this.#options.links.heard(lineage, epoch);
+    this.#options.fencing.check(message.claim, (isChecked) => {
+      if (isChecked) this.#answer(message, reply);
+      else reply("this cluster has no quorum");
+    });
+  }
+
+  #answer(message: pb.Request, reply: Reply): void {
+    const { request } = message;
+    const { fencing, isEnabled } = this.#options;
+    if (!isEnabled() && !this.#context.isStandby()) return reply(WIRE_ERRORS.notFederated.message);
+    if (message.lineage === this.#context.state.shared?.lineage) fencing.heard(message.epoch);
     if (request?.case === "hello") return reply({ view: this.#view() });
-    if (request?.case === "join") return this.#join(lineage, request.value, reply);
+    if (fencing.fence !== undefined) return reply("the primary is fenced; see its status");
+    if (request?.case === "join") return this.#join(message, request.value, reply);
     if (!this.#isPrimaryOf(message)) return reply(NOT_PRIMARY);
     switch (request?.case) {
       case "progress":
@@ -79,14 +95,23 @@ export class PeerService {
 
   #view(): pb.View {
     const { state, replica } = this.#context;
-    const { stored, shared, epoch, isPrimary } = state;
+    const { stored, shared, epoch } = state;
+    const { fencing, refusals, problem } = this.#options;
+    const isFenced = fencing.fence !== undefined;
+    const isPrimary = state.isPrimary && !isFenced;
     return {
+      claim: claimOf(this.#context),
+      isFenced,
+      generation: shared?.generation ?? 0,
+      problem: problem(),
+      refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
+      isDiskShort: replica.storage.quota.disk.isShort,
       site: stored?.id ?? 0,
       lineage: shared?.lineage ?? 0,
       epoch,
       isPrimary,
       isHandingOver: epoch?.primary === stored?.id && (shared?.successor ?? 0) !== 0,
-      isFree: stored === null && !this.#options.isStandby(),
+      isFree: stored === null && !this.#context.isStandby(),
       hasLeader: replica.group.leader !== 0n,
       sequence: state.appliedSequence,
       revision: replica.store.currentRevision,
@@ -94,12 +119,15 @@ export class PeerService {
     };
   }
 
-  #join(lineage: number, site: pb.Site, reply: Reply, triesLeft = 2): void {
-    const { state, propose, afterLocalRead } = this.#context;
-    const again = (): void => this.#join(lineage, site, reply, triesLeft - 1);
+  #join(message: pb.Request, site: pb.Site, reply: Reply, triesLeft = 2): void {
+    const { platform, state, propose, afterLocalRead } = this.#context;
+    const { lineage, claim } = message;
+    const again = (): void => this.#join(message, site, reply, triesLeft - 1);
     afterLocalRead((isCurrent) => {
       if (!isCurrent || triesLeft < 0) return reply("this cluster has no quorum");
-      if (lineage === 0 && this.#view().isFree) return this.#found(again);
+      if (lineage === 0 && this.#view().isFree) {
+        return void propose(founding(this.#context, newId(platform)), again);
+      }
       const { shared, isPrimary } = state;
       const view = this.#view();
       if (view.isHandingOver && lineage === view.lineage) return reply({ view });
@@ -108,17 +136,24 @@ export class PeerService {
       const problem = this.#nameProblem(site);
       if (problem !== null) return reply(problem);
       const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
-      if (isKnown) reply({ view });
-      else propose({ case: "join", value: site }, again);
+      if (!isKnown) return void propose({ case: "join", value: site }, again);
+      if (!this.#hasGoneBack(site.id, claim?.point)) return reply({ view });
+      const { generation, waitsFor } = shared!;
+      const value = {
+        generation,
+        state: SynchronousState.JOINING,
+        waitsFor,
+        removesWitness: false,
+      };
+      propose({ case: "step", value }, again);
     });
   }
 
-  /** Makes this cluster the primary of a new federation. */
-  #found(done: () => void): void {
-    const { platform, config, propose, ownSite } = this.#context;
-    const site = { ...ownSite(), id: newId(platform) };
-    const ttl = ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs);
-    propose({ case: "init", value: { site, lineage: newId(platform), ttlMinSeconds: ttl } }, done);
+  /** True if the synchronous standby lacks requests that it has acknowledged. */
+  #hasGoneBack(site: number, point: pb.Point | undefined): boolean {
+    const shared = this.#context.state.shared!;
+    if (shared.state !== SynchronousState.ACTIVE || shared.waitsFor !== site) return false;
+    return point === undefined || !isInEpoch(shared, point) || point.sequence < shared.released;
   }
 
   /** A cluster may take the name of one that is gone, as when a standby is created again. */
@@ -129,8 +164,8 @@ export class PeerService {
     const heardMs = this.#options.duties.reports.get(holder)?.atMs ?? Number.NEGATIVE_INFINITY;
     if (holder === id || (holder !== state.stored!.id && now() - heardMs > SILENT_MS)) return null;
     return (
-      `another cluster is called ${name}; start this one again with empty data directories ` +
-      "and another --federation-name"
+      `another cluster is called ${name}; stop that one, or start this one with new data ` +
+      "directories and another --federation-name"
     );
   }
 

@@ -5,13 +5,13 @@
 import { Queue } from "../../base/queue.ts";
 import { copyOfSpan } from "../../base/span.ts";
 import { decodeStored, encodeStoredToBytes, type Stored } from "../../proto/gen/federationpb.ts";
+import { FEDERATION_RECORD } from "../../replica/federation-slot.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
 import { deleteEntry, readEntry, writeEntry } from "../../storage/schema/entry.ts";
 import type { Place } from "../../storage/schema/error.ts";
 
 /** All keys of the federation begin with it. */
 export const KEY_PREFIX = "skein/federation/";
-const STORED: Place = { bucket: "cluster", key: `${KEY_PREFIX}record` };
 const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
 /** Outlasts the other records. It has the cluster's id, as seeds and backups carry it to others. */
 const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
@@ -22,13 +22,13 @@ const QUEUED_BYTES = 128;
 
 /** Null if the cluster is in no federation. @throws ProtoError */
 export function readStored(reader: BackendReader): Stored | null {
-  const value = readEntry(reader, STORED);
+  const value = readEntry(reader, FEDERATION_RECORD);
   return value === null ? null : decodeStored(value, 0, value.length);
 }
 
 /** Puts the record into the open batch. */
 export function writeStored(backend: Backend, stored: Stored): void {
-  writeEntry(backend, STORED, encodeStoredToBytes(stored));
+  writeEntry(backend, FEDERATION_RECORD, encodeStoredToBytes(stored));
 }
 
 /** Records that this cluster was in a federation, and has disabled the feature. */
@@ -40,6 +40,16 @@ export function writeLeft(backend: Backend, clusterId: bigint): void {
 export function readLeft(reader: BackendReader, clusterId: bigint): boolean {
   const value = readEntry(reader, LEFT);
   return value !== null && new TextDecoder().decode(value) === clusterId.toString(16);
+}
+
+/** Records that the operator has given up a federation, whose clusters then cannot fence this one. */
+export function leaveLineage(backend: Backend, lineage: number): void {
+  writeEntry(backend, numbered(`${LEFT.key}/`, lineage), Uint8Array.of(1));
+}
+
+/** True after `leaveLineage`. */
+export function hasLeftLineage(reader: BackendReader, lineage: number): boolean {
+  return readEntry(reader, numbered(`${LEFT.key}/`, lineage)) !== null;
 }
 
 /** Where a chunk of a seed is stored. */

@@ -1,37 +1,10 @@
 /** Pure rules about the record that all clusters of a federation share. */
 import type { Epoch, Progress, Shared, Site, Step } from "../../proto/gen/federationpb.ts";
 import { type ConfigureRequest, SynchronousState } from "../../proto/gen/skeinpb.ts";
+import { beginHistory, epochOf } from "./history.ts";
 
-/** Epochs that the record remembers. An older one's divergence report lists all of its keys. */
+/** Epochs that the record remembers. */
 const EPOCHS_MAX = 32;
-
-/** The latest epoch. */
-export function epochOf({ epochs }: Shared): Epoch {
-  return epochs.at(-1)!;
-}
-
-/** Two clusters that were promoted by hand can have epochs of the same number. */
-export function isSameEpoch(a: Epoch, b: Epoch): boolean {
-  return a.number === b.number && a.primary === b.primary;
-}
-
-/** True if `next` begins exactly where `shared` is now. */
-export function continuesWith(shared: Shared, next: Epoch): boolean {
-  const { number, primary } = epochOf(shared);
-  const isNext = next.previousNumber === number && next.previousPrimary === primary;
-  return isNext && next.sequence === shared.sequence;
-}
-
-/** The last revision of `own` that `other` has too; Infinity if it has all. */
-export function commonRevision(own: Shared, other: Shared): number {
-  for (let at = own.epochs.length - 1; at >= 0; at -= 1) {
-    const theirs = other.epochs.findIndex((epoch) => isSameEpoch(epoch, own.epochs[at]!));
-    if (theirs < 0) continue;
-    const ends = [own.epochs[at + 1], other.epochs[theirs + 1]];
-    return Math.min(...ends.map((next) => next?.revision ?? Number.POSITIVE_INFINITY));
-  }
-  return 0;
-}
 
 /** The site with this id or name. */
 export function findSite({ sites }: Shared, key: number | string): Site | undefined {
@@ -43,7 +16,15 @@ export function nameOf(shared: Shared, id: number): string {
   return findSite(shared, id)?.name ?? "a removed cluster";
 }
 
-/** Starts `epoch`. The new primary waits for nobody until a standby has caught up with it. */
+/** The id of the standby that the operator wants writes to wait for; 0 in asynchronous mode. */
+export function wantedStandby(shared: Shared): number {
+  return findSite(shared, shared.mode?.standby ?? "")?.id ?? 0;
+}
+
+/**
+ * Starts `epoch`. After a fail-over, the new primary waits for no standby until the synchronous one
+ * has caught up with it.
+ */
 export function beginEpoch(shared: Shared, epoch: Epoch): void {
   const { mode } = shared;
   if (mode !== undefined && findSite(shared, mode.standby)?.id === epoch.primary) {
@@ -58,7 +39,17 @@ export function beginEpoch(shared: Shared, epoch: Epoch): void {
   shared.waitsFor = 0;
   shared.waitsSince = 0;
   shared.generation = 1;
+  beginHistory(shared);
+  if (epoch.isSynchronous) beginWaiting(shared);
   if (epoch.removesWitness) removeWitness(shared);
+}
+
+/** Makes writes wait for the wanted standby from now on, unless they wait already. */
+function beginWaiting(shared: Shared): void {
+  if (shared.state !== SynchronousState.OFF || wantedStandby(shared) === 0) return;
+  shared.state = SynchronousState.JOINING;
+  shared.waitsFor = wantedStandby(shared);
+  shared.waitsSince = shared.sequence;
 }
 
 /** Adds or updates a site. It replaces an earlier standby of its name. */
@@ -102,8 +93,10 @@ export function configure(shared: Shared, request: ConfigureRequest): void {
   const { change, force } = request;
   if (change === undefined || configurationProblem(shared, request) !== null) return;
   shared.generation += 1;
-  if (change.case === "mode") shared.mode = change.value;
-  else if (change.value.endpoints.length > 0) shared.witness = change.value;
+  if (change.case === "mode") {
+    shared.mode = change.value;
+    beginWaiting(shared);
+  } else if (change.value.endpoints.length > 0) shared.witness = change.value;
   else if (force) removeWitness(shared);
   else shared.witnessRetiring = shared.witness !== undefined;
 }
@@ -125,8 +118,8 @@ export function takeStep(shared: Shared, step: Step): void {
 
 /** Releases the requests that the synchronous standby has. */
 export function acknowledge(shared: Shared, { site, sequence }: Progress): void {
-  if (site !== shared.waitsFor) return;
-  shared.released = Math.max(shared.released, Math.min(sequence, shared.sequence));
+  if (site !== shared.waitsFor || sequence > shared.sequence) return;
+  shared.released = Math.max(shared.released, sequence);
   if (shared.state !== SynchronousState.JOINING || sequence < shared.waitsSince) return;
   shared.state = SynchronousState.ACTIVE;
   shared.generation += 1;

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { copyOf } from "../../base/span.ts";
 import * as pb from "../../proto/gen/federationpb.ts";
@@ -8,7 +9,15 @@ import type { EntryRouter, RunRequest } from "../../state/apply/results.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { deleteEntry, writeEntry } from "../../storage/schema/entry.ts";
 import { fieldOf, kindOf } from "./entries.ts";
-import { chunkPlace, eraseRecords, readStored, RequestQueue, writeStored } from "./records.ts";
+import { beginHistory, continuesWith, epochOf, extendDigest, noteEntry } from "./history.ts";
+import {
+  chunkPlace,
+  eraseRecords,
+  leaveLineage,
+  readStored,
+  RequestQueue,
+  writeStored,
+} from "./records.ts";
 import * as rules from "./shared.ts";
 
 /** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
@@ -46,7 +55,7 @@ export interface StateHost {
  * The replicated state of a federation in one cluster. The primary accepts the requests of its own
  * log. A standby accepts the same ones, from copies of the primary's entries in its log.
  *
- * Invariant: at the same `sourceIndex` of an epoch, `shared`, the queue and the store are equal in
+ * Invariant: at the same `sourceIndex` of an epoch, the digest, the queue and the store are equal in
  * all clusters.
  * Invariant: requests are applied by sequence number, and only up to `released`.
  * Invariant: applying an entry again after a commit in its middle only does the rest.
@@ -121,18 +130,21 @@ export class FederatedState implements EntryRouter {
       this.#isUnsaved = true;
       this.#host.changed(data);
     } else if (kind === "local" || this.stored === null) yield* run(data);
-    else if (this.isPrimary) yield* this.#accept(index, data, run);
+    else if (this.isPrimary) yield* this.#accept({ index, term, data }, run);
     else this.#host.refused(data);
   }
 
   *#control(position: Position, data: Uint8Array, run: RunRequest): Sliced<void> {
     const { epoch, change } = controlOf(data);
-    const { stored } = this;
+    const { stored, isPrimary } = this;
+    // The standbys accept every control entry of the primary, even one that has no effect there.
+    if (isPrimary) yield* this.#accept({ ...position, data }, run);
     if (change.case === "init") return this.#init(position, change.value);
     if (stored === null || epoch !== (this.epoch?.number ?? 0)) return;
     if (change.case === "begin") yield* this.#begin(position, change.value, run);
-    else if (change.case === "hints") stored.hints = change.value.urls;
-    else if (this.isPrimary) yield* this.#accept(position.index, data, run);
+    else if (change.case === "hints") this.#rejoin(change.value.urls);
+    else if (change.case === "fence") stored.fence ??= change.value;
+    else if (isPrimary) return;
     else if (change.case === "mirror") yield* this.#mirror(change.value, run);
     else if (change.case === "chunk") yield* this.#chunk(change.value);
     else if (change.case === "seed") {
@@ -141,12 +153,35 @@ export class FederatedState implements EntryRouter {
     }
   }
 
-  #init(start: Position, { site, lineage, ttlMinSeconds }: pb.Init): void {
-    if (this.stored !== null || site === undefined) return;
-    if (lineage === 0 && this.#host.hasData()) return;
-    this.stored = { ...pb.createStored(), id: site.id, name: site.name };
+  /** A cluster that has lost its state follows only at the operator's command. */
+  #rejoin(urls: string[]): void {
+    const stored = this.stored!;
+    stored.hints = urls;
+    if (stored.shared === undefined) stored.fence = undefined;
+  }
+
+  /** Ends the fence, as the operator has chosen a history. */
+  #liftFence(): void {
+    const { fence } = this.stored!;
+    if (fence !== undefined && fence.lineage !== 0) leaveLineage(this.#host.backend, fence.lineage);
+    this.stored!.fence = undefined;
+  }
+
+  #init(start: Position, { site, lineage, ttlMinSeconds, epochId, fence }: pb.Init): void {
+    const isOverride = lineage !== 0 && this.shared === undefined && this.stored?.id === site?.id;
+    if (site === undefined || (this.stored !== null && !isOverride)) return;
+    if (lineage === 0 && fence === undefined && this.#host.hasData()) return;
+    if (isOverride) this.#liftFence();
+    this.stored = { ...pb.createStored(), id: site.id, name: site.name, fence };
     if (lineage === 0) return;
-    const epoch = { ...pb.createEpoch(), number: 1, primary: site.id, start, ttlMinSeconds };
+    const epoch = {
+      ...pb.createEpoch(),
+      id: epochId,
+      number: 1,
+      primary: site.id,
+      start,
+      ttlMinSeconds,
+    };
     const sourceIndex = start.index;
     this.stored.shared = {
       ...pb.createShared(),
@@ -155,6 +190,7 @@ export class FederatedState implements EntryRouter {
       sites: [site],
       sourceIndex,
     };
+    beginHistory(this.stored.shared);
   }
 
   *#mirror({ after, position, entries }: pb.Mirror, run: RunRequest): Sliced<void> {
@@ -162,21 +198,28 @@ export class FederatedState implements EntryRouter {
     const { shared, cursor } = stored;
     const isNext = after?.clusterId === cursor?.clusterId && after?.index === cursor?.index;
     if (shared === undefined || cursor === undefined || !isNext) return;
-    for (const { type, index, data } of entries) {
+    for (const entry of entries) {
       if (shared.ended) break;
-      if (type !== EntryType.normal || kindOf(data) === "local") continue;
-      yield* this.#accept(index, data, run);
+      if (entry.type !== EntryType.normal || kindOf(entry.data) === "local") continue;
+      yield* this.#accept(entry, run);
       yield;
     }
     stored.cursor = position;
   }
 
-  /** Takes the entry at `index` of the primary's log, and applies all that is released. */
-  *#accept(index: number, data: Uint8Array, run: RunRequest): Sliced<void> {
+  /** Takes an entry of the primary's log, and applies all that is released. */
+  *#accept(entry: Omit<Entry, "type">, run: RunRequest): Sliced<void> {
     const shared = this.shared!;
+    const { index, data } = entry;
     if (index > shared.sourceIndex) {
+      const { sequence, released } = shared;
+      assert(!shared.ended, "federation: an epoch accepts an entry after its end");
+      noteEntry(shared, entry, this.#host.revision());
       if (kindOf(data) === "control") this.#change(shared, controlOf(data));
       else this.#enqueue(shared, data);
+      if (shared.sequence > sequence) extendDigest(shared, data);
+      assert(released <= shared.released, "federation: a released request waits again");
+      assert(shared.released <= shared.sequence, "federation: an unknown request is released");
       shared.sourceIndex = index;
       this.#isUnsaved = true;
     }
@@ -201,10 +244,12 @@ export class FederatedState implements EntryRouter {
       this.#isUnsaved = true;
       if (isDue()) yield;
     }
+    const waits = shared.state !== SynchronousState.OFF;
+    assert(waits || queue.size === 0, "federation: a request waits for no standby");
   }
 
   #change(shared: pb.Shared, { epoch, change }: Control): void {
-    if (epoch !== rules.epochOf(shared).number) return;
+    if (epoch !== epochOf(shared).number) return;
     switch (change.case) {
       case "forwarded":
         for (const request of change.value.requests) this.#enqueue(shared, request);
@@ -217,6 +262,10 @@ export class FederatedState implements EntryRouter {
       case "end":
         shared.ended = true;
         shared.successor = change.value.successor;
+        return;
+      case "begin":
+        // The primary promotes itself, so the rest of its log belongs to the next epoch.
+        shared.ended = change.value.primary === epochOf(shared).primary;
         return;
       case "join":
         rules.join(shared, change.value);
@@ -240,27 +289,32 @@ export class FederatedState implements EntryRouter {
     const stored = this.stored!;
     const { shared } = stored;
     const isOwn = given.primary === stored.id;
-    if (shared === undefined || given.number <= rules.epochOf(shared).number) return;
-    if (!isOwn && (given.start === undefined || !rules.continuesWith(shared, given))) return;
+    if (shared === undefined || given.number <= epochOf(shared).number) return;
+    if (!isOwn && (given.start === undefined || !continuesWith(shared, given))) return;
     // Each epoch that this cluster has missed may have bumped the revision too.
-    const bump = given.lossless ? 0 : REVISION_BUMP * (given.number - rules.epochOf(shared).number);
+    const bump = given.lossless ? 0 : REVISION_BUMP * (given.number - epochOf(shared).number);
     if (bump > REVISION_MAX - this.#host.revision()) return;
     yield* this.#dropSeed();
     // The old primary may have acknowledged any request that has got here.
     shared.released = shared.sequence;
     yield* this.#drain(shared, run);
-    const previous = rules.epochOf(shared);
+    const previous = epochOf(shared);
     const point = {
       start: position,
+      previousId: previous.id,
+      digest: shared.digest,
       previousNumber: previous.number,
       previousPrimary: previous.primary,
       sequence: shared.sequence,
       revision: this.#host.revision(),
     };
     const epoch = isOwn ? { ...given, ...point } : given;
+    assert(this.queue.size === 0, "federation: a request outlasts its epoch");
     if (bump > 0) this.#host.bump(bump);
     this.#host.clearCheckpoints();
     rules.beginEpoch(shared, epoch);
+    if (isOwn) this.#liftFence();
+    else stored.fence = undefined;
     stored.cursor = epoch.start;
   }
 

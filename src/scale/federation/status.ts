@@ -5,6 +5,8 @@ import * as pb from "../../proto/gen/skeinpb.ts";
 import type { Context } from "./context.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Links } from "./links.ts";
+import type { Refusals } from "./refusals.ts";
+import { wantedStandby } from "./shared.ts";
 import type { WitnessLease } from "./witness-lease.ts";
 
 const { FederationRole: Role, SynchronousState } = pb;
@@ -14,7 +16,7 @@ export interface StatusSources {
   readonly links: Links;
   readonly duties: PrimaryDuties;
   readonly lease: WitnessLease;
-  readonly isStandby: () => boolean;
+  readonly refusals: Refusals;
   readonly problem: () => string;
   /** When this replica began to run. */
   readonly startedMs: number;
@@ -24,28 +26,48 @@ export interface StatusSources {
 export function statusOf(context: Context, sources: StatusSources): pb.FederationStatus {
   const { state, replica, mayServe, ownSite } = context;
   const { stored, shared, epoch, isPrimary } = state;
-  if (!isPrimary && !sources.isStandby()) return pb.createFederationStatus();
+  if (!isPrimary && !context.isStandby()) return pb.createFederationStatus();
   const isReachable = isPrimary ? mayServe() : sources.links.current !== undefined;
-  // The standby is protected only once the witness says so.
-  const isUnrecorded =
-    shared?.state === SynchronousState.ACTIVE && isPrimary && !sources.lease.isRecorded;
+  const refusal = sources.refusals.reported;
+  const problem = sources.problem();
+  // The message of an unseeded standby only refers to this status.
+  const reason = refusal === null || refusal.name === "UNSEEDED" ? "" : refusal.message;
+  const isConfirmed = isReachable && replica.group.leader !== 0n;
   return {
     ...pb.createFederationStatus(),
     role: isPrimary ? Role.PRIMARY : Role.STANDBY,
     name: ownSite().name,
     lineage: shared?.lineage ?? 0,
     epoch: epoch?.number ?? 0,
-    serving: isReachable && replica.group.leader !== 0n,
-    seeding: !isPrimary && (shared === undefined || stored?.seed !== undefined),
-    problem: sources.problem(),
+    serving: isConfirmed && refusal === null,
+    fenced: refusal?.name === "FENCED",
+    seeding: !isPrimary && (refusal?.name === "UNSEEDED" || stored?.seed !== undefined),
+    problem: reason.includes(problem) ? reason : [reason, problem].filter(Boolean).join("; "),
     clusters: shared?.sites.map((site) => clusterOf(context, sources, site)) ?? [],
     synchronous: shared?.mode?.standby ?? "",
-    synchronousState: isUnrecorded
-      ? SynchronousState.JOINING
-      : (shared?.state ?? SynchronousState.OFF),
+    synchronousState: synchronousStateOf(context, sources, isConfirmed),
     dropAfterMs: shared?.mode?.dropAfterMs ?? 0,
     witness: shared?.witness,
   };
+}
+
+/** ACTIVE promises that a fail-over loses nothing, so it needs more than this cluster's record. */
+function synchronousStateOf(
+  { state }: Context,
+  { links, lease }: StatusSources,
+  isConfirmed: boolean,
+): pb.FederationStatus["synchronousState"] {
+  const { shared, isPrimary } = state;
+  if (shared?.state !== SynchronousState.ACTIVE) return shared?.state ?? SynchronousState.OFF;
+  if (!isConfirmed) return SynchronousState.UNCONFIRMED;
+  const { waitsFor } = shared;
+  const isReplaced =
+    waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;
+  // The primary needs the witness's word. A standby's copy of the record may be out of date.
+  const isCurrent = isPrimary
+    ? lease.isRecorded
+    : links.primary!.view!.generation <= shared.generation;
+  return isCurrent && !isReplaced ? SynchronousState.ACTIVE : SynchronousState.JOINING;
 }
 
 function clusterOf(

@@ -1,11 +1,14 @@
 /** Makes a standby the primary: after a switch-over, by itself, or at an operator's command. */
 import { createEpoch, type Shared } from "../../proto/gen/federationpb.ts";
 import { ttlMinSeconds } from "../../state/lease/limits.ts";
-import { type Context, Problem } from "./context.ts";
+import { SynchronousState } from "../../proto/gen/skeinpb.ts";
+import { type Context, newId, Problem } from "./context.ts";
+import type { Fencing } from "./fencing.ts";
+import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
 import { CallError } from "./remote.ts";
-import { epochOf, nameOf } from "./shared.ts";
-import type { CurrentWitness, Witness, WitnessState } from "./witness.ts";
+import { nameOf, wantedStandby } from "./shared.ts";
+import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness.ts";
 
 /** How often a standby's leader reads the witness. */
 const POLL_MS = 500;
@@ -22,8 +25,8 @@ export interface Plan {
   readonly epoch: number;
   readonly lossless: boolean;
   readonly removesWitness: boolean;
-  /** Null without a witness, and if it already names this cluster. */
-  readonly claim: { readonly witness: Witness; readonly seen: WitnessState } | null;
+  /** The record to replace. Null if there is no witness, or its record already names this cluster. */
+  readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
 }
 
 /**
@@ -36,13 +39,15 @@ export class Takeover {
   readonly #context: Context;
   readonly #witness: CurrentWitness;
   readonly #links: Links;
+  readonly #fencing: Fencing;
   /** Until then a round is in flight, or the next is not due. */
   #dueMs = 0;
   #isHandedOver = false;
   /** Since when the witness has had this record and no lease. */
   #vacant: { readonly modRevision: number; readonly sinceMs: number } | null = null;
 
-  constructor(context: Context, witness: CurrentWitness, links: Links) {
+  constructor(context: Context, witness: CurrentWitness, links: Links, fencing: Fencing) {
+    this.#fencing = fencing;
     this.#context = context;
     this.#witness = witness;
     this.#links = links;
@@ -83,6 +88,8 @@ export class Takeover {
     const { state } = this.#context;
     const witness = this.#witness.get();
     if (state.shared === undefined) return done("this standby has no data yet");
+    const { fence } = this.#fencing;
+    if (fence !== undefined && !isForced) return done(isAutomatic ? "" : fence.reason);
     if (state.isPrimary && !isForced) return done(isAutomatic ? "" : "this cluster is the primary");
     if (witness === null || isForced) {
       const plan = this.#planAlone(state.shared, isForced);
@@ -98,21 +105,42 @@ export class Takeover {
 
   /** `done` gets null once this cluster is in the new epoch, or else why it is not. */
   carryOut(plan: Plan, done: (failure: string | null) => void): void {
-    const { state, config, propose } = this.#context;
-    const { epoch: number, lossless, removesWitness, claim } = plan;
+    const { platform, state, config, propose } = this.#context;
+    const { epoch: number, lossless, removesWitness, swap } = plan;
+    const shared = state.shared!;
     const primary = state.stored!.id;
     const begin = (): void => {
       const ttl = ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs);
-      const own = { number, primary, lossless, removesWitness, ttlMinSeconds: ttl };
+      // Only a fail-over suspends synchronous mode. A third cluster that was dropped stays dropped.
+      const waits = shared.state !== SynchronousState.OFF || wantedStandby(shared) === primary;
+      const isSynchronous = waits && lossless && shared.successor === primary;
+      const id = newId(platform);
+      const own = {
+        id,
+        number,
+        primary,
+        lossless,
+        removesWitness,
+        isSynchronous,
+        ttlMinSeconds: ttl,
+      };
       const check = (): void =>
         done(state.epoch?.number === number && state.isPrimary ? null : "the promotion timed out");
       if (state.epoch?.number !== plan.from) return check();
       propose({ case: "begin", value: { ...createEpoch(), ...own } }, check);
     };
-    if (claim === null) return begin();
-    const record = { epoch: number, primary, generation: 0, takeover: "none", lossless } as const;
-    const lease = claim.seen.lease === 0n ? "free" : "end";
-    claim.witness.swap({ seen: claim.seen, record, lease }, (result) => {
+    if (swap === null) return begin();
+    const point = pointOf(shared);
+    const record = {
+      epoch: number,
+      primary,
+      generation: 0,
+      takeover: "none",
+      lossless,
+      point,
+    } as const;
+    const lease = swap.seen.lease === 0n ? "free" : "end";
+    swap.witness.swap({ seen: swap.seen, record, lease }, (result) => {
       if (result === true) begin();
       else done(result === false ? "the witness's record has just changed" : result.message);
     });
@@ -120,13 +148,16 @@ export class Takeover {
 
   #planAlone(shared: Shared, isForced: boolean): Plan {
     const from = epochOf(shared).number;
-    const { highestEpoch } = this.#links;
+    const { highestEpoch, fence } = this.#fencing;
     const isSuccessor = shared.successor === this.#context.state.stored!.id;
     const lossless = isSuccessor && highestEpoch <= from && !isForced;
     // A successor that was thought dead may yet take the next number. The higher one fences it.
-    const taken = from + (shared.successor === 0 || lossless ? 0 : 1);
+    const mayBeTaken = shared.successor !== 0 && !lossless;
+    // A rival of this epoch may have bumped the revision. Each skipped number adds one bump.
+    const mayBeBumped = fence !== undefined && epochOf(shared).lossless;
+    const taken = from + (mayBeTaken || mayBeBumped ? 1 : 0);
     const epoch = Math.max(taken, highestEpoch) + 1;
-    return { from, epoch, lossless, removesWitness: isForced, claim: null };
+    return { from, epoch, lossless, removesWitness: isForced, swap: null };
   }
 
   #planWith(witness: Witness, seen: WitnessState, isAutomatic: boolean): Plan | string {
@@ -136,28 +167,48 @@ export class Takeover {
     const { number: from, primary } = epochOf(shared);
     const { record, lease } = seen;
     const base = { from, removesWitness: false };
-    const claim = { witness, seen };
+    const { highestEpoch } = this.#fencing;
+    const swap = record === null ? null : { witness, seen };
     // The old primary's own log has fenced it.
-    if (shared.successor === id && Math.max(record?.epoch ?? 0, this.#links.highestEpoch) <= from) {
-      return { ...base, epoch: from + 1, lossless: true, claim };
+    if (shared.successor === id && Math.max(record?.epoch ?? 0, highestEpoch) <= from) {
+      return { ...base, epoch: from + 1, lossless: true, swap };
     }
     if (record === null || record.takeover === "retired") {
-      return "the witness does not know the primary, so it cannot fence it";
+      return (
+        "the witness does not know the primary, so it cannot fence it; if the primary is " +
+        "stopped, skeinctl federation promote --force goes on without the witness"
+      );
     }
-    if (record.primary === id && record.epoch > from) {
+    const isWon = record.primary === id && record.generation === 0;
+    const hasWinningData = record.point === undefined || contains(shared, record.point);
+    if (isWon && record.epoch > from && record.epoch >= highestEpoch && hasWinningData) {
       // This cluster has won the record before, and was interrupted.
-      return { ...base, epoch: record.epoch, lossless: record.lossless, claim: null };
+      return { ...base, epoch: record.epoch, lossless: record.lossless, swap: null };
     }
-    const isSameEpoch = record.epoch === from && record.primary === primary;
-    const lossless = isSameEpoch && (shared.successor !== 0 || record.takeover === id);
-    const epoch = Math.max(record.epoch, from, this.#links.highestEpoch) + 1;
-    const plan = { ...base, epoch, lossless, claim };
+    const isSameEpoch = record.epoch === from && record.primary === primary && highestEpoch <= from;
+    const lossless = isSameEpoch && this.#hasEveryWrite(record);
+    const epoch = Math.max(record.epoch, from, highestEpoch) + 1;
+    const plan = { ...base, epoch, lossless, swap };
     if (lease !== 0n) {
       this.#vacant = null;
       const name = nameOf(shared, record.primary);
       return isAutomatic ? "" : `${name} is the primary and has its lease; switch over instead`;
     }
     return isAutomatic ? (this.#objection(seen, isSameEpoch, lossless) ?? plan) : plan;
+  }
+
+  /** The record's word counts only if nothing shows that it or this cluster was rolled back. */
+  #hasEveryWrite({ takeover, generation, point }: WitnessRecord): boolean {
+    const { stored } = this.#context.state;
+    const shared = stored!.shared!;
+    if (this.#fencing.ahead !== undefined) return false;
+    if (point !== undefined && generation > 0 && !contains(shared, point)) {
+      const isLater = isInEpoch(shared, point) && point.index > shared.sourceIndex;
+      if (!isLater || point.released > shared.sequence) return false;
+    }
+    const isAwaited = shared.waitsFor === stored!.id && shared.state !== SynchronousState.JOINING;
+    const isNamed = takeover === stored!.id && (isAwaited || generation >= shared.generation);
+    return isNamed || shared.successor !== 0;
   }
 
   /** Why this cluster does not take a vacant record by itself now, or null. */
@@ -172,8 +223,14 @@ export class Takeover {
     if (nowMs - sinceMs < GRACE_MS) return "";
     if (lossless) return null;
     const remedy = "; if the primary stays down, run skeinctl federation promote";
-    if (!isSame) return `it lacks epoch ${record!.epoch}${remedy}`;
+    const { id, shared } = this.#context.state.stored!;
+    const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);
+    if (latest > epochOf(shared!).number) return `it lacks epoch ${latest}${remedy}`;
+    if (!isSame) return `the witness does not know its epoch${remedy}`;
+    if (record!.takeover === id) return `it may lack writes that it has acknowledged${remedy}`;
     if (record!.takeover !== "any") return `it is not the synchronous standby${remedy}`;
+    const isOutdated = record!.generation < shared!.generation && wantedStandby(shared!) !== 0;
+    if (isOutdated) return `the witness does not know of synchronous mode${remedy}`;
     const ttlMs = 1000 * (this.#context.state.shared!.witness?.ttlSeconds ?? 0);
     const isRecent = sinceMs - this.#links.completeMs <= AUTOMATIC_LAG_MAX_MS + ttlMs;
     return isRecent ? null : `it may be far behind${remedy}`;

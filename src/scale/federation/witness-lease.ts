@@ -1,10 +1,17 @@
+import { assert } from "../../base/assert.ts";
 import type { Shared } from "../../proto/gen/federationpb.ts";
 import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
 import { type Context, Problem } from "./context.ts";
-import type { Links } from "./links.ts";
+import type { Fencing } from "./fencing.ts";
 import { CallError } from "./remote.ts";
-import { epochOf } from "./shared.ts";
-import { type CurrentWitness, recordOf, type Witness, type WitnessState } from "./witness.ts";
+import { epochOf } from "./history.ts";
+import {
+  claimOfWitness,
+  type CurrentWitness,
+  recordOf,
+  type Witness,
+  type WitnessState,
+} from "./witness.ts";
 
 /** The part of a TTL on which a member relies. Its clock may be 20 % slower than the witness's. */
 const TRUSTED_FRACTION = 0.8;
@@ -33,7 +40,7 @@ export class WitnessLease {
   readonly problem: Problem;
   readonly #context: Context;
   readonly #witness: CurrentWitness;
-  readonly #links: Links;
+  readonly #fencing: Fencing;
   #round: Round | null = null;
   #dueMs = 0;
   /** What the last rounds have found, and for which epoch and witness. */
@@ -42,10 +49,10 @@ export class WitnessLease {
   #validMs = Number.NEGATIVE_INFINITY;
   #generation = 0;
 
-  constructor(context: Context, witness: CurrentWitness, links: Links) {
+  constructor(context: Context, witness: CurrentWitness, fencing: Fencing) {
     this.#context = context;
     this.#witness = witness;
-    this.#links = links;
+    this.#fencing = fencing;
     this.problem = new Problem(context, "cannot renew the primary's lease at the witness");
   }
 
@@ -67,7 +74,8 @@ export class WitnessLease {
     const { state, now, afterLocalRead } = this.#context;
     const witness = this.#witness.get();
     if (!this.#isCurrent(this.#round)) this.#round = null;
-    if (witness === null || !state.isPrimary) return this.problem.set("");
+    // A fenced primary lets its lease expire, so that a standby can take over.
+    if (witness === null || !state.isPrimary || this.#fencing.fence) return this.problem.set("");
     if (!this.#isCurrent(this.#known)) {
       this.#known = { settings: state.shared!.witness!, epoch: state.epoch!.number };
       [this.#lease, this.#validMs, this.#generation, this.#dueMs] = [0n, -Infinity, 0, 0];
@@ -112,9 +120,12 @@ export class WitnessLease {
     const judge = (seen: WitnessState, shared: Shared): void => {
       const { record, lease } = seen;
       const { number, primary } = epochOf(shared);
-      const isOwn = record?.epoch === number && record.primary === primary;
-      if (record !== null && !isOwn && record.epoch >= number) {
-        this.#links.heard(shared.lineage, record.epoch);
+      if (lease === 0n || record === null) this.#validMs = Number.NEGATIVE_INFINITY;
+      // The lost record may have named another primary.
+      if (record === null) return this.#end(round, "the witness has lost this federation's record");
+      const isOwn = record.epoch === number && record.primary === primary;
+      if (!isOwn && record.epoch >= number) {
+        this.#fencing.heard(record.epoch);
         return this.#end(round, `another cluster is the primary of epoch ${record.epoch}`);
       }
       if (lease === 0n) return this.#acquire(round, seen, isOwn);
@@ -133,7 +144,14 @@ export class WitnessLease {
         }),
       );
     };
-    round.witness.read(this.#then(round, judge));
+    const check = (seen: WitnessState, shared: Shared): void => {
+      const checked = (isChecked: boolean, current: Shared): void => {
+        if (isChecked && this.#fencing.fence === undefined) judge(seen, current);
+        else this.#end(round, "this member is behind the witness's record");
+      };
+      this.#fencing.check(claimOfWitness(shared, seen), this.#then(round, checked));
+    };
+    round.witness.read(this.#then(round, check));
   }
 
   #acquire(round: Round, seen: WitnessState, isOwn: boolean): void {
@@ -142,6 +160,7 @@ export class WitnessLease {
       // This member may be behind the one that wrote the record.
       const isNewer = isOwn && seen.record!.generation > shared.generation;
       const record = isNewer ? seen.record! : recordOf(shared);
+      assert(record.epoch >= seen.record!.epoch, "federation: the witness's epoch would decrease");
       const swapped = (isSwapped: boolean): void => {
         if (isSwapped) {
           [this.#lease, this.#generation] = [lease, record.generation];
@@ -151,7 +170,7 @@ export class WitnessLease {
       };
       witness.swap({ seen, record, lease }, this.#then(round, swapped));
     };
-    witness.grant(settings.ttlSeconds, this.#then(round, swap));
+    witness.grant({ id: 0n, ttl: settings.ttlSeconds }, this.#then(round, swap));
   }
 
   #hold({ beganMs, settings }: Round, ttlSeconds: number): void {

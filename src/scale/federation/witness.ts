@@ -5,11 +5,11 @@
 import { GrpcCode } from "../../client/errors.ts";
 import { METHODS } from "../../client/transport/method.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { Shared } from "../../proto/gen/federationpb.ts";
+import type { Claim, Point, Shared } from "../../proto/gen/federationpb.ts";
 import { SynchronousState } from "../../proto/gen/skeinpb.ts";
 import type { Context } from "./context.ts";
 import { CallError, Remote } from "./remote.ts";
-import { epochOf } from "./shared.ts";
+import { epochOf, pointOf } from "./history.ts";
 
 /** Short, so that a silent member of the witness costs the primary only a part of its lease. */
 const WITNESS_TIMEOUT_MS = 1500;
@@ -27,6 +27,8 @@ export interface WitnessRecord {
   readonly takeover: "any" | "none" | "retired" | number;
   /** The epoch began without loss. */
   readonly lossless: boolean;
+  /** The history of the cluster that wrote the record. An older version wrote none. */
+  readonly point?: Point;
 }
 
 /** Both keys at one moment. */
@@ -54,7 +56,20 @@ export function recordOf(shared: Shared): WitnessRecord {
   const isAsynchronous = state === SynchronousState.OFF && (mode?.standby ?? "") === "";
   const otherwise = isAsynchronous ? "any" : "none";
   const takeover = state === SynchronousState.ACTIVE ? waitsFor : otherwise;
-  return { epoch, primary, generation, takeover: witnessRetiring ? "retired" : takeover, lossless };
+  return {
+    epoch,
+    primary,
+    generation,
+    takeover: witnessRetiring ? "retired" : takeover,
+    lossless,
+    point: pointOf(shared),
+  };
+}
+
+/** What the witness remembers of a federation's history. */
+export function claimOfWitness({ lineage }: Shared, { record }: WitnessState): Claim {
+  const point = record?.point;
+  return { lineage, name: "the witness", point, addressee: undefined, wasRefused: false };
 }
 
 /** The calls to the witness. After a failure the next call goes to another of its members. */
@@ -72,16 +87,6 @@ export class Witness {
 
   close(): void {
     this.#remote.close();
-  }
-
-  /** Tries a write that has no effect, on each member in turn. `done` gets the failure, or null. */
-  probe(done: (failure: string | null) => void, triesLeft = this.#remote.urls.length): void {
-    const compare = [unchanged(this.#recordKey, -1)];
-    this.#txn({ compare, success: [put(this.#recordKey, "", 0n)], failure: [] }, (result) => {
-      if (!(result instanceof CallError)) done(null);
-      else if (triesLeft > 1) this.probe(done, triesLeft - 1);
-      else done(result.message);
-    });
   }
 
   /** A linearizable read. */
@@ -115,8 +120,8 @@ export class Witness {
     );
   }
 
-  grant(ttl: number, done: Done<pb.LeaseGrantResponse>): void {
-    const request = pb.encodeLeaseGrantRequestToBytes({ ttl, id: 0n });
+  grant(lease: pb.LeaseGrantRequest, done: Done<pb.LeaseGrantResponse>): void {
+    const request = pb.encodeLeaseGrantRequestToBytes(lease);
     this.#call(METHODS.leaseGrant.path, request, pb.decodeLeaseGrantResponse, done);
   }
 
@@ -160,6 +165,7 @@ function parseRecord(value: Uint8Array): WitnessRecord | undefined {
   try {
     const record = JSON.parse(new TextDecoder().decode(value)) as WitnessRecord;
     const numbers = [record.epoch, record.primary, record.generation];
+    if (record.point !== undefined) numbers.push(record.point.epoch, record.point.index);
     return numbers.every((number) => Number.isSafeInteger(number)) ? record : undefined;
   } catch {
     return undefined;

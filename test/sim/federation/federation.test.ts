@@ -74,7 +74,7 @@ test("without its primary a standby serves only serializable reads, and says why
   world.kill(east.hosts);
   assert.equal(calls.get(w, "seeded", true), "1");
   assert.match(errorOf(calls.call(w, "Range", getRequest("seeded"))), /timed out/u);
-  assert.match(errorOf(calls.call(w, "Put", putRequest("a", "1"))), /timed out/u);
+  assert.match(errorOf(calls.call(w, "Put", putRequest("a", "1"))), /has no primary/u);
   const status = decoded(
     calls.federation(w, "Status", new Uint8Array(0)),
     pb.decodeFederationStatus,
@@ -128,11 +128,11 @@ test("a standby keeps its data when the primary is replaced by another cluster",
   world.kill(east.hosts);
   world.wipe(e);
   world.start(east.hosts);
-  calls.put(e, "other", "1");
+  assert.match(errorOf(calls.call(e, "Put", putRequest("other", "1"))), /that state is lost/u);
   world.until("the refusal", () => statusOf(w)!.problem.includes("another lineage"));
   assert.equal(calls.get(w, "seeded", true), "1");
   assert.equal(calls.get(w, "other", true), undefined);
-  assert.equal(statusOf(e)!.role, pb.FederationRole.NONE);
+  assert.ok(statusOf(e)!.fenced);
 });
 
 test("a standby forwards with the caller's permissions, and root can log in to promote it", () => {
@@ -304,7 +304,7 @@ test("with a witness the standby takes over by itself, and the old primary answe
     assert.equal(calls.renew(w, id), 5);
     assert.match(String(calls.renew(e, id)), /timed out/u);
     assert.match(errorOf(calls.call(e, "Range", getRequest("a"))), /timed out/u);
-    assert.match(errorOf(calls.call(e, "Put", putRequest("a", "2"))), /timed out/u);
+    assert.match(errorOf(calls.call(e, "Put", putRequest("a", "2"))), /no lease at the witness/u);
     world.network.heal();
     world.until("the old primary follows", () => serves(east, "STANDBY", 2));
     assertEqual(world, calls, [east, west]);

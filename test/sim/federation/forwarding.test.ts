@@ -128,7 +128,8 @@ test("a malformed federation entry from a peer stops no member", (t) => {
       },
     }),
   ];
-  const point = { previousPrimary: shared!.epochs[0]!.primary, sequence: shared!.sequence };
+  const { id: previousId, primary: previousPrimary } = shared!.epochs[0]!;
+  const point = { previousId, previousPrimary, sequence: shared!.sequence, digest: shared!.digest };
   const ignored = [
     control({ case: "begin", value: { ...next, ...point } }),
     control({
@@ -150,7 +151,7 @@ test("a malformed federation entry from a peer stops no member", (t) => {
       world.clock.runFor(50);
     }
   }
-  assert.ok(serves(east, "PRIMARY", 1) && serves(west, "STANDBY", 1));
+  assert.ok(serves(east, "PRIMARY", 1) && serves(west, "STANDBY", 1), world.describe());
   assert.equal(calls.put(w, "a", "1"), 3);
   assert.equal(calls.get(e, "k"), undefined);
 });

@@ -1,0 +1,78 @@
+/** Checks a new witness and gives it its record. A witness that does not work stops the primary. */
+import { type Context, newId } from "./context.ts";
+import { CallError } from "./remote.ts";
+import { recordOf, Witness } from "./witness.ts";
+
+/** The lease of the check only has to outlast it. */
+const CHECK_TTL_S = 15;
+const NOT_INDEPENDENT =
+  "the witness is a cluster of this federation; it must be a separate cluster in a third place";
+
+/** Gets the reason why the witness cannot be used, or null. */
+type Done = (failure: string | null) => void;
+
+/**
+ * Cluster ids and URLs do not tell clusters apart, so a lease with a random id does: all endpoints
+ * must know that lease, and this federation must not.
+ */
+export class WitnessSetup {
+  readonly #context: Context;
+  readonly #endpoints: readonly string[];
+  /** One for each endpoint. Those that do not answer are passed over. */
+  readonly #members: readonly Witness[];
+
+  constructor(context: Context, endpoints: readonly string[]) {
+    const { lineage } = context.state.shared!;
+    this.#context = context;
+    this.#endpoints = endpoints;
+    this.#members = endpoints.map((url) => new Witness(context, lineage, [url]));
+  }
+
+  run(done: Done): void {
+    const own = this.#context.state.shared!.sites.flatMap(({ urls }) => urls);
+    if (this.#endpoints.some((url) => own.includes(url))) done(NOT_INDEPENDENT);
+    else this.#grant(0, done);
+  }
+
+  /** No callback follows. */
+  close(): void {
+    for (const member of this.#members) member.close();
+  }
+
+  #grant(at: number, done: Done): void {
+    const { platform, replica, afterLocalRead } = this.#context;
+    const id = BigInt(newId(platform));
+    this.#members[at]!.grant({ id, ttl: CHECK_TTL_S }, (result) => {
+      if (result instanceof CallError) {
+        return at + 1 < this.#members.length ? this.#grant(at + 1, done) : done(failureOf(result));
+      }
+      afterLocalRead((isCurrent) => {
+        if (!isCurrent) done("this cluster has no quorum");
+        else if (replica.lessor.has(id)) done(NOT_INDEPENDENT);
+        else this.#compare(at, at + 1, id, done);
+      });
+    });
+  }
+
+  /** Looks for the lease that endpoint `first` has granted at the endpoints from `at` on. */
+  #compare(first: number, at: number, id: bigint, done: Done): void {
+    if (at === this.#members.length) return this.#createRecord(this.#members[first]!, done);
+    this.#members[at]!.renew(id, (result) => {
+      if (result instanceof CallError || result.ttl > 0) this.#compare(first, at + 1, id, done);
+      else done(`${this.#endpoints[first]} and ${this.#endpoints[at]} are not one cluster`);
+    });
+  }
+
+  /** Only this creates the record, so a witness that lacks it later has lost its data. */
+  #createRecord(witness: Witness, done: Done): void {
+    const record = { ...recordOf(this.#context.state.shared!), takeover: "retired" } as const;
+    const seen = { record: null, modRevision: 0, lease: 0n };
+    witness.swap({ seen, record, lease: "keep" }, (result) =>
+      done(result instanceof CallError ? failureOf(result) : null),
+    );
+  }
+}
+
+function failureOf({ message }: CallError): string {
+  return `${message}; check its endpoints and the --witness flags of all members`;
+}
