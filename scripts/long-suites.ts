@@ -71,6 +71,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mutants of federation: which seed of federation-sim finds each; --only PATTERN",
     inCi: false,
   },
+  "federation-events": {
+    module: "test/sim/federation/events/suite.ts",
+    what: "clusters of a federation are wiped, rolled back, restored and forced; --from --to",
+    inCi: true,
+  },
+  "mutation-events": {
+    module: "test/sim/federation/events/mutation.ts",
+    what: "mutants of fencing: which seed of federation-events finds each; --only PATTERN",
+    inCi: false,
+  },
   "shard-sim": {
     module: "test/sim/shards/suite.ts",
     what: "sharded clusters in virtual time: order, watches, a bank, lease races; --from --to",

@@ -168,7 +168,8 @@ export class Links {
     const usesHints = this.primary !== undefined && this.primary === this.#links.get(HINTS);
     if (stored !== null && hints.length > 0 && (needsHints || usesHints)) wanted.set(HINTS, hints);
     for (const [id, link] of this.#links) {
-      if (wanted.has(id)) continue;
+      // Closing would leave forwarded requests without an answer.
+      if (wanted.has(id) || link.remote.callCount > (link.isBusy ? 1 : 0)) continue;
       link.remote.close();
       this.#links.delete(id);
     }

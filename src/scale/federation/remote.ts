@@ -96,6 +96,11 @@ export class Remote {
     return this.#connection?.endpoint.text ?? this.urls[this.#at % this.urls.length] ?? "";
   }
 
+  /** The number of calls in flight. */
+  get callCount(): number {
+    return this.#calls.size;
+  }
+
   /** Replaces the URLs. The next connection goes to `first`. */
   use(urls: readonly string[], first: string): void {
     this.urls = urls;

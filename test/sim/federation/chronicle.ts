@@ -157,7 +157,7 @@ export class Chronicle {
   }
 }
 
-function keysOf(store: KvStore): Keys {
+export function keysOf(store: KvStore): Keys {
   const keys = new Map<string, string>();
   const cursor = store.newCursor();
   const stored = newSpan();

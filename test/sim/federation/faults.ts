@@ -29,7 +29,7 @@ type Fault = (field: Field) => (() => void) | null;
 
 const NOTHING = (): void => {};
 
-function pick<T>({ prng }: Field, items: readonly T[]): T {
+export function pick<T>({ prng }: Field, items: readonly T[]): T {
   return items[prng.below(items.length)]!;
 }
 
@@ -40,11 +40,11 @@ export function primaryOf({ clusters }: Pick<Field, "clusters">): Cluster {
   return clusters.reduce((best, each) => (rank(each) > rank(best) ? each : best));
 }
 
-function anyCluster(field: Field): Cluster {
+export function anyCluster(field: Field): Cluster {
   return field.prng.chance(0.5) ? primaryOf(field) : pick(field, field.clusters);
 }
 
-function anyStandby(field: Field): Cluster {
+export function anyStandby(field: Field): Cluster {
   return pick(
     field,
     field.clusters.filter((cluster) => cluster !== primaryOf(field)),
@@ -68,7 +68,12 @@ function stall({ world }: Field, hosts: readonly Host[]): () => void {
   return () => world.resume(hosts);
 }
 
-function block({ world }: Field, from: readonly Host[], to: readonly Host[], isOneWay = false) {
+export function block(
+  { world }: Field,
+  from: readonly Host[],
+  to: readonly Host[],
+  isOneWay = false,
+) {
   const pairs = from.flatMap((a) =>
     to.filter((b) => !from.includes(b)).map((b) => [a.name, b.name]),
   );
@@ -82,7 +87,7 @@ function everyHost({ world }: Field): Host[] {
 }
 
 /** Makes a call at some member of `cluster`, and counts its success as `event`. */
-function command(
+export function command(
   field: Field,
   cluster: Cluster,
   call: readonly [string, Uint8Array],
@@ -94,7 +99,7 @@ function command(
   return NOTHING;
 }
 
-function promotion(): readonly [string, Uint8Array] {
+export function promotion(): readonly [string, Uint8Array] {
   return [
     "skeinpb.Federation/Promote",
     pb.encodePromoteRequestToBytes({ dryRun: false, force: false }),

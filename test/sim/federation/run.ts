@@ -9,6 +9,7 @@ import type { SimMemberOptions } from "../sim-member.ts";
 import { Calls } from "./calls.ts";
 import { Chronicle, type Report } from "./chronicle.ts";
 import { Clients, signRenewals } from "./clients.ts";
+import { readFile } from "./directories.ts";
 import { FAULTS, type Field, primaryOf, WITNESS_TTL_S } from "./faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
@@ -199,11 +200,7 @@ class FederationSimulation {
 
 function reportsOf(host: Host): Report[] {
   return statusOf(host)!.reports.map(({ path }) => {
-    const { disk } = host;
-    const file = disk.openSync(path, {});
-    const bytes = Buffer.alloc(disk.sizeSync(file));
-    disk.readSync(file, bytes, 0);
-    const lines = bytes.toString().trim().split("\n");
+    const lines = readFile(host.disk, path).toString().trim().split("\n");
     const [head, ...changes] = lines.map((line) => JSON.parse(line) as Record<string, number>);
     const revisions = new Set(changes.map((change) => change["revision"]!));
     const compacted = [head!["afterRevision"]!, head!["compactRevision"]!] as const;

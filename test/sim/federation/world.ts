@@ -11,9 +11,10 @@ import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { type Outcome, SimMember, type SimMemberOptions } from "../sim-member.ts";
+import { startProcess } from "../sim-process.ts";
 
 const CLIENT_PORT = 2379;
-const PEER_PORT = 2380;
+export const PEER_PORT = 2380;
 const LIMIT_MS = 60_000;
 
 /** A machine. Its disk outlives the processes of its member. */
@@ -22,6 +23,9 @@ export interface Host {
   readonly cluster: Cluster;
   readonly diskMs: { min: number; max: number };
   disk: VirtualDisk;
+  /** The process; null while it is down. */
+  run: SimMember | null;
+  /** The same, once it has opened its replica. */
   member: SimMember | null;
   isStalled: boolean;
   /** Seconds that its clock counts per second of the world. */
@@ -45,6 +49,8 @@ export class FederationWorld {
   tuning: (host: Host) => Partial<SimMemberOptions> = () => ({});
   /** With the environment variable SIM_LOG, it prints. */
   logger: Logger | undefined;
+  /** Members run the real start sequence. Otherwise they can be called as soon as `start` returns. */
+  usesStartSequence = false;
   readonly #seed: number;
   #lives = 0;
 
@@ -74,7 +80,7 @@ export class FederationWorld {
         isStalled: false,
         rate: 1,
       };
-      const machine = { ...plain, member: null } as Host;
+      const machine = { ...plain, run: null, member: null } as Host;
       this.wipe(machine);
       cluster.hosts.push(machine);
     }
@@ -85,19 +91,22 @@ export class FederationWorld {
   /** Gives a host without a process an empty disk. */
   wipe(host: Host): void {
     const complete = (callback: () => void): void =>
-      host.member === null ? callback() : host.member.process.complete(callback);
+      host.run === null ? callback() : host.run.process.complete(callback);
     const seed = this.#seed * 1000 + this.#lives++;
     host.disk = new VirtualDisk({ clock: this.clock, seed, latencyMs: host.diskMs, complete });
   }
 
   /** Starts those of `hosts` that are not running. */
   start(hosts: readonly Host[]): void {
-    for (const host of hosts.filter(({ member }) => member === null)) {
+    for (const host of hosts.filter(
+      (each) => each.run === null && each.cluster.hosts.includes(each),
+    )) {
       const { name, cluster } = host;
       const peer = (of: Host) => httpUrl(of.name, PEER_PORT);
-      const network = this.network.host(name);
-      const member = new SimMember({
-        ...{ clock: this.clock, disk: host.disk, network },
+      const options: SimMemberOptions = {
+        clock: this.clock,
+        disk: host.disk,
+        network: this.network.host(name),
         seed: this.#seed * 1000 + this.#lives++,
         ...(this.logger === undefined ? {} : { logger: this.logger.with({ m: name }) }),
         ...this.tuning(host),
@@ -108,29 +117,40 @@ export class FederationWorld {
           initialAdvertisePeerUrls: [peer(host)],
           listenPeerUrls: [peer(host)],
         },
-      });
-      host.member = member;
-      member.process.setRate(host.rate);
-      const { platform, dispatcher } = member;
-      const limits = grpcLimits({ maxRequestBytes: 1_572_864 });
-      const grpc = new GrpcServer({ ...platform, dispatcher, gzip: new NodeGzip(), limits });
-      const port = new ClientPort({
-        clock: platform.clock,
-        http2: (socket) => grpc.accept(socket),
-      });
-      network.listen(
-        httpUrl(name, CLIENT_PORT).address,
-        (socket) => port.accept(socket),
-        () => {},
-      );
+      };
+      if (this.usesStartSequence) this.#startProcess(host, options);
+      else this.#serveClients(host, (host.member = new SimMember(options)));
     }
+  }
+
+  #startProcess(host: Host, options: SimMemberOptions): void {
+    const beforeRun: SimMemberOptions["beforeRun"] = (replica, surroundings, run) => {
+      host.member = host.run;
+      if (options.beforeRun === undefined) run();
+      else options.beforeRun(replica, surroundings, run);
+    };
+    const onRun = (member: SimMember): void => {
+      host.member = null;
+      this.#serveClients(host, member);
+    };
+    startProcess({ ...options, beforeRun }, { onRun, onExit: (error) => assert.fail(error) });
+  }
+
+  #serveClients(host: Host, member: SimMember): void {
+    const { platform, dispatcher } = member;
+    host.run = member;
+    member.process.setRate(host.rate);
+    const limits = grpcLimits({ maxRequestBytes: 1_572_864 });
+    const grpc = new GrpcServer({ ...platform, dispatcher, gzip: new NodeGzip(), limits });
+    const port = new ClientPort({ clock: platform.clock, http2: (socket) => grpc.accept(socket) });
+    member.listen(httpUrl(host.name, CLIENT_PORT).address, port);
   }
 
   /** Ends the processes, or lets the machines lose power. */
   kill(hosts: readonly Host[], mode: "kill" | "power" = "power"): void {
     for (const host of hosts) {
-      host.member?.die();
-      host.member = null;
+      host.run?.die();
+      host.run = host.member = null;
       host.isStalled = false;
       this.network.crash(host.name);
       host.disk = host.disk.crash(mode);
@@ -214,6 +234,7 @@ export function statusOf({ member, isStalled }: Host): pb.FederationStatus | nul
   if (member === null || isStalled || !member.host.isOpen) return null;
   const { federation, service, store } = member.replica;
   const header = service.context.header.toObject(store.currentRevision);
+  if (!member.host.isServing) return { ...pb.createFederationStatus(), header };
   const active = federation.active as { status(): pb.FederationStatus } | null;
   return active?.status() ?? { ...pb.createFederationStatus(), header };
 }

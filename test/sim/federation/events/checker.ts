@@ -1,0 +1,171 @@
+/**
+ * Judges a federation whose participants lose state. Revisions may be used twice here, so each
+ * write has a key of its own, and the checks look for these keys.
+ */
+import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
+import type { Replica } from "../../../../src/replica/replica.ts";
+import type { FederatedState } from "../../../../src/scale/federation/state.ts";
+import { Violation } from "../../seeds/violation.ts";
+import { keysOf } from "../chronicle.ts";
+import { readFile } from "../directories.ts";
+import { type Field, primaryOf } from "../faults.ts";
+import { type Cluster, type Host, serves, stateOf, statusOf } from "../world.ts";
+
+/** The key of a write, as it appears in a log entry. */
+const KEY = /<w\d+>/u;
+
+export function wrong(message: string): never {
+  throw new Violation("answer", message);
+}
+
+function keyIn(entry: Uint8Array): string[] {
+  return KEY.exec(Buffer.from(entry).toString("latin1")) ?? [];
+}
+
+/** The keys that a running member has applied. */
+export function appliedKeys({ member }: Host): string[] {
+  return [...keysOf(member!.replica.store).keys()];
+}
+
+function queuedKeys(host: Host): string[] {
+  return (stateOf(host)?.queue.all() ?? []).flatMap(({ data }) => keyIn(data));
+}
+
+export class Checker {
+  /** True until the operator has set the witness up again. */
+  isWitnessWiped = false;
+  readonly #field: Field;
+  #lineage = 0;
+  /** By cluster name: the keys that it has had at some time. */
+  readonly #received = new Map<string, Set<string>>();
+  /** The epochs in which every write must wait for the synchronous standby: id and primary. */
+  readonly #guarded = new Map<number, string>();
+  /** By epoch id: the site that it was handed over to. */
+  readonly #successors = new Map<number, number>();
+  /** The writes that were acknowledged in synchronous mode, with the name of their standby. */
+  readonly #promised = new Map<string, string>();
+  /** Those of them that no event since has excused from surviving. */
+  readonly #owed = new Set<string>();
+  #mayLose = false;
+  /** What a process had when it replaced its database by a seed. */
+  readonly #replaced = new Map<Host["member"], readonly string[]>();
+
+  constructor(field: Field) {
+    this.#field = field;
+    for (const { name } of field.clusters) this.#received.set(name, new Set());
+  }
+
+  /** Call when all clusters follow one primary. */
+  settled(): void {
+    const host = primaryOf(this.#field).hosts[0]!;
+    const present = new Set(appliedKeys(host));
+    for (const key of this.#owed)
+      if (!present.has(key)) wrong(`the synchronous write ${key} is lost`);
+    this.#field.tally.count("synchronous write kept", this.#owed.size);
+    this.#lineage ||= stateOf(host)!.shared!.lineage;
+    this.#mayLose = false;
+  }
+
+  /** True if a running member of the cluster has data of the original federation. */
+  hasLineage({ hosts }: Cluster): boolean {
+    return hosts.some((host) => stateOf(host)?.shared?.lineage === this.#lineage);
+  }
+
+  /** Until the clusters have settled, only the copies that survive must be kept. */
+  allowLoss(): void {
+    this.#mayLose = true;
+    this.#owed.clear();
+  }
+
+  /** Call before a cluster loses state. The loss of a healthy federation's primary loses no write. */
+  losing(cluster: Cluster): void {
+    const { clusters, witness } = this.#field;
+    const { epoch, synchronousState } = statusOf(cluster.hosts[0]!) ?? {};
+    const isHealthy = clusters.every(
+      (each) =>
+        this.hasLineage(each) && serves(each, each === cluster ? "PRIMARY" : "STANDBY", epoch),
+    );
+    if (!isHealthy || synchronousState !== SynchronousState.ACTIVE) this.allowLoss();
+    if (cluster === witness) this.isWitnessWiped = false;
+    // A primary's copy may be from the time after a fail-over, when writes did not wait yet.
+    for (const [id, name] of this.#guarded) if (name === cluster.name) this.#guarded.delete(id);
+    this.#successors.clear();
+  }
+
+  /** Call for each replica before it runs. */
+  observe(host: Host, replica: Replica): void {
+    const received = this.#received.get(host.cluster.name)!;
+    const present = [...appliedKeys(host), ...queuedKeys(host)];
+    for (const key of present) received.add(key);
+    this.#checkSeed(host, new Set(present));
+    const replaceDatabase = replica.replaceDatabase.bind(replica);
+    replica.replaceDatabase = () => {
+      const acknowledged = queuedKeys(host).filter(
+        (key) => this.#promised.get(key) === host.cluster.name,
+      );
+      this.#replaced.set(host.member, [...appliedKeys(host), ...acknowledged]);
+      replaceDatabase();
+    };
+    const { federation } = replica;
+    const activate = federation.activate.bind(federation);
+    if (federation.active !== null) return this.#observeState(stateOf(host)!, received);
+    federation.activate = () => {
+      (federation.activate = activate)();
+      this.#observeState(stateOf(host)!, received);
+    };
+  }
+
+  /** Call when a member acknowledges a write. */
+  acknowledged(host: Host, key: string): void {
+    const { shared, epoch } = stateOf(host) ?? {};
+    if (epoch === undefined || !this.#guarded.has(epoch.id)) return;
+    const { standby } = shared!.mode!;
+    if (!this.#received.get(standby)!.has(key))
+      wrong(
+        `${host.name} has acknowledged ${key}, which the synchronous standby ${standby} never had`,
+      );
+    this.#promised.set(key, standby);
+    if (!this.#mayLose) this.#owed.add(key);
+  }
+
+  #observeState(state: FederatedState, received: Set<string>): void {
+    const push = state.queue.push.bind(state.queue);
+    const apply = state.apply.bind(state);
+    const applied = (): void => this.#applied(state);
+    state.queue.push = (request) => {
+      for (const key of keyIn(request.data)) received.add(key);
+      push(request);
+    };
+    state.apply = function* (...entry) {
+      yield* apply(...entry);
+      applied();
+    };
+  }
+
+  /** Once synchronous mode is active at a primary, only a fail-over may suspend it. */
+  #applied({ stored, shared, epoch, isPrimary }: FederatedState): void {
+    if (shared === undefined || epoch === undefined) return;
+    // A successor that has missed the step down takes over as after a failure.
+    if (shared.successor === stored!.id) this.#successors.set(epoch.id, shared.successor);
+    const isHandedOver = epoch.lossless && this.#successors.get(epoch.previousId) === epoch.primary;
+    const isActive = shared.state === SynchronousState.ACTIVE;
+    const isInherited = isHandedOver && this.#guarded.has(epoch.previousId);
+    if (isPrimary && (isActive || isInherited)) this.#guarded.set(epoch.id, stored!.name);
+  }
+
+  #checkSeed(host: Host, present: ReadonlySet<string>): void {
+    const missing = (this.#replaced.get(host.member) ?? []).filter((key) => !present.has(key));
+    this.#replaced.delete(host.member);
+    if (missing.length === 0) return;
+    const reports = host.disk
+      .listSync("data/member")
+      .filter((name) => name.endsWith(".jsonl"))
+      .map((name) => readFile(host.disk, `data/member/${name}`).toString())
+      .join("");
+    for (const key of missing) {
+      if (!reports.includes(`"${btoa(key)}"`))
+        wrong(`a seed of ${host.name} drops ${key} without a report`);
+    }
+    this.#field.tally.count("lost write reported", missing.length);
+  }
+}

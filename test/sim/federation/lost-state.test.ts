@@ -1,0 +1,277 @@
+// One test for each way in which a participant comes back with less state. The suite
+// `federation-events` combines them at random.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
+import * as pb from "../../../src/proto/gen/skeinpb.ts";
+import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
+import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
+import { probe } from "../probe.ts";
+import {
+  type Calls,
+  decoded,
+  errorOf,
+  getRequest,
+  modeRequest,
+  putRequest,
+  witnessRequest,
+} from "./calls.ts";
+import {
+  copyOf,
+  force,
+  readFile,
+  restoreFrom,
+  rollBack,
+  setStandbyOf,
+  wipe,
+} from "./directories.ts";
+import { enableAuth, logIn, started } from "./setup.ts";
+import { type FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
+
+const { ACTIVE, OFF, UNCONFIRMED } = pb.SynchronousState;
+const NO_BYTES = new Uint8Array(0);
+
+function putError(calls: Calls, host: Host): string {
+  return errorOf(calls.call(host, "Put", putRequest("refused", "1")));
+}
+
+function answerOf(world: FederationWorld, { member }: Host, target: string): string {
+  let answer = "";
+  probe(member!, target, (text) => void (answer = text));
+  world.until(target, () => answer !== "");
+  return answer;
+}
+
+function reportOf(host: Host): string {
+  return statusOf(host)!
+    .reports.map(({ path }) => readFile(host.disk, path).toString())
+    .join("");
+}
+
+for (const event of ["forced", "rolled back"]) {
+  test(`a primary that was ${event} stops, and follows once the standby is promoted`, () => {
+    const { world, calls, east, west, e, w } = started({ size: event === "forced" ? 3 : 1 });
+    calls.useSynchronous(east, west);
+    const copy = copyOf(world, east);
+    if (event === "forced") world.kill([e]);
+    world.clock.runFor(5000);
+    for (let count = 0; count < 30; count += 1) calls.put(east.hosts[0]!, `k${count}`, "1");
+    if (event === "forced") force(world, e);
+    else rollBack(world, east, copy);
+    world.start(east.hosts);
+    assert.match(putError(calls, e), /lacks changes that west remembers.*promote/u);
+    assert.match(errorOf(calls.call(e, "Range", getRequest("k0", true))), /lacks changes/u);
+    world.clock.runFor(5000);
+    assert.match(answerOf(world, e, "/health"), /^503 .*FENCED/u);
+    assert.match(answerOf(world, w, "/readyz"), /^503 .*NO_PRIMARY.*is fenced/su);
+    assert.match(answerOf(world, e, "/livez"), /^200/u);
+    for (const host of [e, w]) assert.notEqual(statusOf(host)!.synchronousState, ACTIVE);
+    assert.match(errorOf(calls.promote(e)), /--force/u);
+
+    world.cut(west.hosts);
+    world.kill(east.hosts);
+    world.start(east.hosts);
+    assert.match(putError(calls, e), /lacks changes/u, "the fence outlasts a restart");
+    world.network.heal();
+    assert.ok(calls.promote(w).ok);
+    world.until("the old primary follows", () => serves(east, "STANDBY", 2));
+    assert.equal(calls.get(e, "k29"), "1");
+  });
+}
+
+test("a rolled-back primary that has passed its standby's position is found out too", () => {
+  const { world, calls, east, west, e, w } = started();
+  const copy = copyOf(world, east);
+  calls.put(w, "theirs", "1");
+  const user = { ...etcd.createAuthUserAddRequest(), name: "late", password: "x" };
+  assert.ok(calls.call(w, "Auth/UserAdd", etcd.encodeAuthUserAddRequestToBytes(user)).ok);
+  rollBack(world, east, copy);
+  world.cut(west.hosts);
+  world.start(east.hosts);
+  for (let count = 0; count < 30; count += 1) calls.put(e, `own${count}`, "1");
+  world.network.heal();
+  world.until("the fence", () => statusOf(e)!.fenced, 5000);
+  assert.ok(calls.promote(e, { force: true }).ok);
+  assert.ok(calls.put(e, "new", "1") > REVISION_BUMP);
+  world.until("the standby follows", () => serves(west, "STANDBY", 2));
+  assert.match(reportOf(w), new RegExp(`"${btoa("theirs")}".*"USER","name":"late"`, "su"));
+});
+
+for (const event of ["wiped", "restored"]) {
+  test(`a primary that was ${event} serves nothing, and rejoins at the operator's command`, () => {
+    const { world, calls, east, west, witness, e, w } = started();
+    calls.useWitness(east, witness, 3);
+    calls.useSynchronous(east, west);
+    world.clock.runFor(500);
+    const copy = copyOf(world, east);
+    const revision = calls.put(e, "a", "1");
+    if (event === "wiped") wipe(world, east);
+    else restoreFrom(world, east, copy);
+    world.start(east.hosts);
+    assert.match(putError(calls, e), /west remembers this cluster as east/u);
+    world.until("the warning", () => statusOf(w)!.problem.includes("may be the only copy"));
+    world.until("the takeover", () => serves(west, "PRIMARY"));
+    assert.equal(calls.put(w, "b", "1"), revision + 1);
+    assert.equal(statusOf(w)!.synchronousState, OFF);
+    world.clock.runFor(10_000);
+    assert.ok(statusOf(e)!.fenced);
+    e.member!.call("skeinpb.Federation/Rejoin", NO_BYTES, () => {});
+    world.until("synchronous mode", () => statusOf(w)!.synchronousState === ACTIVE);
+    assert.equal(calls.get(e, "a"), "1");
+    assert.equal(reportOf(e).includes(btoa("seeded")), event === "restored");
+  });
+}
+
+test("a restored primary begins a new federation by force, and the old standby keeps its data", () => {
+  const { world, calls, east, west, e, w } = started();
+  world.clock.runFor(500);
+  const copy = copyOf(world, east);
+  calls.put(w, "unwanted", "1");
+  restoreFrom(world, east, copy);
+  world.start(east.hosts);
+  world.until("the fence", () => stateOf(e)?.stored?.fence !== undefined);
+  assert.ok(calls.promote(e, { force: true }).ok);
+  world.clock.runFor(5000);
+  calls.put(e, "new", "1");
+  assert.equal(calls.get(w, "unwanted", true), "1");
+  wipe(world, west);
+  world.start(west.hosts);
+  world.until("a new standby", () => serves(west, "STANDBY"));
+  assert.deepEqual([calls.get(w, "new"), calls.get(w, "unwanted")], ["1", undefined]);
+});
+
+test("neither a mistake in --standby-of nor a removed standby fences a cluster", () => {
+  const { world, calls, east, west, witness, e } = started();
+  world.kill(west.hosts);
+  assert.ok(calls.federation(e, "Remove", pb.encodeClusterNameToBytes({ name: "west" })).ok);
+  const feature = pb.encodeFeatureRequestToBytes({ name: "federation" });
+  assert.ok(calls.call(e, "skeinpb.Settings/FeatureDisable", feature).ok);
+  setStandbyOf(west, witness.urls);
+  world.start(west.hosts);
+  world.clock.runFor(5000);
+  for (const { hosts } of [east, witness]) calls.put(hosts[0]!, "a", "1");
+});
+
+test("synchronous mode holds through a switch-over whose link is cut", () => {
+  const { world, calls, east, west, e, w } = started();
+  calls.useSynchronous(east, west);
+  e.member!.call("skeinpb.Federation/Switchover", NO_BYTES, () => {});
+  assert.ok(world.clock.runUntil(() => stateOf(w)!.isPrimary, 10_000));
+  world.cut(east.hosts);
+  assert.match(putError(calls, w), /timed out/u);
+  assert.match(answerOf(world, w, "/health"), /^503 .*NO_SYNCHRONOUS_STANDBY.*east/u);
+  assert.match(answerOf(world, w, "/readyz"), /^200/u);
+  world.clock.runFor(6000);
+  assert.match(putError(calls, w), /wait for the synchronous standby east.*--asynchronous/u);
+  assert.ok(calls.federation(w, "Configure", modeRequest("")).ok);
+  calls.put(w, "a", "1");
+});
+
+test("synchronous mode holds while its standby is replaced", () => {
+  for (const replacement of ["west", "north"]) {
+    const { world, calls, east, west, e } = started();
+    const north = world.add("north", 1, east);
+    world.start(north.hosts);
+    world.until("a second standby", () => serves(north, "STANDBY"));
+    calls.useSynchronous(east, west);
+    if (replacement === "west") {
+      const { waitsFor } = stateOf(e)!.shared!;
+      wipe(world, west);
+      world.start(west.hosts);
+      world.until("a true status", () => statusOf(e)!.synchronousState !== ACTIVE, 3000);
+      const isReplaced = (): boolean =>
+        stateOf(e)!.shared!.sites.every(({ id }) => id !== waitsFor);
+      assert.ok(world.clock.runUntil(isReplaced, 10_000));
+      world.cut(west.hosts);
+    } else {
+      world.cut(north.hosts);
+      world.clock.runFor(3000);
+      assert.ok(calls.federation(e, "Configure", modeRequest("north")).ok);
+      world.clock.runFor(500);
+    }
+    assert.match(putError(calls, e), /timed out|wait for the synchronous standby/u);
+    world.network.heal();
+    world.until("synchronous mode", () => statusOf(e)!.synchronousState === ACTIVE);
+  }
+});
+
+test("a rolled-back synchronous standby does not take over while another one remembers more", () => {
+  const { world, calls, east, west, witness, w } = started();
+  const north = world.add("north", 1, east);
+  world.start(north.hosts);
+  calls.useWitness(east, witness, 3);
+  calls.useSynchronous(east, west);
+  world.clock.runFor(500);
+  const copy = copyOf(world, west);
+  calls.put(north.hosts[0]!, "a", "1");
+  world.kill(east.hosts);
+  rollBack(world, west, copy);
+  world.start(west.hosts);
+  world.until("the objection", () => statusOf(w)!.problem.includes("may lack writes"));
+  assert.equal(statusOf(w)!.synchronousState, UNCONFIRMED);
+  const { lossless, warnings } = decoded(
+    calls.promote(w, { dryRun: true }),
+    pb.decodePromoteResponse,
+  );
+  assert.ok(
+    !lossless && warnings.includes("This cluster lacks acknowledged writes that north has."),
+  );
+});
+
+test("a witness that has lost its record grants no lease until it is set up again", () => {
+  const { world, calls, east, west, witness, e } = started();
+  calls.useWitness(east, witness, 3);
+  wipe(world, witness);
+  world.start(witness.hosts);
+  world.clock.runFor(15_000);
+  assert.match(putError(calls, e), /has lost this federation's record/u);
+  for (const { hosts } of [east, west])
+    assert.match(answerOf(world, hosts[0]!, "/health"), /^503 .*NO_WITNESS_LEASE/u);
+  assert.ok(calls.federation(e, "Configure", witnessRequest([], 0, true)).ok);
+  calls.useWitness(east, witness, 3);
+  calls.put(e, "a", "1");
+});
+
+test("a witness must be one cluster outside the federation, under whatever URL", () => {
+  const { world, calls, east, witness, e } = started();
+  const other = world.add("other", 1);
+  world.start(other.hosts);
+  world.clock.runFor(2000);
+  const refusal = (urls: readonly string[]): string =>
+    errorOf(calls.federation(e, "Configure", witnessRequest(urls)));
+  for (const urls of [east.urls, ["east0:2379"], ["west0:2379"]])
+    assert.match(refusal(urls), /separate cluster in a third place/u);
+  for (const url of [other.urls[0]!, "west0:2379"])
+    assert.match(refusal([...witness.urls, url]), /are not one cluster/u);
+  assert.equal(calls.put(e, "a", "1"), 3);
+});
+
+test("after a change of the federation's password, the primary says why writes wait", () => {
+  let password = "root";
+  const credentials = {
+    ...DEFAULT_FEDERATION.credentials,
+    user: "root",
+    readPassword: () => password,
+  };
+  const config = { federation: { ...DEFAULT_FEDERATION, credentials } };
+  const { world, calls, east, west, e } = started({ config, prepare: enableAuth });
+  logIn(calls, e, "root");
+  calls.useSynchronous(east, west);
+  const change = { name: "root", password: "new", hashedPassword: "" };
+  const request = etcd.encodeAuthUserChangePasswordRequestToBytes(change);
+  assert.ok(calls.call(e, "Auth/UserChangePassword", request).ok);
+  world.clock.runFor(5000);
+  assert.match(answerOf(world, e, "/health"), /^503 .*--federation-password-file/u);
+  password = "new";
+  world.until("the recovery", () => serves(east, "PRIMARY") && serves(west, "STANDBY"));
+});
+
+test("a primary that promotes itself takes its standby along without a seed", () => {
+  const { world, calls, west, e, w } = started();
+  const events = calls.watch(w, 3);
+  assert.ok(calls.promote(e, { force: true }).ok);
+  const revision = calls.put(e, "a", "1");
+  world.until("the event", () => serves(west, "STANDBY", 2) && events.length > 0);
+  assert.deepEqual(events, [`a=1@${revision}`]);
+});
