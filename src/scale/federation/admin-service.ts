@@ -11,7 +11,7 @@ import { CallError, urlProblem } from "./remote.ts";
 import { configurationProblem, findSite, nameOf, removalProblem, unknownSite } from "./shared.ts";
 import { type Change, REVISION_BUMP } from "./state.ts";
 import type { Plan, Takeover } from "./takeover.ts";
-import { WitnessSetup } from "./witness-setup.ts";
+import { WitnessSetup } from "./witness/witness-setup.ts";
 
 /** With the grace period and an election, a standby then takes over within 15 s. */
 const WITNESS_TTL_DEFAULT_S = 8;
@@ -278,10 +278,15 @@ export class AdminService {
     if (urls.length > 0) propose({ case: "hints", value: { id: 0, name: "", urls } });
     links.seek(SETTLE_MS);
     this.#until(
-      () => !state.isPrimary && links.primary !== undefined,
+      () =>
+        !state.isPrimary &&
+        links.primary !== undefined &&
+        (state.shared !== undefined || !state.stored!.fence),
       SETTLE_MS,
       (isFound) => {
         if (isFound) this.#replyStatus(reply);
+        else if (state.shared === undefined)
+          reply(`this cluster now waits for a primary: ${links.errors()}`);
         else
           reply(
             `found no primary of a later epoch: ${links.errors() || "no other cluster is known"}`,

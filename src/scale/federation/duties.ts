@@ -17,7 +17,7 @@ import type { Fencing } from "./fencing.ts";
 import { findSite, wantedStandby } from "./shared.ts";
 import type { Change } from "./state.ts";
 import { hasData } from "./store-effects.ts";
-import type { WitnessLease } from "./witness-lease.ts";
+import type { WitnessLease } from "./witness/witness-lease.ts";
 
 /** A standby reports every second. After this time without a report it is not connected. */
 export const SILENT_MS = 5000;

@@ -35,8 +35,8 @@ import { nameOf } from "./shared.ts";
 import { type Change, FederatedState, isEnd } from "./state.ts";
 import { registerMetrics, statusOf } from "./status.ts";
 import { Takeover } from "./takeover.ts";
-import { WitnessLease } from "./witness-lease.ts";
-import { CurrentWitness } from "./witness.ts";
+import { WitnessLease } from "./witness/witness-lease.ts";
+import { CurrentWitness } from "./witness/witness.ts";
 
 /** Only retries and time-outs wait for a tick. */
 const TICK_MS = 100;

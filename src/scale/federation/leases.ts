@@ -1,4 +1,5 @@
 /** Only the leader of the primary tracks when leases expire. */
+import { assert } from "../../base/assert.ts";
 import type { KeeperFailure, LeaseKeeper } from "../../service/lease/lease-keeper.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
@@ -117,6 +118,7 @@ export class LessorDuty {
     this.#barrier.sequence ??= state.shared?.sequence ?? 0;
     if (state.appliedSequence < this.#barrier.sequence) return;
     this.#barrier = null;
+    assert(state.stored === null || state.isPrimary, "federation: a standby would expire leases");
     // A deposed leader of the previous primary renews for up to its own election timeout.
     const previousMs = 1000 * (state.shared?.epochs.at(-2)?.ttlMinSeconds ?? 0);
     lessor.promote(Math.max(config.electionTimeoutMs, previousMs), now());

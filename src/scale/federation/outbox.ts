@@ -18,6 +18,8 @@ const BATCH_BYTES = 256 * 1024;
 const BATCHES_MAX = 64;
 /** The pause after the primary has refused a batch. */
 const RETRY_MS = 50;
+/** An outage may just be ending. This is less than etcdctl's time limit, so it shows the reason. */
+const REJECT_AFTER_MS = 3000;
 
 interface Request {
   readonly data: Uint8Array;
@@ -85,7 +87,8 @@ export class Outbox {
     this.#review();
     while (held.size > 0 && now() - held.peek()!.atMs > timeoutMs) held.shift();
     const { writeError } = this.#refusals;
-    if (writeError !== null) while (held.size > 0) this.#reject(held.shift()!.data, writeError);
+    const isLate = (): boolean => held.size > 0 && now() - held.peek()!.atMs > REJECT_AFTER_MS;
+    if (writeError !== null) while (isLate()) this.#reject(held.shift()!.data, writeError);
     while (held.size > 0 && this.isOpen) {
       const { data, hasPriority } = held.peek()!;
       // This cluster may have been a standby that lagged when it admitted the call.
@@ -95,7 +98,7 @@ export class Outbox {
       held.shift();
     }
     const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
-    if (remote === undefined || this.#context.state.isPrimary) return;
+    if (remote === undefined || this.#context.state.isPrimary || writeError !== null) return;
     while (held.size > 0 && this.#inFlight < BATCHES_MAX) this.#send(remote);
   }
 

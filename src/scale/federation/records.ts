@@ -2,6 +2,7 @@
  * The federation's records in the `cluster` bucket. They count only while the feature is enabled,
  * so a restored snapshot, which has no features, is in no federation.
  */
+import { assert } from "../../base/assert.ts";
 import { Queue } from "../../base/queue.ts";
 import { copyOfSpan } from "../../base/span.ts";
 import { decodeStored, encodeStoredToBytes, type Stored } from "../../proto/gen/federationpb.ts";
@@ -15,6 +16,7 @@ export const KEY_PREFIX = "skein/federation/";
 const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
 /** Outlasts the other records. It has the cluster's id, as seeds and backups carry it to others. */
 const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
+const LEFT_LINEAGE_PREFIX = "skein/left-lineage/";
 /** Hexadecimal digits of a number in a key. */
 const KEY_DIGITS = 14;
 /** Memory of a queued request besides its data. */
@@ -44,12 +46,12 @@ export function readLeft(reader: BackendReader, clusterId: bigint): boolean {
 
 /** Records that the operator has given up a federation, whose clusters then cannot fence this one. */
 export function leaveLineage(backend: Backend, lineage: number): void {
-  writeEntry(backend, numbered(`${LEFT.key}/`, lineage), Uint8Array.of(1));
+  writeEntry(backend, numbered(LEFT_LINEAGE_PREFIX, lineage), Uint8Array.of(1));
 }
 
 /** True after `leaveLineage`. */
 export function hasLeftLineage(reader: BackendReader, lineage: number): boolean {
-  return readEntry(reader, numbered(`${LEFT.key}/`, lineage)) !== null;
+  return readEntry(reader, numbered(LEFT_LINEAGE_PREFIX, lineage)) !== null;
 }
 
 /** Where a chunk of a seed is stored. */
@@ -128,6 +130,8 @@ export class RequestQueue {
   }
 
   push(item: Queued): void {
+    const isNext = item.sequence > (this.#items.at(-1)?.sequence ?? 0);
+    assert(isNext, "federation: a request is queued out of order");
     this.#items.push(item);
     this.bytes += item.data.length + QUEUED_BYTES;
   }

@@ -12,7 +12,7 @@ import { nameOf, wantedStandby } from "./shared.ts";
 
 /** A switch-over holds requests back for a shorter time, and fails none. */
 const REPORT_AFTER_MS = 1000;
-/** After this time writes fail at once, and clients that require a leader are sent elsewhere. */
+/** After this time writes fail with the reason, and clients that require a leader are sent away. */
 const CUT_OFF_MS = 10_000;
 /** A write has waited for the synchronous standby for this long, or would have: two reports. */
 const STALLED_MS = 2000;

@@ -1,4 +1,5 @@
 /** Pure rules about the record that all clusters of a federation share. */
+import { assert } from "../../base/assert.ts";
 import type { Epoch, Progress, Shared, Site, Step } from "../../proto/gen/federationpb.ts";
 import { type ConfigureRequest, SynchronousState } from "../../proto/gen/skeinpb.ts";
 import { beginHistory, epochOf } from "./history.ts";
@@ -27,6 +28,7 @@ export function wantedStandby(shared: Shared): number {
  */
 export function beginEpoch(shared: Shared, epoch: Epoch): void {
   const { mode } = shared;
+  assert(epoch.number > epochOf(shared).number, "federation: the epoch does not increase");
   if (mode !== undefined && findSite(shared, mode.standby)?.id === epoch.primary) {
     mode.standby = findSite(shared, epoch.previousPrimary)?.name ?? "";
   }

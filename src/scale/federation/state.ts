@@ -310,6 +310,8 @@ export class FederatedState implements EntryRouter {
     };
     const epoch = isOwn ? { ...given, ...point } : given;
     assert(this.queue.size === 0, "federation: a request outlasts its epoch");
+    // The replay of a backup may stop at an earlier revision.
+    assert(point.revision <= epoch.revision, "federation: a standby is ahead of its new epoch");
     if (bump > 0) this.#host.bump(bump);
     this.#host.clearCheckpoints();
     rules.beginEpoch(shared, epoch);

@@ -7,7 +7,7 @@ import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { wantedStandby } from "./shared.ts";
-import type { WitnessLease } from "./witness-lease.ts";
+import type { WitnessLease } from "./witness/witness-lease.ts";
 
 const { FederationRole: Role, SynchronousState } = pb;
 
@@ -43,7 +43,8 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
     fenced: refusal?.name === "FENCED",
     seeding: !isPrimary && (refusal?.name === "UNSEEDED" || stored?.seed !== undefined),
     problem: reason.includes(problem) ? reason : [reason, problem].filter(Boolean).join("; "),
-    clusters: shared?.sites.map((site) => clusterOf(context, sources, site)) ?? [],
+    clusters:
+      shared?.sites.map((site) => clusterOf(context, sources, site)) ?? foundPrimary(sources),
     synchronous: shared?.mode?.standby ?? "",
     synchronousState: synchronousStateOf(context, sources, isConfirmed),
     dropAfterMs: shared?.mode?.dropAfterMs ?? 0,
@@ -68,6 +69,21 @@ function synchronousStateOf(
     ? lease.isRecorded
     : links.primary!.view!.generation <= shared.generation;
   return isCurrent && !isReplaced ? SynchronousState.ACTIVE : SynchronousState.JOINING;
+}
+
+/** An unseeded standby knows only the cluster that it is about to copy. */
+function foundPrimary({ links }: StatusSources): pb.FederationCluster[] {
+  const { claim, primaryUrls: clientUrls = [] } = links.primary?.view ?? {};
+  if (claim === undefined) return [];
+  return [
+    {
+      ...pb.createFederationCluster(),
+      name: claim.name,
+      role: Role.PRIMARY,
+      clientUrls,
+      connected: true,
+    },
+  ];
 }
 
 function clusterOf(

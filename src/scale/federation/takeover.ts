@@ -8,7 +8,7 @@ import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
 import { CallError } from "./remote.ts";
 import { nameOf, wantedStandby } from "./shared.ts";
-import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness.ts";
+import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness/witness.ts";
 
 /** How often a standby's leader reads the witness. */
 const POLL_MS = 500;

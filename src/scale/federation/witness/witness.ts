@@ -2,14 +2,14 @@
  * The witness holds two keys per federation: a record that names the primary, and a key that
  * exists while the primary's lease does. Both change only by compare-and-swap.
  */
-import { GrpcCode } from "../../client/errors.ts";
-import { METHODS } from "../../client/transport/method.ts";
-import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { Claim, Point, Shared } from "../../proto/gen/federationpb.ts";
-import { SynchronousState } from "../../proto/gen/skeinpb.ts";
-import type { Context } from "./context.ts";
-import { CallError, Remote } from "./remote.ts";
-import { epochOf, pointOf } from "./history.ts";
+import { GrpcCode } from "../../../client/errors.ts";
+import { METHODS } from "../../../client/transport/method.ts";
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import type { Claim, Point, Shared } from "../../../proto/gen/federationpb.ts";
+import { SynchronousState } from "../../../proto/gen/skeinpb.ts";
+import type { Context } from "../context.ts";
+import { CallError, Remote } from "../remote.ts";
+import { epochOf, pointOf } from "../history.ts";
 
 /** Short, so that a silent member of the witness costs the primary only a part of its lease. */
 const WITNESS_TIMEOUT_MS = 1500;

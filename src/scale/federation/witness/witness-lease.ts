@@ -1,10 +1,10 @@
-import { assert } from "../../base/assert.ts";
-import type { Shared } from "../../proto/gen/federationpb.ts";
-import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
-import { type Context, Problem } from "./context.ts";
-import type { Fencing } from "./fencing.ts";
-import { CallError } from "./remote.ts";
-import { epochOf } from "./history.ts";
+import { assert } from "../../../base/assert.ts";
+import type { Shared } from "../../../proto/gen/federationpb.ts";
+import type { Witness as WitnessSettings } from "../../../proto/gen/skeinpb.ts";
+import { type Context, Problem } from "../context.ts";
+import type { Fencing } from "../fencing.ts";
+import { CallError } from "../remote.ts";
+import { epochOf } from "../history.ts";
 import {
   claimOfWitness,
   type CurrentWitness,

@@ -1,6 +1,6 @@
 /** Checks a new witness and gives it its record. A witness that does not work stops the primary. */
-import { type Context, newId } from "./context.ts";
-import { CallError } from "./remote.ts";
+import { type Context, newId } from "../context.ts";
+import { CallError } from "../remote.ts";
 import { recordOf, Witness } from "./witness.ts";
 
 /** The lease of the check only has to outlast it. */
