@@ -2,11 +2,12 @@ import type { Disk } from "../platform/disk.ts";
 import { FEDERATION } from "../proto/features.ts";
 import type { FederationHooks } from "../service/federation.ts";
 import type { EntryRouter } from "../state/apply/results.ts";
+import type { BackendReader } from "../storage/backend/backend.ts";
 import { checksumsPathOf } from "../storage/bolt/checksums/load-checksums.ts";
 import { readEntry } from "../storage/schema/entry.ts";
 import type { Place } from "../storage/schema/error.ts";
 import type { MemberConfig } from "./config.ts";
-import type { OpenedStorage } from "./storage/open-storage.ts";
+import type { StartState } from "./storage/open-log.ts";
 
 /** Where the database has a federation's state. A restore keeps it, but disables the feature. */
 export const FEDERATION_RECORD: Place = { bucket: "cluster", key: "skein/federation/record" };
@@ -19,7 +20,7 @@ const BOOTSTRAP_TERM = 1;
  */
 export function mayBeRemembered(
   { federation }: MemberConfig,
-  { start, backend }: Pick<OpenedStorage, "start" | "backend">,
+  { start, backend }: { readonly start: StartState; readonly backend: BackendReader },
 ): boolean {
   if (start.hardState.term > BOOTSTRAP_TERM) return false;
   const { name, advertiseUrls, credentials } = federation;

@@ -103,7 +103,7 @@ export class AdminService {
       behindMs: -1,
       warnings: [
         "This cluster begins a new federation with the keys and users that it has now.",
-        "The clusters of the old federation keep their data, and do not follow it. Stop them first.",
+        "The old federation's clusters keep their data, and do not follow it. Stop them first.",
       ],
     });
     if (isDryRun) return reply(response);

@@ -87,7 +87,9 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
   }
 }
 
-/** The primary may have acknowledged what its synchronous standby has queued and not yet applied. */
+/**
+ * The primary may have acknowledged what its synchronous standby has queued and not yet applied.
+ */
 function* pendingRequests({ state }: Context, fork: Fork): Generator<object> {
   if (state.shared?.waitsFor !== state.stored!.id) return;
   for (const { sequence, data } of state.queue.all()) {

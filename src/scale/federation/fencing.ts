@@ -22,8 +22,9 @@ export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
 }
 
 /**
- * Compares the claim in each request of another cluster, in each answer, and in the witness's record
- * with this cluster's history. A conflict fences the member at once, and the cluster by a log entry.
+ * Compares the claim in each request of another cluster, in each answer, and in the witness's
+ * record with this cluster's history. A conflict fences the member at once, and the cluster by a
+ * log entry.
  *
  * Invariant: a member that is merely behind its own cluster fences nothing.
  * Invariant: only a later epoch or an operator's command ends a fence.
@@ -126,8 +127,8 @@ export class Fencing {
     if (contains(shared, point!) && !wasRefused) return null;
     const reason =
       `this cluster lacks changes that ${name} remembers, so it was rolled back or forced. ` +
-      "Start it on its latest data directories, or run skeinctl federation promote at the standby " +
-      `with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
+      "Start it on its latest data directories, or run skeinctl federation promote at the " +
+      `standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
     return { reason, lineage: 0, urls: [] };
   }
 

@@ -2,9 +2,10 @@
  * Decides whether one cluster's history is a prefix of another's.
  *
  * Indexes and ids prove nothing, because a primary that was rolled back or forced uses them again.
- * But such a primary has restarted, so it continues in a new Raft term. The first entry of each term
- * therefore begins a timeline, as a recovery does in PostgreSQL. Its id is a checksum of that entry,
- * which contains a random request id. Within a timeline, Raft gives each index only one entry.
+ * But such a primary has restarted, so it continues in a new Raft term. The first entry of each
+ * term therefore begins a timeline, as a recovery does in PostgreSQL. Its id is a checksum of that
+ * entry, which contains a random request id. Within a timeline, Raft gives each index only one
+ * entry.
  *
  *     standby    A 5..9   B 11..40                 point (B, 40)
  *     primary    A 5..9   B 11..20   C 22..90      index 40 is in C, so the histories have forked

@@ -117,7 +117,9 @@ export class Links {
     return this.#goal === null ? 0 : this.#context.now() - this.#goal.atMs;
   }
 
-  /** The last answer from the URLs of a site. It may be that of a cluster that replaced the site. */
+  /**
+   * The last answer from the URLs of a site. It may be that of a cluster that replaced the site.
+   */
   viewOf(site: number): pb.View | null {
     return this.#links.get(site)?.view ?? null;
   }

@@ -44,7 +44,9 @@ export function readLeft(reader: BackendReader, clusterId: bigint): boolean {
   return value !== null && new TextDecoder().decode(value) === clusterId.toString(16);
 }
 
-/** Records that the operator has given up a federation, whose clusters then cannot fence this one. */
+/**
+ * Records that the operator has given up a federation, whose clusters then cannot fence this one.
+ */
 export function leaveLineage(backend: Backend, lineage: number): void {
   writeEntry(backend, numbered(LEFT_LINEAGE_PREFIX, lineage), Uint8Array.of(1));
 }

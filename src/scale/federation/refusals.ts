@@ -23,7 +23,7 @@ const ALLOWED_UNSEEDED = /^grpc\.health|\/(?:Status|MemberList|Peer|Authenticate
 const ALLOWED_FENCED =
   /Federation\/(?:Promote|Rejoin|Divergence)$|Maintenance\/Snapshot$|\.Cluster\//u;
 
-export interface RefusalSources {
+interface RefusalSources {
   readonly links: Links;
   readonly duties: PrimaryDuties;
   readonly fencing: Fencing;

@@ -55,8 +55,8 @@ export interface StateHost {
  * The replicated state of a federation in one cluster. The primary accepts the requests of its own
  * log. A standby accepts the same ones, from copies of the primary's entries in its log.
  *
- * Invariant: at the same `sourceIndex` of an epoch, the digest, the queue and the store are equal in
- * all clusters.
+ * Invariant: at the same `sourceIndex` of an epoch, the digest, the queue and the store are equal
+ * in all clusters.
  * Invariant: requests are applied by sequence number, and only up to `released`.
  * Invariant: applying an entry again after a commit in its middle only does the rest.
  */

@@ -25,7 +25,9 @@ export interface Plan {
   readonly epoch: number;
   readonly lossless: boolean;
   readonly removesWitness: boolean;
-  /** The record to replace. Null if there is no witness, or its record already names this cluster. */
+  /**
+   * The record to replace. Null if there is no witness, or its record already names this cluster.
+   */
   readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
 }
 

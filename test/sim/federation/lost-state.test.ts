@@ -123,7 +123,7 @@ for (const event of ["wiped", "restored"]) {
   });
 }
 
-test("a restored primary begins a new federation by force, and the old standby keeps its data", () => {
+test("a restored primary begins a new federation by force; the old standby keeps its data", () => {
   const { world, calls, east, west, e, w } = started();
   world.clock.runFor(500);
   const copy = copyOf(world, east);
@@ -196,7 +196,7 @@ test("synchronous mode holds while its standby is replaced", () => {
   }
 });
 
-test("a rolled-back synchronous standby does not take over while another one remembers more", () => {
+test("a rolled-back synchronous standby does not take over while another remembers more", () => {
   const { world, calls, east, west, witness, w } = started();
   const north = world.add("north", 1, east);
   world.start(north.hosts);

@@ -49,7 +49,9 @@ export class FederationWorld {
   tuning: (host: Host) => Partial<SimMemberOptions> = () => ({});
   /** With the environment variable SIM_LOG, it prints. */
   logger: Logger | undefined;
-  /** Members run the real start sequence. Otherwise they can be called as soon as `start` returns. */
+  /**
+   * Members run the real start sequence. Otherwise they can be called as soon as `start` returns.
+   */
   usesStartSequence = false;
   readonly #seed: number;
   #lives = 0;

@@ -77,7 +77,9 @@ export class Checker {
     this.#owed.clear();
   }
 
-  /** Call before a cluster loses state. The loss of a healthy federation's primary loses no write. */
+  /**
+   * Call before a cluster loses state. The loss of a healthy federation's primary loses no write.
+   */
   losing(cluster: Cluster): void {
     const { clusters, witness } = this.#field;
     const { epoch, synchronousState } = statusOf(cluster.hosts[0]!) ?? {};

@@ -1,4 +1,6 @@
-/** The nemesis of operators' events: a participant comes back with less state under its old name. */
+/**
+ * The nemesis of operators' events: a participant comes back with less state under its old name.
+ */
 import { type Copy, copyOf, force, restoreFrom, rollBack, wipe } from "../directories.ts";
 import {
   anyCluster,
