@@ -27,6 +27,8 @@ export const METRICS_CONTENT_TYPE =
 const COMMON_NAME_IGNORED =
   "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
+/** The paths that read or change data, besides those of mounts. */
+const API_PATH = /^\/(v[23]|debug)\//;
 /** The start of `/package.Service/Method`. */
 const GRPC_PATH = /^\/\w+\./;
 
@@ -97,7 +99,9 @@ export class HttpRoutes {
     const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
     const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
     const filtered = metricsOnly ? null : this.#filter(request, path, cors);
-    const verdict = judgePage(request, this.#pages, this.#isAuthEnabled);
+    const mount = this.#options.mounts?.find((each) => `${path}/`.startsWith(`${each.path}/`));
+    const hasData = mount !== undefined || API_PATH.test(path) || GRPC_PATH.test(path);
+    const verdict = hasData ? judgePage(request, this.#pages, this.#isAuthEnabled) : "trusted";
     // gRPC calls do not pass here, so a page that is refused must fail at their preflight.
     const isGrpcPreflight = request.method === "OPTIONS" && GRPC_PATH.test(path);
     if (verdict === "refused" && (filtered === null || isGrpcPreflight)) {
@@ -112,7 +116,6 @@ export class HttpRoutes {
       const admitted = verdict === "trusted" ? request : withoutCookies(request);
       return gateway.handle(unescapePath(path), admitted, response, cors);
     }
-    const mount = this.#options.mounts?.find((each) => `${path}/`.startsWith(`${each.path}/`));
     if (mount !== undefined) return mount.handle(request, response, cors);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
