@@ -23,6 +23,11 @@ const ALLOWED_UNSEEDED = /^grpc\.health|\/(?:Status|MemberList|Peer|Authenticate
 const ALLOWED_FENCED =
   /Federation\/(?:Promote|Rejoin|Divergence)$|Maintenance\/Snapshot$|\.Cluster\//u;
 
+const INSTALLING: WireError = {
+  code: Code.unavailable,
+  message: "skein: this standby is installing the primary's database; try again",
+};
+
 interface RefusalSources {
   readonly links: Links;
   readonly duties: PrimaryDuties;
@@ -95,6 +100,8 @@ export class Refusals {
 
   /** Refuses calls while this cluster has no data that it may show. */
   admit({ path }: RpcMethod): WireError | null {
+    // No later entry applies to this database, so a backup could not continue from it.
+    if (this.#context.state.isBlocked && path === "skeinpb.Changes/Snapshot") return INSTALLING;
     const reason = this.#withoutData();
     if (reason === null || ALLOWED_UNSEEDED.test(path)) return null;
     return reason.name === "FENCED" && ALLOWED_FENCED.test(path) ? null : errorOf(reason);

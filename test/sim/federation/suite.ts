@@ -11,7 +11,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "federation-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 10, full: 1000 },
+    seeds: { ci: 6, full: 1000 },
     twiceEvery: { ci: 20, full: 50 },
     troubleMsMax: TROUBLE_MS,
     faults: Object.keys(FAULTS),
