@@ -17,8 +17,8 @@ const HEADINGS = [
   "p99 ms",
   "CPU µs/op",
   "RSS MiB",
-  "ops/s ÷ 3.7.1",
-  "CPU ÷ 3.7.1",
+  "ops/s ÷ 3.7",
+  "CPU ÷ 3.7",
   "ops/s ÷ 3.4",
   "CPU ÷ 3.4",
 ];
@@ -29,7 +29,7 @@ function digits(value: number): string {
 }
 
 function ratioCells(medians: Medians, row: string): readonly string[] {
-  return (["etcd-3.7.1", "etcd-3.4"] as const).flatMap((other) =>
+  return (["etcd-3.7", "etcd-3.4"] as const).flatMap((other) =>
     [speed, cpu].map((pick) => {
       const found = ratio(medians[row], other, pick);
       return found === undefined ? "" : found.toFixed(2);
@@ -108,7 +108,7 @@ export function targetLines(medians: Medians, targets = TARGETS): readonly (read
   });
 }
 
-const TARGET_HEADINGS = ["workload", "figure", "target", "÷ 3.7.1", "÷ 3.4", ""];
+const TARGET_HEADINGS = ["workload", "figure", "target", "÷ 3.7", "÷ 3.4", ""];
 
 /** True when a target was measured and missed. */
 export function missesTarget(medians: Medians, targets = TARGETS): boolean {

@@ -24,9 +24,9 @@ test("median of odd, even and no values", () => {
 
 test("medians are taken per row and server", () => {
   const runs = [10, 30, 20].map((speed) => run("skein", "put 16×8", sample(speed, 5)));
-  const found = mediansOf([...runs, run("etcd-3.7.1", "put 16×8", sample(4, 50))]);
+  const found = mediansOf([...runs, run("etcd-3.7", "put 16×8", sample(4, 50))]);
   assert.equal(found["put 16×8"]?.skein?.throughput, 20);
-  assert.equal(found["put 16×8"]?.["etcd-3.7.1"]?.cpuUsPerOp, 50);
+  assert.equal(found["put 16×8"]?.["etcd-3.7"]?.cpuUsPerOp, 50);
 });
 
 test("a slice that stalls counts in throughput and CPU time", () => {
@@ -36,29 +36,29 @@ test("a slice that stalls counts in throughput and CPU time", () => {
 
 test("the cost of an operation is the lowest of all rounds, for each server", () => {
   const runs = [30, 10, 20].map((cpu) => run("skein", "put 16×8", sample(cpu, cpu)));
-  const found = lowestCpuOf([...runs, run("etcd-3.7.1", "put 16×8", sample(4, 50))]);
+  const found = lowestCpuOf([...runs, run("etcd-3.7", "put 16×8", sample(4, 50))]);
   assert.equal(found["put 16×8"]?.skein?.cpuUsPerOp, 10);
   assert.equal(found["put 16×8"]?.skein?.throughput, 20, "the others are medians");
-  assert.equal(found["put 16×8"]?.["etcd-3.7.1"]?.cpuUsPerOp, 50);
+  assert.equal(found["put 16×8"]?.["etcd-3.7"]?.cpuUsPerOp, 50);
 });
 
 test("a row fails when its CPU ratio got more than a quarter worse, not before", () => {
   const of = (cpu: number) =>
     mediansOf([
       run("skein", "put 16×8", sample(1, cpu)),
-      run("etcd-3.7.1", "put 16×8", sample(1, 40)),
+      run("etcd-3.7", "put 16×8", sample(1, 40)),
     ]);
-  const judge = (cpu: number) => compareCpu(of(cpu), of(10), "etcd-3.7.1")[0]?.isWorse;
+  const judge = (cpu: number) => compareCpu(of(cpu), of(10), "etcd-3.7")[0]?.isWorse;
   assert.equal(judge(12.4), false);
   assert.equal(judge(12.6), true);
   assert.equal(judge(5), false);
-  assert.deepEqual(compareCpu(of(10), {}, "etcd-3.7.1"), []);
+  assert.deepEqual(compareCpu(of(10), {}, "etcd-3.7"), []);
 });
 
 test("a target that was not measured is not met", () => {
   const medians = mediansOf([
     run("skein", "put 16×8", sample(26, 10)),
-    run("etcd-3.7.1", "put 16×8", sample(10, 31)),
+    run("etcd-3.7", "put 16×8", sample(10, 31)),
   ]);
   const met = checkTargets(medians).filter((target) => target.isMet);
   assert.deepEqual(

@@ -34,7 +34,7 @@ const POLL_MS = 25;
 const LOG_FILE = "log";
 
 /** The names that `--servers` accepts. */
-export const SERVER_NAMES = ["skein", "etcd-3.7.1", "etcd-3.4"] as const;
+export const SERVER_NAMES = ["skein", "etcd-3.7", "etcd-3.4"] as const;
 /** Name of an earlier commit of Skein that today's is compared with; see recorded.ts. */
 export const RECORDED_SKEIN = "skein-recorded";
 /**

@@ -100,7 +100,7 @@ async function confirmRegressions(
  * measurement confirms it.
  */
 export async function runShort(options: ShortOptions): Promise<ShortResult> {
-  const other: ServerName | undefined = (["etcd-3.7.1", "etcd-3.4"] as const).find(isAvailable);
+  const other: ServerName | undefined = (["etcd-3.7", "etcd-3.4"] as const).find(isAvailable);
   if (other === undefined) throw new Error("no etcd to compare with: npm run oracles");
   const rows = options.rows ?? SHORT_ROWS;
   const { recorded, lowest } = await measure(options, other, rows);

@@ -17,7 +17,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
   if (options.size === "full")
     return runShort({ rounds: SHORT_ROUNDS * 3, seed, isRecording: false });
   const { recorded, faults } = await compare({
-    servers: ["skein", "etcd-3.7.1"],
+    servers: ["skein", "etcd-3.7"],
     rows: SHORT_ROWS,
     scale: CI_SCALE,
     rounds: 1,

@@ -52,7 +52,7 @@ export interface TargetResult {
 export function checkTargets(
   medians: Medians,
   targets = TARGETS,
-  rival: ServerName = "etcd-3.7.1",
+  rival: ServerName = "etcd-3.7",
 ): readonly TargetResult[] {
   return targets.map(({ row, what, pick, atLeast, atMost }) => {
     const found = ratio(medians[row], rival, pick);

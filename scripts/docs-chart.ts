@@ -47,7 +47,7 @@ function saturated(): Section {
   const { full, cluster } = readJson("bench/results.json") as Required<ResultsFile>;
   const row = (label: string, id: string, figure: "cpuUsPerOp" | "rssMib"): Row => {
     const ratio = ({ medians }: Recorded): number =>
-      medians[id]!.skein![figure] / medians[id]!["etcd-3.7.1"]![figure];
+      medians[id]!.skein![figure] / medians[id]!["etcd-3.7"]![figure];
     return { label, oneMember: ratio(full), threeMembers: ratio(cluster) };
   };
   const rows = [
@@ -94,7 +94,7 @@ function header(): string[] {
     text(
       MARGIN,
       30,
-      "Skein's cost as a multiple of etcd 3.7.1's",
+      "Skein's cost as a multiple of etcd 3.7's",
       'font-size="17" font-weight="bold"',
     ),
     ...key(MARGIN, 0, "one member"),

@@ -109,7 +109,9 @@ function execServer(argumentsFor) {
     ...process.env,
   };
   const options = [...heapOptions(), helpersOption(), NO_DEBUGGER, ...process.execArgv];
-  const args = [process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
+  // The server answers to the name `etcd` if it was started under it.
+  const asEtcd = [process.argv0, process.argv[1]].find((file) => /(^|\/)etcd$/.test(file));
+  const args = [asEtcd ?? process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
   process.execve(process.execPath, args, env);
 }
 

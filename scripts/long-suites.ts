@@ -46,6 +46,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "kubernetes-storage": {
+    module: "test/compat/kubernetes/suite.ts",
+    what: "Kubernetes' own storage tests; needs `npm run oracles -- kubernetes`; --only REGEX",
+    inCi: false,
+  },
   readers: {
     module: "test/compat/readers/suite.ts",
     what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",
@@ -202,7 +207,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   differential: {
     module: "test/compat/differential/suite.ts",
-    what: "the same random requests to etcd 3.7.1 and to Skein, the same answers; --members 3",
+    what: "the same random requests to etcd 3.7 and to Skein, the same answers; --members 3",
     inCi: true,
   },
   "auth-matrix": {
@@ -338,7 +343,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   watch: {
     module: "test/compat/watch/suite.ts",
-    what: "the same writes and watches to etcd 3.7.1 and to Skein, the same responses",
+    what: "the same writes and watches to etcd 3.7 and to Skein, the same responses",
     inCi: true,
     isLoadSensitive: true,
   },

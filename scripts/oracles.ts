@@ -40,7 +40,9 @@ function go(oracle: OracleModule, args: readonly string[]): string {
 
 /** Compiles test packages of the Go module `from` into `dir`, and copies their TLS fixtures. */
 function buildTests(oracle: OracleModule, from: string, dir: string): void {
-  const packages = Object.keys(oracle.programs).map((name) => `${from}/${path.parse(name).name}`);
+  const packages = Object.keys(oracle.programs).map((name) =>
+    path.posix.join(from, oracle.testsIn ?? "", path.parse(name).name),
+  );
   const flags = ["-c", "-trimpath", "-vet=off", "-tags=e2e", "-ldflags=-w"];
   go(oracle, ["test", ...flags, "-o", `${dir}/`, ...packages]);
   const source = go(oracle, ["list", "-m", "-f", "{{.Dir}}", from]);

@@ -17,7 +17,7 @@ import { isListening, type Server, type ServerName } from "../servers.ts";
 import { addMember, type ClusterTarget, startCluster } from "./members.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-const SERVERS: readonly ServerName[] = ["skein", "etcd-3.7.1"];
+const SERVERS: readonly ServerName[] = ["skein", "etcd-3.7"];
 const VALUE_BYTES = 1024;
 /** Number of preloaded keys; with their values they make 1 GiB. */
 const KEYS = 1024 ** 2;
@@ -215,7 +215,7 @@ share a core. The third has the other core and writes to a RAM disk. Both cores 
 - Machine: ${machine}`;
     writeSection("A fresh member", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
   }
-  const short = shortfalls(joins.get("skein") ?? [], joins.get("etcd-3.7.1") ?? []);
+  const short = shortfalls(joins.get("skein") ?? [], joins.get("etcd-3.7") ?? []);
   for (const text of short) console.log(`NOT MET: ${text}`);
   return short.length === 0 ? 0 : 1;
 }

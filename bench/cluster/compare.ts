@@ -70,7 +70,7 @@ export async function runCluster(argv: readonly string[]): Promise<number> {
   const rows = chooseRows(CLUSTER_ROWS, wanted);
   if (rows.length === 0) throw new Error(`--workloads ${values.workloads}: ${NAMES.join(", ")}`);
   const { recorded, faults } = await compare({
-    servers: ["skein", "etcd-3.7.1"],
+    servers: ["skein", "etcd-3.7"],
     start: (options) => startCluster(options, MEMBERS),
     rows,
     scale: {

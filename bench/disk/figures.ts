@@ -85,7 +85,7 @@ export async function mediansOfBoth(
   const theirs: (readonly number[])[] = [];
   for (let round = 0; round < options.rounds; round++) {
     ours.push(await measure("skein", options));
-    theirs.push(await measure("etcd-3.7.1", options));
+    theirs.push(await measure("etcd-3.7", options));
   }
   return ours[0]!.map((_, at) => ({
     skein: median(ours.map((each) => each[at]!)),

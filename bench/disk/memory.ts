@@ -41,7 +41,7 @@ export async function measureMemory(options: DiskOptions): Promise<Figures> {
     title: "Memory",
     about: `RSS of a new server that is filled and then used, with no pause in between. Limits:
 half of etcd's, and ${RSS_MIB_MAX} MiB.`,
-    headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
+    headings: ["when", "Skein, MiB", "etcd 3.7, MiB", "ratio"],
     rows: moments.map((moment, at) => {
       const { skein, etcd } = medians[at]!;
       return {

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- restart`: how long a server takes from the start of its process until /health
- * says true. etcd 3.7.1 and Skein start on copies of one data directory.
+ * says true. etcd 3.7 and Skein start on copies of one data directory.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -100,7 +100,7 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
     execFileSync("sync");
     const starts: Record<"etcd" | "stop" | "kill", Start[]> = { etcd: [], stop: [], kill: [] };
     for (let round = 0; round < rounds; round++) {
-      starts.etcd.push(await restart("etcd-3.7.1", theirs, keys, "SIGTERM"));
+      starts.etcd.push(await restart("etcd-3.7", theirs, keys, "SIGTERM"));
       starts.stop.push(await restart("skein", ours, keys, "SIGKILL"));
       starts.kill.push(await restart("skein", ours, keys, "SIGTERM"));
     }
@@ -109,7 +109,7 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
       about: `From the start of the process until it is healthy, on copies of a directory into which
 Skein has put UUID keys one by one; the files are in the system's cache. etcd was always shut down
 gracefully. Limit: a quarter of its time.`,
-      headings: ["Skein after", "seconds", "RSS MiB", "etcd 3.7.1, s", "its RSS", "time ÷ etcd"],
+      headings: ["Skein after", "seconds", "RSS MiB", "etcd 3.7, s", "its RSS", "time ÷ etcd"],
       rows: [rowOf("a stop", starts.stop, starts.etcd), rowOf("kill -9", starts.kill, starts.etcd)],
     };
   } finally {

@@ -46,7 +46,7 @@ export async function measureSize(options: DiskOptions): Promise<Figures> {
     title: "The file after churn",
     about: `Length of \`member/snap/db\`. A churn is as many puts as there are keys, to random ones,
 and then a compaction.`,
-    headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
+    headings: ["when", "Skein, MiB", "etcd 3.7, MiB", "ratio"],
     rows: ["filled", ...churns, "defragmented"].map((moment, at) => {
       const { skein, etcd } = medians[at]!;
       return { cells: [moment, skein.toFixed(0), etcd.toFixed(0), (skein / etcd).toFixed(2)] };

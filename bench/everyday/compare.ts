@@ -115,7 +115,7 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
   const tls = await createCertificates(baseDir);
   const pair: StartOptions[] = [
     { name: "skein", baseDir, packageDir: PACKAGE },
-    against ? { name: "skein", baseDir, packageDir: against } : { name: "etcd-3.7.1", baseDir },
+    against ? { name: "skein", baseDir, packageDir: against } : { name: "etcd-3.7", baseDir },
   ];
   // The first start of an installed package fills its compile cache.
   await runRound(pair, 1, { rows: [], scale: 1 });

@@ -28,7 +28,7 @@ const CHART_DATA = path.join(import.meta.dirname, "..", "everyday.json");
 const CHARTED = ["idleCpu", "lightCpu", "mixCpu", "watchP99", "idleRss", "loadedRss"] as const;
 
 const ABOUT = `Skein is the bundled server of the npm package. Each round starts new clusters of
-Skein and of etcd 3.7.1, and runs these loads on them in order. CPU is that of all threads and
+Skein and of etcd 3.7, and runs these loads on them in order. CPU is that of all threads and
 members. Memory is the mean RSS of a member. With mutual TLS, peers use it too.
 
 1. Idle, for 3 s.
@@ -77,7 +77,7 @@ export function record(everyday: RecordedEveryday): void {
       .map(({ skein, etcd }) => Number((skein / etcd).toPrecision(3)));
     return { label: FIGURES[figure].label, oneMember, threeMembers };
   });
-  const method = "Skein ÷ etcd 3.7.1 without TLS; see RESULTS.md.";
+  const method = "Skein ÷ etcd 3.7 without TLS; see RESULTS.md.";
   writeFileSync(CHART_DATA, `${JSON.stringify({ commit, method, rows }, undefined, 2)}\n`);
   writeFirstSection(
     [

@@ -20,7 +20,7 @@ const THROUGHPUT_RATIO_MIN = 2.5;
 const CPU_RATIO_MAX = 1 / 3;
 
 const HEADINGS = ["mode", "call", "ops/s", "etcd", "ratio", "CPU µs/op", "etcd", "ratio"];
-const ABOUT = `Skein and etcd 3.7.1 alternate; ratios are the medians of these pairs. gRPC: 16
+const ABOUT = `Skein and etcd 3.7 alternate; ratios are the medians of these pairs. gRPC: 16
 connections with 8 calls each, random keys, values of 256 bytes. \`tls\`: mutual TLS 1.3 with
 AES-128-GCM. \`token\`: a simple token of a non-root user, in cleartext. \`gateway\`: 128 HTTP/1.1
 connections, all on one key. Targets: ${THROUGHPUT_RATIO_MIN} times etcd's throughput, at a third of
@@ -88,7 +88,7 @@ async function measureMode(mode: string, options: Options): Promise<Figures["row
   try {
     const tls = mode === "tls" ? await createCertificates(baseDir) : undefined;
     const clients: Client[] = [];
-    for (const name of ["skein", "etcd-3.7.1"] as const) {
+    for (const name of ["skein", "etcd-3.7"] as const) {
       const server = await startServer({ name, baseDir, tls });
       servers.push(server);
       clients.push(await prepare(server, mode, { ...tls?.loadFlags, keys: options.keys }));

@@ -18,7 +18,7 @@ import { STREAMS_ROWS } from "./rows.ts";
 import type { Figures, StreamsRow } from "./rows.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-const SERVERS: readonly ServerName[] = ["skein", "etcd-3.7.1"];
+const SERVERS: readonly ServerName[] = ["skein", "etcd-3.7"];
 
 /**
  * Makes a data directory with `revisions` puts, once and with Skein. etcd starts on a copy of it,

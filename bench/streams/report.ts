@@ -4,7 +4,7 @@ import { compareFigures } from "./results.ts";
 import type { RecordedStreams } from "./results.ts";
 import { STREAMS_ROWS } from "./rows.ts";
 
-const HEADINGS = ["row", "figure", "skein", "etcd 3.7.1", "ratio", "target", ""];
+const HEADINGS = ["row", "figure", "skein", "etcd 3.7", "ratio", "target", ""];
 
 function shown(value: number | undefined): string {
   if (value === undefined) return "";

@@ -87,7 +87,7 @@ export interface Compared {
 
 /** All figures of a row, in the order in which they were measured. */
 export function compareFigures(name: string, { figures }: RecordedRow): readonly Compared[] {
-  const [ours, theirs] = [figures.skein ?? {}, figures["etcd-3.7.1"] ?? {}];
+  const [ours, theirs] = [figures.skein ?? {}, figures["etcd-3.7"] ?? {}];
   const target = TARGETS[name];
   return Object.keys({ ...ours, ...theirs }).map((figure) => {
     const [mine, other] = [ours[figure], theirs[figure]];

@@ -1,5 +1,5 @@
 // The entry point of the single executable. The name that it is run by selects the program.
-const name = require("node:path").basename(process.argv0);
+const name = require("node:path").basename(process.argv0).replace(/^etcd/, "skein");
 const { execServer, NO_DEBUGGER } = load("dist/launch.cjs");
 
 if (name === "skeinctl" || name === "skeinutl") load(`dist/${name}.cjs`);

@@ -31,7 +31,7 @@ test("a member that is removed while it runs ends well, and does not start again
       assert.deepEqual(await programs[2]!.exited, { code: 0, signal: null });
       assert.match(programs[2]!.stderr, /permanently removed from the cluster/);
       programs.push(start(2));
-      assert.deepEqual(await programs[3]!.exited, { code: 1, signal: null });
+      assert.deepEqual(await programs[3]!.exited, { code: 0, signal: null });
       assert.match(programs[3]!.stderr, /permanently removed from the cluster/);
     } finally {
       client.close();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
@@ -42,6 +42,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
   ];
   writeFileSync(path.join(cwd, "skein.yml"), config.join("\n"));
   assert.match(await tool("skein", "--version"), /^Skein Version: \d/);
+  await checkEtcdNames(bin, cwd, env);
   assert.match(await tool("skein", "grpc-proxy", "--help"), /grpc-proxy/);
   const options = { cwd, env, timeout: TIMEOUT_MS };
   const server = spawn(path.join(bin, "skein"), ["--config-file=skein.yml"], options);
@@ -102,4 +103,14 @@ async function loadConsole(url: string): Promise<void> {
     for (const [, found] of (await response.text()).matchAll(references)) names.add(found!);
   }
   for (const name of ["app.js", "app.css", "yaml.js"]) assert.ok(names.has(name), name);
+}
+
+/** Links with etcd's names select the right program, which then reports etcd's version. */
+async function checkEtcdNames(bin: string, cwd: string, env: NodeJS.ProcessEnv): Promise<void> {
+  for (const suffix of ["", "ctl", "utl"]) {
+    const link = path.join(cwd, `etcd${suffix}`);
+    symlinkSync(path.join(bin, `skein${suffix}`), link);
+    const text = await output(cwd, [link, suffix === "" ? "--version" : "version"], env);
+    assert.match(text, new RegExp(`^etcd${suffix} [vV]ersion: 3\\.7\\.`));
+  }
 }

@@ -1,4 +1,6 @@
 // The commands that skeinctl and skeinutl both derive from their command tree.
+import { EMULATED_VERSION } from "../../base/etcd-version.ts";
+import { programName } from "../../platform/node/host.ts";
 import { type CommandNode, helpText, loadAll, pathOf, usageText } from "./command-tree.ts";
 import type { Completions } from "./completion-scripts.ts";
 import { type FlagSpec, UsageError } from "./flags.ts";
@@ -17,6 +19,12 @@ export interface BuiltinContext<Invocation> {
     out(text: string): void;
     err(text: string): void;
   };
+}
+
+/** The first line of a tool's version. Under etcd's name for the tool, it has etcd's version. */
+export function versionLine(ownName: string, ownVersion: string): string {
+  const name = programName(ownName);
+  return `${name} version: ${name === ownName ? ownVersion : EMULATED_VERSION}`;
 }
 
 /** The commands `completion`, `help` and `version`. */
@@ -56,7 +64,7 @@ export function builtinCommands<I extends { readonly args: readonly string[] }>(
       summary: "Shows the version",
       group,
       run: (invocation) => {
-        const text = `${root().name} version: ${version}\nAPI version: ${API_VERSION}\n`;
+        const text = `${versionLine(root().name, version)}\nAPI version: ${API_VERSION}\n`;
         streams(invocation).out(text);
         return Promise.resolve(0);
       },

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { ownManifest } from "../../platform/node/assets.ts";
-import { exitProcess } from "../../platform/node/host.ts";
+import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
@@ -113,7 +113,10 @@ export async function main(): Promise<never> {
     runProgram,
     interruption,
   };
-  const exitCode = await runCtl(rawArguments(), io, ownManifest().version);
+  // A new name overwrites the raw arguments, so they are read first.
+  const argv = rawArguments();
+  if (programName("skeinctl") === "etcdctl") setProcessName("etcdctl");
+  const exitCode = await runCtl(argv, io, ownManifest().version);
   if (performance.now() > SHORT_RUN_MS) exitProcess(exitCode);
   // This also ends the process when standard input is still open.
   process.exit(exitCode);

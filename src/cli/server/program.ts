@@ -1,7 +1,12 @@
 import { existsSync, readFileSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import path from "node:path";
-import { defaultRouteHost, exitProcess, setProcessName } from "../../platform/node/host.ts";
+import {
+  defaultRouteHost,
+  exitProcess,
+  programName,
+  setProcessName,
+} from "../../platform/node/host.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import type { Surroundings } from "./flags/interpret.ts";
 import { interpret } from "./flags/interpret.ts";
@@ -59,7 +64,7 @@ async function logAndExit(
  */
 export async function runProgram(newPlatform = nodePlatform): Promise<void> {
   Error.stackTraceLimit = STACK_FRAMES_MAX;
-  setProcessName("skein");
+  setProcessName(programName("skein"));
   const outcome = interpret(process.argv.slice(2), SURROUNDINGS);
   switch (outcome.kind) {
     case "help":

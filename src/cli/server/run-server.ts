@@ -110,8 +110,7 @@ export async function runServer(
     if (end instanceof RemovedError) logger.log("warn", "the member stopped", fields);
     else logger.fatal("the member stopped", fields);
     await logger.close();
-    // A removed member exits with 0, so that a supervisor does not restart it.
-    exitProcess(end instanceof RemovedError ? 0 : EXIT_FAILURE);
+    exitProcess(exitCodeAfter(end));
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
   await member.close();
@@ -158,5 +157,10 @@ async function failToStart(error: unknown, logger: NodeLogger): Promise<never> {
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
   await logger.close();
   if (process.stderr.isTTY) process.stderr.write(`\nskein: ${message}\n${remedy}\n`);
-  exitProcess(EXIT_FAILURE);
+  exitProcess(exitCodeAfter(error));
+}
+
+/** A removed member exits with 0, so that a supervisor does not restart it. */
+function exitCodeAfter(error: unknown): number {
+  return error instanceof RemovedError ? 0 : EXIT_FAILURE;
 }

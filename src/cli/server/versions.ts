@@ -1,4 +1,5 @@
 import { ownManifest, PACKAGE_ROOT } from "../../platform/node/assets.ts";
+import { programName } from "../../platform/node/host.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
 /** Skein's own version, from package.json. */
@@ -19,11 +20,13 @@ function commit(): string {
   }
 }
 
-/** The text of `--version`; its second line is for scripts that look for etcd's version. */
+/**
+ * The text of `--version`. Under the name `etcd`, etcd's version is first, where scripts expect it.
+ */
 export function versionText(): string {
+  const versions = [`Skein Version: ${ownVersion()}`, `etcd Version: ${EMULATED_VERSION}`];
   return [
-    `Skein Version: ${ownVersion()}`,
-    `etcd Version: ${EMULATED_VERSION}`,
+    ...(programName("skein") === "etcd" ? versions.toReversed() : versions),
     `Git SHA: ${ownManifest().gitHead?.slice(0, 12) ?? commit()}`,
     `Node Version: ${process.version}`,
     `Node OS/Arch: ${process.platform}/${process.arch}`,

@@ -1,6 +1,6 @@
 // The command line of `skein SUBCOMMAND`. Arguments are ordinary strings, not byte strings.
 
-import { exitProcess, setProcessName } from "../../platform/node/host.ts";
+import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { type CommandNode, execute } from "../common/command-tree.ts";
 import { ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
@@ -33,7 +33,7 @@ export function flag(
 
 /** Runs `command` with the arguments of this process, and ends the process. */
 export async function runSubcommand(command: ToolCommand): Promise<never> {
-  setProcessName("skein");
+  setProcessName(programName("skein"));
   const root = { name: "skein", summary: "", children: [command] };
   const given = process.argv.slice(2);
   try {

@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from "node:crypto";
 import { ownManifest } from "../../platform/node/assets.ts";
-import { exitProcess } from "../../platform/node/host.ts";
+import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
@@ -35,5 +35,6 @@ export function realWorld(): World {
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
+  if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
   exitProcess(await runUtl(process.argv.slice(2), realWorld(), ownManifest().version));
 }

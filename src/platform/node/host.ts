@@ -23,6 +23,16 @@ export function exitProcess(code: number): never {
   process.exit(code);
 }
 
+/**
+ * The name of the program `own` ("skein", "skeinctl" or "skeinutl"), or that of its counterpart in
+ * etcd if it was started under that name, such as through a link. Scripts look for etcd's names.
+ */
+export function programName(own: string): string {
+  const counterpart = own.replace("skein", "etcd");
+  const startedAs = [process.argv0, process.argv[1]].map((file) => file?.split("/").at(-1));
+  return startedAs.includes(counterpart) ? counterpart : own;
+}
+
 /** Shows the process as `name`, with its arguments, in `ps`, `top` and `pgrep`. */
 export function setProcessName(name: string): void {
   process.title = [name, ...process.argv.slice(2)].join(" ");

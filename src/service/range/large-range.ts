@@ -1,12 +1,7 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
-import {
-  type KeysOnly,
-  keyRangeOf,
-  keysOnlyOf,
-  type RangeReader,
-} from "../../state/kv/range/range-reader.ts";
+import { keyRangeOf, type RangeReader } from "../../state/kv/range/range-reader.ts";
 import { StateTable } from "../../state/kv/range/state-table.ts";
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
@@ -72,7 +67,7 @@ export class LargeRange implements Task {
   readonly #options: LargeRangeOptions;
   readonly #plan: RangePlan;
   readonly #measure: RangeMeasure;
-  readonly #keysOnly: KeysOnly;
+  readonly #keysOnly: boolean;
   #table: StateTable | null = null;
   #cursor: RangeCursor | null = null;
   #read = 0;
@@ -88,10 +83,10 @@ export class LargeRange implements Task {
     this.#options = options;
     this.#takenBytes = largeRangeBytes(request);
     this.#plan = planRange(request);
-    this.#keysOnly = keysOnlyOf(request);
+    this.#keysOnly = request.keysOnly;
     this.#measure = store.newMeasure();
     const kvsMax = this.#plan.isPlain && !request.countOnly ? this.#plan.limit : 0;
-    this.#measure.open(keyRangeOf(request), view.revision, kvsMax);
+    this.#measure.open(keyRangeOf(request), view.revision, kvsMax, request.keysOnly);
   }
 
   /** Stops the work of a cancelled call. */
@@ -202,7 +197,7 @@ export class LargeRange implements Task {
     for (; this.#sizedRows < end; this.#sizedRows += 1) {
       if (leftOutBytes >= LEFT_OUT_BYTES_MAX) return false;
       table.read(this.#sizedRows, this.#state);
-      if (this.#keysOnly.on) leftOutBytes += this.#state.sizeBytes;
+      if (this.#keysOnly) leftOutBytes += this.#state.sizeBytes;
       const size = this.#options.reader.entryBytes(this.#state, this.#keysOnly);
       this.#sizeBytes += 1 + varintSize(size) + size;
     }

@@ -2,7 +2,6 @@ import { ReplyBuffers } from "../reply-buffers.ts";
 import { planRange, SortTarget } from "../../state/kv/range/range-plan.ts";
 import {
   keyRangeOf,
-  keysOnlyOf,
   RangeReader,
   TAG_KVS,
   writeRangeEnd,
@@ -129,7 +128,7 @@ export class RangeService {
     const plan = planRange(request);
     const measure = this.#measure;
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : Number.POSITIVE_INFINITY;
-    measure.open(keyRangeOf(request), revision, kvsMax);
+    measure.open(keyRangeOf(request), revision, kvsMax, request.keysOnly && plan.isPlain);
     if (!measure.step(SMALL_RANGE_STEP_KEYS)) {
       this.#startLarge(callId, request, revision);
       return;
@@ -271,7 +270,7 @@ export class RangeService {
     const state = newKeyState();
     store.find(newSpan(request.key), revision, state);
     const reader = this.#reader;
-    const keysOnly = keysOnlyOf(request);
+    const { keysOnly } = request;
     const size = reader.entryBytes(state, keysOnly);
     const out = this.#begin();
     const head = out.bytes.slice(0, out.length);

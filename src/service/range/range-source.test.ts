@@ -83,7 +83,7 @@ const keysWith = (lease: number): string[] =>
 /** Each row: the request, then the expected keys, key lengths, value lengths and leases. */
 const KINDS: readonly [string, Partial<RangeRequest>, readonly string[]][] = [
   ["plain", {}, WITH_VALUES],
-  ["keys only", { keysOnly: true }, keysWith(0)],
+  ["keys only", { keysOnly: true }, keysWith(9)],
   ["sorted", { sortTarget: 1, sortOrder: 2 }, WITH_VALUES],
   ["keys only, sorted by value", { keysOnly: true, sortTarget: 4, sortOrder: 1 }, keysWith(9)],
 ];

@@ -1,10 +1,5 @@
 import type { StateTable } from "../../state/kv/range/state-table.ts";
-import {
-  type EntryWriter,
-  type KeysOnly,
-  type RangeReader,
-  TAG_KVS,
-} from "../../state/kv/range/range-reader.ts";
+import { type EntryWriter, type RangeReader, TAG_KVS } from "../../state/kv/range/range-reader.ts";
 import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -54,12 +49,12 @@ export interface EntryFeed {
 export class CursorFeed implements EntryFeed {
   readonly #cursor: RangeCursor;
   readonly #reader: RangeReader;
-  readonly #keysOnly: KeysOnly;
+  readonly #keysOnly: boolean;
 
   constructor(cursor: RangeCursor, reader: RangeReader, keysOnly: boolean) {
     this.#cursor = cursor;
     this.#reader = reader;
-    this.#keysOnly = { on: keysOnly, keepLease: false };
+    this.#keysOnly = keysOnly;
     this.refill();
   }
 
@@ -76,7 +71,7 @@ export class CursorFeed implements EntryFeed {
   }
 
   copyFramed(copy: FramedCopy): void {
-    if (this.#keysOnly.on) this.#cursor.copyFramedKeys(copy);
+    if (this.#keysOnly) this.#cursor.copyFramedKeys(copy);
     else this.#cursor.copyFramed(copy);
   }
 
@@ -139,37 +134,11 @@ export class OneWalk implements EntryWalk {
   refill(): void {}
 }
 
-/** Entries in key order. */
-export class CursorWalk implements EntryWalk {
-  readonly #cursor: RangeCursor;
-
-  constructor(cursor: RangeCursor) {
-    this.#cursor = cursor;
-    this.refill();
-  }
-
-  get isCompacted(): boolean {
-    return this.#cursor.isCompacted;
-  }
-
-  get isPaused(): boolean {
-    return this.#cursor.isPaused;
-  }
-
-  next(): KeyState | null {
-    return this.#cursor.next() ? this.#cursor : null;
-  }
-
-  refill(): void {
-    this.#cursor.skipsLeft = SKIPS_MAX;
-  }
-}
-
 /** Entries that are written one by one, for what the store cannot copy as it is. */
 export class WrittenFeed implements EntryFeed {
   readonly #walk: EntryWalk;
   readonly #reader: RangeReader;
-  readonly #keysOnly: KeysOnly;
+  readonly #keysOnly: boolean;
   readonly #part = new WindowWriter();
   #isLost = false;
   #entry: KeyState | null = null;
@@ -179,7 +148,7 @@ export class WrittenFeed implements EntryFeed {
   #leftOutBytes = LEFT_OUT_BYTES_MAX;
   #isPaused = false;
 
-  constructor(walk: EntryWalk, reader: RangeReader, keysOnly: KeysOnly) {
+  constructor(walk: EntryWalk, reader: RangeReader, keysOnly: boolean) {
     this.#walk = walk;
     this.#reader = reader;
     this.#keysOnly = keysOnly;
@@ -217,7 +186,7 @@ export class WrittenFeed implements EntryFeed {
       }
       copy.offset = part.end;
       copy.kvs += 1;
-      if (this.#keysOnly.on) this.#leftOutBytes -= this.#entry!.sizeBytes;
+      if (this.#keysOnly) this.#leftOutBytes -= this.#entry!.sizeBytes;
     }
   }
 

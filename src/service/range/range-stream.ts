@@ -1,13 +1,7 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import {
-  type KeysOnly,
-  keyRangeOf,
-  keysOnlyOf,
-  type RangeReader,
-  writeRangeEnd,
-} from "../../state/kv/range/range-reader.ts";
+import { keyRangeOf, type RangeReader, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -19,11 +13,9 @@ import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 import {
   CursorFeed,
-  CursorWalk,
   LEFT_OUT_BYTES_MAX,
   RangeSource,
   type RangeSourceOptions,
-  WrittenFeed,
 } from "./range-source.ts";
 import { endsBytes } from "./range-messages.ts";
 
@@ -85,7 +77,7 @@ export class RangeStream implements Task {
   readonly #chunkView: RangeSourceOptions["view"];
   readonly #chunk: Chunk = { keys: 0, framedBytes: 0, isLast: false };
   readonly #headRevision: number;
-  readonly #keysOnly: KeysOnly;
+  readonly #keysOnly: boolean;
   #chunkKeysMax = FIRST_CHUNK_KEYS;
   #left: number;
   #isCounted = false;
@@ -102,7 +94,7 @@ export class RangeStream implements Task {
     this.#lookahead = store.newCursor();
     this.#cursor = store.newCursor();
     this.#headRevision = store.currentRevision;
-    this.#keysOnly = keysOnlyOf(request);
+    this.#keysOnly = request.keysOnly;
     // A negative limit is one chunk in etcd; the entries are the same.
     this.#left = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
     const range = keyRangeOf(request);
@@ -173,7 +165,7 @@ export class RangeStream implements Task {
     const keysMax = Math.min(this.#chunkKeysMax, this.#left);
     this.#lookahead.skipsLeft = STEP_KEYS;
     const stepKeys = Math.min(STEP_KEYS, keysMax - chunk.keys);
-    const isGoingOn = this.#keysOnly.on
+    const isGoingOn = this.#keysOnly
       ? this.#passKeys(stepKeys)
       : this.#lookahead.pass(stepKeys, chunk);
     if (isGoingOn ? chunk.keys < keysMax : this.#lookahead.isPaused) return false;
@@ -189,14 +181,14 @@ export class RangeStream implements Task {
       if (!this.#lookahead.next()) return false;
       chunk.keys += 1;
       const size = this.#bareBytes();
-      if (this.#keysOnly.keepLease) leftOutBytes += this.#lookahead.sizeBytes;
+      if (this.#lookahead.hasLease) leftOutBytes += this.#lookahead.sizeBytes;
       chunk.framedBytes += 1 + varintSize(size) + size;
     }
     return true;
   }
 
   #bareBytes(): number {
-    if (this.#keysOnly.keepLease)
+    if (this.#lookahead.hasLease)
       return this.#options.reader.entryBytes(this.#lookahead, this.#keysOnly);
     const { createRevision, modRevision, version } = this.#lookahead;
     this.#lookahead.readKey(this.#key);
@@ -213,7 +205,6 @@ export class RangeStream implements Task {
 
   #sendChunk(): void {
     const { callId, sink, store, reader, clock, unread, keptEntries } = this.#options;
-    const { on, keepLease } = this.#keysOnly;
     const chunk = this.#chunk;
     const tail = chunk.isLast ? this.#tail() : NO_BYTES;
     const bodyBytes = chunk.framedBytes + tail.length;
@@ -223,10 +214,7 @@ export class RangeStream implements Task {
     const source = new RangeSource({
       store,
       view: this.#chunkView,
-      feed:
-        on && keepLease
-          ? new WrittenFeed(new CursorWalk(this.#cursor), reader, this.#keysOnly)
-          : new CursorFeed(this.#cursor, reader, on),
+      feed: new CursorFeed(this.#cursor, reader, this.#keysOnly),
       kvs: chunk.keys,
       head: head.bytes.slice(0, head.length),
       tail,

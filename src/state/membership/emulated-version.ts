@@ -1,8 +1,8 @@
 import { isLowerVersion } from "../../storage/schema/version.ts";
 
-/** The etcd release that Skein emulates, and reports to clients and peers. */
-export const EMULATED_VERSION = "3.7.1";
-/** The same release as a storage or cluster version, whose patch number is always 0. */
+export { EMULATED_VERSION } from "../../base/etcd-version.ts";
+
+/** The emulated release as a storage or cluster version, whose patch number is always 0. */
 const EMULATED_STORAGE_VERSION = "3.7.0";
 /** The cluster version until all members have reported their versions. */
 export const UNDECIDED_VERSION = "3.0.0";

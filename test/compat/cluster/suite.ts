@@ -1,5 +1,5 @@
 /**
- * Tests clusters of real processes, of Skein alone and mixed with etcd 3.7.1. Clients write while
+ * Tests clusters of real processes, of Skein alone and mixed with etcd 3.7. Clients write while
  * the leader is killed again and again; at the end, no acknowledged write may be missing and all
  * members must hold the same data.
  */

@@ -181,7 +181,7 @@ function matches(etcd: ServerProgram, skein: ServerProgram | null): readonly Mat
   const new37 = oraclePath("etcdctl", "3.7");
   const old34 = oraclePath("etcdctl", DEBIAN_VERSION);
   if (new37 === undefined) throw new Error("etcdctl 3.7 is missing: npm run oracles");
-  const etcdctl: Tool = { label: "etcdctl 3.7.1", command: new37, prefix: [] };
+  const etcdctl: Tool = { label: "etcdctl 3.7", command: new37, prefix: [] };
   const own: Tool = { ...skeinctl(), partner: etcdctl };
   const list: Match[] = [{ wanted: [etcdctl, etcd], got: [own, etcd] }];
   if (skein === null) return list;
@@ -195,14 +195,14 @@ function matches(etcd: ServerProgram, skein: ServerProgram | null): readonly Mat
 }
 
 /**
- * Runs one script of commands with etcdctl 3.7.1, etcdctl 3.4 and skeinctl, against etcd 3.7.1 and
+ * Runs one script of commands with etcdctl 3.7, etcdctl 3.4 and skeinctl, against etcd 3.7 and
  * against Skein, and compares outputs and exit codes. `--only etcd` leaves out Skein's server. The
  * seed determines the random part of the script and, at CI size, the one comparison that runs.
  */
 export async function run(options: LongOptions): Promise<LongResult> {
   const etcdPath = oraclePath("etcd", "3.7");
   if (etcdPath === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const etcd = { label: "etcd 3.7.1", command: etcdPath, prefix: [] };
+  const etcd = { label: "etcd 3.7", command: etcdPath, prefix: [] };
   const withoutSkein = options.args.includes("etcd");
   const steps = script(options.seed, RANDOM_STEPS[options.size]);
   const last = options.size === "full" ? MEASUREMENTS : [];

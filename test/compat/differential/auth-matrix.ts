@@ -192,7 +192,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const total = { passed: 0, failed: 0 };
   for (const [at, via] of ["gRPC", "gateway"].entries()) {
     for (const tokens of variantsFor(TOKEN_KINDS, { seed: seed + at, size })) {
-      const sides = await startSides(skeinProgram(), 1, tokens, false, shards);
+      const sides = await startSides(skeinProgram(), 1, { tokens, shards });
       try {
         const { passed, failed } = await compare(
           sides.map((side) => new Fixture(side)),

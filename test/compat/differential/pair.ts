@@ -1,7 +1,7 @@
 import { skeinProgram } from "../ctl/servers.ts";
 import { isAllowed } from "./allowed.ts";
 import { mayBeOld } from "./members/spread.ts";
-import { startSides, type TokenKind } from "./members/start.ts";
+import { type Setup, startSides } from "./members/start.ts";
 import { AUTH_RESET } from "./programs/auth.ts";
 import type { Fields, Revisions } from "./schema.ts";
 import { type Answer, isAlive, isSame, numberIn, revisionOf, type Side } from "./side.ts";
@@ -68,7 +68,7 @@ export interface ProgramResult {
 }
 
 /**
- * A fresh etcd 3.7.1 and a fresh Skein, or a cluster of each, that get the same requests, one at a
+ * A fresh etcd 3.7 and a fresh Skein, or a cluster of each, that get the same requests, one at a
  * time.
  */
 export class Pair {
@@ -87,6 +87,8 @@ export class Pair {
    * much.
    */
   #apartMs = 0;
+  /** When the last successful grant of each lease id was sent. */
+  readonly #grantedMs = new Map<unknown, number>();
 
   private constructor(sides: Both<Side>, isSharded: boolean) {
     this.#isSharded = isSharded;
@@ -98,14 +100,8 @@ export class Pair {
    * Starts both servers; with `members` above 1, a cluster of that size of each. @throws Error when
    * etcd is not installed or a server does not start.
    */
-  static async start(
-    skein = skeinProgram(),
-    members = 1,
-    tokens: TokenKind = "simple",
-    isProxied = false,
-    shards = 0,
-  ): Promise<Pair> {
-    const pair = new Pair(await startSides(skein, members, tokens, isProxied, shards), shards > 0);
+  static async start(skein = skeinProgram(), members = 1, setup: Setup = {}): Promise<Pair> {
+    const pair = new Pair(await startSides(skein, members, setup), Boolean(setup.shards));
     // The watchers must exist before the first write.
     await pair.#watching.settle(pair.#revisions);
     return pair;
@@ -206,6 +202,8 @@ export class Pair {
     if (TIMED.has(step.call)) {
       this.#apartMs = Math.max(this.#apartMs, performance.now() - startMs);
     }
+    if (step.call === "LeaseGrant" && etcd.code === 0)
+      this.#grantedMs.set(numberIn(etcd.request, 2), startMs);
     this.#follow(step, etcd);
     if (isAlive(etcd) && isSame(etcd, skein)) return null;
     const lines: Unlike = [theirs.describe(step, etcd), ours.describe(step, skein)];
@@ -218,7 +216,27 @@ export class Pair {
     const text = (lines: readonly string[]): string =>
       lines.filter((line) => !line.startsWith(leftOut)).join("\n");
     if (text(etcd) === text(skein) || this.#isForgottenHash(step, etcd)) return true;
-    return isAllowed({ step, etcd, skein, etcdMayHaveLost: this.#etcdMayHaveLost });
+    const isStream = step.call === "RangeStream";
+    const isKeysOnly = (isStream || step.call === "Range") && Boolean(step.fields["keys_only"]);
+    const withValues = isKeysOnly ? { keys_only: false } : {};
+    const grantedMs = this.#grantedMs.get(step.fields["id"]) ?? performance.now();
+    return isAllowed({
+      step,
+      etcd,
+      skein,
+      etcdMayHaveLost: this.#etcdMayHaveLost,
+      leaseAgeS: (performance.now() - grantedMs) / 1000,
+      etcdWithValues: isKeysOnly ? await this.#askEtcd(step, withValues) : undefined,
+      etcdInKeyOrder: isStream
+        ? await this.#askEtcd(step, { ...withValues, sort_target: 0n })
+        : undefined,
+    });
+  }
+
+  /** etcd's answer to a read with some fields changed. */
+  async #askEtcd(read: Step, changes: Fields): Promise<string[]> {
+    const step = { ...read, fields: { ...read.fields, ...changes } };
+    return this.#sides[0].describe(step, await this.#sides[0].ask(step, this.#revisions));
   }
 
   /** etcd has answered with the hash that a compaction left. A sharded cluster keeps none. */

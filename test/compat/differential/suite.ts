@@ -3,7 +3,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
 import { Laboratory } from "./laboratory.ts";
-import { TOKEN_KINDS } from "./members/start.ts";
+import { type Setup, TOKEN_KINDS } from "./members/start.ts";
 import { Pair, printDifference } from "./pair.ts";
 import { printStep, type Step } from "./steps.ts";
 
@@ -17,6 +17,8 @@ const LANES = 4;
 const CLUSTER_LANES = 2;
 /** The run stops after this many failures. */
 const FAILURES_MAX = 5;
+/** etcd 3.6 has no RangeStream, and its Status names another version. */
+const ONLY_WITH_3_7: ReadonlySet<string> = new Set(["RangeStream", "Status"]);
 
 interface Tally {
   passed: number;
@@ -32,8 +34,7 @@ interface Work {
   readonly skein: ServerProgram;
   /** Size of each of the two clusters; 1 for single servers. */
   readonly members: number;
-  readonly isProxied: boolean;
-  readonly shards: number;
+  readonly setup: Setup;
   readonly replay: string;
   readonly tally: Tally;
   /** True when there are enough failures or the time is over. */
@@ -41,7 +42,7 @@ interface Work {
 }
 
 /**
- * Sends the same random programs to etcd 3.7.1 and to Skein, step by step; the answers must be
+ * Sends the same random programs to etcd 3.7 and to Skein, step by step; the answers must be
  * equal.
  *
  * - `--from A --to B`: run programs A to B (inclusive) on one pair, to repeat a reported difference
@@ -49,6 +50,7 @@ interface Work {
  * - `--members N`: use clusters, where each step goes to one of the members
  * - `--proxy`: put `skein grpc-proxy` before a single Skein
  * - `--shards N`: shard Skein's keys
+ * - `--etcd 3.6`: compare with that series
  * - `--minutes N`: start no program after this time
  * - `--skein DIR`: test the Skein in another clone
  */
@@ -62,17 +64,19 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
   const shards = Number(argument(args, "--shards") ?? 0);
+  const series = argument(args, "--etcd") ?? "3.7";
   const programs = programsOf(seed, to + 1, members);
   const option = isProxied ? " --proxy" : members === 1 ? "" : ` --members ${members}`;
   const sharding = shards > 0 ? ` --shards ${shards}` : "";
-  const replay = `npm run long -- differential${option}${sharding} --seed ${seed}`;
+  const replay = `npm run long -- differential${option}${sharding} --etcd ${series} --seed ${seed}`;
   const tally: Tally = { passed: 0, failed: 0, steps: 0, etcdDeaths: 0, silent: 0 };
   const minutes = argument(args, "--minutes");
   const limitMs = minutes === undefined ? Number.POSITIVE_INFINITY : Number(minutes) * 60_000;
   const endMs = performance.now() + limitMs;
   const isOver = (): boolean => tally.failed >= FAILURES_MAX || performance.now() >= endMs;
   const skein = skeinAt(argument(args, "--skein") ?? path.join(import.meta.dirname, "../../.."));
-  const work: Work = { seed, skein, programs, members, isProxied, shards, replay, tally, isOver };
+  const setup = { isProxied, shards, series };
+  const work: Work = { seed, skein, programs, members, setup, replay, tally, isOver };
   let next = from;
   const lane = async (): Promise<void> => {
     while (next <= to && !isOver()) {
@@ -106,15 +110,16 @@ function argument(args: readonly string[], name: string): string | undefined {
 async function runBlock(work: Work, first: number, last: number): Promise<void> {
   const { programs, skein, members, replay, tally, isOver } = work;
   const tokens = TOKEN_KINDS[(work.seed + Math.floor(first / BLOCK_PROGRAMS)) % TOKEN_KINDS.length];
-  const startPair = (): Promise<Pair> =>
-    Pair.start(skein, members, tokens, work.isProxied, work.shards);
+  const startPair = (): Promise<Pair> => Pair.start(skein, members, { ...work.setup, tokens });
   let pair = await startPair();
   let pairFirst = first;
   const ran: (readonly Step[])[] = [];
   try {
     // Runs at least one, however long the servers took to start.
     for (let number = first; number <= last && (number === first || !isOver()); number += 1) {
-      const program = programs[number]!();
+      const program = programs[number]!().filter(
+        ({ call }) => work.setup.series === "3.7" || !ONLY_WITH_3_7.has(call),
+      );
       const { difference, etcdDied, steps } = await pair.run(program);
       tally.steps += steps;
       if (difference === null && !etcdDied) {

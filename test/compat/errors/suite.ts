@@ -70,7 +70,7 @@ async function runGroup(group: Group, program: ServerProgram): Promise<GroupResu
 
 /**
  * Checks that errors have etcd's codes and texts, by a table of calls and expected answers. Runs it
- * against etcd 3.7.1, which shows that the table is right, and against Skein. `--only etcd` or
+ * against etcd 3.7, which shows that the table is right, and against Skein. `--only etcd` or
  * `--only skein` selects one of them. Nothing is random, so the seed is not used.
  */
 export async function run(options: LongOptions): Promise<LongResult> {
@@ -80,7 +80,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
   const etcd = oraclePath("etcd", "3.7");
   if (only !== "skein") {
     if (etcd === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-    programs.push({ label: "etcd 3.7.1", command: etcd, prefix: [] });
+    programs.push({ label: "etcd 3.7", command: etcd, prefix: [] });
   }
   if (only !== "etcd") programs.push(skeinProgram());
   let [passed, failed] = [0, 0];

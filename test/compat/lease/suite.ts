@@ -19,14 +19,14 @@ const SIZES = {
 const TTL_LEAST_S = 2;
 
 /**
- * Sends the same calls about leases to etcd 3.7.1 and to Skein. Answers, errors and the keys
+ * Sends the same calls about leases to etcd 3.7 and to Skein. Answers, errors and the keys
  * afterwards must be equal. Also lets leases expire in real time, and checks that they survive a
  * `kill -9`.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const etcd = oraclePath("etcd", "3.7");
   if (etcd === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const oracle = { label: "etcd 3.7.1", command: etcd, prefix: ["--log-level=error"] };
+  const oracle = { label: "etcd 3.7", command: etcd, prefix: ["--log-level=error"] };
   const found: (string | null)[] = [];
   // Up to the restarts, nothing that is compared depends on the disk.
   const start = (program: ServerProgram): Promise<RunningServer> =>

@@ -15,7 +15,7 @@ const SIZES = {
 const LANES = { ci: 1, full: 4 } as const;
 
 /**
- * Sends the same calls of locks and elections to etcd 3.7.1 and to Skein. The answers, the order of
+ * Sends the same calls of locks and elections to etcd 3.7 and to Skein. The answers, the order of
  * the owners, the keys after each step and what observers receive must be equal. `--programs N`
  * sets the number of random programs.
  */
@@ -53,7 +53,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
 function startBoth(): Promise<RunningServer[]> {
   const etcd = oraclePath("etcd", "3.7");
   if (etcd === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const oracle = { label: "etcd 3.7.1", command: etcd, prefix: ["--log-level=error"] };
+  const oracle = { label: "etcd 3.7", command: etcd, prefix: ["--log-level=error"] };
   // Nothing that is compared depends on the disk.
   const start = (program: ServerProgram): Promise<RunningServer> =>
     startServer(program, ["--unsafe-no-fsync"]);

@@ -145,7 +145,7 @@ test("each metric of etcd is exported and counts alike, or is listed as left out
     t.after(() => server.stop());
     return server.endpoint;
   };
-  const etcd = await start({ label: "etcd 3.7.1", command, prefix: ["--log-level=error"] });
+  const etcd = await start({ label: "etcd 3.7", command, prefix: ["--log-level=error"] });
   const skein = await start(skeinProgram());
   const both = (): Promise<[Scrape, Scrape]> => Promise.all([scrape(etcd), scrape(skein)]);
 

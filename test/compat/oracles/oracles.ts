@@ -18,6 +18,8 @@ export type OracleName =
   | "e2e.test"
   | "common.test"
   | "robustness.test"
+  | "etcd3.test"
+  | "cacher.test"
   | "bbolt"
   | "h2spec"
   | "readers"
@@ -38,6 +40,8 @@ export interface OracleModule {
    * Set when the programs are compiled test packages of this Go module. Its fixtures are copied.
    */
   readonly testsOf?: string;
+  /** The folder of those packages, if it is not the root of their module. */
+  readonly testsIn?: string;
   /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
   readonly isOptional?: true;
 }
@@ -48,7 +52,7 @@ const ETCD_PROGRAMS = { etcd: "server", etcdctl: "etcdctl", etcdutl: "etcdutl" }
 
 /** All modules, in the order in which they are built: what most tests need comes first. */
 export const ORACLE_MODULES: readonly OracleModule[] = [
-  { module: "etcd-3.7", cacheName: "etcd-3.7.1", version: "3.7", programs: ETCD_PROGRAMS },
+  { module: "etcd-3.7", cacheName: "etcd-3.7.4", version: "3.7", programs: ETCD_PROGRAMS },
   {
     module: "readers",
     cacheName: "readers-3.7.4",
@@ -62,17 +66,26 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   { module: "etcd-3.5", cacheName: "etcd-3.5.35", version: "3.5", programs: ETCD_PROGRAMS },
   {
     module: "etcd-tests",
-    cacheName: "etcd-tests-3.7.1",
+    cacheName: "etcd-tests-3.7.4",
     version: "3.7",
     programs: { "e2e.test": "e2e.test", "common.test": "common.test" },
     testsOf: "go.etcd.io/etcd/tests/v3",
   },
   {
     module: "robustness",
-    cacheName: "robustness-3.7.1",
+    cacheName: "robustness-3.7.4",
     version: "3.7",
     programs: { "robustness.test": "robustness.test" },
     testsOf: "skein.test/oracles/robustness",
+    isOptional: true,
+  },
+  {
+    module: "kubernetes",
+    cacheName: "kubernetes-storage-0.37.2",
+    version: "0.37",
+    programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
+    testsOf: "k8s.io/apiserver",
+    testsIn: "pkg/storage",
     isOptional: true,
   },
 ];
@@ -100,7 +113,7 @@ export function oracleModuleDir(oracle: OracleModule): string {
 export function oracleFingerprint(oracle: OracleModule): string {
   const dir = oracleModuleDir(oracle);
   const hash = createHash("sha256");
-  const ours = globSync("*/*.go", { cwd: dir }).sort();
+  const ours = globSync("*/**/*.go", { cwd: dir }).sort();
   for (const name of ["go.mod", "go.sum", ...ours]) hash.update(readFileSync(path.join(dir, name)));
   return hash.digest("hex");
 }

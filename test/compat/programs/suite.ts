@@ -23,7 +23,7 @@ const SCENARIOS = [
 ];
 
 /**
- * `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7.1 as a control, and
+ * `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7 as a control, and
  * `--shards N` on a sharded cluster.
  */
 export async function run({ args }: LongOptions): Promise<LongResult> {

@@ -31,12 +31,6 @@ export const LINES: readonly string[] = [
   "defrag --data-dir DIR/data",
 ];
 
-/** etcdutl 3.7.1 panics when it downgrades a log of etcd 3.5, which has requests of the v2 API. */
-function linesFor({ version }: MadeFiles): readonly string[] {
-  const isDowngrade = (line: string): boolean => /DIR\/data --target-version 3\.[56]/.test(line);
-  return version === "3.5" ? LINES.filter((line) => !isDowngrade(line)) : LINES;
-}
-
 /** Runs `LINES` on copies of `files` in `dir`, and returns what must be equal for both tools. */
 async function play(tool: Tool, files: MadeFiles, dir: string): Promise<unknown[]> {
   rmSync(dir, { recursive: true, force: true });
@@ -45,7 +39,7 @@ async function play(tool: Tool, files: MadeFiles, dir: string): Promise<unknown[
   cpSync(files.dataDir, path.join(dir, "data"), { recursive: true });
   const db = path.join(dir, "data/member/snap/db");
   const results: unknown[] = [];
-  for (const line of linesFor(files)) {
+  for (const line of LINES) {
     const { exitCode, stdout, error } = await tool(
       line.split(" ").map((arg) => arg.replace("DIR", dir)),
     );
@@ -69,7 +63,5 @@ export async function compareScript(
   dir: string,
 ): Promise<void> {
   const [found, wanted] = [await play(ours, files, dir), await play(theirs, files, dir)];
-  found.forEach((result, at) =>
-    expectEqual(linesFor(files)[at] ?? "the database", result, wanted[at]),
-  );
+  found.forEach((result, at) => expectEqual(LINES[at] ?? "the database", result, wanted[at]));
 }

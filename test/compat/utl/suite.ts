@@ -22,9 +22,9 @@ const RANDOM_REVISIONS = 6;
 const BUMP = 1_000_000_000;
 
 /**
- * Compares skeinutl with etcdutl 3.7.1 on files of etcd 3.5, 3.6 and 3.7. Status in all formats,
+ * Compares skeinutl with etcdutl 3.7 on files of etcd 3.5, 3.6 and 3.7. Status in all formats,
  * hashes and errors must be equal. When both restore the same snapshot, the directories must be
- * equal in every bucket and log record, and etcd 3.7.1 and Skein must start on either with the
+ * equal in every bucket and log record, and etcd 3.7 and Skein must start on either with the
  * same data.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {

@@ -15,7 +15,7 @@ const LARGE_VALUES = [700_000, 800_000, 900_000, 500_000, 100, 1_400_000];
 const LARGE_WAIT_MS = 300;
 
 /**
- * Runs the same random programs of writes and watches on etcd 3.7.1 and on Skein. Each watcher must
+ * Runs the same random programs of writes and watches on etcd 3.7 and on Skein. Each watcher must
  * receive the same events in the same responses. `--from A --to B` runs programs A to B
  * (inclusive).
  */

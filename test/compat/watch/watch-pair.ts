@@ -31,7 +31,7 @@ interface Side {
   calls: WatchCall<Response>[];
 }
 
-/** A fresh etcd 3.7.1 and a fresh Skein that get the same requests. */
+/** A fresh etcd 3.7 and a fresh Skein that get the same requests. */
 export class WatchPair {
   readonly #sides: readonly [Side, Side];
   /** The revision of both stores. */
@@ -50,7 +50,7 @@ export class WatchPair {
   static async start(): Promise<WatchPair> {
     const command = oraclePath("etcd", "3.7");
     if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-    const etcd = { label: "etcd 3.7.1", command, prefix: [] };
+    const etcd = { label: "etcd 3.7", command, prefix: [] };
     const servers = await Promise.all([
       startServer(etcd, ["--unsafe-no-fsync", "--log-level=panic"]),
       startServer(skeinProgram(), []),

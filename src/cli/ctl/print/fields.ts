@@ -112,7 +112,6 @@ export class FieldsPrinter implements Printer {
       this.#field("Leader", status.leader);
       this.#field("IsLearner", status.isLearner);
       this.#field("RaftIndex", status.raftIndex);
-      this.#field("RaftTerm", status.raftTerm);
       this.#field("RaftAppliedIndex", status.raftAppliedIndex);
       this.#field("Errors", `[${toByteString(status.errors.join(" "))}]`);
       this.#text("Endpoint", endpoint);

@@ -1,5 +1,6 @@
 // `ETCDCTL_API=2 skeinctl`: the command tree, and the commands about the cluster.
 
+import { versionLine } from "../../common/builtin-commands.ts";
 import { execute } from "../../common/command-tree.ts";
 import { ToolError } from "../../common/exit.ts";
 import { goQuote } from "../../go/go-text.ts";
@@ -145,7 +146,7 @@ const ROOT: Command = {
 /** Like `runCtl`. @throws ToolError */
 export async function runV2(argv: readonly string[], io: Io, version: string): Promise<number> {
   if (argv[0] === "--version" || argv[0] === "-v") {
-    io.out(`skeinctl version: ${version}\nAPI version: 2\n`);
+    io.out(`${versionLine("skeinctl", version)}\nAPI version: 2\n`);
     return 0;
   }
   // In v2 mode, etcdctl also accepts a long flag with one dash.

@@ -48,11 +48,8 @@ export class RangeStreams implements Handler {
   *#stream(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<void> {
     failOn(checkRange(request) ?? checkStream(request));
     const { maxRequestBytes } = this.#context;
-    // Sorting by value leaves the leases in keys without values, also if the order is ignored.
-    const keepsLease = request.sortTarget === SortTarget.value;
-    const keysOnly = request.keysOnly && !keepsLease;
     let left = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
-    let next = { ...request, sortTarget: SortTarget.key as number, keysOnly };
+    let next = { ...request, sortTarget: SortTarget.key as number };
     let first: pb.RangeResponse | null = null;
     for (let keysMax = FIRST_CHUNK_KEYS; this.#calls.has(callId);) {
       const chunk = yield* this.#kv.read(
@@ -73,7 +70,6 @@ export class RangeStreams implements Handler {
         );
         return yield* this.#send(callId, { ...sorted, header: first.header });
       }
-      if (request.keysOnly) for (const kv of kvs) kv.value = kv.value.subarray(0, 0);
       left -= kvs.length;
       if (!more || left === 0) return yield* this.#send(callId, { ...first, kvs, more });
       const response = { ...pb.createRangeResponse(), kvs };

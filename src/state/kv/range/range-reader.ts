@@ -7,7 +7,7 @@ import { type KeyRange, type KeyState, newKeyState } from "../../mvcc/types.ts";
 import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import { withoutValue } from "./key-value.ts";
-import { planRange, SortTarget } from "./range-plan.ts";
+import { planRange } from "./range-plan.ts";
 import { StateTable } from "./state-table.ts";
 
 /** RangeResponse.kvs, field 2, length delimited. */
@@ -30,20 +30,6 @@ export function writeRangeEnd(out: ByteWriter, more: boolean, count: number): vo
 /** Bytes that `writeRangeEnd` appends. */
 export function rangeEndSize(more: boolean, count: number): number {
   return (more ? 2 : 0) + (count > 0 ? 1 + varintSize(count) : 0);
-}
-
-/** What a `keys_only` range leaves out: the value, and the lease too unless it sorts by value. */
-export interface KeysOnly {
-  readonly on: boolean;
-  readonly keepLease: boolean;
-}
-
-/**
- * The choice for a request: etcd reads the stored entries, with their leases, only when it sorts by
- * value.
- */
-export function keysOnlyOf({ keysOnly, sortTarget }: RangeRequest): KeysOnly {
-  return { on: keysOnly, keepLease: sortTarget === SortTarget.value };
 }
 
 /** The destination of an encoded entry. */
@@ -99,7 +85,7 @@ export class RangeReader {
     const plan = planRange(request);
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : 0;
     const measure = this.#measure;
-    measure.open(range, revision, kvsMax);
+    measure.open(range, revision, kvsMax, request.keysOnly);
     while (!measure.step(STEP_KEYS)) yield;
     if (measure.isCompacted) return false;
     const { count } = measure;
@@ -126,30 +112,29 @@ export class RangeReader {
    * Appends `state`'s KeyValue as field `tag`; without value when `keysOnly`. False, with nothing
    * appended, when it was compacted away.
    */
-  writeEntry(state: KeyState, tag: number, keysOnly: KeysOnly, out: EntryWriter): boolean {
+  writeEntry(state: KeyState, tag: number, keysOnly: boolean, out: EntryWriter): boolean {
     const span = this.#span;
     if (!this.#store.readKeyValue(state, span)) return false;
     out.byte(tag);
-    if (!keysOnly.on) {
+    if (!keysOnly) {
       out.varint(span.end - span.start);
       out.raw(span.bytes, span.start, span.end);
       return true;
     }
     const { headEnd, tail } = withoutValue(span);
-    const tailEnd = keysOnly.keepLease ? span.end : tail;
-    out.varint(headEnd - span.start + (tailEnd - tail));
+    out.varint(headEnd - span.start + (span.end - tail));
     out.raw(span.bytes, span.start, headEnd);
-    out.raw(span.bytes, tail, tailEnd);
+    out.raw(span.bytes, tail, span.end);
     return true;
   }
 
   /** Bytes of the KeyValue that `writeEntry` appends, without tag and length. */
-  entryBytes(state: KeyState, { on, keepLease }: KeysOnly): number {
-    if (!on) return state.sizeBytes;
+  entryBytes(state: KeyState, keysOnly: boolean): number {
+    if (!keysOnly) return state.sizeBytes;
     const span = this.#span;
     this.#store.readKeyValue(state, span);
     const { headEnd, tail } = withoutValue(span);
-    return headEnd - span.start + (keepLease ? span.end - tail : 0);
+    return headEnd - span.start + (span.end - tail);
   }
 
   /** The encoded KeyValue of `key` at `revision`; false when absent. `out` as for readKeyValue. */
@@ -165,7 +150,7 @@ export class RangeReader {
 
   #writeOne(range: KeyRange, revision: number, out: ByteWriter): void {
     const found = this.#store.find(range.key, revision, this.#state);
-    if (found) this.writeEntry(this.#state, TAG_KVS, { on: false, keepLease: false }, out);
+    if (found) this.writeEntry(this.#state, TAG_KVS, false, out);
     writeRangeEnd(out, false, found ? 1 : 0);
   }
 
@@ -211,7 +196,7 @@ export class RangeReader {
   }
 
   *#writeTable(request: RangeRequest, table: StateTable, out: ByteWriter): Sliced<boolean> {
-    const keysOnly = keysOnlyOf(request);
+    const { keysOnly } = request;
     let stepBytes = 0;
     for (let place = 0; place < table.length; place += 1) {
       table.read(place, this.#state);

@@ -239,7 +239,7 @@ class Run {
     this.reads.push({ view, cursor, expected, done: 0, how: this.prng.below(3) });
     const measure = this.store.newMeasure();
     const kvsMax = this.prng.below(3) === 0 ? this.prng.below(40) : Infinity;
-    measure.open(range, revision, kvsMax);
+    measure.open(range, revision, kvsMax, true);
     while (!measure.step(this.prng.below(2) === 0 ? 3 : 1000));
     assert.equal(measure.count, expected.length, `seed ${this.seed}: count`);
     assert.equal(measure.kvs, Math.min(kvsMax, expected.length));
@@ -275,7 +275,7 @@ class Run {
       else read.cursor.copyFramedKeys(copy);
       for (const kv of unframe(copy.target.subarray(0, copy.offset))) {
         const expected = read.expected[read.done++];
-        const bare = { ...expected, value: "", lease: 0n };
+        const bare = { ...expected, value: "" };
         assert.equal(this.describe(kv), describe(read.how === 1 ? expected : bare), message);
       }
       if (!copy.isAtEnd) return;

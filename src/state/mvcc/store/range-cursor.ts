@@ -8,6 +8,7 @@ import type { TreePlace } from "../index/ordered-keys.ts";
 import { readKeyOf, writeNumbers, writeTombstone } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
+import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
 
@@ -25,6 +26,7 @@ export class IndexCursor implements RangeCursor {
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   readonly #stored = newSpan();
   readonly #key = newSpan();
+  readonly #lease = newSpan();
   #revision = 0;
   #record = 0;
   #isCompacted = false;
@@ -196,14 +198,21 @@ export class IndexCursor implements RangeCursor {
     const keyField = this.#stored;
     const key = this.#key;
     let at = copy.offset;
-    while (copy.kvs < kvsMax && !copy.isAtEnd) {
+    const lease = this.#lease;
+    while (copy.kvs < kvsMax && !copy.isAtEnd && !this.#isPaused) {
       if (!this.#advance()) {
         copy.isAtEnd = this.#isAtEnd;
         break;
       }
+      if (!readLeaseField(this.#space, this, lease)) {
+        this.#isCompacted = this.#isAtEnd = copy.isAtEnd = true;
+        break;
+      }
+      const leaseBytes = lease.end - lease.start;
       const { createRevision, modRevision, version } = this;
       index.keyOf(this.#record, key);
-      const size = bareKeyValueBytes(key.end - key.start, createRevision, modRevision, version);
+      const size =
+        bareKeyValueBytes(key.end - key.start, createRevision, modRevision, version) + leaseBytes;
       if (at + framedBytes(size) > limit) {
         this.#unread();
         break;
@@ -220,6 +229,11 @@ export class IndexCursor implements RangeCursor {
       );
       copy.kvs += 1;
       this.#consume();
+      if (leaseBytes === 0) continue;
+      copyBytes(lease.bytes, lease.start, lease.end, target, at);
+      at += leaseBytes;
+      this.skipsLeft -= leaseFieldCost(this);
+      this.#isPaused = this.skipsLeft <= 0 && copy.kvs < kvsMax;
     }
     copy.offset = at;
   }

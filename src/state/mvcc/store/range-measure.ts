@@ -1,11 +1,16 @@
 import { newSpan } from "../../../base/span.ts";
 import { bareKeyValueBytes, framedBytes } from "../index/framed-size.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
+import { FLAG_LEASE } from "../index/records.ts";
 import { newKeyState } from "../types.ts";
 import type { KeyRange } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
+import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { RangeMeasure } from "./store.ts";
+
+/** Looking for leases in a leaf takes about as long as measuring this many keys. */
+const LEASE_SEARCH_KEYS = 16;
 
 /** RangeMeasure over the packed index. It uses leaf totals instead of visiting keys if it can. */
 export class IndexMeasure implements RangeMeasure {
@@ -19,6 +24,8 @@ export class IndexMeasure implements RangeMeasure {
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   readonly #state = newKeyState();
   readonly #key = newSpan();
+  readonly #lease = newSpan();
+  #keysOnly = false;
   #revision = 0;
   #kvsMax = 0;
   #isDone = true;
@@ -27,7 +34,8 @@ export class IndexMeasure implements RangeMeasure {
     this.#space = space;
   }
 
-  open(range: KeyRange, atRevision: number, kvsMax: number): void {
+  open(range: KeyRange, atRevision: number, kvsMax: number, keysOnly = false): void {
+    this.#keysOnly = keysOnly;
     this.#bounds.set(range);
     this.#revision = atRevision;
     this.#kvsMax = kvsMax;
@@ -82,17 +90,26 @@ export class IndexMeasure implements RangeMeasure {
     const isLast = leaf === endPlace.leaf;
     const end = isLast ? endPlace.at : leaves.count(leaf);
     const isWhole = !isLast && place.at === 0 && leaves.maxMod(leaf) <= this.#revision;
-    if (isWhole && this.#addTotals(leaf)) {
+    const needsLeases = this.#keysOnly && this.kvs < this.#kvsMax;
+    if (isWhole && !(needsLeases && this.#hasLeases(leaf)) && this.#addTotals(leaf)) {
       place.leaf = leaves.next(leaf);
-      return 1;
+      return needsLeases ? LEASE_SEARCH_KEYS : 1;
     }
-    const stop = Math.min(end, place.at + budget);
-    const cost = stop - place.at + 1;
-    while (place.at < stop) this.#measureOne(leaves.slot(leaf, place.at++));
+    let cost = 1;
+    while (place.at < end && cost <= budget)
+      cost += this.#measureOne(leaves.slot(leaf, place.at++));
     if (place.at < end) return cost;
     place.leaf = isLast ? 0 : leaves.next(leaf);
     place.at = 0;
     return cost;
+  }
+
+  #hasLeases(leaf: number): boolean {
+    const { records, tree } = this.#space.index;
+    for (let at = tree.leaves.count(leaf) - 1; at >= 0; at--) {
+      if ((records.flags(tree.leaves.slot(leaf, at)) & FLAG_LEASE) !== 0) return true;
+    }
+    return false;
   }
 
   /** Adds a whole leaf's totals. Returns false if `kvsMax` ends inside the leaf. */
@@ -109,20 +126,25 @@ export class IndexMeasure implements RangeMeasure {
     return true;
   }
 
-  #measureOne(record: number): void {
+  /** Returns the work done, in keys. */
+  #measureOne(record: number): number {
     const { index } = this.#space;
     const state = this.#state;
-    if (record === 0 || !index.stateAt(record, this.#revision, state)) return;
+    if (record === 0 || !index.stateAt(record, this.#revision, state)) return 1;
     this.count += 1;
-    if (this.kvs >= this.#kvsMax) return;
+    if (this.kvs >= this.#kvsMax) return 1;
     this.kvs += 1;
     this.framedBytes += framedBytes(state.sizeBytes);
+    if (!this.#keysOnly) return 1;
+    const lease = this.#lease;
+    if (!readLeaseField(this.#space, state, lease)) this.isCompacted = true;
     const bare = bareKeyValueBytes(
       index.keyBytesOf(record),
       state.createRevision,
       state.modRevision,
       state.version,
     );
-    this.framedKeysBytes += framedBytes(bare);
+    this.framedKeysBytes += framedBytes(bare + lease.end - lease.start);
+    return 1 + leaseFieldCost(state);
   }
 }

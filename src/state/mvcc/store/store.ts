@@ -237,7 +237,7 @@ export interface RangeCursor extends KeyState {
    * a repeated field (tag, length, KeyValue). The cursor advances past them.
    */
   copyFramed(copy: FramedCopy): void;
-  /** Like `copyFramed`, each KeyValue without value and lease, made from the index alone. */
+  /** Like `copyFramed`, each KeyValue without its value. Reading a lease uses up `skipsLeft`. */
   copyFramedKeys(copy: FramedCopy): void;
 }
 
@@ -276,7 +276,7 @@ export interface RangeMeasure {
    * `kvsMax`: how many entries to add to the sizes, Infinity for all; the count always covers the
    * whole range. The bytes of `range` must stay as they are until it is finished.
    */
-  open(range: KeyRange, atRevision: number, kvsMax: number): void;
+  open(range: KeyRange, atRevision: number, kvsMax: number, keysOnly?: boolean): void;
   /**
    * Looks at no more than about `keysMax` keys or leaves; true when finished (or `isCompacted`).
    */
@@ -290,7 +290,7 @@ export interface RangeMeasure {
    * Bytes of those as elements of a repeated field with a one-byte tag: what `copyFramed` writes.
    */
   readonly framedBytes: number;
-  /** The same for `copyFramedKeys`. */
+  /** The same for `copyFramedKeys`. Valid only if `keysOnly` was set, which reads the leases. */
   readonly framedKeysBytes: number;
 }
 

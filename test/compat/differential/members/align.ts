@@ -17,7 +17,7 @@ interface Cluster {
   readonly leader: bigint;
   readonly term: bigint;
   /**
-   * True when all databases contain the version of their server. It is part of `Status` and of
+   * True when all databases contain the expected version. It is part of `Status` and of
    * hashes, and an etcd may write it only four seconds after its start.
    */
   readonly isMarked: boolean;
@@ -29,10 +29,13 @@ interface Cluster {
  * run can be repeated. Moving the leader raises the term. @throws Error when that does not succeed
  * within a minute.
  */
-export async function align(sides: Both<Side>): Promise<void> {
+export async function align(sides: Both<Side>, series: string): Promise<void> {
   const endMs = performance.now() + PATIENCE_MS;
   for (;;) {
-    const clusters = (await Promise.all(sides.map(look))) as [Cluster, Cluster];
+    const clusters = (await Promise.all(sides.map((side) => look(side, series)))) as [
+      Cluster,
+      Cluster,
+    ];
     const moves = nextLeaders(clusters);
     await Promise.all(clusters.map((cluster, at) => lead(cluster, moves[at]!)));
     const isDone = clusters.every(({ ids, leader, isMarked }) => leader === ids[0] && isMarked);
@@ -63,17 +66,16 @@ async function lead({ side, ids, leader }: Cluster, target: bigint | null): Prom
   if (target !== null) await side.wireOf(ids.indexOf(leader)).call(MOVE_PATH, field(1, target));
 }
 
-async function look(side: Side): Promise<Cluster> {
+async function look(side: Side, series: string): Promise<Cluster> {
   const wires = Array.from({ length: side.size }, (_, member) => side.wireOf(member));
   const answers = await Promise.all(wires.map((wire) => wire.call(CALLS.Status.path, NOTHING)));
   const states = answers.map(({ messages: [status = NOTHING] }) => {
     const header = (parse(status).get(1)?.[0] ?? NOTHING) as Uint8Array;
-    const [server, storage] = [2, 11].map((at) => seriesOf(parse(status).get(at)?.[0]));
     return {
       id: numberIn(header, 2),
       leader: numberIn(status, 4),
       term: numberIn(status, 6),
-      isMarked: server === storage,
+      isMarked: seriesOf(parse(status).get(11)?.[0]) === series,
     };
   });
   const isOne = new Set(states.map(({ leader, term }) => `${leader} ${term}`)).size === 1;

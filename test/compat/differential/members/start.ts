@@ -40,27 +40,38 @@ const TOKEN_FLAGS: Readonly<Record<TokenKind, string>> = {
 /** A long election timeout, so that the leader does not change because the machine is busy. */
 const PATIENT = ["--election-timeout", "3000"];
 
+/** How the servers of a comparison are started. */
+export interface Setup {
+  readonly tokens?: TokenKind | undefined;
+  readonly isProxied?: boolean;
+  readonly shards?: number;
+  /** etcd's release series, which is also Skein's cluster version. */
+  readonly series?: string;
+}
+
 /**
- * Starts a fresh etcd 3.7.1 and a fresh Skein, or a cluster of `members` of each, and brings them
+ * Starts a fresh etcd and a fresh Skein, or a cluster of `members` of each, and brings them
  * into the same state (see `align`). @throws Error when etcd is not installed or a server does not
  * start.
  */
 export async function startSides(
   skein: ServerProgram,
   members: number,
-  tokens: TokenKind,
-  isProxied = false,
-  shards = 0,
+  { tokens = "simple", isProxied = false, shards = 0, series = "3.7" }: Setup,
 ): Promise<Both<Side>> {
-  const command = oraclePath("etcd", "3.7");
-  if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const oracle = { label: "etcd 3.7.1", command: "env", prefix: [...FRUGAL, command] };
+  const command = oraclePath("etcd", series);
+  if (command === undefined) throw new Error(`etcd ${series} is missing: npm run oracles`);
+  const oracle = { label: `etcd ${series}`, command: "env", prefix: [...FRUGAL, command] };
   const start = members === 1 ? startAlone : startCluster;
   const flags = [...COMMON, TOKEN_FLAGS[tokens]];
   const [etcdFlags, skeinFlags] = shards === 0 ? [[], []] : shardFlags(shards);
   const starts = await Promise.allSettled([
     start(oracle, [...QUIET, ...flags, ...etcdFlags], members),
-    (isProxied ? startProxied : start)(skein, [...flags, ...skeinFlags], members),
+    (isProxied ? startProxied : start)(
+      skein,
+      [...flags, ...skeinFlags, `--max-cluster-version=${series}`],
+      members,
+    ),
   ]);
   const sides = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   const [etcd, ours] = sides;
@@ -68,7 +79,7 @@ export async function startSides(
     await Promise.all(sides.map((side) => side.stop()));
     throw starts.find((each) => each.status === "rejected")!.reason;
   }
-  await align([etcd, ours]);
+  await align([etcd, ours], series);
   return [etcd, ours];
 }
 
