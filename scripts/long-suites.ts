@@ -132,6 +132,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: "alternate",
     isLoadSensitive: true,
   },
+  abuse: {
+    module: "test/integration/abuse/suite.ts",
+    what: "attacks on every method and listener, while root is served; --only REGEX, --program P",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   hosts: {
     module: "test/compat/hosts/suite.ts",
     what: "etcd and Skein in unusual environments: DNS, mounts, signals, systemd; --only REGEX",

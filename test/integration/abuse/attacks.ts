@@ -1,0 +1,85 @@
+// The attacks: some for every listener, some for every method of the method table, and a few that
+// need knowledge of one method.
+import { methodIdOf, type MethodPath, METHODS, type RpcMethod } from "../../../src/rpc/methods.ts";
+import { PREFACE, settings } from "../../../src/wire/h2/testing/raw-frames.ts";
+import type { Attacker } from "./attacker.ts";
+import { asJson, costlyRequest, field, largeRequests, repeat } from "./requests.ts";
+
+export interface Attack {
+  readonly name: string;
+  /** The attack is sent to the listeners that serve this: gRPC, or a path. Default: to all. */
+  readonly needs?: "gRPC" | `/${string}`;
+  /** Resolves when the attack has been sent. What it holds stays held. */
+  run(attacker: Attacker): Promise<unknown>;
+}
+
+/** More than a process with the suite's memory limit accepts. */
+const CONNECTIONS = 9000;
+const GATEWAY = "/v3/openapi.json";
+
+const methodOf = (path: MethodPath): RpcMethod => METHODS[methodIdOf(path)]!;
+const times = <T>(count: number, each: T): T[] => Array.from({ length: count }, () => each);
+const grpc = (name: string, run: Attack["run"]): Attack => ({ name, needs: "gRPC", run });
+const json = (name: string, run: Attack["run"]): Attack => ({ name, needs: GATEWAY, run });
+const flood = (name: string, count: number, bytes: string | Uint8Array): Attack => ({
+  name,
+  run: (attacker) => attacker.flood(count, Buffer.from(bytes)),
+});
+
+const GET = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n";
+const TXN = methodOf("etcdserverpb.KV/Txn");
+const RANGE = methodOf("etcdserverpb.KV/Range");
+const WATCH = methodOf("etcdserverpb.Watch/Watch");
+const LOGIN = methodOf("etcdserverpb.Auth/Authenticate");
+const LIST = costlyRequest(RANGE.request);
+/** Descending by value. */
+const SORTED_LIST = Buffer.concat([LIST, Buffer.of(0x28, 2, 0x30, 4)]);
+/** All values of the prefix are greater than the empty one. */
+const COMPARE = field(1, Buffer.of(0x08, 1, 0x10, 3), costlyRequest("etcdserverpb.Compare"));
+const GUESS = Buffer.concat([field(1, Buffer.from("root")), field(2, Buffer.from("guess"))]);
+const rangeOp = (range: Uint8Array): Buffer => field(2, field(1, range));
+const nest = (count: number, txn: Uint8Array): Buffer => repeat(count, field(2, field(4, txn)));
+const nested = (leaf: Uint8Array): Buffer => nest(40, nest(40, repeat(48, leaf)));
+
+/** Each of these fills one shared resource. */
+export const AIMED_ATTACKS: readonly Attack[] = [
+  flood("silent connections", CONNECTIONS, ""),
+  flood("idle HTTP/2 connections", CONNECTIONS, Buffer.concat([PREFACE, settings()])),
+  flood("incomplete heads", CONNECTIONS, `${GET}X: ${"x".repeat(4000)}`),
+  flood("unread metrics", 200, `${GET}\r\n`.repeat(200)),
+  json("incomplete bodies", (a) => a.flood(600, a.post(TXN.paths[0]!, '{"'.padEnd(60_000), 9))),
+  grpc("streams without a request", (a) => a.hold(RANGE, 3000, 30, null)),
+  grpc("idle health watches", (a) =>
+    a.hold(methodOf("grpc.health.v1.Health/Watch"), 2500, 60, Buffer.of()),
+  ),
+  grpc("password guesses", (a) => a.hold(LOGIN, 100, 30, GUESS)),
+  grpc("nested compares", (a) => a.call(TXN, 20, times(2, nested(COMPARE)))),
+  grpc("nested ranges", (a) => a.call(TXN, 20, times(2, nested(rangeOp(LIST))))),
+  grpc("repeated ranges", (a) => a.hold(TXN, 2, 2, repeat(128, rangeOp(LIST)))),
+  grpc("sorted ranges", (a) => a.hold(RANGE, 10, 500, SORTED_LIST)),
+  grpc("sorted transactions", (a) => a.hold(TXN, 10, 100, rangeOp(SORTED_LIST))),
+  grpc("watchers", async (attacker) => {
+    const wire = await attacker.wire();
+    let left = 200_000;
+    await new Promise((onEnd) => {
+      const onMessage = (): void => void (--left === 0 && onEnd(null));
+      const handler = { onMessage, onEnd, wantsMore: () => true };
+      const stream = wire.open(`/${WATCH.path}`, handler, attacker.token);
+      for (const request of times(left, costlyRequest(WATCH.request))) stream.send(request);
+    });
+  }),
+];
+
+/** The same attacks for each method, over gRPC and the JSON gateway. */
+export const METHOD_ATTACKS: readonly Attack[] = METHODS.flatMap((method) => {
+  const costly = costlyRequest(method.request);
+  const large = (): Buffer[] => largeRequests(method.request);
+  const post = (attacker: Attacker, count: number, request: Uint8Array): Promise<void> =>
+    attacker.flood(count, attacker.post(method.paths[0]!, asJson(method, request)));
+  return [
+    grpc(`${method.path}, large`, (a) => a.call(method, 12, large())),
+    grpc(`${method.path}, many`, (a) => a.hold(method, 20, 3000, costly)),
+    json(`${method.path}, large JSON`, (a) => Promise.all(large().map((r) => post(a, 12, r)))),
+    json(`${method.path}, many JSON`, (a) => post(a, 500, costly)),
+  ].filter(({ needs }) => needs === "gRPC" || method.paths.length > 0);
+});

@@ -1,0 +1,138 @@
+// Attacks every listener of every program, without a login and as a read-only user. Meanwhile root
+// must be served, no process may exit, and each must stay below its memory limit.
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { withTempDir } from "../program.ts";
+import { Attacker } from "./attacker.ts";
+import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";
+import { Fixture, MEMORY_LIMIT_MIB } from "./fixture.ts";
+import { listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
+
+/** CI sends this many attacks of each list to the member, and to one other program. */
+const CI_ATTACKS = 2;
+/** Time for a server to read an attack from its sockets. `--hold MS` changes it. */
+const HOLD_MS = 500;
+const PULSE_MS = 50;
+/** A fifth of one file of the fixture's audit log. */
+const ANONYMOUS_AUDIT_BYTES_MAX = 2 * 2 ** 20;
+
+interface Scenario {
+  readonly name: string;
+  readonly attack: Attack;
+  readonly attacker: Attacker;
+}
+
+/** `--only REGEX` selects scenarios by their printed names; `--program NAME` selects a program. */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
+  const only = new RegExp(option("--only") ?? "");
+  const holdMs = Number(option("--hold") ?? HOLD_MS);
+  const sample = <T>(all: T[], count: number): T[] =>
+    size === "full" ? all : evenlySpaced(all, count, seed);
+  const [member, ...others] = Object.keys(PROGRAMS);
+  const result = { passed: 0, failed: 0 };
+  for (const name of option("--program")?.split(",") ?? [member!, ...sample(others, 1)]) {
+    await withProgram(name, async (fixture, program) => {
+      const auditBytes = fixture.anonymousAuditBytes();
+      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS]) {
+        const all = await scenariosOf(name, attacks, fixture, program);
+        const selected = all.filter((scenario) => only.test(scenario.name));
+        for (const scenario of sample(selected, CI_ATTACKS)) {
+          result[(await withstands(scenario, fixture, program, holdMs)) ? "passed" : "failed"] += 1;
+        }
+      }
+      // Root's logins have no user either.
+      const grownBytes = fixture.anonymousAuditBytes() - auditBytes;
+      assert.ok(grownBytes < ANONYMOUS_AUDIT_BYTES_MAX, `${grownBytes} bytes of audit records`);
+    });
+  }
+  return result;
+}
+
+function evenlySpaced<T>(all: T[], count: number, seed: number): T[] {
+  // An odd stride alternates between the two kinds of caller.
+  const stride = Math.floor(all.length / count) | 1;
+  return all.slice(0, count).map((_, at) => all[(seed + at * stride) % all.length]!);
+}
+
+function withProgram(name: string, use: (fixture: Fixture, program: Running) => Promise<void>) {
+  return withTempDir(async (dir) => {
+    const fixture = await Fixture.start(dir);
+    let program: Running | undefined;
+    try {
+      await fixture.fill();
+      program = await PROGRAMS[name]!(fixture);
+      await use(fixture, program);
+    } finally {
+      if (fixture.member.ending !== null) console.log(fixture.member.log.slice(-4000));
+      await program?.stop?.();
+      await fixture.stop();
+    }
+  });
+}
+
+async function scenariosOf(
+  programName: string,
+  attacks: readonly Attack[],
+  { tokens }: Fixture,
+  { pid }: Running,
+): Promise<Scenario[]> {
+  const scenarios: Scenario[] = [];
+  const ports = listeningPorts(pid);
+  assert.ok(ports.length > 0, `${programName} has no listener`);
+  for (const [at, port] of ports.entries()) {
+    for (const [needs, group] of Map.groupBy(attacks, (attack) => attack.needs)) {
+      if (needs !== undefined && !(await serves(port, needs))) continue;
+      for (const attack of group) {
+        for (const caller of ["nobody", "reader"] as const) {
+          // The attacks for all listeners send no token.
+          if (needs === undefined && caller === "reader") continue;
+          const name = `${programName}, listener ${at}, ${caller}: ${attack.name}`;
+          scenarios.push({ name, attack, attacker: new Attacker(port, tokens[caller]) });
+        }
+      }
+    }
+  }
+  return scenarios;
+}
+
+async function serves(port: number, needs: NonNullable<Attack["needs"]>): Promise<boolean> {
+  try {
+    if (needs === "gRPC") (await new Attacker(port, "").wire()).close();
+    return needs === "gRPC" || (await fetch(`http://127.0.0.1:${port}${needs}`)).status !== 404;
+  } catch {
+    return false;
+  }
+}
+
+async function withstands(
+  { name, attack, attacker }: Scenario,
+  fixture: Fixture,
+  program: Running,
+  holdMs: number,
+): Promise<boolean> {
+  const startMs = performance.now();
+  const problems: unknown[] = [];
+  const over = new AbortController();
+  const pulses = (async () => {
+    for (; !over.signal.aborted; await sleep(PULSE_MS)) await fixture.pulse();
+  })().catch((error: unknown) => problems.push(error));
+  try {
+    await attack.run(attacker);
+    await sleep(holdMs);
+    await fixture.serveNewClients();
+    await program.probe?.();
+  } catch (error) {
+    problems.push(error);
+  }
+  attacker.close();
+  over.abort();
+  await pulses;
+  const peak = Math.max(...[...new Set([fixture.member.pid, program.pid])].map(peakMib));
+  if (peak >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
+  const figures = `${peak} MiB, ${Math.round(performance.now() - startMs)} ms`;
+  console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
+  for (const problem of problems) console.log(`     ${String(problem).split("\n")[0]}`);
+  return problems.length === 0;
+}
