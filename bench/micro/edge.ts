@@ -65,6 +65,7 @@ const server = new GrpcServer({
   logger: SILENT,
 });
 const listener = new ClientPort({
+  memory: new MemoryBudget(),
   clock,
   http2: (socket) => server.accept(socket),
 });

@@ -1,5 +1,7 @@
 import type { Clock, TimerHandle } from "../platform/clock.ts";
 import type { ByteSocket } from "../platform/network.ts";
+import type { ClientTable } from "../platform/sched/client-table.ts";
+import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import { Sniffer, type SnifferOwner, type Takeover } from "./sniffer.ts";
 
 /** The time limit for detecting a connection's protocol: grpc-go's handshake timeout. */
@@ -17,6 +19,8 @@ const SWEEP_MS = 5000;
 /** `http2` and `http1` serve the connections of each protocol. */
 export interface ClientPortOptions {
   readonly clock: Clock;
+  /** Its table of clients limits the connections of all ports together. */
+  readonly memory: MemoryBudget;
   readonly http2: Takeover;
   /** Absent: HTTP/2 only (`--listen-client-http-urls` moves HTTP elsewhere). */
   readonly http1?: Takeover;
@@ -24,6 +28,7 @@ export interface ClientPortOptions {
 
 /** Routes each connection to an HTTP/2 or an HTTP/1.1 server, according to its first bytes. */
 export class ClientPort implements SnifferOwner {
+  readonly clients: ClientTable;
   readonly http2: Takeover;
   readonly http1: Takeover | null;
   readonly #clock: Clock;
@@ -36,6 +41,7 @@ export class ClientPort implements SnifferOwner {
 
   constructor(options: ClientPortOptions) {
     this.#clock = options.clock;
+    this.clients = options.memory.clients;
     this.http2 = options.http2;
     this.http1 = options.http1 ?? null;
   }
@@ -54,6 +60,7 @@ export class ClientPort implements SnifferOwner {
   /** Serves a newly accepted connection. */
   accept(socket: ByteSocket): void {
     const sniffer = new Sniffer(this, socket);
+    if (!this.clients.add(sniffer, this.#clock)) return socket.destroy();
     if (this.#undecided.size >= UNDECIDED_MAX) {
       const [oldest] = this.#undecided.keys();
       oldest?.drop();

@@ -1,4 +1,5 @@
 import type { ByteSocket, SocketHandler } from "../platform/network.ts";
+import type { ClientConnection, ClientTable } from "../platform/sched/client-table.ts";
 
 /** What an HTTP/2 client with prior knowledge sends first (RFC 9113 §3.4). */
 const HTTP2_PREFACE = Uint8Array.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", (c) => c.charCodeAt(0));
@@ -18,6 +19,7 @@ export type Takeover = (socket: ByteSocket) => SocketHandler | null;
 
 /** Serves connections once their protocol is known. */
 export interface SnifferOwner {
+  readonly clients: ClientTable;
   readonly http2: Takeover;
   /** Null when only HTTP/2 is served. */
   readonly http1: Takeover | null;
@@ -26,8 +28,11 @@ export interface SnifferOwner {
 }
 
 /** Detects a connection's protocol from its first bytes, and hands it to the matching server. */
-export class Sniffer implements SocketHandler {
+export class Sniffer implements SocketHandler, ClientConnection {
   readonly remoteAddress: string;
+  user: string | null = null;
+  lastInput: number;
+  inputs = 0;
   readonly #owner: SnifferOwner;
   readonly #socket: ByteSocket;
   #target: SocketHandler | null = null;
@@ -41,9 +46,12 @@ export class Sniffer implements SocketHandler {
     this.#owner = owner;
     this.#socket = socket;
     this.remoteAddress = socket.remoteAddress;
+    this.lastInput = ++owner.clients.inputs;
   }
 
   onData(chunk: Uint8Array): void {
+    this.lastInput = ++this.#owner.clients.inputs;
+    this.inputs += 1;
     if (this.#target !== null) this.#target.onData(chunk);
     else if (!this.#gone) this.#sniff(chunk);
   }
@@ -58,8 +66,14 @@ export class Sniffer implements SocketHandler {
   }
 
   onClose(error: string | null): void {
+    this.#owner.clients.remove(this);
     if (this.#target !== null) this.#target.onClose(error);
     else this.drop();
+  }
+
+  evict(): void {
+    this.#owner.clients.remove(this);
+    this.#socket.destroy();
   }
 
   /** Closes a connection whose protocol is not known. */

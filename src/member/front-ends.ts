@@ -55,7 +55,7 @@ export class FrontEnds {
   ) {
     this.#platform = platform;
     this.#mounts = [...mounts, ...consoleMounts(config)];
-    const { clock, metrics } = platform;
+    const { clock, memory, metrics } = platform;
     const gateway: GatewayRoute = {
       isAuthEnabled: () => host.isOpen && host.replica.authStore.isEnabled,
       handle: (path, request, response, cors) =>
@@ -73,7 +73,8 @@ export class FrontEnds {
     this.#http = new Http1Server(platform);
     const http2: Takeover = (socket) => (this.#refusesGrpc ? null : this.#grpc.accept(socket));
     const http1: Takeover = (socket) => this.#http.accept(socket, handlers.client);
-    this.clientPort = new ClientPort(isSplit ? { clock, http2 } : { clock, http2, http1 });
+    const grpcOnly = { clock, memory, http2 };
+    this.clientPort = new ClientPort(isSplit ? grpcOnly : { ...grpcOnly, http1 });
     this.httpPort = this.#httpOnlyPort(handlers.client);
     this.metricsPort = this.#httpOnlyPort(handlers.metrics);
   }
@@ -91,6 +92,7 @@ export class FrontEnds {
   #httpOnlyPort(handler: HttpHandler): ClientPort {
     return new ClientPort({
       clock: this.#platform.clock,
+      memory: this.#platform.memory,
       http2: (socket) => (socket.tls === undefined ? null : this.#grpc.accept(socket, handler)),
       http1: (socket) => this.#http.accept(socket, handler),
     });

@@ -2,6 +2,7 @@ import type { LogFile } from "../platform/log-file.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
+import { AnonymousStreams } from "../rpc/anonymous-streams.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { SlowCalls } from "../rpc/slow-calls.ts";
 
@@ -21,6 +22,7 @@ export async function installInterceptors(
     const { RateLimiter } = await import("../rpc/rate-limiter.ts");
     dispatcher.intercept(new RateLimiter(config, platform));
   }
+  dispatcher.intercept(new AnonymousStreams(platform.memory.account("anonymousStreams")));
   const parts: { close(): Promise<void> }[] = [];
   if (config.auditLog !== "") {
     const { AuditLog } = await import("../rpc/audit/audit-log.ts");

@@ -9,6 +9,8 @@ import { endpointOptions, usesTls, warnAboutTls } from "./tls-settings.ts";
 const PENDING_MAX = 4096;
 /** The part of the peer port's file descriptors that incomplete handshakes may hold. */
 const PEER_PENDING_SHARE = 0.25;
+/** The same for clients. With the established connections, it leaves descriptors for new ones. */
+const CLIENT_PENDING_SHARE = 0.2;
 
 /** The TLS layer of a member. Nothing is loaded until an address needs TLS. */
 export class MemberTls {
@@ -20,7 +22,13 @@ export class MemberTls {
     const { peerConnectionsMax: peersMax = Infinity } = world;
     const pendingMax = Math.min(PENDING_MAX, Math.ceil(peersMax * PEER_PENDING_SHARE));
     const network = new TlsNetwork(config, world, "peer", pendingMax);
-    const clientNetwork = new TlsNetwork(config, world, "client", PENDING_MAX);
+    const clientsMax = Math.ceil((world.clientConnectionsMax ?? Infinity) * CLIENT_PENDING_SHARE);
+    const clientNetwork = new TlsNetwork(
+      config,
+      world,
+      "client",
+      Math.min(PENDING_MAX, clientsMax),
+    );
     const peerConnectionsMax = peersMax - (usesTls(config, "peer") ? pendingMax : 0);
     this.platform = { ...world, network, clientNetwork, peerConnectionsMax };
     this.#networks = [network, clientNetwork];

@@ -20,6 +20,8 @@ export interface Platform {
   readonly network: Network;
   /** The network for client listeners, with a connection limit. Defaults to `network`. */
   readonly clientNetwork?: Network;
+  /** The connection limit of `clientNetwork`. */
+  readonly clientConnectionsMax?: number;
   /** How many connections the peer port may have; no limit without it. */
   readonly peerConnectionsMax?: number;
   /** The memory limit of the cgroup or the machine; unlimited if absent. */

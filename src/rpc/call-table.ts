@@ -3,7 +3,7 @@ import type { Clock } from "../platform/clock.ts";
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
-import type { WireError } from "./errors.ts";
+import { WIRE_ERRORS, type WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { PulledMessage, tapHead } from "./pulled-message.ts";
 import {
@@ -22,7 +22,7 @@ import {
 const SLOT_COUNT = 2 ** 20;
 
 const NO_CALLER = anonymousCaller("");
-const DEADLINE_EXCEEDED = "context deadline exceeded";
+const DEADLINE_EXCEEDED = { code: Code.deadlineExceeded, message: "context deadline exceeded" };
 
 /** A small index that is unique among live calls. Front ends may index their own state by it. */
 export function slotOf(callId: CallId): number {
@@ -45,7 +45,7 @@ export class CallTable implements ReplySink {
   #size = 0;
 
   constructor(clock: Clock) {
-    this.#deadlines = new Deadlines(clock, (call) => this.#expire(call));
+    this.#deadlines = new Deadlines(clock, (call) => this.#drop(call, DEADLINE_EXCEEDED));
   }
 
   /** Number of calls in flight. */
@@ -101,6 +101,12 @@ export class CallTable implements ReplySink {
     const handler = this.find(callId)?.handler;
     this.finish(callId, code, message);
     handler?.cancel?.(callId);
+  }
+
+  /** Like `abort`, for a call whose memory is needed at once: unsent output is dropped. */
+  evict(callId: CallId, error: WireError = WIRE_ERRORS.evicted): void {
+    const call = this.find(callId);
+    if (call !== null) this.#drop(call, error);
   }
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -210,11 +216,12 @@ export class CallTable implements ReplySink {
     return message;
   }
 
-  #expire(call: Call): void {
+  /** Like `abort`, but also drops unsent output. */
+  #drop(call: Call, { code, message }: WireError): void {
     const { id, handler } = call;
-    const frontEnd = this.#end(call, Code.deadlineExceeded, DEADLINE_EXCEEDED);
-    if (frontEnd.abort === undefined) frontEnd.finish(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
-    else frontEnd.abort(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
+    const frontEnd = this.#end(call, code, message);
+    if (frontEnd.abort === undefined) frontEnd.finish(id, code, message);
+    else frontEnd.abort(id, code, message);
     handler?.cancel?.(id);
   }
 

@@ -97,6 +97,10 @@ export interface RpcService {
   readonly handlers: readonly (Handler | null)[];
   /** Like `Interceptor.admit`, for rules that depend on the replica. It runs before those. */
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null;
+  /** The user that a token or a certificate is known to name. For fair shares, not for access. */
+  userOf?(token: string | undefined, tlsIdentity: string | null): string | null;
+  /** True if an exception of a handler must end the process, and not only its call. */
+  isFatal?(error: unknown): boolean;
   /** A front end is about to write to its sockets. Replies made now are part of that write. */
   beforeFlush?(): void;
 }

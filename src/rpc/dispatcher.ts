@@ -2,8 +2,11 @@
 import { assert } from "../base/assert.ts";
 import { copyOf } from "../base/span.ts";
 import type { Clock } from "../platform/clock.ts";
+import type { Logger } from "../platform/logger.ts";
+import type { Party } from "../platform/sched/fair-share.ts";
 import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budget.ts";
 import { ProtoError } from "../proto/wire.ts";
+import { CallShares } from "./call-shares.ts";
 import { CallTable } from "./call-table.ts";
 import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
@@ -23,6 +26,8 @@ const INTERRUPTED = WIRE_ERRORS.timeout;
 export interface DispatcherOptions {
   readonly clock: Clock;
   readonly memory: MemoryBudget;
+  /** Gets the exceptions of handlers. Without it they are thrown, so that tests see them. */
+  readonly logger?: Logger;
   /** Default: etcd's API. */
   readonly methods?: readonly RpcMethod[];
 }
@@ -41,12 +46,15 @@ export class Dispatcher {
   readonly slowCalls: SlowCall[] = [];
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
+  readonly #logger: Logger | undefined;
   #service: RpcService | null = null;
   #isClosed = false;
 
-  constructor({ clock, memory, methods = METHODS }: DispatcherOptions) {
+  constructor({ clock, memory, logger, methods = METHODS }: DispatcherOptions) {
     this.methods = methods;
     this.calls = new CallTable(clock);
+    this.#logger = logger;
+    memory.reclaimWith(new CallShares(clock, this.calls));
     this.#memory = memory.account("waitingCalls");
     this.#waiting = new WaitingCalls(clock, this.calls, this.#memory);
   }
@@ -59,6 +67,40 @@ export class Dispatcher {
   /** The attached service, if any. */
   get service(): RpcService | null {
     return this.#service;
+  }
+
+  /** The client to which a request with this token counts before it is authenticated. */
+  partyOf({ address, tlsIdentity }: Caller, token: string | undefined): Party {
+    return { user: this.#service?.userOf?.(token, tlsIdentity) ?? null, address };
+  }
+
+  /** The same for a call, whose request may still be incomplete. */
+  partyOfCall(callId: CallId): Party {
+    const { calls } = this;
+    const caller = calls.caller(callId);
+    if (caller.credential !== undefined) return caller;
+    const token = calls.metadata(callId, "token") ?? calls.metadata(callId, "authorization");
+    return this.partyOf(caller, token);
+  }
+
+  /**
+   * Logs an unexpected exception of the code that handles a call, and fails that call.
+   * @throws `error` if the service finds it fatal.
+   */
+  fault(callId: CallId, error: unknown): void {
+    if (this.#logger === undefined || this.#service?.isFatal?.(error) === true) throw error;
+    this.#logger.log("error", "failed to handle a request", {
+      method: this.calls.find(callId)?.method.path,
+      error: error instanceof Error ? error.stack : String(error),
+      remedy: "This is a bug in Skein. Please report it with this log entry.",
+    });
+    try {
+      this.calls.evict(callId, WIRE_ERRORS.handlerFault);
+    } catch (next) {
+      // The call has ended, and its handler has failed again when it was cancelled.
+      if (this.calls.find(callId) !== null) throw next;
+      this.fault(callId, next);
+    }
   }
 
   /** Registers an interceptor. It outlives services. */
@@ -81,8 +123,12 @@ export class Dispatcher {
 
   /** Dispatches a unary or server-streaming call with its request. */
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const refusal =
-      this.calls.interceptors.length === 0 ? null : this.#received(callId, bytes, start, end);
+    let refusal: WireError | null = null;
+    try {
+      if (this.calls.interceptors.length > 0) refusal = this.#received(callId, bytes, start, end);
+    } catch (error) {
+      return this.fault(callId, error);
+    }
     if (refusal === null) this.#dispatch(callId, bytes, start, end);
     else this.calls.abort(callId, refusal);
   }
@@ -113,7 +159,7 @@ export class Dispatcher {
       else if (isClientStreaming(call.method)) handler.open!(callId);
       else handler.request!(callId, bytes, start, end);
     } catch (error) {
-      this.#refuseMalformed(callId, error);
+      this.#caught(callId, error);
     }
   }
 
@@ -126,25 +172,33 @@ export class Dispatcher {
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.calls.find(callId);
     if (call === null) return;
-    // The messages of a waiting call come here again when it starts.
-    if (call.handler !== this.#waiting) {
-      for (const each of this.calls.interceptors) each.message?.(call, bytes, start, end);
-    }
     try {
+      // The messages of a waiting call come here again when it starts.
+      if (call.handler !== this.#waiting) {
+        for (const each of this.calls.interceptors) each.message?.(call, bytes, start, end);
+      }
       call.handler?.message?.(callId, bytes, start, end);
     } catch (error) {
-      this.#refuseMalformed(callId, error);
+      this.#caught(callId, error);
     }
   }
 
   /** The client will send no more messages. */
   halfClose(callId: CallId): void {
-    this.calls.find(callId)?.handler?.halfClose?.(callId);
+    try {
+      this.calls.find(callId)?.handler?.halfClose?.(callId);
+    } catch (error) {
+      this.fault(callId, error);
+    }
   }
 
   /** The client has caught up after a `send` that returned false, or after a `sendFrom`. */
   writable(callId: CallId): void {
-    this.calls.find(callId)?.handler?.writable?.(callId);
+    try {
+      this.calls.find(callId)?.handler?.writable?.(callId);
+    } catch (error) {
+      this.fault(callId, error);
+    }
   }
 
   /** The front end has sent all of a `replyFrom`, which ends the call. */
@@ -154,7 +208,11 @@ export class Dispatcher {
 
   /** The front end has ended the call: the client left, broke the protocol, or a source failed. */
   cancel(callId: CallId, code: Code = Code.canceled, message = "context canceled"): void {
-    this.calls.remove(callId, code, message);
+    try {
+      this.calls.remove(callId, code, message);
+    } catch (error) {
+      this.fault(callId, error);
+    }
   }
 
   /** A front end is about to write to its sockets. */
@@ -217,8 +275,8 @@ export class Dispatcher {
     return refusal;
   }
 
-  #refuseMalformed(callId: CallId, error: unknown): void {
-    if (!(error instanceof ProtoError)) throw error;
+  #caught(callId: CallId, error: unknown): void {
+    if (!(error instanceof ProtoError)) return this.fault(callId, error);
     const isUnary = this.calls.find(callId)?.method.kind === "unary";
     const message = isUnary ? unreadableRequest(error) : `${UNREADABLE_MESSAGE}${error.message}`;
     this.calls.abort(callId, { code: Code.internal, message });

@@ -74,6 +74,16 @@ export const WIRE_ERRORS = {
     Code.resourceExhausted,
     "skein: the reply of this transaction is too large, ask for fewer keys; its writes are done",
   ),
+  // Unavailable makes clients resume their watches, and assume that a write may have been applied.
+  evicted: failure(
+    Code.unavailable,
+    "skein: the call was ended because memory is short and this client holds the most; " +
+      "make fewer calls at a time, or raise --memory-limit",
+  ),
+  handlerFault: failure(
+    Code.internal,
+    "skein: the server failed while it handled this request; its log has the cause",
+  ),
   noLeader: failure(Code.unavailable, "etcdserver: no leader"),
   notCapable: failure(Code.failedPrecondition, "etcdserver: not capable"),
   stopped: failure(Code.unavailable, "etcdserver: server stopped"),

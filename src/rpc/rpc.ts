@@ -33,6 +33,11 @@ export function anonymousCaller(address: string): Caller {
   return { address, tlsIdentity: null, user: null };
 }
 
+/** The owner of a call's tasks in the scheduler: its user, or else its connection. */
+export function ownerOf({ user, address }: Caller): string {
+  return user ?? address;
+}
+
 /** gRPC status numbers. */
 export const Code = {
   ok: 0,

@@ -84,12 +84,12 @@ export class WaitingCalls implements Handler {
     if (waiting === undefined) return;
     this.#waiting.delete(callId);
     this.#clock.cancelTimer(waiting.timer);
-    this.#memory.release(waiting.reservedBytes);
+    this.#memory.releaseFor(callId, waiting.reservedBytes);
   }
 
   /** Returns null, and ends the call, when memory is short. */
   #reserve(callId: CallId, bytes: number): WaitingCall | null {
-    if (!this.#memory.tryTake(ENTRY_BYTES + bytes)) {
+    if (!this.#memory.tryTakeFor(callId, ENTRY_BYTES + bytes)) {
       this.#calls.abort(callId, NOT_READY);
       return null;
     }

@@ -1,3 +1,7 @@
+import { AssertionError } from "../base/assert.ts";
+import { DiskError } from "../platform/disk.ts";
+import { BoltError } from "../storage/bolt/pages/error.ts";
+import { WalError } from "../storage/wal/types.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
@@ -286,6 +290,15 @@ export class Service implements RpcService {
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return access.admit(call, bytes, start, end);
+  }
+
+  userOf(token: string | undefined, tlsIdentity: string | null): string | null {
+    return this.#context.access.authenticator.userOf(token, tlsIdentity);
+  }
+
+  /** Handlers call into Raft and storage, whose state is in doubt after these errors. */
+  isFatal(error: unknown): boolean {
+    return [AssertionError, DiskError, BoltError, WalError].some((kind) => error instanceof kind);
   }
 
   /** The applied state has everything that this cluster committed before a ReadIndex round. */

@@ -253,7 +253,8 @@ export class SimMember {
     this.#onDamage = options.isGuarded === true ? onFatal : rethrow;
     const guarded = options.isGuarded === true ? guardedPlatform(platform, onFatal) : platform;
     const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
-    const dispatcher = new Dispatcher(shared);
+    // Without a logger, an exception of a handler fails the simulation.
+    const dispatcher = new Dispatcher({ clock: shared.clock, memory: shared.memory });
     this.dispatcher = dispatcher;
     this.platform = shared;
     const peerPort = new PeerPort(shared);

@@ -189,6 +189,7 @@ async function serve(
     close: () => grpc.close(),
   });
   const port = new ClientPort({
+    memory: platform.memory,
     clock: platform.clock,
     http2: (socket) => grpc.accept(socket),
     http1: (socket) => http.accept(socket, plain),

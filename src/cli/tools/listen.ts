@@ -131,6 +131,7 @@ export function serveHttp(
   const server = new Http1Server(context.platform);
   drainOnStop(context, server);
   const port = new ClientPort({
+    memory: context.platform.memory,
     clock: context.platform.clock,
     http2: () => null,
     http1: (socket) => server.accept(socket, handler),

@@ -45,6 +45,12 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
     this.#host = new Host(options, tuningOf(options));
   }
 
+  /** The memory of all groups' logs and of this node's unanswered requests, in bytes. */
+  get memoryBytes(): number {
+    const { log, usage } = this.#host.context;
+    return log.liveBytes + usage.pendingBytes;
+  }
+
   /** The groups that have a replica on this node. */
   groups(): number[] {
     return [...this.#host.replicas.keys()];

@@ -1,5 +1,6 @@
 /** One gateway call, from its HTTP request to the end of its response. */
 import type { HttpHeaders, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
+import type { Holding, Party } from "../../platform/sched/fair-share.ts";
 import type { Task } from "../../platform/sched/scheduler.ts";
 import { messageDescriptors } from "../../proto/gen/descriptors.ts";
 import { JsonEncoder, toJson } from "../../proto/json/to-json.ts";
@@ -48,6 +49,8 @@ export interface CallContext extends ReaderContext {
   readonly messageBytesMax: number;
   /** A buffer for reading one piece of a large response. */
   readonly scratch: Uint8Array;
+  /** The calls that have not ended. */
+  readonly calls: Set<GatewayCall>;
   /** Calls `call.dispatch` once the stream limit allows it. */
   admit(call: GatewayCall): void;
   /** Frees the call's stream, or its position in the wait queue. */
@@ -103,9 +106,25 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     this.#response = response;
     this.#cors = cors;
     this.#reader = new RequestReader(context, messageDescriptors[method.request]!, this);
+    context.calls.add(this);
     if (!isClientStreaming(method)) return;
     this.#reader.hold(true);
     this.#begin(NO_BYTES);
+  }
+
+  get party(): Party {
+    const { remoteAddress, headers } = this.#request;
+    const token = metadataOf(headers, "token") ?? metadataOf(headers, "authorization");
+    return this.#context.dispatcher.partyOf(anonymousCaller(remoteAddress), token);
+  }
+
+  /** What the call holds of the `gateway` account. */
+  get holding(): Holding {
+    const amount = this.#reader.chargedBytes + (this.#pull?.chargedBytes ?? 0);
+    const evict = (): void => {
+      if (!this.#isClosed) this.#fail(WIRE_ERRORS.evicted);
+    };
+    return { ...this.party, amount, evict };
   }
 
   /** Passes the call to the service. */
@@ -359,6 +378,7 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     this.#isClosed = true;
     this.#reader.release();
     this.#releasePull();
+    this.#context.calls.delete(this);
     this.#context.leave(this);
     if (this.#startedMs < 0) return;
     const { counters, clock } = this.#context;

@@ -7,6 +7,7 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
+import { FairShare } from "../../platform/sched/fair-share.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import type { RpcMethod } from "../../rpc/methods.ts";
@@ -58,6 +59,8 @@ export class Gateway {
       messageBytesMax: limits.maxMessageBytes,
       jsonBytesMax: limits.maxMessageBytes * JSON_SIZE_FACTOR,
       incomplete: new Map(),
+      calls: new Set(),
+      share: new FairShare(clock, () => Array.from(this.#context.calls, (call) => call.holding)),
       scratch: new Uint8Array(PIECE_BYTES),
       admit: (call) => this.#admit(call),
       leave: (call) => this.#leave(call),

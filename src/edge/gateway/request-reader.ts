@@ -2,6 +2,7 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { FairShare, Party } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { MessageDescriptor } from "../../proto/json/descriptor.ts";
@@ -39,10 +40,13 @@ export interface ReaderContext {
   readonly jsonBytesMax: number;
   /** Readers with a large incomplete message, and since when (monotonic ms), oldest first. */
   readonly incomplete: Map<RequestReader, number>;
+  /** Shares `memory` among the clients. */
+  readonly share: FairShare;
 }
 
 /** Receives the results of a `RequestReader`. */
 export interface RequestReceiver {
+  readonly party: Party;
   onMessage(message: Uint8Array): void;
   /** No message follows. The error is InvalidArgument for bad JSON, or ResourceExhausted. */
   onInputEnd(error: WireError | null): void;
@@ -75,6 +79,10 @@ export class RequestReader implements Task {
     this.#context = context;
     this.#descriptor = descriptor;
     this.#receiver = receiver;
+  }
+
+  get chargedBytes(): number {
+    return this.#chargedBytes;
   }
 
   /** Copies the next piece of the body. */
@@ -144,7 +152,7 @@ export class RequestReader implements Task {
   #schedule(): void {
     if (this.#isStopped) return;
     this.#setBacklogged(true);
-    this.#context.scheduler.add(this, "request", this.#context);
+    this.#context.scheduler.add(this, "request", this.#receiver.party.user ?? this.#context);
   }
 
   #setBacklogged(isBacklogged: boolean): void {
@@ -199,13 +207,20 @@ export class RequestReader implements Task {
 
   #charge(bytes: number): boolean {
     if (bytes <= this.#chargedBytes) return true;
-    const { memory, incomplete, clock } = this.#context;
+    const { memory, incomplete, clock, share } = this.#context;
+    const moreBytes = bytes - this.#chargedBytes;
     const nowMs = clock.monotonicMs();
     if (!incomplete.has(this)) incomplete.set(this, nowMs);
     for (const [oldest, sinceMs] of incomplete) {
-      if (memory.tryTake(bytes - this.#chargedBytes, this.#chargedBytes)) break;
-      if (oldest === this || nowMs - sinceMs < STALLED_MS) return false;
-      oldest.#finish(STALLED);
+      if (memory.tryTake(moreBytes, this.#chargedBytes)) break;
+      if (oldest !== this && nowMs - sinceMs >= STALLED_MS) {
+        oldest.#finish(STALLED);
+        continue;
+      }
+      const excessBytes = memory.usedBytes - memory.limitBytes;
+      if (!share.reclaim(this.#receiver.party, moreBytes, excessBytes)) return false;
+      memory.take(moreBytes);
+      break;
     }
     this.#chargedBytes = bytes;
     return true;

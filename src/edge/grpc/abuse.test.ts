@@ -381,7 +381,8 @@ test("clients that hold little are served when others have filled the memory", (
 });
 
 test("at most so many calls and connections", () => {
-  const rig = setUp({ maxCalls: 3, maxConnections: 3 });
+  const rig = setUp({ maxCalls: 3 });
+  rig.memory.clients.connectionsMax = 3;
   const client = rig.client();
   for (let i = 0; i < 4; i++) client.send(headers(id(i), grpcBlock(PATHS.watch), false));
   rig.settle();
@@ -391,7 +392,7 @@ test("at most so many calls and connections", () => {
   const fourth = rig.connect();
   fourth.hello();
   rig.settle();
-  assert.equal(fourth.closed, true);
+  assert.equal(fourth.closed, false, "it replaces an older connection");
   assert.equal(rig.server.connections, 3);
   client.send(rstStream(1, 8));
   client.socket.destroy();

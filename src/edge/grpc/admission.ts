@@ -1,7 +1,9 @@
 // Backpressure for requests. A gRPC message starts with its length, so the server can decide
 // after the first frame whether it has memory for the rest. See docs/memory.md.
 
+import { hostOf } from "../../base/address.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { Party } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Call, CallConnection } from "./call.ts";
 import {
@@ -32,6 +34,8 @@ const TIMEOUT_CHECKS = 50;
 interface Upload {
   readonly call: Call;
   readonly sender: Sender;
+  /** Its user, or else its host. */
+  readonly client: string;
   /** The announced length. */
   readonly bytes: number;
   /** Its part of the server's reservations: `bytes` or 0. */
@@ -68,6 +72,7 @@ export interface AdmissionOptions {
   readonly connectionMemoryBytes: number;
   /** Must end the call. */
   readonly onStalled: (call: Call) => void;
+  readonly partyOf: (call: Call) => Party;
 }
 
 /**
@@ -87,6 +92,8 @@ export class Admission {
   readonly #queue = new Set<Sender>();
   /** The sum of `sharedBytes`. */
   #reservedBytes = 0;
+  /** The same by client. No value is 0. */
+  readonly #reservedBy = new Map<string, number>();
   #timer: TimerHandle | null = null;
 
   constructor(options: AdmissionOptions) {
@@ -146,6 +153,7 @@ export class Admission {
         this.#admit(next);
     }
     this.#admitWaiting();
+    this.#admitLight(sender);
   }
 
   get #isMemoryShort(): boolean {
@@ -167,7 +175,9 @@ export class Admission {
   #begin(call: Call, bytes: number): Upload {
     const connection = call.connection!;
     const sender = this.#senders.get(connection) ?? new Sender(connection);
-    const upload = { call, sender, bytes, sharedBytes: 0, ageChecks: 0 };
+    const { user, address } = this.#options.partyOf(call);
+    const client = user ?? hostOf(address);
+    const upload = { call, sender, client, bytes, sharedBytes: 0, ageChecks: 0 };
     this.#senders.set(connection, sender);
     this.#uploads.set(call, upload);
     if (this.#timer === null) this.#timer = this.#options.clock.startTimer(CHECK_MS, this.#check);
@@ -175,6 +185,7 @@ export class Admission {
     sender.waiting.add(upload);
     this.#queue.add(sender);
     this.#admitWaiting();
+    this.#admitLight(sender);
     if (sender.waiting.size > 0) setThrottled(sender, true);
     return upload;
   }
@@ -188,6 +199,17 @@ export class Admission {
       if (!fits(upload, this.#reservedBytes, memory.limitBytes)) return;
       this.#admit(upload);
     }
+  }
+
+  /** A client without a reservation does not queue behind the many connections of another one. */
+  #admitLight({ waiting, reservedBytes }: Sender): void {
+    if (waiting.size === 0 || reservedBytes > 0) return;
+    const upload = firstOf(waiting);
+    if (this.#reservedBy.has(upload.client)) return;
+    // Requests that arrived whole can take one client beyond its reservable part.
+    const isOnlyRival = this.#reservedBy.size === 1;
+    const { limitBytes } = this.#options.memory;
+    if (isOnlyRival || fits(upload, this.#reservedBytes, 2 * limitBytes)) this.#admit(upload);
   }
 
   #admit(upload: Upload): void {
@@ -208,6 +230,9 @@ export class Admission {
 
   #share(upload: Upload, bytes: number): void {
     this.#reservedBytes += bytes - upload.sharedBytes;
+    const ofClient = (this.#reservedBy.get(upload.client) ?? 0) + bytes - upload.sharedBytes;
+    if (ofClient === 0) this.#reservedBy.delete(upload.client);
+    else this.#reservedBy.set(upload.client, ofClient);
     upload.sharedBytes = bytes;
   }
 

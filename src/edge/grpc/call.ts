@@ -1,3 +1,4 @@
+import type { FairShare } from "../../platform/sched/fair-share.ts";
 import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
@@ -32,6 +33,7 @@ export interface CallConnection {
   readonly caller: Caller;
   readonly streams: { add(call: Call): void; remove(call: Call): void };
   readonly plain: PlainReceiver;
+  readonly share: FairShare;
   memoryUsedBytes: number;
   livenessCalls: number;
   scheduleFlush(): void;

@@ -1,5 +1,6 @@
 import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import { FairShare, type Holding } from "../../platform/sched/fair-share.ts";
 import { anonymousCaller, type Caller } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
@@ -8,6 +9,7 @@ import type { ServerCore } from "./core.ts";
 import type { Flushable } from "./flusher.ts";
 import type { InputSource } from "./intake.ts";
 import {
+  CALL_RECORD_BYTES,
   connectionWindowBytes,
   FLUSH_SLICE_BYTES,
   OUTPUT_HIGH_WATER_BYTES,
@@ -72,6 +74,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   #socketBytes = 0;
   /** Output that flow control or a full socket held back at the last flush, in bytes. */
   #refusedBytes = 0;
+  #share: FairShare | undefined;
 
   constructor(owner: ConnectionOwner, socket: ByteSocket, httpOnly?: HttpHandler) {
     const { core } = owner;
@@ -206,6 +209,38 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   refusedBytes(): number {
     this.#chargeOutput();
     return Math.min(this.#refusedBytes, this.unreadBytes);
+  }
+
+  /** Shares the connection's own memory limit: that of a proxy carries many clients. */
+  get share(): FairShare {
+    const used = (): number => this.memoryUsedBytes;
+    return (this.#share ??= new FairShare(this.#core.clock, () => this.#callHoldings(), used));
+  }
+
+  /** Its calls; or the whole connection, if unread output and plain requests outweigh them. */
+  holdings(): Holding[] {
+    const calls = this.#callHoldings();
+    const callBytes = calls.reduce((sum, { amount }) => sum + amount, 0);
+    const bytes = this.refusedBytes() + this.memoryUsedBytes - this.unreadBytes;
+    return bytes > 2 * callBytes ? [this.asHolding(bytes)] : calls;
+  }
+
+  /** Memory that only closing the connection frees. */
+  asHolding(amount: number): Holding {
+    const evict = (): void => {
+      if (!this.#ended) this.#core.counters.drop("unread");
+      this.close();
+    };
+    return { ...this.#core.clients.partyOf(this.caller.address), amount, evict };
+  }
+
+  #callHoldings(): Holding[] {
+    const { dispatcher } = this.#core;
+    return this.streams.all().map(({ callId, chargedBytes }) => {
+      const { user, address } = dispatcher.partyOfCall(callId);
+      const evict = (): void => dispatcher.calls.evict(callId);
+      return { user, address, amount: CALL_RECORD_BYTES + chargedBytes, evict };
+    });
   }
 
   /** Lets current calls end, accepts no new ones, then closes. */

@@ -2,6 +2,8 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { HttpHandler } from "../../platform/http.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { ClientTable } from "../../platform/sched/client-table.ts";
+import { FairShare, type Holding, type Party } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
@@ -63,18 +65,27 @@ export class ServerCore {
   /** Counts queued replies, calls, requests and metadata of all connections. */
   readonly memory: MemoryAccount;
   readonly admission: Admission;
+  readonly clients: ClientTable;
+  readonly #share: FairShare;
   /** Added to the memory limits, so that one request of a raised maximum size always fits. */
   readonly #allowanceBytes: number;
   /** The part of `memory` that is output which clients have not read. */
   unreadBytes = 0;
 
   /** `onStalled` must end a call whose client has stopped in the middle of its request. */
-  constructor(options: GrpcServerOptions, onStalled: (call: Call) => void) {
+  constructor(
+    options: GrpcServerOptions,
+    onStalled: (call: Call) => void,
+    holdings: () => Holding[],
+  ) {
     const { clock, scheduler } = options;
     const { connectionMemoryBytes, maxMessageBytes } = options.limits;
     const memory = options.memory.account("connections");
     this.memory = memory;
-    this.admission = new Admission({ clock, memory, connectionMemoryBytes, onStalled });
+    this.clients = options.memory.clients;
+    this.#share = new FairShare(clock, holdings, () => memory.usedBytes);
+    const partyOf = (call: Call): Party => options.dispatcher.partyOfCall(call.callId);
+    this.admission = new Admission({ clock, memory, connectionMemoryBytes, onStalled, partyOf });
     this.#allowanceBytes = Math.max(0, maxMessageBytes - DEFAULT_GRPC_LIMITS.maxMessageBytes);
     this.clock = options.clock;
     this.dispatcher = options.dispatcher;
@@ -109,6 +120,17 @@ export class ServerCore {
     if (own > this.limits.connectionMemoryBytes * factor + this.#allowanceBytes) return true;
     if (usedBytes <= capBytes) return false;
     return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
+  }
+
+  /** After `overMemory`: true if `party` gets `bytes` all the same, from a much heavier client. */
+  reclaim(connection: CallConnection, party: Party, bytes: number, lane: Lane = "normal"): boolean {
+    const excess = (usedBytes: number, capBytes: number): number =>
+      usedBytes - this.#allowanceBytes - capBytes * LANE_MEMORY_FACTORS[lane];
+    const ownExcess = excess(connection.memoryUsedBytes, this.limits.connectionMemoryBytes);
+    if (ownExcess > 0) return connection.share.reclaim(party, bytes, ownExcess);
+    const reserve = connection.memoryUsedBytes > MODEST_CONNECTION_BYTES ? 1 : RESERVE_FACTOR;
+    const { usedBytes, capBytes } = this.memory;
+    return this.#share.reclaim(party, bytes, excess(usedBytes, capBytes * reserve));
   }
 
   /** True if the connection or the whole account is above half its limit. */

@@ -2,8 +2,6 @@
 export interface GrpcLimits {
   /** Largest request message after decompression, bytes: etcd's max-request-bytes + 512 KiB. */
   readonly maxMessageBytes: number;
-  /** The maximum number of open connections. */
-  readonly maxConnections: number;
   /** The maximum number of calls in flight, over all connections. */
   readonly maxCalls: number;
   /** SETTINGS_MAX_CONCURRENT_STREAMS; undefined: not sent to clients. */
@@ -33,8 +31,6 @@ const MESSAGE_OVERHEAD_BYTES = 524_288;
 /** The limits of etcd 3.7.1 where it has them; the reasons for the others are beside them. */
 export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
   maxMessageBytes: MAX_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES,
-  // About 12 KiB each when idle, 240 MiB in all; more than etcd's tests of scale use.
-  maxConnections: 20_000,
   // Calls are numbered with 20 bits; a record with its reader takes about 400 bytes.
   maxCalls: 1_000_000,
   maxConcurrentStreams: undefined,

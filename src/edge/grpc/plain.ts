@@ -129,7 +129,7 @@ class PlainExchange implements HttpResponse {
     const { core } = this.#owner;
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
     this.#connection.chargeQueued();
-    if (bytes.length > this.#chargedBytes && core.overMemory(this.#connection)) {
+    if (bytes.length > this.#chargedBytes && !this.#hasMemoryFor(bytes.length)) {
       // The client does not read its answers, and they fill the memory.
       core.counters.drop("memory");
       return this.abort(ErrorCode.enhanceYourCalm);
@@ -175,6 +175,12 @@ class PlainExchange implements HttpResponse {
   holdInput(isHeld: boolean): void {
     this.#connection.h2.setAutoCredit(this.#streamId, !isHeld || this.#hasResponseEnded);
     this.#connection.scheduleFlush();
+  }
+
+  #hasMemoryFor(bytes: number): boolean {
+    const { core, connection } = this.#owner;
+    if (!core.overMemory(connection)) return true;
+    return core.reclaim(connection, core.clients.partyOf(connection.caller.address), bytes);
   }
 
   #release(): void {

@@ -199,7 +199,7 @@ export class Requests implements MessageHandler {
     const { plain } = connection;
     const isPlain = plain.isHttpOnly || (!head.isGrpc && head.methodId < 0);
     if (isPlain && head.authorityCount <= 1 && head.hostCount <= 1 && plain.accepts(list)) {
-      if (!this.#isOverMemory(connection)) plain.begin(streamId, list, ended);
+      if (!this.#isOverMemory(connection, list)) plain.begin(streamId, list, ended);
       else connection.refuse(streamId, ended, { http: 503, ...OUT_OF_MEMORY });
       return false;
     }
@@ -213,18 +213,22 @@ export class Requests implements MessageHandler {
       connection.refuse(streamId, ended, { http: 200, code: Code.unimplemented, message });
       return false;
     }
-    if (this.#isOverMemory(connection, core.dispatcher.methods[head.methodId]!.lane)) {
+    if (this.#isOverMemory(connection, list, core.dispatcher.methods[head.methodId]!.lane)) {
       connection.refuse(streamId, ended, { http: 200, ...OUT_OF_MEMORY });
       return false;
     }
     return true;
   }
 
-  #isOverMemory(connection: CallConnection, lane?: Lane): boolean {
+  #isOverMemory(connection: CallConnection, list: HeaderList, lane?: Lane): boolean {
+    const core = this.#core;
     connection.chargeQueued();
-    const isOver = this.#core.overMemory(connection, lane);
-    if (isOver) this.#core.counters.drop("memory");
-    return isOver;
+    if (!core.overMemory(connection, lane)) return false;
+    const token = list.get("token") ?? list.get("authorization");
+    const party = core.dispatcher.partyOf(connection.caller, token);
+    if (core.reclaim(connection, party, CALL_RECORD_BYTES, lane)) return false;
+    core.counters.drop("memory");
+    return true;
   }
 
   #keepFields(call: Call): void {
@@ -260,6 +264,8 @@ export class Requests implements MessageHandler {
     if (grown === 0) return;
     core.charge(call, call.chargedBytes + grown);
     if (grown > 0 && core.overMemory(call.connection as CallConnection, call.lane)) {
+      const party = core.dispatcher.partyOfCall(callId);
+      if (core.reclaim(call.connection as CallConnection, party, grown, call.lane)) return;
       core.counters.drop("memory");
       this.#fail(call, OUT_OF_MEMORY.code, OUT_OF_MEMORY.message);
     }

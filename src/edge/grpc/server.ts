@@ -1,6 +1,7 @@
 import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
+import { heaviestFirst, type Holding } from "../../platform/sched/fair-share.ts";
 import { ConnectionSocketSide, type ConnectionOwner, GrpcConnection } from "./connection.ts";
 import { ServerCore, type GrpcServerOptions } from "./core.ts";
 import type { GrpcCounters } from "./counters.ts";
@@ -23,7 +24,11 @@ export class GrpcServer implements ConnectionOwner {
   #drained: (() => void) | null = null;
 
   constructor(options: GrpcServerOptions) {
-    this.core = new ServerCore(options, (call) => this.requests.stalled(call));
+    this.core = new ServerCore(
+      options,
+      (call) => this.requests.stalled(call),
+      () => [...this.#connections].flatMap((connection) => connection.holdings()),
+    );
     this.replies = new Replies(this.core);
     this.requests = new Requests(this.core, this.replies);
   }
@@ -49,15 +54,11 @@ export class GrpcServer implements ConnectionOwner {
 
   /**
    * Serves a socket whose first bytes are those of HTTP/2. The caller passes these bytes, and all
-   * later events, to the handler that is returned. Null when the server is full or closing; then
+   * later events, to the handler that is returned. Null when the server is closing; then
    * the caller closes the socket. With `httpOnly`, that handler gets all requests, even gRPC ones.
    */
   accept(socket: ByteSocket, httpOnly?: HttpHandler): SocketHandler | null {
     if (this.#stopping) return null;
-    if (this.#connections.size >= this.core.limits.maxConnections) {
-      this.core.counters.drop("connections");
-      return null;
-    }
     const connection = new GrpcConnection(this, socket, httpOnly);
     this.#connections.add(connection);
     this.#ticking ??= this.core.clock.startTimer(TICK_MS, this.#tick);
@@ -96,28 +97,26 @@ export class GrpcServer implements ConnectionOwner {
   }
 
   /**
-   * Closes the connections with the most unread output. Output that only waits for a time slice
+   * Disconnects the clients with the most unread output. Output that only waits for a time slice
    * does not count: a large event for thousands of watchers takes many event-loop iterations.
    */
   readonly #shedLoad = (): void => {
     const { core } = this;
     const memoryBytes = core.memory.capBytes;
     const mostBytes = memoryBytes * UNREAD_FACTOR;
-    const refused: [bytes: number, connection: GrpcConnection][] = [];
+    const refused: Holding[] = [];
     let leftBytes = 0;
     for (const connection of this.#connections) {
       const bytes = connection.refusedBytes();
-      if (bytes > 0) refused.push([bytes, connection]);
+      if (bytes > 0) refused.push(connection.asHolding(bytes));
       leftBytes += bytes;
     }
     this.#isShedding = false;
     if (leftBytes > mostBytes) {
-      refused.sort(([a], [b]) => b - a);
-      for (const [bytes, connection] of refused) {
+      for (const holding of heaviestFirst(refused)) {
         if (leftBytes <= memoryBytes) break;
-        leftBytes -= bytes;
-        core.counters.drop("unread");
-        connection.close();
+        leftBytes -= holding.amount;
+        holding.evict();
       }
     }
     // Check again: clients may also leave unread the output that was not offered to them yet.

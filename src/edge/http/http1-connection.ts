@@ -84,6 +84,10 @@ export class Http1Connection implements SocketHandler {
     );
   }
 
+  get remoteAddress(): string {
+    return this.#socket.remoteAddress;
+  }
+
   onData(chunk: Uint8Array): void {
     if (this.#isOver) return;
     const before = this.#unparsed;

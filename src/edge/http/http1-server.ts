@@ -2,14 +2,13 @@
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import type { ClientTable } from "../../platform/sched/client-table.ts";
+import { heaviestFirst } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { HttpDate } from "../../wire/http1/head.ts";
 import { Http1Connection, type Http1Owner } from "./http1-connection.ts";
-
-/** The same limit as for gRPC, because each gateway watch needs a connection. */
-const CONNECTIONS_MAX = 20_000;
 
 /** A connection is closed after this time without a request, ms (etcd's ReadHeaderTimeout). */
 export const HTTP_IDLE_MS = 300_000;
@@ -28,6 +27,7 @@ export class Http1Server implements Http1Owner {
   readonly date = new HttpDate();
   isStopping = false;
   readonly #connections = new Set<Http1Connection>();
+  readonly #clients: ClientTable;
   #timer: TimerHandle | null = null;
   #drained: (() => void) | null = null;
 
@@ -35,6 +35,7 @@ export class Http1Server implements Http1Owner {
     this.clock = clock;
     this.scheduler = scheduler;
     this.memory = memory.account("http");
+    this.#clients = memory.clients;
   }
 
   /** Number of open connections. */
@@ -42,9 +43,9 @@ export class Http1Server implements Http1Owner {
     return this.#connections.size;
   }
 
-  /** Returns the receiver of the socket's events, or null if the server is full or stopping. */
+  /** Returns the receiver of the socket's events, or null if the server is stopping. */
   accept(socket: ByteSocket, handler: HttpHandler): SocketHandler | null {
-    if (this.isStopping || this.#connections.size >= CONNECTIONS_MAX) return null;
+    if (this.isStopping) return null;
     const connection = new Http1Connection(this, socket, handler);
     this.#connections.add(connection);
     this.#timer ??= this.clock.startTimer(SWEEP_MS, this.#sweep);
@@ -77,15 +78,21 @@ export class Http1Server implements Http1Owner {
     this.scheduler.add(this.#shedTask, "output");
   }
 
-  /** Closes the connections that hold the most memory. */
+  /** Closes the connections of the clients that hold the most memory. */
   readonly #shedTask = {
     step: (): true => {
       const { memory } = this;
       const connections = [...this.#connections];
       for (const connection of connections) connection.charge();
       if (memory.usedBytes <= memory.capBytes) return true;
-      for (const connection of connections.sort((a, b) => b.chargedBytes - a.chargedBytes)) {
-        if (memory.usedBytes > memory.capBytes * SHED_TO_FRACTION) connection.close();
+      const holdings = connections.map((connection) => ({
+        ...this.#clients.partyOf(connection.remoteAddress),
+        amount: connection.chargedBytes,
+        evict: () => connection.close(),
+      }));
+      for (const holding of heaviestFirst(holdings)) {
+        if (memory.usedBytes <= memory.capBytes * SHED_TO_FRACTION) break;
+        holding.evict();
       }
       return true;
     },

@@ -27,17 +27,19 @@ export type RigLimits = Partial<GrpcLimits & { memoryBytes: number }>;
 export class ServerRig {
   readonly clock = new VirtualClock();
   readonly service = new StubService();
+  readonly memory: MemoryBudget;
   readonly server: GrpcServer;
   #accept: (socket: ByteSocket) => void = () => {};
 
   constructor({ memoryBytes, ...limits }: RigLimits = {}, plain?: HttpHandler) {
     const { clock, service } = this;
+    this.memory = new MemoryBudget(
+      Infinity,
+      memoryBytes === undefined ? {} : { connections: memoryBytes },
+    );
     this.server = new GrpcServer({
       scheduler: new Scheduler(clock),
-      memory: new MemoryBudget(
-        Infinity,
-        memoryBytes === undefined ? {} : { connections: memoryBytes },
-      ),
+      memory: this.memory,
       clock,
       dispatcher: dispatcherFor(service, clock),
       gzip: new NodeGzip(),
@@ -46,6 +48,7 @@ export class ServerRig {
       ...(plain === undefined ? {} : { plain }),
     });
     const port = new ClientPort({
+      memory: this.memory,
       clock,
       http2: (socket) => this.server.accept(socket),
     });
@@ -53,8 +56,8 @@ export class ServerRig {
   }
 
   /** A client whose connection was accepted, and that has not sent anything. */
-  connect(): RawClient {
-    const client = new RawClient(this.clock);
+  connect(address?: string): RawClient {
+    const client = new RawClient(this.clock, address);
     this.#accept(client.server);
     return client;
   }

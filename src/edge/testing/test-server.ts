@@ -72,6 +72,7 @@ export function serveWith(
   server.counters.register(metrics);
   const http = new Http1Server({ clock, scheduler, memory: new MemoryBudget() });
   const port = new ClientPort({
+    memory: new MemoryBudget(),
     clock,
     http2: (socket) => server.accept(socket),
     http1: (socket) => http.accept(socket, routes.handle),

@@ -58,6 +58,7 @@ export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
     disk,
     network: new NodeNetwork({ resolver }),
     peerConnectionsMax: peersMax,
+    clientConnectionsMax: clientsMax,
     clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
     // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
     memoryLimitBytes: Math.min(process.constrainedMemory() || Infinity, totalmem()),

@@ -1,6 +1,7 @@
 // Bounds the memory that load can make a process hold. See docs/memory.md.
 
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import { ClientTable } from "./client-table.ts";
 
 const MIB = 1024 * 1024;
 /** What Node, our code and the young generation of the heap take before there is any data. */
@@ -13,6 +14,10 @@ const TOTAL_BYTES_MIN = 16 * MIB;
 const TOTAL_BYTES_MAX = 1024 * MIB;
 /** An account can use this part of its cap even if other accounts have used up the total. */
 const GUARANTEED_FRACTION = 1 / 8;
+/** Client connections: more than etcd's tests of scale use. */
+const CONNECTIONS_MAX = 40_000;
+/** Of the memory limit. An idle connection takes a fifth of this, outside the budget. */
+const LIMIT_BYTES_PER_CONNECTION = 64 * 1024;
 
 /**
  * The cap of each account in MiB: `max` with the largest budget, proportionally less with a smaller
@@ -27,6 +32,8 @@ const ACCOUNTS = {
   gateway: { max: 192, min: 16 },
   /** Requests of the v2 API: bodies, listings and events that are not sent yet. */
   v2: { max: 256, min: 16 },
+  /** Streams without a login while authentication is enabled, such as health watches: 16,384. */
+  anonymousStreams: { max: 16, min: 4 },
   /** Incomplete HTTP/2 header blocks. */
   headers: { max: 64, min: 2 },
   /** Linearizable reads that wait for a read index. */
@@ -53,6 +60,8 @@ const ACCOUNTS = {
   proposals: { max: 128, min: 16 },
   /** Raft entries that are kept in memory for slow followers. */
   raftLog: { max: 32, min: 2 },
+  /** The logs and the unanswered requests of the Raft groups of shards. */
+  multiRaft: { max: 96, min: 24 },
   /** Messages queued for other members; see `peerQueueBytesMax`. */
   peerQueues: { max: 64, min: 16 },
   /** WAL records that are not durable yet: a tenth of a second of writing. */
@@ -76,19 +85,42 @@ export function budgetBytesOf(limitBytes: number): number {
 export type AccountName = keyof typeof ACCOUNTS;
 
 /** The counter of an account, or of the whole budget. */
-interface Balance {
+export interface Balance {
   readonly capBytes: number;
   usedBytes: number;
+  /** The part of `usedBytes` that belongs to single calls, by call id. No value is 0. */
+  readonly byCall: Map<number, number>;
+}
+
+/** Ends the calls of heavy clients to make space for a call; see `FairShare.reclaim`. */
+export interface Reclaimer {
+  reclaim(balance: Balance, callId: number, bytes: number, excessBytes: number): boolean;
+}
+
+/** The balance of the whole budget. */
+interface Total extends Balance {
+  reclaimer?: Reclaimer;
+}
+
+function newBalance(capBytes: number, usedBytes = 0): Balance {
+  return { capBytes, usedBytes, byCall: new Map() };
+}
+
+function addTo(byCall: Map<number, number>, callId: number, bytes: number): void {
+  const sum = (byCall.get(callId) ?? 0) + bytes;
+  if (sum === 0) byCall.delete(callId);
+  else byCall.set(callId, sum);
 }
 
 /** One component's handle on an account. All handles of the same name share the account's cap. */
 export class MemoryAccount {
   #account: Balance;
-  #total: Balance;
+  #total: Total;
   #heldBytes = 0;
+  readonly #byCall = new Map<number, number>();
 
   /** Use `MemoryBudget.account`. */
-  constructor(account: Balance, total: Balance) {
+  constructor(account: Balance, total: Total) {
     this.#account = account;
     this.#total = total;
   }
@@ -137,6 +169,31 @@ export class MemoryAccount {
     this.take(-bytes);
   }
 
+  /**
+   * Like `tryTake`, for memory that is released when a call ends. If the account is full, the calls
+   * of a much heavier client are ended to make space. Return the memory with `releaseFor`.
+   */
+  tryTakeFor(callId: number, bytes: number, ownBytes = 0): boolean {
+    const { usedBytes, capBytes } = this.#account;
+    const excessBytes = usedBytes - this.limitBytes;
+    if (usedBytes > ownBytes && excessBytes + bytes > 0) {
+      const full = usedBytes + bytes > capBytes ? this.#account : this.#total;
+      if (this.#total.reclaimer?.reclaim(full, callId, bytes, excessBytes) !== true) return false;
+    }
+    this.takeFor(callId, bytes);
+    return true;
+  }
+
+  /** Like `take`, for memory that is released when a call ends. */
+  takeFor(callId: number, bytes: number): void {
+    this.take(bytes);
+    this.#attribute(callId, bytes);
+  }
+
+  releaseFor(callId: number, bytes: number): void {
+    this.takeFor(callId, -bytes);
+  }
+
   /** Sets what this handle holds, for a component that keeps its own count. */
   set(bytes: number): void {
     this.take(bytes - this.#heldBytes);
@@ -147,8 +204,15 @@ export class MemoryAccount {
     const usedBytes = this.#heldBytes;
     this.#account.usedBytes -= usedBytes;
     this.#total.usedBytes -= usedBytes;
-    this.#account = { capBytes: this.#account.capBytes, usedBytes };
-    this.#total = { capBytes: this.#total.capBytes, usedBytes };
+    for (const [callId, bytes] of this.#byCall) this.#attribute(callId, -bytes);
+    this.#account = newBalance(this.#account.capBytes, usedBytes);
+    this.#total = newBalance(this.#total.capBytes, usedBytes);
+  }
+
+  #attribute(callId: number, bytes: number): void {
+    addTo(this.#byCall, callId, bytes);
+    addTo(this.#account.byCall, callId, bytes);
+    addTo(this.#total.byCall, callId, bytes);
   }
 }
 
@@ -156,7 +220,8 @@ export class MemoryAccount {
 export class MemoryBudget {
   /** The memory limit of the process, from which the budget is derived. */
   readonly limitBytes: number;
-  #total: Balance;
+  #total: Total;
+  #clients: ClientTable;
   #accounts = new Map<AccountName, Balance>();
   readonly #handles: MemoryAccount[] = [];
 
@@ -164,12 +229,24 @@ export class MemoryBudget {
   constructor(limitBytes = Infinity, caps: Partial<Record<AccountName, number>> = {}) {
     this.limitBytes = limitBytes;
     const totalBytes = budgetBytesOf(limitBytes);
-    this.#total = { capBytes: totalBytes, usedBytes: 0 };
+    this.#total = newBalance(totalBytes);
+    const connectionsMax = Math.ceil(limitBytes / LIMIT_BYTES_PER_CONNECTION);
+    this.#clients = new ClientTable(Math.min(CONNECTIONS_MAX, connectionsMax));
     for (const name of Object.keys(ACCOUNTS) as AccountName[]) {
       const { min, max } = ACCOUNTS[name];
       const capBytes = Math.max(min, Math.floor((max * totalBytes) / TOTAL_BYTES_MAX)) * MIB;
-      this.#accounts.set(name, { capBytes: caps[name] ?? capBytes, usedBytes: 0 });
+      this.#accounts.set(name, newBalance(caps[name] ?? capBytes));
     }
+  }
+
+  /** The client connections of the process. The memory limit bounds their number. */
+  get clients(): ClientTable {
+    return this.#clients;
+  }
+
+  /** Sets what `MemoryAccount.tryTakeFor` asks when an account is full, in all scopes. */
+  reclaimWith(reclaimer: Reclaimer): void {
+    this.#total.reclaimer = reclaimer;
   }
 
   /** What all accounts together may hold. */
@@ -204,6 +281,7 @@ export class MemoryBudget {
     const child = new MemoryBudget(this.limitBytes);
     child.#total = this.#total;
     child.#accounts = this.#accounts;
+    child.#clients = this.#clients;
     return child;
   }
 
@@ -216,7 +294,7 @@ export class MemoryBudget {
   registerMetrics(metrics: MetricsRegistry): void {
     const single = (name: string, help: string, bytes: number): void =>
       metrics.gauge({ name, help }).set(bytes);
-    const byAccount = (name: string, help: string, field: keyof Balance): void =>
+    const byAccount = (name: string, help: string, field: "capBytes" | "usedBytes"): void =>
       metrics.collected({ name, help, type: "gauge", labels: ["account"] }, (emit) => {
         for (const [account, balance] of this.#accounts) emit(balance[field], [account]);
       });

@@ -2,6 +2,9 @@ import type { Platform } from "../platform.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { Scheduler } from "./scheduler.ts";
 
+/** Of the clients' file descriptors. TLS handshakes and new connections need the rest. */
+const ESTABLISHED_FRACTION = 3 / 4;
+
 /** The time and memory that all parts of a process share. */
 export interface Resources {
   readonly scheduler: Scheduler;
@@ -17,6 +20,9 @@ export interface ProcessPlatform extends Platform, Resources {}
  */
 export function withResources(platform: Platform, memoryLimitBytes = 0): ProcessPlatform {
   const memory = new MemoryBudget(memoryLimitBytes || platform.memoryLimitBytes);
+  const { clientConnectionsMax = Infinity } = platform;
+  const establishedMax = Math.floor(clientConnectionsMax * ESTABLISHED_FRACTION);
+  memory.clients.connectionsMax = Math.min(memory.clients.connectionsMax, establishedMax);
   memory.registerMetrics(platform.metrics);
   return { ...platform, scheduler: new Scheduler(platform.clock), memory };
 }

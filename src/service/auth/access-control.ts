@@ -63,7 +63,12 @@ export class AccessControl {
   /** Resolves the user of a new call and enforces the method's rule. @throws ProtoError */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { access } = call.method;
-    if (!this.isEnabled || access === "none") return null;
+    if (!this.isEnabled) return null;
+    if (access === "none") {
+      // The stream needs no user, but it counts against the share of its user if it has one.
+      if (call.method.isLongLived) this.authenticator.identify(call.id);
+      return null;
+    }
     const wait = this.authenticator.authenticate(call);
     if (wait !== null) return wait;
     switch (access) {

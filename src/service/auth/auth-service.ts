@@ -1,4 +1,5 @@
 /** The Auth service. As in etcd, every call goes through the log and is authorized at apply. */
+import { hostOf } from "../../base/address.ts";
 import type { Passwords } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
@@ -201,7 +202,7 @@ export class AuthService {
     if (!account.hasPassword) return this.#reject(login, "noPasswordUser");
     const { passwordHash } = account;
     this.#offload<boolean>(
-      callId,
+      login,
       (finish) => passwords.verify(password, passwordHash, finish),
       (matches) => {
         if (matches) this.#proposeLogin(login, passwordHash);
@@ -227,7 +228,7 @@ export class AuthService {
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
       if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
       const { revision } = authStore;
-      this.#offload<string>(callId, (finish) => tokens.issue(name, revision, finish), reply);
+      this.#offload<string>(login, (finish) => tokens.issue(name, revision, finish), reply);
     });
     if (refusal !== null) this.#answer(callId, refusal);
   }
@@ -249,23 +250,29 @@ export class AuthService {
       return this.#answer(callId, "passwordTooLong");
     }
     this.#offload<string>(
-      callId,
+      { callId, name: "" },
       (finish) => passwords.hash(password, bcryptCost, finish),
       (hash) => done(toBase64(encoder.encode(hash))),
     );
   }
 
-  /** Runs `job` on another thread. `done` follows unless the job fails or the call ends. */
+  /** Calls `run`, which uses another thread. `done` follows unless it fails or the call ends. */
   #offload<T>(
-    callId: CallId,
-    job: (finish: (result: T | Error) => void) => void,
+    { callId, name }: Pick<Login, "callId" | "name">,
+    run: (finish: (result: T | Error) => void) => void,
     done: (result: T) => void,
   ): void {
-    const isQueued = this.#queue.add(callId, job, (result) => {
-      if (result instanceof Error) this.#options.sink.finish(callId, Code.unknown, result.message);
-      else if (this.#isLive(callId)) done(result);
+    const { sink } = this.#options;
+    const { address } = sink.caller(callId);
+    // Guesses at one user's password do not delay other users of the same host.
+    this.#queue.add<T | Error>(callId, [hostOf(address), name, address], {
+      run,
+      done: (result) => {
+        if (result instanceof Error) sink.finish(callId, Code.unknown, result.message);
+        else if (this.#isLive(callId)) done(result);
+      },
+      refused: () => this.#answer(callId, "authBusy"),
     });
-    if (!isQueued) this.#answer(callId, "authBusy");
   }
 
   #isLive(callId: CallId): boolean {

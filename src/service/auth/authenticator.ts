@@ -1,6 +1,7 @@
 /** Finds out which user makes a call, from its token or its client certificate. */
 import type { Digest } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { Call, Wait } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -33,6 +34,7 @@ export interface AuthenticatorOptions {
   readonly tokens: TokenProvider;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
+  readonly memory: MemoryBudget;
   readonly logger: Logger;
   readonly newSha256: () => Digest;
 }
@@ -51,7 +53,7 @@ export class Authenticator {
     const token = this.tokenOf(call.id);
     const known = token === undefined ? undefined : this.#options.tokens?.find(token);
     if (token !== undefined && known === undefined && this.#mayBeValid(token)) {
-      return this.#waitFor(call.id, token);
+      return this.#waitFor(call, token);
     }
     this.#attach(call, token, known);
     return null;
@@ -78,8 +80,15 @@ export class Authenticator {
     const finish: Resolved = (result) =>
       done(this.#identityOf(typeof result === "object" ? result : INVALID));
     const known = this.#options.tokens?.find(token);
-    if (known === undefined && this.#mayBeValid(token)) this.#resolve(token, finish);
+    if (known === undefined && this.#mayBeValid(token)) this.#resolve(token, "", finish);
     else finish(known);
+  }
+
+  /** See `RpcService.userOf`. */
+  userOf(header: string | undefined, tlsIdentity: string | null): string | null {
+    if (!this.#options.authStore.isEnabled) return null;
+    const token = withoutScheme(header);
+    return token === undefined ? tlsIdentity : (this.#options.tokens?.find(token)?.user ?? null);
   }
 
   /** The token in the call's metadata. It is ignored while authentication is disabled. */
@@ -103,9 +112,9 @@ export class Authenticator {
   }
 
   /** A read index, unlike the index in a forged token, is reached within a bounded time. */
-  #resolve(token: string, done: Resolved): void {
+  #resolve(token: string, address: string, done: Resolved): void {
     const { tokens, reads } = this.#options;
-    if (tokens?.kind === "jwt") return tokens.verify(token, done);
+    if (tokens?.kind === "jwt") return tokens.verify(token, done, address);
     if (reads.size >= PENDING_READS_MAX) return done("authBusy");
     reads.add(
       () => done(tokens?.find(token)),
@@ -113,9 +122,9 @@ export class Authenticator {
     );
   }
 
-  #waitFor(callId: CallId, token: string): Wait {
+  #waitFor({ id: callId, caller }: Call, token: string): Wait {
     return (resume) =>
-      this.#resolve(token, (result) => {
+      this.#resolve(token, caller.address, (result) => {
         const { calls } = this.#options.dispatcher;
         if (typeof result === "string") return calls.abort(callId, WIRE_ERRORS[result]);
         const call = calls.find(callId);
@@ -130,7 +139,8 @@ export class Authenticator {
     const user = credential?.use() === true ? credential.user : null;
     const { address, tlsIdentity } = call.caller;
     call.caller = { address, tlsIdentity, user, credential };
-    if (token !== undefined && user === null) this.#logInvalid(token);
+    if (user !== null) this.#options.memory.clients.identify(address, user);
+    else if (token !== undefined) this.#logInvalid(token);
   }
 
   #certificateOf({ id, caller }: Call): Credential | null {

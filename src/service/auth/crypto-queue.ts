@@ -1,15 +1,25 @@
+import { FairQueue } from "../../platform/sched/fair-queue.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 
 /** Enough for a thousand clients that reconnect at once: half a minute of bcrypt's work. */
 export const QUEUED_JOBS_MAX = 1024;
 
+/** Work for another thread. Either `done` or `refused` follows, unless the job is cancelled. */
+export interface CryptoJob<T> {
+  run(finish: (result: T) => void): void;
+  /** Runs as a task, so it does not run after the scheduler has stopped. */
+  done(result: T): void;
+  /** The queue is full, and the job's client has added the most. */
+  refused(): void;
+}
+
 /**
- * Runs jobs that use another thread, a few at a time and in order. Those threads also resolve
- * names and compress data, so a flood of logins must not occupy all of them.
+ * Runs jobs that use another thread, a few at a time and light clients first. Those threads also
+ * resolve names and compress data, so a flood of logins must not occupy all of them.
  */
 export class CryptoQueue<Key> {
   readonly #scheduler: Scheduler;
-  readonly #queued = new Map<Key, () => void>();
+  readonly #queued = new FairQueue<Key, CryptoJob<unknown>>();
   #idleThreads: number;
 
   constructor(scheduler: Scheduler, threads: number) {
@@ -17,24 +27,11 @@ export class CryptoQueue<Key> {
     this.#idleThreads = threads;
   }
 
-  /**
-   * Queues a job under a key that no other queued job has; returns false if the queue is full.
-   * `done` runs as a task, so it does not run after the scheduler has stopped.
-   */
-  add<T>(key: Key, job: (finish: (result: T) => void) => void, done: (result: T) => void): boolean {
-    if (this.#queued.size >= QUEUED_JOBS_MAX) return false;
-    const finish = (result: T): void => {
-      const step = (): boolean => {
-        this.#idleThreads += 1;
-        this.#startNext();
-        done(result);
-        return true;
-      };
-      this.#scheduler.add({ step }, "request");
-    };
-    this.#queued.set(key, () => job(finish));
+  /** Queues a job under a key that no other queued job has. See `FairQueue` for `names`. */
+  add<T>(key: Key, names: readonly string[], job: CryptoJob<T>): void {
+    this.#queued.add(key, names, job);
+    if (this.#queued.size > QUEUED_JOBS_MAX) this.#queued.takeHeaviest()!.refused();
     this.#startNext();
-    return true;
   }
 
   /** Removes a job that has not started. A running job keeps its thread until it is done. */
@@ -43,11 +40,17 @@ export class CryptoQueue<Key> {
   }
 
   #startNext(): void {
-    for (const [key, start] of this.#queued) {
-      if (this.#idleThreads === 0) return;
-      this.#idleThreads -= 1;
-      this.#queued.delete(key);
-      start();
-    }
+    const job = this.#idleThreads === 0 ? undefined : this.#queued.takeLightest();
+    if (job === undefined) return;
+    this.#idleThreads -= 1;
+    job.run((result) => {
+      const step = (): boolean => {
+        this.#idleThreads += 1;
+        this.#startNext();
+        job.done(result);
+        return true;
+      };
+      this.#scheduler.add({ step }, "request");
+    });
   }
 }

@@ -1,3 +1,4 @@
+import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Jwt, JwtClaims } from "../../platform/crypto.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
@@ -42,21 +43,20 @@ export class JwtTokens {
   }
 
   /** Verifies a token that `find` does not know. Concurrent calls share one verification. */
-  verify(token: string, done: Verified): void {
+  verify(token: string, done: Verified, address = ""): void {
     if (token.length > TOKEN_BYTES_MAX) return done(undefined);
     const waiters = this.#pending.get(token) ?? [];
     if (waiters.push(done) > 1) return;
-    const isQueued = this.#queue.add<JwtClaims | null>(
-      token,
-      (finish) => this.#jwt.verify(token, this.#clock.wallMs(), finish),
-      (claims) => {
-        const credential = claims === null ? undefined : this.#cache(token, claims);
-        this.#pending.delete(token);
-        for (const waiter of waiters) waiter(credential);
-      },
-    );
-    if (isQueued) this.#pending.set(token, waiters);
-    else done("authBusy");
+    this.#pending.set(token, waiters);
+    const settle: Verified = (result) => {
+      this.#pending.delete(token);
+      for (const waiter of waiters) waiter(result);
+    };
+    this.#queue.add<JwtClaims | null>(token, [hostOf(address), address], {
+      run: (finish) => this.#jwt.verify(token, this.#clock.wallMs(), finish),
+      done: (claims) => settle(claims === null ? undefined : this.#cache(token, claims)),
+      refused: () => settle("authBusy"),
+    });
   }
 
   #cache(token: string, { username, revision, expiresMs }: JwtClaims): Credential {

@@ -64,14 +64,15 @@ export class LargeReplies {
   /** Reserves memory for the reply. If that fails, ends the call and returns true. */
   #isRefused(callId: CallId, bytes: number): boolean {
     const { memory, sink } = this.#options;
-    const error = sendError(bytes) ?? (memory.tryTake(bytes) ? null : WIRE_ERRORS.replyTooLarge);
+    const error =
+      sendError(bytes) ?? (memory.tryTakeFor(callId, bytes) ? null : WIRE_ERRORS.replyTooLarge);
     if (error !== null) sink.finish(callId, error.code, error.message);
     return error !== null;
   }
 
   #send(callId: CallId, parts: readonly Uint8Array[], bytes: number): void {
     const { memory, sink, unread } = this.#options;
-    const source = new PartsSource(parts, () => memory.release(bytes));
+    const source = new PartsSource(parts, () => memory.releaseFor(callId, bytes));
     sink.replyFrom(callId, bytes, unread.track(source));
   }
 }

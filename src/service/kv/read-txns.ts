@@ -15,7 +15,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { type LargeReplies } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
@@ -78,6 +78,7 @@ export class ReadTxns {
     const timed = isLong ? txnTimes?.long() : undefined;
     const startMs = txnTimes?.begin() ?? 0;
     const txn = new ReadTxn({
+      callId,
       clock,
       view: view === null || typeof view === "string" ? null : view,
       memory,
@@ -95,7 +96,7 @@ export class ReadTxns {
       if (txn.step()) return;
     } while (!isLong || this.#options.scheduler.hasTime("request"));
     this.#waiting.set(callId, txn);
-    scheduler.add(txn, "background", sink.caller(callId).address);
+    scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
   }
 
   /** Frees the state of a cancelled call. */
@@ -182,6 +183,7 @@ function oldestRevision(plan: TxnPlan, revision: number): number {
 }
 
 interface ReadTxnOptions {
+  readonly callId: CallId;
   readonly clock: Clock;
   /** Protects the revision from compaction. Null if the transaction runs synchronously. */
   readonly view: ReadView | null;
@@ -221,7 +223,7 @@ class ReadTxn implements Task {
   cancel(): void {
     this.#isOver = true;
     this.view?.close();
-    this.#options.memory.release(this.#takenBytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);
   }
 
   #finish(result: TxnResult | RequestError): true {
@@ -235,7 +237,7 @@ class ReadTxn implements Task {
     const { memory, heldBytes } = this.#options;
     const more = heldBytes + (this.run?.replyBytes ?? 0) - this.#takenBytes;
     if (more === 0) return true;
-    if (!memory.tryTake(more, this.#takenBytes)) return false;
+    if (!memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) return false;
     this.#takenBytes += more;
     return true;
   }

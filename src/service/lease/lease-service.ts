@@ -21,7 +21,7 @@ import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
-import type { CallId } from "../../rpc/rpc.ts";
+import { type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
@@ -123,7 +123,7 @@ export class LeaseService {
       return true;
     };
     this.#authorizing.add(callId);
-    if (!step()) scheduler.add({ step }, "background", sink.caller(callId).address);
+    if (!step()) scheduler.add({ step }, "background", ownerOf(sink.caller(callId)));
   }
 
   /** Ends the work for a cancelled LeaseLeases call. */

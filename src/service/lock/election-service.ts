@@ -183,14 +183,14 @@ export class ElectionService {
   #hold(callId: CallId, prefix: Uint8Array): boolean {
     // The name is stored three times: in the wait queue, as a string, and in the watcher.
     const bytes = OBSERVER_BYTES + 4 * prefix.length;
-    const isHeld = this.#options.memory.tryTake(bytes);
+    const isHeld = this.#options.memory.tryTakeFor(callId, bytes);
     if (isHeld) this.#heldBytes.set(callId, bytes);
     else this.#fail(callId, LOCK_ERRORS.tooMany);
     return isHeld;
   }
 
   #releaseMemory(callId: CallId): void {
-    this.#options.memory.release(this.#heldBytes.get(callId) ?? 0);
+    this.#options.memory.releaseFor(callId, this.#heldBytes.get(callId) ?? 0);
     this.#heldBytes.delete(callId);
   }
 

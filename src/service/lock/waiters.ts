@@ -115,7 +115,7 @@ export class Waiters {
 
   start(callId: CallId, { kind, name, lease, value }: WaiterRequest): void {
     const heldBytes = WAITER_BYTES + 3 * name.length + value.length;
-    if (!this.#options.memory.tryTake(heldBytes)) {
+    if (!this.#options.memory.tryTakeFor(callId, heldBytes)) {
       const { code, message } = LOCK_ERRORS.tooMany;
       this.#options.sink.finish(callId, code, message);
       return;
@@ -282,7 +282,7 @@ export class Waiters {
   #enter(waiter: Waiter): void {
     if (waiter.isDenied) return this.#fail(waiter, WIRE_ERRORS.permissionDenied);
     const valueBytes = waiter.value?.length ?? 0;
-    this.#options.memory.release(valueBytes);
+    this.#options.memory.releaseFor(waiter.callId, valueBytes);
     waiter.heldBytes -= valueBytes;
     waiter.value = null;
     waiter.state = "waiting";
@@ -398,7 +398,7 @@ export class Waiters {
   /** Releases the key record and the memory of a finished waiter. */
   #release(waiter: Waiter): void {
     this.#leave(waiter);
-    this.#options.memory.release(waiter.heldBytes);
+    this.#options.memory.releaseFor(waiter.callId, waiter.heldBytes);
     waiter.heldBytes = 0;
   }
 

@@ -171,7 +171,7 @@ export class LargeRange implements Task {
   #growTable(rowsBytes: number): boolean {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
     if (more <= 0) return false;
-    if (!this.#options.memory.tryTake(more, this.#takenBytes))
+    if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;
     return false;
@@ -181,7 +181,7 @@ export class LargeRange implements Task {
   #settleTable(rowsBytes: number): boolean {
     if (this.#growTable(rowsBytes)) return true;
     const bytes = this.#bytesWith(rowsBytes);
-    this.#options.memory.release(this.#takenBytes - bytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes - bytes);
     this.#takenBytes = bytes;
     return false;
   }
@@ -191,7 +191,7 @@ export class LargeRange implements Task {
   }
 
   #giveMemory(): void {
-    this.#options.memory.release(this.#takenBytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);
     this.#takenBytes = 0;
   }
 

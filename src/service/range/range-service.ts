@@ -25,7 +25,7 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReadTimes } from "../kv/read-times.ts";
-import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
 import { OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
@@ -280,7 +280,7 @@ export class RangeService {
       ...{ store, view, head, tail, kvs: 1, keptEntries: this.#keptEntries },
       feed: new WrittenFeed(new OneWalk(state), reader, keysOnly),
       nowMs: () => clock.monotonicMs(),
-      onRelease: () => memory.release(PULLED_ENTRY_BYTES),
+      onRelease: () => memory.releaseFor(callId, PULLED_ENTRY_BYTES),
     });
     const bytes = head.length + 1 + varintSize(size) + size + tail.length;
     sink.replyFrom(callId, bytes, this.#unread.track(this.#buffers.wrap(source, bytes, view)));
@@ -325,7 +325,7 @@ export class RangeService {
     const task = { step };
     this.#late.set(callId, task);
     const { scheduler, sink } = this.#context;
-    scheduler.add(task, "background", sink.caller(callId).address);
+    scheduler.add(task, "background", ownerOf(sink.caller(callId)));
   }
 
   /** Whether a stream that is to be sorted is a single chunk. */
@@ -376,7 +376,7 @@ export class RangeService {
       },
     });
     this.#large.set(callId, large);
-    scheduler.add(large, "background", sink.caller(callId).address);
+    scheduler.add(large, "background", ownerOf(sink.caller(callId)));
   }
 
   /**
@@ -389,7 +389,7 @@ export class RangeService {
       this.#fail(callId, revisionError(view));
       return null;
     }
-    if (this.#memory.tryTake(bytes)) return view;
+    if (this.#memory.tryTakeFor(callId, bytes)) return view;
     view.close();
     this.#fail(callId, WIRE_ERRORS.tooManyRequests);
     return null;

@@ -15,7 +15,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 import {
   CursorFeed,
@@ -114,7 +114,7 @@ export class RangeStream implements Task {
   /** Schedules the next chunk. */
   start(): void {
     const { scheduler, sink, callId } = this.#options;
-    scheduler.add(this, "background", sink.caller(callId).address);
+    scheduler.add(this, "background", ownerOf(sink.caller(callId)));
   }
 
   /** The reader has taken the last chunk. */
@@ -275,7 +275,7 @@ export class RangeStream implements Task {
     this.#ended = true;
     const { view, memory, request, onEnd } = this.#options;
     view.close();
-    memory.release(rangeStreamBytes(request));
+    memory.releaseFor(this.#options.callId, rangeStreamBytes(request));
     onEnd();
   }
 }

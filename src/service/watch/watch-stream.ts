@@ -8,7 +8,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
-import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
@@ -207,12 +207,12 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const { hub, memory } = this.#context;
     this.#nextId = nextId;
     for (const suspended of watchers) {
-      memory.take(watcherBytes(suspended.spec));
+      memory.takeFor(this.callId, watcherBytes(suspended.spec));
       const watcher = this.#addWatcher(suspended.spec, suspended);
       watcher.isCompacted = suspended.isCompacted;
       hub.add(watcher, suspended.from);
     }
-    for (const { length } of unsent) memory.take(WATCHER_BYTES + length);
+    for (const { length } of unsent) memory.takeFor(this.callId, WATCHER_BYTES + length);
     this.#answers = unsent;
     this.#isSendingBacklog = true;
     this.#fillUp();
@@ -242,7 +242,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
 
   *#forgetting(): Iterator<Watcher> {
     for (const watcher of this.#watchers.values()) {
-      this.#context.memory.release(watcherBytes(watcher.spec));
+      this.#context.memory.releaseFor(this.callId, watcherBytes(watcher.spec));
       yield watcher;
     }
     this.#watchers.clear();
@@ -261,7 +261,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     else if (spec === null) reason = REASON_EMPTY_RANGE;
     else if (this.#watchers.has(request.watchId) && request.watchId !== 0n) {
       reason = REASON_DUPLICATE_ID;
-    } else if (!memory.tryTake(watcherBytes(spec))) reason = REASON_TOO_MANY;
+    } else if (!memory.tryTakeFor(this.callId, watcherBytes(spec))) reason = REASON_TOO_MANY;
     calls.watchAnswered(this.callId, request, reason, revision);
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
@@ -295,7 +295,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const { memory, sink } = this.#context;
     while (this.#answers.length > 0) {
       const bytes = this.#answers.shift()!;
-      memory.release(WATCHER_BYTES + bytes.length);
+      memory.releaseFor(this.callId, WATCHER_BYTES + bytes.length);
       if (!sink.send(this.callId, bytes, 0, bytes.length)) return;
     }
     this.#isSendingBacklog = false;
@@ -316,7 +316,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#watchers.delete(id);
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
-    memory.release(watcherBytes(watcher.spec));
+    memory.releaseFor(this.callId, watcherBytes(watcher.spec));
     hub.remove(watcher);
     if (this.#large?.watcher === watcher) this.#large.cut();
     this.#control(store.currentRevision, watcher, { canceled: true });
@@ -350,7 +350,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
         return responses.out.bytes.slice(0, responses.out.length);
       },
       send: (totalBytes, source) => sink.sendFrom(this.callId, totalBytes, source),
-      run: (task) => scheduler.add(task, "background", sink.caller(this.callId).address),
+      run: (task) => scheduler.add(task, "background", ownerOf(sink.caller(this.callId))),
       drop: (task) => scheduler.drop(task),
       onEnd: () => this.#largeEnded(),
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
@@ -371,7 +371,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
    */
   #keepAnswer(answer: Uint8Array): void {
     const { memory, scheduler } = this.#context;
-    if (memory.tryTake(WATCHER_BYTES + answer.length)) {
+    if (memory.tryTakeFor(this.callId, WATCHER_BYTES + answer.length)) {
       this.#answers.push(answer);
       return;
     }
@@ -387,7 +387,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #takeAnswers(): readonly Uint8Array[] {
     const answers = this.#answers;
     this.#answers = [];
-    for (const { length } of answers) this.#context.memory.release(WATCHER_BYTES + length);
+    for (const { length } of answers)
+      this.#context.memory.releaseFor(this.callId, WATCHER_BYTES + length);
     return answers;
   }
 

@@ -42,6 +42,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
           result[(await withstands(scenario, fixture, program, holdMs)) ? "passed" : "failed"] += 1;
         }
       }
+      assert.equal(/.*failed to handle a request.*/.exec(fixture.member.log)?.[0], undefined);
       // Root's logins have no user either.
       const grownBytes = fixture.anonymousAuditBytes() - auditBytes;
       assert.ok(grownBytes < ANONYMOUS_AUDIT_BYTES_MAX, `${grownBytes} bytes of audit records`);

@@ -145,7 +145,8 @@ test("a flood of logins is bounded, does not delay writes, and can be cancelled"
   const flood = Array.from({ length: QUEUED_JOBS_MAX + 3 }, () =>
     ann.start("Authenticate", LOGIN_ANN),
   );
-  assert.match(flood.pop()!.status, /too many passwords/u);
+  // Two checks are running. The oldest of those that wait is refused.
+  assert.match(flood.splice(2, 1)[0]!.status, /too many passwords/u);
   assert.equal(ann.put("a"), "ok");
   assert.ok(flood.every(({ status }) => status === "open"));
   for (const { id } of flood) world.first.member!.cancel(id);

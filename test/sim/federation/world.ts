@@ -115,6 +115,7 @@ export class FederationWorld {
       const limits = grpcLimits({ maxRequestBytes: 1_572_864 });
       const grpc = new GrpcServer({ ...platform, dispatcher, gzip: new NodeGzip(), limits });
       const port = new ClientPort({
+        memory: platform.memory,
         clock: platform.clock,
         http2: (socket) => grpc.accept(socket),
       });

@@ -3,6 +3,7 @@
 import { damaged } from "../../../consensus/multi/files.ts";
 import { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../../platform/clock.ts";
+import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import type { Replica } from "../../../replica/replica.ts";
@@ -41,6 +42,9 @@ export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" |
   readonly onFatal: (error: Error) => void;
 }
 
+/** The logs' part of the `multiRaft` account, as in the defaults. The rest is for requests. */
+const LOG_FRACTION = 1 / 3;
+
 /** Runs from `start` until `stop`. Call `stop` also if `start` fails. */
 export class ShardNode {
   readonly raft: MultiRaft<ShardReplica>;
@@ -49,6 +53,7 @@ export class ShardNode {
   readonly driver: ShardDriver;
   readonly #options: ShardNodeOptions;
   readonly #server: ShardServer;
+  readonly #memory: MemoryAccount;
   readonly #mover: Mover;
   readonly #balancer: Balancer;
   /** Shards that wait for the database to catch up. */
@@ -93,7 +98,11 @@ export class ShardNode {
     const onChange = (shard: number): void => this.driver.changed(shard);
     const onPause = (shard: number): void => void this.#paused.add(shard);
     database.discardAllBut(layout.all);
+    this.#memory = platform.memory.account("multiRaft");
+    const logBytes = Math.floor(this.#memory.capBytes * LOG_FRACTION);
     this.raft = new MultiRaft({
+      logBytes,
+      pendingBytesMax: this.#memory.capBytes - logBytes,
       ...options.logTuning,
       ...{ id: memberId, dir: `${sharedDirOf(config)}/log`, platform, scheduler },
       ...{ tickMs: config.heartbeatIntervalMs, electionTicks, requestTimeoutMs },
@@ -139,6 +148,7 @@ export class ShardNode {
     const { clock, scheduler } = this.#options.platform;
     clock.cancelTimer(this.#timer);
     this.raft.close(() => done());
+    this.#memory.close();
     scheduler.stop();
   }
 
@@ -146,6 +156,7 @@ export class ShardNode {
     const { platform, config, database } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+    this.#memory.set(this.raft.memoryBytes);
     this.link.expire(nowMs);
     this.#server.expire(nowMs);
     this.driver.tick();

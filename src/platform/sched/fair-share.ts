@@ -1,0 +1,182 @@
+// Decides which client loses when a shared limit is reached. See docs/memory.md.
+
+import { hostOf } from "../../base/address.ts";
+import type { Clock } from "../clock.ts";
+
+/** What callers without a user hold counts this many times, so that they lose it first. */
+const ANONYMOUS_WEIGHT = 8;
+/** A loser holds more than this many times the winner's share, so equal clients evict nobody. */
+const IMBALANCE_FACTOR = 2;
+/** A ranking is used for at least this long, in ms. */
+const RANKING_MS = 100;
+/** A large ranking is used for longer: ten times the time that it takes to build. */
+const RANKING_MS_PER_HOLDING = 0.005;
+
+/** A client, as far as it is known. */
+export interface Party {
+  /** Null without a login, and for all clients while authentication is disabled. */
+  readonly user: string | null;
+  /** The remote address of its connection, with the port. */
+  readonly address: string;
+}
+
+/** A part of a shared limit that can be taken away, such as the memory of one call. */
+export interface Holding extends Party {
+  readonly amount: number;
+  /** Frees the amount. It must do nothing if the holding has ended meanwhile. */
+  evict(): void;
+}
+
+/**
+ * Sums of holdings by user, then by host, then by connection.
+ *
+ *     all ─┬─ ann ─────── 10.0.0.1 ─┬─ 10.0.0.1:4001 ── watch stream, range
+ *          │                        └─ 10.0.0.1:4002 ── range
+ *          └─ no user ─── 10.0.0.2 ─── 10.0.0.2:4001 ── login
+ */
+class Group {
+  amount = 0;
+  readonly weight: number;
+  readonly #parent: Group | null;
+  readonly children = new Map<string | null, Group>();
+  /** Of a connection, the largest last. */
+  readonly holdings: Holding[] = [];
+  #heaviest: Group | undefined;
+
+  constructor(parent: Group | null, weight = 1) {
+    this.#parent = parent;
+    this.weight = weight;
+  }
+
+  get load(): number {
+    return this.amount * this.weight;
+  }
+
+  /** The first of the heaviest children. */
+  get heaviest(): Group | undefined {
+    if (this.#heaviest !== undefined) return this.#heaviest;
+    let heaviest: Group | undefined;
+    for (const child of this.children.values()) {
+      if (child.load > (heaviest?.load ?? 0)) heaviest = child;
+    }
+    return (this.#heaviest = heaviest);
+  }
+
+  /** The groups of a party's user, host and connection. */
+  pathOf({ user, address }: Party): [Group, Group, Group] {
+    const ofUser = this.#child(user);
+    const ofHost = ofUser.#child(hostOf(address));
+    return [ofUser, ofHost, ofHost.#child(address)];
+  }
+
+  add(amount: number): void {
+    this.amount += amount;
+    this.#heaviest = undefined;
+    this.#parent?.add(amount);
+  }
+
+  /** Removes the largest holding of the heaviest connection; undefined if that has only claims. */
+  pop(): Holding | undefined {
+    if (this.heaviest !== undefined) return this.heaviest.pop();
+    const holding = this.holdings.pop();
+    this.add(-(holding ?? this).amount);
+    return holding;
+  }
+
+  #child(key: string | null): Group {
+    let child = this.children.get(key);
+    if (child === undefined) {
+      child = new Group(this, key === null ? ANONYMOUS_WEIGHT : 1);
+      this.children.set(key, child);
+    }
+    return child;
+  }
+}
+
+/** Yields holdings in the order in which they are lost. Of equal connections, the first loses. */
+export function* heaviestFirst(holdings: readonly Holding[]): Generator<Holding> {
+  for (const all = rank(holdings); all.amount > 0;) yield all.pop()!;
+}
+
+/**
+ * Shares one limit. It does nothing until the limit is reached, so a lone client may use all of it.
+ * From then on, a light client takes what it needs from the heaviest one.
+ */
+export class FairShare {
+  readonly #clock: Clock;
+  readonly #holdings: () => Iterable<Holding>;
+  readonly #used: () => number;
+  #ranking: Group | null = null;
+  /** Evictions after which the ranking is out of date, however young it is. */
+  #evictionsLeft = 0;
+  /** Holdings that are evicted at the end of this event-loop iteration, and their sum. */
+  readonly #losers: Holding[] = [];
+  #losersAmount = 0;
+
+  /** `used` returns all that counts against the limit, if that can be more than the holdings. */
+  constructor(clock: Clock, holdings: () => Iterable<Holding>, used = () => 0) {
+    this.#clock = clock;
+    this.#holdings = holdings;
+    this.#used = used;
+  }
+
+  /**
+   * Makes space for `amount`. `excess` is the present use minus the limit. Returns true if the
+   * claimant may exceed the limit, because enough will be evicted. Nothing is evicted in this call.
+   */
+  reclaim(claimant: Party, amount: number, excess: number): boolean {
+    const all = (this.#ranking ??= this.#rank());
+    const path = all.pathOf(claimant);
+    while (this.#losersAmount < excess + amount) {
+      const rival = rivalOf(all, path, amount);
+      if (rival === undefined) return false;
+      const loser = rival.pop();
+      if (loser === undefined) continue;
+      if (this.#losers.push(loser) === 1) this.#clock.defer(this.#evict);
+      this.#losersAmount += loser.amount;
+    }
+    path[2].add(amount);
+    return true;
+  }
+
+  #rank(): Group {
+    const holdings = [...this.#holdings()];
+    const lifeMs = Math.max(RANKING_MS, Math.ceil(holdings.length * RANKING_MS_PER_HOLDING));
+    this.#clock.startTimer(lifeMs, () => (this.#ranking = null));
+    this.#evictionsLeft = holdings.length / 4;
+    const all = rank(holdings);
+    // If something else has filled the limit, evictions would hit clients that are not the cause.
+    return all.amount * IMBALANCE_FACTOR < this.#used() ? rank([]) : all;
+  }
+
+  readonly #evict = (): void => {
+    this.#evictionsLeft -= this.#losers.length;
+    if (this.#evictionsLeft < 0) this.#ranking = null;
+    this.#losersAmount = 0;
+    for (const loser of this.#losers.splice(0)) loser.evict();
+  };
+}
+
+function rank(holdings: readonly Holding[]): Group {
+  const all = new Group(null);
+  for (const holding of holdings.toSorted((a, b) => a.amount - b.amount)) {
+    const [, , connection] = all.pathOf(holding);
+    connection.holdings.push(holding);
+    connection.add(holding.amount);
+  }
+  return all;
+}
+
+/** A much heavier user; or else such a host of the claimant's user, or connection of its host. */
+function rivalOf(all: Group, path: readonly Group[], amount: number): Group | undefined {
+  let parent = all;
+  for (const own of path) {
+    const { heaviest } = parent;
+    const load = heaviest?.load ?? 0;
+    if (load > own.load * IMBALANCE_FACTOR && load >= own.load + amount * own.weight) {
+      return heaviest;
+    }
+    parent = own;
+  }
+  return undefined;
+}
