@@ -26,7 +26,11 @@ export async function installInterceptors(
   const parts: { close(): Promise<void> }[] = [];
   if (config.auditLog !== "") {
     const { AuditLog } = await import("../rpc/audit/audit-log.ts");
-    const audit = new AuditLog(platform, openAuditFile(config, platform));
+    const audit = new AuditLog(platform, openAuditFile(config, platform), {
+      fileBytes: config.auditLogRotation.maxSizeBytes,
+      // A member that is still opening its storage must assume so.
+      isAuthEnabled: () => dispatcher.service?.isAuthEnabled ?? true,
+    });
     dispatcher.intercept(audit);
     parts.push(audit);
   }

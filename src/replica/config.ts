@@ -190,6 +190,8 @@ export interface MemberConfig {
 
   /** Operations in one branch of a transaction. */
   readonly maxTxnOps: number;
+  /** Keys that a transaction with writes may visit again, by estimate; 0 is unlimited. */
+  readonly maxTxnRepeatedKeys: number;
   /** Largest proposal; a gRPC message may have 512 KiB more, as in etcd. */
   readonly maxRequestBytes: number;
   /** Requests per second from one IP address; 0 is unlimited. */
@@ -355,6 +357,8 @@ const DEFAULT_BEHAVIOUR = {
   selfRepairIntervalMs: 300_000,
   unsafeNoFsync: false,
   maxTxnOps: 128,
+  // About one second of apply.
+  maxTxnRepeatedKeys: 2_000_000,
   maxRequestBytes: 1_572_864,
   maxConcurrentStreams: 4_294_967_295,
   grpcKeepaliveMinTimeMs: 5000,

@@ -354,6 +354,7 @@ export class Replica {
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
       ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
       ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },
+      maxTxnRepeatedKeys: this.#config.maxTxnRepeatedKeys,
       authStore: this.authStore,
       authorizer: this.#authorizer,
       tokens,

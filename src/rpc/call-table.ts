@@ -232,6 +232,7 @@ export class CallTable implements ReplySink {
     const frontEnd = call.frontEnd!;
     this.#deadlines.remove(call);
     call.deadlineMs = 0;
+    call.isAdmitted = call.hasReadIndex = false;
     call.frontEnd = null;
     call.handler = null;
     call.caller = NO_CALLER;

@@ -43,6 +43,10 @@ export class Call {
   frontEnd: FrontEnd | null = null;
   /** Receives the events of the call, including its cancellation. Null until it is dispatched. */
   handler: Handler | null = null;
+  /** True once the interceptors have admitted it. */
+  isAdmitted = false;
+  /** True if it has waited for a read index, and is being dispatched again. */
+  hasReadIndex = false;
   /** Monotonic ms; 0 when there is no deadline. */
   deadlineMs = 0;
   /** For `SlowCalls`: when the request arrived, in monotonic ms, or -1; and the message sizes. */
@@ -95,6 +99,8 @@ export type Wait = (resume: () => void) => void;
 export interface RpcService {
   /** Indexed by method id. Null for a method that is not supported. */
   readonly handlers: readonly (Handler | null)[];
+  /** True while callers need a login. */
+  readonly isAuthEnabled?: boolean;
   /** Like `Interceptor.admit`, for rules that depend on the replica. It runs before those. */
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null;
   /** The user that a token or a certificate is known to name. For fair shares, not for access. */

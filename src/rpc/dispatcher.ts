@@ -1,6 +1,6 @@
 /** Connects the front ends of a process to the service of its current replica. */
 import { assert } from "../base/assert.ts";
-import { copyOf } from "../base/span.ts";
+import { type ByteSpan, copyOf } from "../base/span.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { Logger } from "../platform/logger.ts";
 import type { Party } from "../platform/sched/fair-share.ts";
@@ -163,6 +163,11 @@ export class Dispatcher {
     }
   }
 
+  /** For a handler that keeps nothing of a unary call: dispatches it again after `wait`. */
+  repeat(call: Call, { bytes, start, end }: ByteSpan, wait: Wait): void {
+    this.#delay(call, copyOf(bytes, start, end), wait);
+  }
+
   /** Dispatches a client-streaming or bidirectional call. */
   open(callId: CallId): void {
     this.request(callId, NO_BYTES, 0, 0);
@@ -241,7 +246,7 @@ export class Dispatcher {
       calls.select(
         (call) =>
           call.handler !== null &&
-          call.handler !== this.#waiting &&
+          (call.handler !== this.#waiting || isInProcess) &&
           (call.frontEnd!.isInProcess ?? false) === isInProcess,
       );
     // In-process calls end last. Otherwise their errors would become those of the clients' calls.
@@ -269,9 +274,11 @@ export class Dispatcher {
   ): WireError | Wait | null {
     const { interceptors } = this.calls;
     let refusal = service.admit?.(call, bytes, start, end) ?? null;
+    if (call.isAdmitted) return refusal;
     for (let i = 0; refusal === null && i < interceptors.length; i++) {
       refusal = interceptors[i]!.admit?.(call, bytes, start, end) ?? null;
     }
+    call.isAdmitted = refusal === null;
     return refusal;
   }
 

@@ -19,7 +19,6 @@ import type { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
 import type { SettingsService } from "./settings/settings-service.ts";
 import type { WatchService } from "./watch/watch-service.ts";
-import { RequestField } from "./propose/proposer.ts";
 
 /** The objects that implement the methods. */
 export interface HandlerParts {
@@ -125,23 +124,23 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
 
 function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
   return {
-    "etcdserverpb.Auth/AuthEnable": auth.proposing(RequestField.authEnable),
-    "etcdserverpb.Auth/AuthDisable": auth.proposing(RequestField.authDisable),
+    "etcdserverpb.Auth/AuthEnable": auth.proposing("authEnable"),
+    "etcdserverpb.Auth/AuthDisable": auth.proposing("authDisable"),
     "etcdserverpb.Auth/Authenticate": cancellable(auth.authenticate.bind(auth), auth),
-    "etcdserverpb.Auth/AuthStatus": auth.proposing(RequestField.authStatus),
+    "etcdserverpb.Auth/AuthStatus": auth.proposing("authStatus"),
     "etcdserverpb.Auth/UserAdd": cancellable(auth.userAdd.bind(auth), auth),
-    "etcdserverpb.Auth/UserDelete": auth.proposing(RequestField.authUserDelete),
-    "etcdserverpb.Auth/UserGet": auth.proposing(RequestField.authUserGet),
+    "etcdserverpb.Auth/UserDelete": auth.proposing("authUserDelete"),
+    "etcdserverpb.Auth/UserGet": auth.proposing("authUserGet"),
     "etcdserverpb.Auth/UserChangePassword": cancellable(auth.userChangePassword.bind(auth), auth),
-    "etcdserverpb.Auth/UserGrantRole": auth.proposing(RequestField.authUserGrantRole),
-    "etcdserverpb.Auth/UserRevokeRole": auth.proposing(RequestField.authUserRevokeRole),
-    "etcdserverpb.Auth/UserList": auth.proposing(RequestField.authUserList),
-    "etcdserverpb.Auth/RoleList": auth.proposing(RequestField.authRoleList),
+    "etcdserverpb.Auth/UserGrantRole": auth.proposing("authUserGrantRole"),
+    "etcdserverpb.Auth/UserRevokeRole": auth.proposing("authUserRevokeRole"),
+    "etcdserverpb.Auth/UserList": auth.proposing("authUserList"),
+    "etcdserverpb.Auth/RoleList": auth.proposing("authRoleList"),
     "etcdserverpb.Auth/RoleAdd": { request: auth.roleAdd.bind(auth) },
-    "etcdserverpb.Auth/RoleDelete": auth.proposing(RequestField.authRoleDelete),
-    "etcdserverpb.Auth/RoleGet": auth.proposing(RequestField.authRoleGet),
-    "etcdserverpb.Auth/RoleGrantPermission": auth.proposing(RequestField.authRoleGrantPermission),
-    "etcdserverpb.Auth/RoleRevokePermission": auth.proposing(RequestField.authRoleRevokePermission),
+    "etcdserverpb.Auth/RoleDelete": auth.proposing("authRoleDelete"),
+    "etcdserverpb.Auth/RoleGet": auth.proposing("authRoleGet"),
+    "etcdserverpb.Auth/RoleGrantPermission": auth.proposing("authRoleGrantPermission"),
+    "etcdserverpb.Auth/RoleRevokePermission": auth.proposing("authRoleRevokePermission"),
   };
 }
 

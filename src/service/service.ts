@@ -2,6 +2,7 @@ import { AssertionError } from "../base/assert.ts";
 import { DiskError } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
 import { WalError } from "../storage/wal/types.ts";
+import { WriteGate } from "./auth/write-gate.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
@@ -95,6 +96,7 @@ export interface ServiceOptions {
   readonly clusterId: bigint;
   readonly memberId: bigint;
   readonly maxTxnOps: number;
+  readonly maxTxnRepeatedKeys: number;
   readonly maxRequestBytes: number;
   readonly electionTimeoutMs: number;
   readonly quota: Quota;
@@ -160,6 +162,7 @@ export interface ServiceExtension extends ApplyExtension {
 interface Context extends ServiceOptions {
   readonly sink: ReplySink;
   readonly access: AccessControl;
+  readonly gate: WriteGate;
   readonly header: HeaderWriter;
   readonly reads: PendingReads;
   /** For keys and leases. In a federation these also wait for the primary cluster. */
@@ -278,7 +281,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { data, sink, access, federation } = this.#context;
+    const { data, sink, access, gate, federation } = this.#context;
     const unseeded = federation?.active?.admit(call) ?? null;
     if (unseeded !== null) return unseeded;
     if (this.cluster.isRestricted) {
@@ -289,7 +292,11 @@ export class Service implements RpcService {
     }
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return access.admit(call, bytes, start, end);
+    return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
+  }
+
+  get isAuthEnabled(): boolean {
+    return this.#context.access.isEnabled;
   }
 
   userOf(token: string | undefined, tlsIdentity: string | null): string | null {
@@ -433,6 +440,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   return {
     ...options,
     access,
+    gate: new WriteGate({ ...options, ...data, access }),
     sink,
     reads,
     data,

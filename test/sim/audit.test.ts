@@ -17,7 +17,9 @@ function newRig(rateLimitPerAddress = 0) {
   const { member, clock } = world;
   const rig = auditRig(clock);
   member.dispatcher.intercept(new RateLimiter({ rateLimitPerAddress, rateLimitPerUser: 0 }, rig));
-  member.dispatcher.intercept(new AuditLog(rig, rig.file));
+  member.dispatcher.intercept(
+    new AuditLog(rig, rig.file, { fileBytes: 0, isAuthEnabled: () => false }),
+  );
   const expectRecords = (...expected: object[]): void => {
     clock.runFor(100);
     const records = parseLines(rig.file.text);

@@ -12,12 +12,20 @@ import { isClientStreaming, type RpcMethod } from "../methods.ts";
 import { type CallId, Code } from "../rpc.ts";
 import { type AuditPlatform, AuditWriter, CHAR_BYTES } from "./audit-writer.ts";
 import { type Fields, keyFields, truncate } from "./fields.ts";
+import { RefusalQuota } from "./refusal-quota.ts";
 import { PEER, summarizeRequest, summarizeResponse } from "./summaries.ts";
 
 /** A summary up to this length is not charged: the front end's charge for the call bounds it. */
 const SMALL_SUMMARY_CHARS = 256;
 /** The part of the account for the summaries of calls in flight. The queue needs the rest. */
 const IN_FLIGHT_FRACTION = 0.5;
+/** With authentication, a larger request is decoded only once the service has admitted its call. */
+const EARLY_REQUEST_BYTES = 4096;
+/** The daily quota for the records of refusals, as a part of one file. */
+const REFUSALS_FRACTION = 0.1;
+/** The least file size that counts for that quota. It also applies to a file without rotation. */
+const FILE_BYTES = { min: 64 * 1024, unrotated: 100 * 1024 * 1024 };
+const TRUNCATED = '{"truncated":true}';
 
 /**
  * Codes that prove that a write had no effect. ResourceExhausted does not: the write that exceeds
@@ -39,6 +47,12 @@ const TXN_TOO_LARGE: WireError = {
   message: "skein: transaction is too large for the audit log; split it into smaller ones",
 };
 
+/**
+ * With authentication, a quota limits the records of refusals, and ordinary records without a user.
+ * Essential records are those of logins, and of calls that began while authentication was disabled.
+ */
+type RecordKind = "essential" | "ordinary" | "refusal";
+
 /** What is known about a call in flight. */
 interface Pending {
   /** JSON, so that it holds no reference to the request and has a known size. */
@@ -49,23 +63,56 @@ interface Pending {
   response: Fields | null;
 }
 
+/** Stands for a request that is not summarized yet. */
+const POSTPONED: Pending = Object.freeze({
+  request: TRUNCATED,
+  chargedBytes: 0,
+  isWrite: false,
+  isAdmitted: false,
+  response: null,
+});
+
+export interface AuditOptions {
+  /** The size at which the file is rotated; 0 is never. */
+  readonly fileBytes: number;
+  readonly isAuthEnabled: () => boolean;
+}
+
 /** Records calls. It must be the last interceptor, so that `admit` means that the call runs. */
 export class AuditLog implements Interceptor {
   readonly #clock: Clock;
   readonly #writer: AuditWriter;
   readonly #memory: MemoryAccount;
   readonly #pending = new Map<CallId, Pending>();
+  readonly #isAuthEnabled: () => boolean;
+  readonly #quota: RefusalQuota;
 
-  constructor(platform: AuditPlatform, file: LogFile) {
+  constructor(platform: AuditPlatform, file: LogFile, { fileBytes, isAuthEnabled }: AuditOptions) {
     this.#clock = platform.clock;
     this.#writer = new AuditWriter(platform, file);
     this.#memory = platform.memory.account("audit");
+    this.#isAuthEnabled = isAuthEnabled;
+    const quotaBytes =
+      Math.max(fileBytes || FILE_BYTES.unrotated, FILE_BYTES.min) * REFUSALS_FRACTION;
+    this.#quota = new RefusalQuota(this.#clock, quotaBytes, (user, omitted) => {
+      const line = { time: utcText(this.#clock.wallMs()), user: user && truncate(user), omitted };
+      this.#writer.append(`${JSON.stringify(line)}\n`);
+    });
   }
 
   received(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
     const { method } = call;
     if (call.frontEnd!.isInProcess === true) return null;
     if (isRoutine(method) && method.path !== PEER) return null;
+    if (end - start <= EARLY_REQUEST_BYTES || !this.#isAuthEnabled()) {
+      return this.#summarize(call, bytes, start, end);
+    }
+    this.#pending.set(call.id, POSTPONED);
+    return null;
+  }
+
+  #summarize(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
+    const { method } = call;
     const { isWrite, fields, isTruncated } = summarizeRequest(method, bytes, start, end);
     if (isRoutine(method) && !isWrite) return null;
     let request = fields && JSON.stringify(fields);
@@ -73,7 +120,7 @@ export class AuditLog implements Interceptor {
     if (request !== undefined && request.length > SMALL_SUMMARY_CHARS) {
       const { heldBytes, capBytes } = this.#memory;
       if (heldBytes < capBytes * IN_FLIGHT_FRACTION) chargedBytes = request.length * CHAR_BYTES;
-      else request = '{"truncated":true}';
+      else request = TRUNCATED;
     }
     this.#memory.take(chargedBytes);
     this.#pending.set(call.id, {
@@ -86,7 +133,12 @@ export class AuditLog implements Interceptor {
     return isTruncated === true ? TXN_TOO_LARGE : null;
   }
 
-  admit(call: Call): null {
+  admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
+    if (this.#pending.get(call.id) === POSTPONED) {
+      this.#pending.delete(call.id);
+      const refusal = this.#summarize(call, bytes, start, end);
+      if (refusal !== null) return refusal;
+    }
     const pending = this.#pending.get(call.id);
     if (pending === undefined) return null;
     pending.isAdmitted = true;
@@ -106,7 +158,7 @@ export class AuditLog implements Interceptor {
       reason === ""
         ? { outcome: "success", revision }
         : { outcome: "failure", error: truncate(reason) };
-    this.#record(call, JSON.stringify(fields), result);
+    this.#record(call, JSON.stringify(fields), result, reason === "" ? "ordinary" : "refusal");
   }
 
   ended(call: Call, code: Code, message: string): void {
@@ -116,20 +168,32 @@ export class AuditLog implements Interceptor {
     if (pending === undefined && isRoutine(call.method) && isUneventful) return;
     this.#pending.delete(call.id);
     this.#memory.release(pending?.chargedBytes ?? 0);
-    this.#record(call, pending?.request, {
+    const result = {
       outcome: outcomeOf(pending, code, message),
       code: CODE_NAMES[code],
       error: code === Code.ok ? undefined : truncate(message),
       ...pending?.response,
-    });
+    };
+    this.#record(call, pending?.request, result, kindOf(call, pending, code));
   }
 
   /** Writes the remaining records, within a time limit. Call it after the last call has ended. */
   close(): Promise<void> {
+    this.#quota.report();
     return this.#writer.close();
   }
 
-  #record({ caller, method }: Call, request: string | undefined, result: Fields): void {
+  #record(
+    { caller, method }: Call,
+    summary: string | undefined,
+    result: Fields,
+    kind: RecordKind = "ordinary",
+  ): void {
+    const isAnonymous = caller.user === null;
+    const isLimited =
+      (kind === "refusal" || (kind === "ordinary" && isAnonymous)) && this.#isAuthEnabled();
+    const isLong = summary !== undefined && summary.length > SMALL_SUMMARY_CHARS;
+    const request = isLimited && isAnonymous && isLong ? TRUNCATED : summary;
     const head = JSON.stringify({
       time: utcText(this.#clock.wallMs()),
       user: caller.user && truncate(caller.user),
@@ -141,13 +205,22 @@ export class AuditLog implements Interceptor {
     const parts =
       request === undefined ? [head, "\n"] : [head.slice(0, -1), ',"request":', request, "}\n"];
     // `join` makes one flat string, which takes no more memory than the writer counts.
-    this.#writer.append(parts.join(""));
+    const line = parts.join("");
+    if (!isLimited || this.#quota.admits(caller.user, Buffer.byteLength(line)))
+      this.#writer.append(line);
   }
 }
 
 /** Health checks, renewals and the watch stream itself are recorded only when they fail. */
 function isRoutine(method: RpcMethod): boolean {
   return method.lane === "liveness" || isClientStreaming(method);
+}
+
+function kindOf({ method, caller }: Call, pending: Pending | undefined, code: Code): RecordKind {
+  if (pending?.isAdmitted !== true) return "refusal";
+  if (DEFINITE_CODES.has(code) && pending.response === null) return "refusal";
+  const isEssential = method.access === "none" ? code === Code.ok : caller.credential === undefined;
+  return isEssential ? "essential" : "ordinary";
 }
 
 function outcomeOf(pending: Pending | undefined, code: Code, message: string): string {

@@ -1,6 +1,7 @@
 /**
  * Applies the permission rules to calls. There are three moments for that: `admit` for rules that
  * depend only on the method, `check` when a handler reads, and apply for what goes through the log.
+ * `WriteGate` anticipates the refusals of apply.
  */
 import type { Sliced } from "../../base/sliced.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -141,9 +142,10 @@ export class AccessControl {
     return account.isRoot ? null : account.read;
   }
 
-  /** The identity for the header of the call's log entry, or the error for a bad token. */
+  /** The identity for the header of the call's log entry, or the error if it has no user. */
   proposerOf(callId: CallId): AuthInfo | WireError {
     const info = this.authenticator.identify(callId);
+    if (info === ANONYMOUS && this.isEnabled) return this.refuse("userEmpty")!;
     return typeof info === "string" ? this.refuse(info)! : info;
   }
 

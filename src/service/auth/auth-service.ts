@@ -1,5 +1,6 @@
-/** The Auth service. As in etcd, every call goes through the log and is authorized at apply. */
+/** The Auth service. As in etcd, a permitted call goes through the log and is checked at apply. */
 import { hostOf } from "../../base/address.ts";
+import type { ByteSpan } from "../../base/span.ts";
 import type { Passwords } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
@@ -21,6 +22,7 @@ import { logAuthChange } from "./auth-log.ts";
 import type { TokenProvider } from "./authenticator.ts";
 import { CryptoQueue } from "./crypto-queue.ts";
 import { newTokenPrefix, simpleToken } from "./simple-tokens.ts";
+import type { WriteGate } from "./write-gate.ts";
 
 /** bcrypt ignores the rest of a longer password. */
 const PASSWORD_BYTES_MAX = 72;
@@ -37,6 +39,7 @@ export interface AuthServiceOptions {
   readonly passwords: Passwords;
   readonly bcryptCost: number;
   readonly consensus: Consensus;
+  readonly gate: WriteGate;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly scheduler: Scheduler;
@@ -81,14 +84,19 @@ export class AuthService {
     );
   }
 
-  /** Returns the handler of a method whose request is proposed unchanged, as `field`. */
-  proposing(field: RequestField): Handler {
-    const { dispatcher, proposer } = this.#options;
+  /** Returns the handler of a method whose request is proposed unchanged. */
+  proposing(kind: AuthRequest["case"]): Handler {
+    const { dispatcher, proposer, gate } = this.#options;
     return {
       request: (callId, bytes, start, end) => {
         // A malformed entry would stop every member.
-        dispatcher.calls.find(callId)!.method.decode(bytes, start, end);
-        proposer.propose(field, bytes, { start, end }, callId);
+        const value = dispatcher.calls.find(callId)!.method.decode(bytes, start, end);
+        const request = { case: kind, value } as AuthRequest;
+        const raw = { bytes, start, end };
+        if (!this.#permits(callId, request, raw)) return;
+        // A caller without a login may only read, and does so without a log entry.
+        if (!gate.isAnonymous(callId)) proposer.propose(RequestField[kind], bytes, raw, callId);
+        else if (!gate.postpones(callId, raw)) this.#answer(callId, this.#responseTo(request));
       },
     };
   }
@@ -96,17 +104,20 @@ export class AuthService {
   roleAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { name } = pb.decodeAuthRoleAddRequest(bytes, start, end);
     if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else this.#options.proposer.propose(RequestField.authRoleAdd, bytes, { start, end }, callId);
+    else this.proposing("authRoleAdd").request!(callId, bytes, start, end);
   }
 
   userAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { name, password, options } = pb.decodeAuthUserAddRequest(bytes, start, end);
+    const value = pb.decodeAuthUserAddRequest(bytes, start, end);
+    const { name, password, options } = value;
     const propose = (hashedPassword: string): void => {
       const request = { name, password: "", options, hashedPassword };
       this.#propose(callId, RequestField.authUserAdd, pb.encodeAuthUserAddRequestToBytes(request));
     };
-    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else if (options?.noPassword === true) propose("");
+    const error = lengthError(name, options?.noPassword === true ? "" : password);
+    if (error !== null) return this.#answer(callId, error);
+    if (!this.#permits(callId, { case: "authUserAdd", value }, { bytes, start, end })) return;
+    if (options?.noPassword === true) propose("");
     else this.#hash(callId, password, propose);
   }
 
@@ -119,8 +130,11 @@ export class AuthService {
       const encoded = pb.encodeAuthUserChangePasswordRequestToBytes(request);
       this.#propose(callId, RequestField.authUserChangePassword, encoded);
     };
-    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else if (password === "") propose(given.hashedPassword);
+    const error = lengthError(name, password);
+    if (error !== null) return this.#answer(callId, error);
+    const change = { case: "authUserChangePassword", value: given } as const;
+    if (!this.#permits(callId, change, { bytes, start, end })) return;
+    if (password === "") propose(given.hashedPassword);
     else this.#hash(callId, password, propose);
   }
 
@@ -153,6 +167,14 @@ export class AuthService {
     logAuthChange(logger, request);
     const callId = proposer.take(requestId);
     if (this.#isLive(callId)) this.#answer(callId, this.#responseTo(request));
+  }
+
+  /** After false, the gate has taken over the call. */
+  #permits(callId: CallId, request: AuthRequest, raw: ByteSpan): boolean {
+    const { gate } = this.#options;
+    const denial = gate.denialOf(callId, request);
+    if (denial !== null) gate.refuse(callId, denial, raw);
+    return denial === null;
   }
 
   #updateTokens({ case: kind, value }: AuthRequest, index: number): void {
@@ -246,9 +268,6 @@ export class AuthService {
   #hash(callId: CallId, password: string, done: (hash: string) => void): void {
     const { passwords, bcryptCost } = this.#options;
     const encoder = new TextEncoder();
-    if (encoder.encode(password).length > PASSWORD_BYTES_MAX) {
-      return this.#answer(callId, "passwordTooLong");
-    }
     this.#offload<string>(
       { callId, name: "" },
       (finish) => passwords.hash(password, bcryptCost, finish),
@@ -288,4 +307,9 @@ export class AuthService {
     if (typeof answer !== "string") sink.reply(callId, answer, 0, answer.length);
     else sink.finish(callId, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
   }
+}
+
+function lengthError(name: string, password: string): RequestError | null {
+  if (isNameTooLong(name)) return "nameTooLong";
+  return new TextEncoder().encode(password).length > PASSWORD_BYTES_MAX ? "passwordTooLong" : null;
 }

@@ -17,8 +17,8 @@ const INVALID: Credential = { user: "", authRevision: null, use: () => false };
 const alwaysValid = (): boolean => true;
 /** Bytes of a token's SHA-256 that logs show, as in etcd. */
 const FINGERPRINT_BYTES = 6;
-/** Reads for unknown tokens outlive cancelled calls. This bounds them to some 10 MB. */
-const PENDING_READS_MAX = 16_384;
+/** Reads before a refusal outlive cancelled calls. This bounds them to some 10 MB. */
+export const PENDING_READS_MAX = 16_384;
 
 /** What `--auth-token` selects. Null: no token is issued or accepted. */
 export type TokenProvider = SimpleTokens | JwtTokens | null;

@@ -1,10 +1,11 @@
-import { copyOf } from "../../base/span.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../base/span.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { hasFilter, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
-import { putCost, txnCost } from "../../state/kv/gate.ts";
+import { putCost, refusedByAlarm, txnCost } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
-import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
+import { isLongTxn, LongTxn } from "../../state/kv/txn/long-txn.ts";
 import {
   decodeCompactionRequest,
   decodeDeleteRangeRequest,
@@ -15,22 +16,30 @@ import {
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import { unreadableRequest, WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { Alarms } from "../../state/membership/alarms.ts";
+import type { WriteGate } from "../auth/write-gate.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
 import { copyRequest } from "../range/range-messages.ts";
 import type { PendingReads } from "../reads.ts";
-import { Code, type CallId } from "../../rpc/rpc.ts";
+import { Code, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
 import type { ReadTimes } from "./read-times.ts";
-import type { ReadTxns } from "./read-txns.ts";
+import { mayBeLong, PART_BYTES, type ReadTxns } from "./read-txns.ts";
 import type { Consensus } from "../consensus.ts";
+import { TxnWork } from "./txn-work.ts";
 import { WaitingRanges } from "./waiting-ranges.ts";
+
+/** Steps of routing a transaction that run inline, about 1 ms. A longer one joins `LongTxns`. */
+const INLINE_STEPS = 4;
 
 export interface KvServiceOptions extends RangeContext {
   readonly consensus: Consensus;
+  readonly gate: WriteGate;
+  readonly alarms: Alarms;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly ranges: RangeService;
@@ -38,6 +47,7 @@ export interface KvServiceOptions extends RangeContext {
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
   readonly maxTxnOps: number;
+  readonly maxTxnRepeatedKeys: number;
   readonly maxRequestBytes: number;
   readonly memory: MemoryBudget;
   readonly quota: Quota;
@@ -69,14 +79,13 @@ export class KvService {
     });
     this.#longTxns = new LongTxns({
       scheduler: options.scheduler,
-      quota: options.quota,
       maxTxnOps: options.maxTxnOps,
       unreadable: (callId, error) => {
         options.sink.finish(callId, Code.internal, unreadableRequest(error));
       },
-      refuseForSpace: (callId) => this.#refuseForSpace(callId),
+      refusesForSpace: (callId, cost) => this.#refusesEarlyForSpace(callId, cost),
       fail: (callId, error) => this.#fail(callId, error),
-      accept: (callId, bytes, readsOnly) => this.#takeLongTxn(callId, bytes, readsOnly),
+      accept: (callId, bytes, cost) => this.#route(callId, openTxn(bytes), cost, newSpan(bytes)),
     });
   }
 
@@ -147,40 +156,43 @@ export class KvService {
   }
 
   put(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const request = decodePutRequest(bytes, start, end);
+    const { access, gate, quota } = this.#options;
+    const value = decodePutRequest(bytes, start, end);
+    const denial = access.isEnabled ? gate.denialOf(callId, { case: "put", value }) : null;
     // etcd looks at the quota before it looks at the request.
-    if (!this.#options.quota.admits(putCost(request.key.length, request.value.length))) {
-      this.#refuseForSpace(callId);
-      return;
+    if (denial === null && !quota.admits(putCost(value.key.length, value.value.length))) {
+      return this.#refuseForSpace(callId);
     }
-    const error = checkPut(request);
+    const error = checkPut(value);
     if (error !== null) this.#fail(callId, error);
-    else this.#options.proposer.propose(RequestField.put, bytes, { start, end }, callId);
+    else this.#write(callId, RequestField.put, denial, { bytes, start, end });
   }
 
   deleteRange(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const error = checkDeleteRange(decodeDeleteRangeRequest(bytes, start, end));
-    if (error !== null) this.#fail(callId, error);
-    else this.#options.proposer.propose(RequestField.deleteRange, bytes, { start, end }, callId);
+    const value = decodeDeleteRangeRequest(bytes, start, end);
+    const error = checkDeleteRange(value);
+    if (error !== null) return this.#fail(callId, error);
+    const denial = this.#options.gate.denialOf(callId, { case: "deleteRange", value });
+    this.#write(callId, RequestField.deleteRange, denial, { bytes, start, end });
   }
 
   txn(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    if (isLongTxn(bytes, start, end)) {
-      this.#longTxns.start(callId, copyOf(bytes, start, end));
-      return;
+    const { access, gate, maxTxnOps } = this.#options;
+    const raw = { bytes, start, end };
+    if (isLongTxn(bytes, start, end)) return this.#startLong(callId, raw);
+    const value = decodeTxnRequest(bytes, start, end);
+    const cost = txnCost(value);
+    if (this.#refusesEarlyForSpace(callId, cost)) return;
+    const error = checkTxn(value, maxTxnOps);
+    if (error !== null) return this.#fail(callId, error);
+    if (isReadOnly(value)) return this.#readTxn(callId, value, raw);
+    if (!mayBeLong(value)) {
+      const denial = access.isEnabled ? gate.denialOf(callId, { case: "txn", value }) : null;
+      return this.#writeTxn(callId, cost, denial, raw);
     }
-    const request = decodeTxnRequest(bytes, start, end);
-    if (!this.#options.quota.admits(txnCost(request))) {
-      this.#refuseForSpace(callId);
-      return;
-    }
-    const error = checkTxn(request, this.#options.maxTxnOps);
-    if (error !== null) {
-      this.#fail(callId, error);
-      return;
-    }
-    if (isReadOnly(request)) this.#readTxn(callId, request, { bytes, start, end });
-    else this.#options.proposer.propose(RequestField.txn, bytes, { start, end }, callId);
+    const steps = this.#route(callId, value, cost, raw);
+    for (let i = 0; i < INLINE_STEPS; i++) if (steps.next().done === true) return;
+    this.#startLong(callId, raw);
   }
 
   compact(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -206,20 +218,64 @@ export class KvService {
     this.#fail(callId, "timeout");
   }
 
-  #takeLongTxn(callId: CallId, bytes: Uint8Array, readsOnly: boolean): void {
-    const raw = { bytes, start: 0, end: bytes.length };
-    // A transaction that only reads has no nested ones, so each branch has `maxTxnOps` operations
-    // at most.
-    if (readsOnly) this.#readTxn(callId, decodeTxnRequest(bytes, 0, bytes.length), raw);
-    else this.#options.proposer.propose(RequestField.txn, bytes, raw, callId);
+  #write(callId: CallId, field: RequestField, denial: RequestError | null, raw: ByteSpan): void {
+    if (denial !== null) this.#options.gate.refuse(callId, denial, raw);
+    else this.#options.proposer.propose(field, raw.bytes, raw, callId);
+  }
+
+  #writeTxn(callId: CallId, cost: number, denial: RequestError | null, raw: ByteSpan): void {
+    if (denial === null && !this.#options.quota.admits(cost)) this.#refuseForSpace(callId);
+    else this.#write(callId, RequestField.txn, denial, raw);
+  }
+
+  /** etcd looks at the quota first. Only a caller that may write anything raises the alarm so. */
+  #refusesEarlyForSpace(callId: CallId, cost: number): boolean {
+    const { quota, gate } = this.#options;
+    const isRefused = !quota.admits(cost) && gate.isUnrestricted(callId);
+    if (isRefused) this.#refuseForSpace(callId);
+    return isRefused;
+  }
+
+  #startLong(callId: CallId, raw: ByteSpan): void {
+    this.#longTxns.start(callId, copyOfSpan(raw), ownerOf(this.#options.sink.caller(callId)));
+  }
+
+  /** Reads, refuses or proposes a validated transaction. Only its last step has an effect. */
+  *#route(callId: CallId, txn: TxnRequest, cost: number, raw: ByteSpan): Sliced<void> {
+    const { gate, store, maxTxnRepeatedKeys: keysMax } = this.#options;
+    const work = new TxnWork(store, txn);
+    yield* work.survey();
+    if (!work.hasWrites && !work.isNested) {
+      // Each branch has `maxTxnOps` operations at most.
+      return this.#readTxn(callId, decodeTxnRequest(raw.bytes, raw.start, raw.end), raw);
+    }
+    // The estimate comes after the permissions, because it reveals the size of ranges.
+    const denial =
+      (work.hasWrites ? null : gate.earlyErrorOf(callId, raw.end - raw.start)) ??
+      (yield* gate.denialOfTxn(callId, txn, cost));
+    if (denial !== null) gate.refuse(callId, denial, raw);
+    else if (!work.hasWrites) this.#readNested(callId, copyOfSpan(raw), work.parts);
+    else if (keysMax > 0 && (yield* work.repeatsMoreThan(keysMax)))
+      this.#fail(callId, "tooMuchWork");
+    else this.#writeTxn(callId, cost, null, raw);
+  }
+
+  /** etcd applies such a transaction, so it is always linearizable and has the errors of apply. */
+  #readNested(callId: CallId, bytes: Uint8Array, parts: number): void {
+    const { alarms, consensus, gate, readTxns } = this.#options;
+    const run = (): void => {
+      const txn = openTxn(bytes);
+      function* check(): Sliced<RequestError | null> {
+        return refusedByAlarm(alarms, "txn", 0) ?? (yield* gate.denialOfTxn(callId, txn, 0));
+      }
+      readTxns.startNested(callId, txn, bytes.length + parts * PART_BYTES, check());
+    };
+    if (consensus.readNow()) run();
+    else this.#whenReadable(callId, run);
   }
 
   /** Read-only transactions skip the log. */
-  #readTxn(
-    callId: CallId,
-    request: TxnRequest,
-    raw: { readonly bytes: Uint8Array; readonly start: number; readonly end: number },
-  ): void {
+  #readTxn(callId: CallId, request: TxnRequest, raw: ByteSpan): void {
     const requestBytes = raw.end - raw.start;
     const own = (): TxnRequest => {
       const copy = copyOf(raw.bytes, raw.start, raw.end);
@@ -247,6 +303,14 @@ export class KvService {
     const { code, message } = WIRE_ERRORS[error];
     this.#options.sink.finish(callId, code, message);
   }
+}
+
+/** `bytes` must be a valid transaction, and must not change. */
+function openTxn(bytes: Uint8Array): TxnRequest {
+  const { length } = bytes;
+  return isLongTxn(bytes, 0, length)
+    ? new LongTxn(bytes, 0, length)
+    : decodeTxnRequest(bytes, 0, length);
 }
 
 /** Refuses what RangeStream does not offer. */

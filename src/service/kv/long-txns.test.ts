@@ -93,14 +93,17 @@ const large = (again: boolean): Uint8Array =>
 test("long transactions are validated one at a time, without blocking other work", () => {
   const clock = new BusyClock(0.1);
   const said: string[] = [];
+  const quota = new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, 1_000_000, PLENTY);
   const calls = new LongTxns({
     scheduler: new Scheduler(clock),
-    quota: new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, 1_000_000, PLENTY),
     maxTxnOps: 128,
     unreadable: (callId, error) => said.push(`${callId} ${error.message}`),
-    refuseForSpace: (callId) => said.push(`${callId} no space`),
+    refusesForSpace: (callId, cost) => !quota.admits(cost) && said.push(`${callId} no space`) > 0,
     fail: (callId, error) => said.push(`${callId} ${error}`),
-    accept: (callId, bytes, readsOnly) => said.push(`${callId} ${bytes.length > 0} ${readsOnly}`),
+    *accept(callId, bytes, cost) {
+      yield;
+      said.push(`${callId} ${bytes.length > 0} ${cost === 0}`);
+    },
   });
   const many = (bytes: readonly number[], times: number): Uint8Array =>
     Buffer.concat(Array.from({ length: times }, () => Uint8Array.from(bytes)));

@@ -27,6 +27,8 @@ const AT_ONCE_ENTRY_BYTES = 16 * 1024;
 
 /** Memory of a waiting transaction, besides its request and reply, bytes. */
 const TXN_BYTES = 4096;
+/** The memory of a decoded compare or operation, with its step of the plan and its result. */
+export const PART_BYTES = 768;
 
 export interface ReadTxnsOptions {
   readonly clock: Clock;
@@ -60,7 +62,7 @@ export class ReadTxns {
     this.#options = options;
     this.#comparer = new Comparer(store);
     this.#checker = new PlanChecker(store, leases);
-    this.#executor = new Executor(store, new RangeReader(store), true);
+    this.#executor = new Executor(store, new RangeReader(store), true, options.memory.capBytes);
   }
 
   /**
@@ -68,11 +70,36 @@ export class ReadTxns {
    * copy of it. `own` is called at most once, before `start` returns.
    */
   start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
-    const { store, clock, scheduler, memory, sink, access } = this.#options;
+    const { store, sink, access } = this.#options;
     const refusal = access.check(callId, { case: "txn", value: request });
     if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
+    const parts = request.compare.length + request.success.length + request.failure.length;
+    this.#run(callId, isLong, requestBytes + parts * PART_BYTES, (txn) =>
+      this.#steps(isLong ? own() : request, revision, txn),
+    );
+  }
+
+  /**
+   * Like `start`, for a nested transaction that is not borrowed. `check` authorizes it, and begins
+   * in the step that chooses the revision.
+   */
+  startNested(
+    callId: CallId,
+    request: TxnRequest,
+    heldBytes: number,
+    check: Sliced<RequestError | null>,
+  ): void {
+    const steps = this.#steps.bind(this, request, this.#options.store.currentRevision);
+    this.#run(callId, true, heldBytes, function* (txn) {
+      return (yield* check) ?? (yield* steps(txn));
+    });
+  }
+
+  #run(callId: CallId, isLong: boolean, heldBytes: number, steps: ReadTxnOptions["steps"]): void {
+    const { store, clock, scheduler, memory, sink } = this.#options;
+    const revision = store.currentRevision;
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
     const { txnTimes } = this.#options;
     const timed = isLong ? txnTimes?.long() : undefined;
@@ -82,8 +109,8 @@ export class ReadTxns {
       clock,
       view: view === null || typeof view === "string" ? null : view,
       memory,
-      heldBytes: TXN_BYTES + requestBytes,
-      steps: (one) => this.#steps(isLong ? own() : request, revision, one),
+      heldBytes: TXN_BYTES + heldBytes,
+      steps,
       finished: (result) => {
         this.#waiting.delete(callId);
         this.#answer(callId, result, revision);
@@ -160,21 +187,26 @@ export class ReadTxns {
   }
 }
 
-/** True if the transaction reads or compares a range, or more than a few single keys. */
-function mayBeLong({ compare, success, failure }: TxnRequest): boolean {
+/** True if the transaction is nested, or names a range or more than a few single keys. */
+export function mayBeLong({ compare, success, failure }: TxnRequest): boolean {
   if (Math.max(compare.length, success.length, failure.length) > AT_ONCE_KEYS) return true;
-  if (compare.some((one) => one.rangeEnd.length > 0)) return true;
-  return [success, failure].some((ops) =>
-    ops.some(
-      ({ request }) => request?.case === "requestRange" && request.value.rangeEnd.length > 0,
-    ),
-  );
+  return compare.some(hasRangeEnd) || success.some(mayBeLongOp) || failure.some(mayBeLongOp);
 }
 
-/** The oldest revision that is read, not above `revision`. Such transactions are not nested. */
+function mayBeLongOp({ request }: RequestOp): boolean {
+  if (request === undefined || request.case === "requestPut") return false;
+  return request.case === "requestTxn" || hasRangeEnd(request.value);
+}
+
+function hasRangeEnd({ rangeEnd }: { readonly rangeEnd: Uint8Array }): boolean {
+  return rangeEnd.length > 0;
+}
+
+/** The oldest revision that is read, not above `revision`. */
 function oldestRevision(plan: TxnPlan, revision: number): number {
   let oldest = revision;
-  for (const { op } of plan.steps) {
+  for (const { op, nested } of plan.steps) {
+    if (nested !== null) oldest = oldestRevision(nested, oldest);
     if (op?.request?.case !== "requestRange") continue;
     const at = op.request.value.revision;
     if (at > 0 && at < oldest) oldest = at;
@@ -235,8 +267,9 @@ class ReadTxn implements Task {
   /** Reserves memory for the reply. Returns false if the account is full. */
   #takeMemory(): boolean {
     const { memory, heldBytes } = this.#options;
-    const more = heldBytes + (this.run?.replyBytes ?? 0) - this.#takenBytes;
-    if (more === 0) return true;
+    const runBytes = this.run === null ? 0 : this.run.replyBytes + this.run.rangeBytes;
+    const more = heldBytes + runBytes - this.#takenBytes;
+    if (more <= 0) return true;
     if (!memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) return false;
     this.#takenBytes += more;
     return true;

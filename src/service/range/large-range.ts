@@ -2,6 +2,7 @@ import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
 import {
+  EXPECTED_ROW_BYTES,
   type KeysOnly,
   keyRangeOf,
   keysOnlyOf,
@@ -35,8 +36,6 @@ const STEP_KEYS = 2000;
 const RANGE_BYTES = 4096;
 /** Memory of a table besides its rows: it grows by pages of 10 KiB, and its sort has some more. */
 const TABLE_BYTES = 12 * 1024;
-/** Estimated memory per row, used before the table exists. */
-const EXPECTED_ROW_BYTES = 56;
 
 /** Memory of a large range for `request`, without its table. */
 export function largeRangeBytes(request: RangeRequest): number {

@@ -11,6 +11,7 @@ export type RequestError =
   | "valueProvided"
   | "leaseProvided"
   | "tooManyOps"
+  | "tooMuchWork"
   | "duplicateKey"
   | "invalidSortOption"
   | "invalidClientApiVersion"

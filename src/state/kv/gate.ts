@@ -7,7 +7,8 @@ const PUT_OVERHEAD_BYTES = 256;
 /** What granting a lease costs, by the same estimate. */
 export const LEASE_GRANT_BYTES = 64;
 
-type Request = NonNullable<InternalRaftRequest["request"]>;
+/** The request in a log entry. */
+export type Request = NonNullable<InternalRaftRequest["request"]>;
 
 /** Estimated bytes that a put adds. */
 export function putCost(keyBytes: number, valueBytes: number): number {

@@ -54,6 +54,12 @@ export const MEMBER_FLAGS = section("Member", [
   ],
   ["rate-limit-per-user", "uint", "0", "Requests per second of one user; 0 is unlimited."],
   [
+    "max-txn-repeated-keys",
+    "uint",
+    "2000000",
+    "Keys that a transaction with writes may read repeatedly; 0 is unlimited.",
+  ],
+  [
     "memory-limit",
     "size",
     "0",

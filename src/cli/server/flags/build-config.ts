@@ -292,6 +292,7 @@ function requestSettings(settings: Settings) {
     warningApplyDurationMs: settings.number("warning-apply-duration"),
     warningUnaryRequestDurationMs: settings.number("warning-unary-request-duration") || 300,
     maxTxnOps: settings.number("max-txn-ops"),
+    maxTxnRepeatedKeys: settings.number("max-txn-repeated-keys"),
     maxRequestBytes: settings.number("max-request-bytes"),
     maxConcurrentStreams: settings.number("max-concurrent-streams") || STREAMS_UNLIMITED,
     grpcKeepaliveMinTimeMs: settings.number("grpc-keepalive-min-time"),

@@ -8,6 +8,7 @@ import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import type { WireError } from "../../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../../rpc/parts.ts";
 import type { CallId } from "../../../rpc/rpc.ts";
+import { entryBytes } from "../../../service/auth/write-gate.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn } from "../../../service/kv/check.ts";
 import { isReadOnly } from "../../../service/kv/check.ts";
 import { isSerializable } from "../../../service/kv/kv-service.ts";
@@ -27,8 +28,6 @@ import type { Permissions } from "./permissions.ts";
 import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 
-/** What an entry of an unsharded member adds to a request, and counts towards its size limit. */
-const ENTRY_OVERHEAD_BYTES = 17;
 /** The memory that a request needs for each shard that one of its operations goes to. */
 const SHARD_OPERATION_BYTES = 256;
 /** The limit for that memory, with keys and compared values. One commit must hold them all. */
@@ -182,7 +181,10 @@ export class KvCalls {
   ): Flow<Outcome> {
     const { context, quota, flows, permissions } = this.#options;
     const cost = txnCost(txn);
-    if (!quota.admits(cost)) {
+    if (
+      !quota.admits(cost) &&
+      context.gate.denialOf(callId, { case: "txn", value: txn }) === null
+    ) {
       const error = yield* flows.wait<RequestError>(Infinity, (done) =>
         context.noSpace.refuse(done),
       );
@@ -276,11 +278,6 @@ export function decodeOwn<T>(
   [, bytes, start, end]: Raw,
 ): T {
   return decode(copyOf(bytes, start, end), 0, end - start);
-}
-
-/** The size of the entry that an unsharded member would make. */
-function entryBytes(requestBytes: number, user: AuthInfo): number {
-  return ENTRY_OVERHEAD_BYTES + requestBytes + pb.sizeRequestHeader({ ...user, id: 0n });
 }
 
 function sizeOf([, , start, end]: Raw): number {

@@ -14,6 +14,8 @@ import { StateTable } from "./state-table.ts";
 export const TAG_KVS = 0x12;
 const TAG_MORE = 0x18;
 const TAG_COUNT = 0x20;
+/** Estimated memory per row of a `StateTable`, used before the table exists. */
+export const EXPECTED_ROW_BYTES = 56;
 
 /** Appends RangeResponse.more and .count. */
 export function writeRangeEnd(out: ByteWriter, more: boolean, count: number): void {
@@ -59,6 +61,8 @@ export function keyRangeOf(request: { key: Uint8Array; rangeEnd: Uint8Array }): 
  * transactions and for ranges known to be small.
  */
 export class RangeReader {
+  /** The memory that `writeInSteps` needs for its output and its sort, once it has measured. */
+  expectedBytes = 0;
   readonly #store: KvStore;
   readonly #cursor: RangeCursor;
   readonly #measure: RangeMeasure;
@@ -110,8 +114,10 @@ export class RangeReader {
     this.#cursor.open(range, revision);
     let more = count > measure.kvs;
     if (plan.isPlain) {
+      this.expectedBytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
       if (!(yield* this.#writePlain(request, out))) return false;
     } else {
+      this.expectedBytes = EXPECTED_ROW_BYTES * Math.min(count, plan.readMax);
       const table = new StateTable(request, plan);
       if (!(yield* this.#collect(table, plan.readMax))) return false;
       while (!table.stepSort(this.#store, STEP_KEYS)) yield;

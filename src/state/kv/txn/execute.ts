@@ -37,6 +37,8 @@ export interface TxnRun {
   readonly revision: number;
   /** Bytes of its reply so far. */
   replyBytes: number;
+  /** The memory that the range in progress is expected to need. */
+  rangeBytes: number;
   failure: TxnFailure | null;
   ops: number;
 }
@@ -55,7 +57,7 @@ export class Executor {
 
   /**
    * With `isReadOnly` the executor reads the published state, even while apply is in the middle of
-   * an entry. `replyBytesMax` is for tests.
+   * an entry. Only then may `replyBytesMax` differ between members.
    */
   constructor(
     store: KvStore,
@@ -77,7 +79,7 @@ export class Executor {
 
   /** `wanted`: a call waits for the result. `revision`: where a read-only transaction reads. */
   newRun(wanted: boolean, revision = this.#store.currentRevision): TxnRun {
-    return { wanted, revision, replyBytes: 0, failure: null, ops: 0 };
+    return { wanted, revision, replyBytes: 0, rangeBytes: 0, failure: null, ops: 0 };
   }
 
   /** Like `run`, in steps. All writes are made even if the response cannot be built. */
@@ -206,7 +208,14 @@ export class Executor {
     const out = new ChunkWriter();
     const reader = new RangeReader(this.#store);
     const at = this.#rangeRevision(request, run);
-    if (!(yield* reader.writeInSteps(request, at, out))) run.failure = "compacted";
+    const steps = reader.writeInSteps(request, at, out);
+    let step = steps.next();
+    for (; step.done !== true; step = steps.next()) {
+      run.rangeBytes = Math.max(reader.expectedBytes, out.totalBytes);
+      yield;
+    }
+    if (!step.value) run.failure = "compacted";
+    run.rangeBytes = 0;
     run.replyBytes += out.totalBytes;
     return { op: "range", revision: this.#revisionSoFar(run), body: chunksOf(out) };
   }
