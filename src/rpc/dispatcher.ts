@@ -13,7 +13,8 @@ import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } fr
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
 import type { SlowCall } from "./slow-calls.ts";
-import { WaitingCalls } from "./waiting-calls.ts";
+import { STARTING, WaitingCalls } from "./waiting-calls.ts";
+import type { Refusal } from "./refusal.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -47,6 +48,7 @@ export class Dispatcher {
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
   readonly #logger: Logger | undefined;
+  readonly #refusalSources: (() => readonly Refusal[])[] = [];
   #service: RpcService | null = null;
   #isClosed = false;
 
@@ -101,6 +103,20 @@ export class Dispatcher {
       if (this.calls.find(callId) !== null) throw next;
       this.fault(callId, next);
     }
+  }
+
+  /**
+   * Why this member refuses reads or writes now, in the order in which a call meets the reasons.
+   * Every health signal reads this list. It allocates, so do not call it for each request.
+   */
+  refusals(): readonly Refusal[] {
+    const ofService = this.#service === null ? [STARTING] : (this.#service.refusals?.() ?? []);
+    return [...this.#refusalSources.flatMap((source) => source()), ...ofService];
+  }
+
+  /** Registers the reasons of a component that refuses calls before they reach the service. */
+  addRefusals(source: () => readonly Refusal[]): void {
+    this.#refusalSources.push(source);
   }
 
   /** Registers an interceptor. It outlives services. */
