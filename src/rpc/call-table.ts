@@ -15,6 +15,7 @@ import {
   type FrontEnd,
   NO_CALL,
   type ReplySink,
+  rethrow,
   sendEach,
 } from "./rpc.ts";
 
@@ -39,12 +40,14 @@ export class CallTable implements ReplySink {
   readonly interceptors: Interceptor[] = [];
   /** Messages that front ends are still pulling. A message can outlive its call. */
   readonly pulled = new Map<CallId, PulledMessage>();
+  readonly fault: ReplySink["fault"];
   readonly #calls: Call[] = [];
   readonly #free: Call[] = [];
   readonly #deadlines: Deadlines;
   #size = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, fault: ReplySink["fault"] = rethrow) {
+    this.fault = fault;
     this.#deadlines = new Deadlines(clock, (call) => this.#drop(call, DEADLINE_EXCEEDED));
   }
 

@@ -9,6 +9,7 @@ import { WIRE_ERRORS } from "./errors.ts";
 import { methodIdOf, METHODS } from "./methods.ts";
 import { PartsSource } from "./parts.ts";
 import { anonymousCaller, type ByteSource, type CallId, type FrontEnd } from "./rpc.ts";
+import { auditRig } from "./testing/audit-rig.ts";
 import { SILENT_SINK } from "./testing/silent-sink.ts";
 import { SERVICE_WAIT_MS } from "./waiting-calls.ts";
 
@@ -109,4 +110,48 @@ test("an interceptor can refuse a call, and sees each call end once", () => {
   });
   for (const callId of [put("ok"), put("large"), begin("KV/Range")]) dispatcher.cancel(callId);
   assert.deepEqual(seen, ["2 bytes", "client Put 0", "client Put 3", "client Range 1"]);
+});
+
+test("an exception of a handler fails its call, unless the service finds it fatal", () => {
+  const { clock, memory, logger, logged } = auditRig(new VirtualClock());
+  for (const event of ["open", "message", "writable", "halfClose", "cancel"]) {
+    const dispatcher = new Dispatcher({ clock, memory, logger });
+    let isFatal = false;
+    const fail = (): never => assert.fail(`bug in ${event}`);
+    const service = serviceOf({ open() {}, cancel: fail, [event]: fail });
+    dispatcher.attach({ ...service, isFatal: () => isFatal });
+    const codes: number[] = [];
+    const frontEnd: FrontEnd = { ...SILENT_SINK, finish: (_id, code) => codes.push(code) };
+    const call = (): void => {
+      const watch = methodIdOf("etcdserverpb.Watch/Watch");
+      const id = dispatcher.begin(frontEnd, watch, anonymousCaller("client"));
+      dispatcher.open(id);
+      dispatcher.message(id, new Uint8Array(0), 0, 0);
+      for (const each of ["writable", "halfClose", "cancel"] as const) dispatcher[each](id);
+    };
+    call();
+    assert.deepEqual([codes, dispatcher.calls.size], [event === "cancel" ? [] : [13], 0]);
+    assert.match(logged.at(-1)!, new RegExp(`failed to handle a request.*bug in ${event}`));
+    isFatal = true;
+    assert.throws(call, /bug in/);
+  }
+});
+
+test("a full account ends a call of the heaviest client for a light one", () => {
+  const { clock, memory, dispatcher, results, put, echo } = newRig();
+  const [large, small] = [put("x".repeat(6000)), put("x".repeat(3400))];
+  const other = dispatcher.begin(
+    SILENT_SINK,
+    methodIdOf("etcdserverpb.KV/Put"),
+    anonymousCaller("other"),
+  );
+  dispatcher.request(other, new Uint8Array(1000), 0, 1000);
+  clock.runFor(0);
+  assert.match(results.get(large)!, /^14 .*this client holds the most/);
+  assert.deepEqual(
+    dispatcher.calls.select(() => true),
+    [small, other],
+  );
+  dispatcher.attach(echo);
+  assert.equal(memory.usedBytes, 0);
 });

@@ -54,7 +54,7 @@ export class Dispatcher {
 
   constructor({ clock, memory, logger, methods = METHODS }: DispatcherOptions) {
     this.methods = methods;
-    this.calls = new CallTable(clock);
+    this.calls = new CallTable(clock, (callId, error) => this.fault(callId, error));
     this.#logger = logger;
     memory.reclaimWith(new CallShares(clock, this.calls));
     this.#memory = memory.account("waitingCalls");

@@ -119,6 +119,8 @@ export interface ReplySink {
   metadata(callId: CallId, key: string): string | undefined;
   /** The origin of the call; an anonymous caller without an address once the call has ended. */
   caller(callId: CallId): Caller;
+  /** For an exception in a later step of a call; see `Dispatcher.fault`. */
+  fault(callId: CallId, error: unknown): void;
 }
 
 type OptionalForFrontEnds = "sendFramed" | "holdInput";
@@ -129,12 +131,17 @@ type OptionalForFrontEnds = "sendFramed" | "holdInput";
  */
 export interface FrontEnd
   extends
-    Omit<ReplySink, "caller" | OptionalForFrontEnds>,
+    Omit<ReplySink, "caller" | "fault" | OptionalForFrontEnds>,
     Partial<Pick<ReplySink, OptionalForFrontEnds>> {
   /** True if the member itself makes the calls, as part of a client's call. */
   readonly isInProcess?: boolean;
   /** Like `finish`, but drops unsent output. Used when the deadline passes. */
   abort?(callId: CallId, code: Code, message: string): void;
+}
+
+/** A `ReplySink.fault` that contains nothing. */
+export function rethrow(_callId: CallId, error: unknown): never {
+  throw error;
 }
 
 /** True if the client prefers an error to a member without a leader (`WithRequireLeader`). */

@@ -1,6 +1,6 @@
 import type { Clock } from "../platform/clock.ts";
 import type { Consensus } from "./consensus.ts";
-import type { CallId } from "../rpc/rpc.ts";
+import { type CallId, type ReplySink, rethrow } from "../rpc/rpc.ts";
 
 interface PendingRead {
   /** null for reads that belong to no single call. */
@@ -16,6 +16,7 @@ interface PendingRead {
 export class PendingReads {
   readonly #consensus: Consensus;
   readonly #clock: Clock;
+  readonly #fault: ReplySink["fault"];
   /** By their own number, oldest first. */
   readonly #reads = new Map<number, PendingRead>();
   readonly #numbers = new Map<CallId, number>();
@@ -23,7 +24,8 @@ export class PendingReads {
   /** When the read that is being run or failed began to wait; Infinity outside of that. */
   runningSinceMs = Number.POSITIVE_INFINITY;
 
-  constructor(consensus: Consensus, clock: Clock) {
+  constructor(consensus: Consensus, clock: Clock, fault: ReplySink["fault"] = rethrow) {
+    this.#fault = fault;
     this.#consensus = consensus;
     this.#clock = clock;
   }
@@ -52,7 +54,7 @@ export class PendingReads {
     for (const [number, read] of this.#reads) {
       if (read.round > round) return;
       this.#remove(number, read);
-      this.#call(read.run, read.startedMs);
+      this.#call(read.run, read);
     }
   }
 
@@ -67,13 +69,18 @@ export class PendingReads {
     for (const [number, read] of this.#reads) {
       if (read.startedMs >= beforeMs) return;
       this.#remove(number, read);
-      this.#call(read.fail, read.startedMs);
+      this.#call(read.fail, read);
     }
   }
 
-  #call(callback: () => void, startedMs: number): void {
+  #call(callback: () => void, { startedMs, callId }: PendingRead): void {
     this.runningSinceMs = startedMs;
-    callback();
+    try {
+      callback();
+    } catch (error) {
+      if (callId === null) throw error;
+      this.#fault(callId, error);
+    }
     this.runningSinceMs = Number.POSITIVE_INFINITY;
   }
 

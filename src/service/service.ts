@@ -441,9 +441,12 @@ export class Service implements RpcService {
 function newContext(options: ServiceOptions, service: RpcService): Context {
   const { clock, consensus, dispatcher, clusterId, memberId } = options;
   const { sink } = dispatcher;
-  const reads = new PendingReads(consensus, clock);
+  const reads = new PendingReads(consensus, clock, dispatcher.calls.fault);
   const federated = federatedConsensus(consensus, options.federation);
-  const data = { consensus: federated, reads: new PendingReads(federated, clock) };
+  const data = {
+    consensus: federated,
+    reads: new PendingReads(federated, clock, dispatcher.calls.fault),
+  };
   const access = new AccessControl({ ...options, reads });
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);

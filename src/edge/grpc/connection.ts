@@ -31,6 +31,8 @@ export interface ConnectionOwner {
   forget(connection: GrpcConnection): void;
   /** Call when unread output exceeds its limit. */
   shedLoad(): void;
+  /** Counts input that waits to be parsed. `bytes` may be negative. */
+  addUnparsed(bytes: number): void;
 }
 
 /**
@@ -70,6 +72,8 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   memoryUsedBytes = 0;
   /** Memory charged for output that the client has not read, bytes. */
   unreadBytes = 0;
+  /** The memory of `held`. */
+  unparsedBytes = 0;
   /** Bytes queued in the socket at the last check. */
   #socketBytes = 0;
   /** Output that flow control or a full socket held back at the last flush, in bytes. */
@@ -131,6 +135,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
 
   heldChanged(): void {
     if (this.#ended) return;
+    this.#countUnparsed();
     if (this.held.length > 0) {
       this.#pause();
     } else if (this.#paused && !this.h2.congested()) this.#resume();
@@ -226,9 +231,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   }
 
   /** Memory that only closing the connection frees. */
-  asHolding(amount: number): Holding {
+  asHolding(amount: number, reason = "unread"): Holding {
     const evict = (): void => {
-      if (!this.#ended) this.#core.counters.drop("unread");
+      if (!this.#ended) this.#core.counters.drop(reason);
       this.close();
     };
     return { ...this.#core.clients.partyOf(this.caller.address), amount, evict };
@@ -347,6 +352,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     if (this.#ended) return;
     this.#ended = true;
     this.held.length = 0;
+    this.#countUnparsed();
     this.h2.lost();
     this.#cancelAll();
     this.#charge(0);
@@ -365,6 +371,13 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   /** Takes back the memory of the output, if the socket has passed on all of it. */
   #recycle(): void {
     if (this.#reusesBuffers && this.#socket.queuedBytes() === 0) this.h2.recycleOutput();
+  }
+
+  #countUnparsed(): void {
+    const before = this.unparsedBytes;
+    this.unparsedBytes = 0;
+    for (const { byteOffset, length } of this.held) this.unparsedBytes += byteOffset + length;
+    this.#owner.addUnparsed(this.unparsedBytes - before);
   }
 
   #chargeOutput(): void {

@@ -59,3 +59,21 @@ test("a large write that waits for memory pauses its connection, unless that ren
     assert.equal(rig.service.events.includes("message 0 lease"), path === PATHS.keepAlive);
   }
 });
+
+for (const limit of ["memoryBytes", "connectionMemoryBytes"]) {
+  test(`${limit}: one user of a proxy's connection cannot lock out another`, () => {
+    const rig = new ServerRig({ [limit]: 200_000 });
+    rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
+    rig.server.core.dispatcher.service!.userOf = (token) => token ?? null;
+    const proxy = rig.client();
+    const watchAs = (user: string): Uint8Array => grpcBlock(PATHS.watch, ["token", user]);
+    for (let id = 1; id < 800; id += 2)
+      proxy.send(headers(id, watchAs(id === 1 ? "ann" : "eve"), false));
+    rig.settle();
+    assert.match(proxy.outcome(799), /out of memory/);
+    const block = grpcBlock(PATHS.range, ["token", "ann"]);
+    proxy.send(headers(801, block, false), data(801, grpcMessage("q"), true));
+    rig.settle();
+    assert.deepEqual([proxy.outcome(1), proxy.outcome(801)], ["nothing", "[q] 0"]);
+  });
+}

@@ -83,6 +83,12 @@ export const RESERVE_FACTOR = 1.25;
 export const UNREAD_FACTOR = 1.5;
 
 /**
+ * The part of the process's memory limit for input that waits to be parsed. Every connection can
+ * add one read before it is paused. Above this, the heaviest clients are disconnected.
+ */
+export const UNPARSED_FRACTION = 1 / 5;
+
+/**
  * Bytes of input between two clock reads: 400 of the smallest requests, about 2 ms. Larger requests
  * arrive in frames of about this size anyway.
  */

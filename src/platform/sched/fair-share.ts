@@ -1,7 +1,8 @@
 // Decides which client loses when a shared limit is reached. See docs/memory.md.
 
 import { hostOf } from "../../base/address.ts";
-import type { Clock } from "../clock.ts";
+import { Heap } from "../../base/heap.ts";
+import type { Clock, TimerHandle } from "../clock.ts";
 
 /** What callers without a user hold counts this many times, so that they lose it first. */
 const ANONYMOUS_WEIGHT = 8;
@@ -9,8 +10,8 @@ const ANONYMOUS_WEIGHT = 8;
 const IMBALANCE_FACTOR = 2;
 /** A ranking is used for at least this long, in ms. */
 const RANKING_MS = 100;
-/** A large ranking is used for longer: ten times the time that it takes to build. */
-const RANKING_MS_PER_HOLDING = 0.005;
+/** A large ranking is used for this many times as long as it took to build. */
+const RANKING_FACTOR = 10;
 
 /** A client, as far as it is known. */
 export interface Party {
@@ -38,14 +39,19 @@ class Group {
   amount = 0;
   readonly weight: number;
   readonly #parent: Group | null;
-  readonly children = new Map<string | null, Group>();
+  readonly #children = new Map<string | null, Group>();
   /** Of a connection, the largest last. */
   readonly holdings: Holding[] = [];
-  #heaviest: Group | undefined;
+  /** The children, the heaviest first. It is built when it is first needed. */
+  #heap: Heap<Group> | null = null;
+  #heapIndex = -1;
+  /** Its position among its siblings, which decides between equal ones. */
+  readonly #order: number;
 
   constructor(parent: Group | null, weight = 1) {
     this.#parent = parent;
     this.weight = weight;
+    this.#order = parent === null ? 0 : parent.#children.size;
   }
 
   get load(): number {
@@ -54,12 +60,15 @@ class Group {
 
   /** The first of the heaviest children. */
   get heaviest(): Group | undefined {
-    if (this.#heaviest !== undefined) return this.#heaviest;
-    let heaviest: Group | undefined;
-    for (const child of this.children.values()) {
-      if (child.load > (heaviest?.load ?? 0)) heaviest = child;
+    if (this.#children.size === 0) return undefined;
+    if (this.#heap === null) {
+      this.#heap = new Heap<Group>(
+        (a, b) => b.load - a.load || a.#order - b.#order,
+        (child, index) => (child.#heapIndex = index),
+      );
+      for (const child of this.#children.values()) this.#heap.push(child);
     }
-    return (this.#heaviest = heaviest);
+    return this.#heap.peek();
   }
 
   /** The groups of a party's user, host and connection. */
@@ -70,8 +79,10 @@ class Group {
   }
 
   add(amount: number): void {
+    const heap = this.#parent === null ? null : this.#parent.#heap;
+    if (this.#heapIndex >= 0) heap!.removeAt(this.#heapIndex);
     this.amount += amount;
-    this.#heaviest = undefined;
+    heap?.push(this);
     this.#parent?.add(amount);
   }
 
@@ -84,10 +95,10 @@ class Group {
   }
 
   #child(key: string | null): Group {
-    let child = this.children.get(key);
+    let child = this.#children.get(key);
     if (child === undefined) {
       child = new Group(this, key === null ? ANONYMOUS_WEIGHT : 1);
-      this.children.set(key, child);
+      this.#children.set(key, child);
     }
     return child;
   }
@@ -107,6 +118,7 @@ export class FairShare {
   readonly #holdings: () => Iterable<Holding>;
   readonly #used: () => number;
   #ranking: Group | null = null;
+  #timer: TimerHandle = 0;
   /** Evictions after which the ranking is out of date, however young it is. */
   #evictionsLeft = 0;
   /** Holdings that are evicted at the end of this event-loop iteration, and their sum. */
@@ -139,12 +151,20 @@ export class FairShare {
     return true;
   }
 
+  /** True if a new client would find something to evict. */
+  canReclaim(): boolean {
+    return (this.#ranking ??= this.#rank()).amount > 0;
+  }
+
   #rank(): Group {
+    const clock = this.#clock;
+    const startMs = clock.monotonicMs();
     const holdings = [...this.#holdings()];
-    const lifeMs = Math.max(RANKING_MS, Math.ceil(holdings.length * RANKING_MS_PER_HOLDING));
-    this.#clock.startTimer(lifeMs, () => (this.#ranking = null));
-    this.#evictionsLeft = holdings.length / 4;
     const all = rank(holdings);
+    const lifeMs = Math.ceil((clock.monotonicMs() - startMs) * RANKING_FACTOR);
+    clock.cancelTimer(this.#timer);
+    this.#timer = clock.startTimer(Math.max(RANKING_MS, lifeMs), () => (this.#ranking = null));
+    this.#evictionsLeft = holdings.length / 4;
     // If something else has filled the limit, evictions would hit clients that are not the cause.
     return all.amount * IMBALANCE_FACTOR < this.#used() ? rank([]) : all;
   }

@@ -8,6 +8,8 @@ export interface Task {
    * time stands still while a task is queued. Both times are monotonic.
    */
   step(deadlineMs: number, nowMs: number): boolean;
+  /** Receives what `step` has thrown. Without it, the error goes to the event loop. */
+  onError?(error: unknown): void;
 }
 
 /** A position in the queue. `task` is null once the task is dropped. */
@@ -70,6 +72,9 @@ export class RunQueue implements Task {
     this.#running = task;
     try {
       if (task !== null && !task.step(deadlineMs, nowMs) && this.#running === task) this.add(task);
+    } catch (error) {
+      if (task?.onError === undefined) throw error;
+      task.onError(error);
     } finally {
       this.#running = null;
       if (this.size > 0) this.#onRunnable(this);

@@ -1,4 +1,4 @@
-import { anonymousCaller, type ReplySink } from "../rpc.ts";
+import { anonymousCaller, type ReplySink, rethrow } from "../rpc.ts";
 
 /** A sink that drops every answer. Tests spread it and override what they observe. */
 export const SILENT_SINK: ReplySink = {
@@ -11,5 +11,6 @@ export const SILENT_SINK: ReplySink = {
   finish: () => {},
   isUnderMemoryPressure: () => false,
   metadata: () => undefined,
+  fault: rethrow,
   caller: () => anonymousCaller(""),
 };

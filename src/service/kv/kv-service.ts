@@ -1,6 +1,7 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../base/span.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { ProtoError } from "../../proto/wire.ts";
 import { hasFilter, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
 import { putCost, refusedByAlarm, txnCost } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
@@ -71,8 +72,12 @@ export class KvService {
       ...options,
       memory: options.memory.account("pendingReads"),
       answer: (callId, bytes, start, end) => {
-        if (kindOfGet(bytes, start, end) !== null) this.#gets.add(callId, bytes, start);
-        else this.#answerRange(callId, decodeRangeRequest(bytes, start, end));
+        try {
+          if (kindOfGet(bytes, start, end) !== null) this.#gets.add(callId, bytes, start);
+          else this.#answerRange(callId, decodeRangeRequest(bytes, start, end));
+        } catch (error) {
+          options.sink.fault(callId, error);
+        }
       },
       afterAnswers: () => this.#gets.answer(),
       fail: (callId) => this.#timeOut(callId, options.rangeTimes),
@@ -80,7 +85,8 @@ export class KvService {
     this.#longTxns = new LongTxns({
       scheduler: options.scheduler,
       maxTxnOps: options.maxTxnOps,
-      unreadable: (callId, error) => {
+      onError: (callId, error) => {
+        if (!(error instanceof ProtoError)) return options.sink.fault(callId, error);
         options.sink.finish(callId, Code.internal, unreadableRequest(error));
       },
       refusesForSpace: (callId, cost) => this.#refusesEarlyForSpace(callId, cost),

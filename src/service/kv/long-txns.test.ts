@@ -97,7 +97,7 @@ test("long transactions are validated one at a time, without blocking other work
   const calls = new LongTxns({
     scheduler: new Scheduler(clock),
     maxTxnOps: 128,
-    unreadable: (callId, error) => said.push(`${callId} ${error.message}`),
+    onError: (callId, error) => said.push(`${callId} ${(error as Error).message}`),
     refusesForSpace: (callId, cost) => !quota.admits(cost) && said.push(`${callId} no space`) > 0,
     fail: (callId, error) => said.push(`${callId} ${error}`),
     *accept(callId, bytes, cost) {

@@ -4,7 +4,6 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { prescanTxn } from "../../state/kv/txn/prescan.ts";
-import { ProtoError } from "../../proto/wire.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { checkLongTxn } from "./check.ts";
 
@@ -12,7 +11,8 @@ import { checkLongTxn } from "./check.ts";
 export interface LongTxnsOptions {
   readonly scheduler: Scheduler;
   readonly maxTxnOps: number;
-  readonly unreadable: (callId: CallId, error: ProtoError) => void;
+  /** A step has thrown. For a malformed request the error is a ProtoError. */
+  readonly onError: (callId: CallId, error: unknown) => void;
   /** Returns true if it has refused the call, because `cost` exceeds the quota. */
   readonly refusesForSpace: (callId: CallId, cost: number) => boolean;
   readonly fail: (callId: CallId, error: RequestError) => void;
@@ -65,8 +65,7 @@ export class LongTxns {
     try {
       if (steps.next().done !== true) return false;
     } catch (error) {
-      if (!(error instanceof ProtoError)) throw error;
-      this.#options.unreadable(callId, error);
+      this.#options.onError(callId, error);
     }
     this.#current = null;
     return false;

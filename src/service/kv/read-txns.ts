@@ -106,6 +106,7 @@ export class ReadTxns {
     const startMs = txnTimes?.begin() ?? 0;
     const txn = new ReadTxn({
       callId,
+      sink,
       clock,
       view: view === null || typeof view === "string" ? null : view,
       memory,
@@ -119,10 +120,10 @@ export class ReadTxns {
         else txnTimes?.end(startMs);
       },
     });
+    this.#waiting.set(callId, txn);
     do {
       if (txn.step()) return;
     } while (!isLong || this.#options.scheduler.hasTime("request"));
-    this.#waiting.set(callId, txn);
     scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
   }
 
@@ -216,6 +217,7 @@ function oldestRevision(plan: TxnPlan, revision: number): number {
 
 interface ReadTxnOptions {
   readonly callId: CallId;
+  readonly sink: ReplySink;
   readonly clock: Clock;
   /** Protects the revision from compaction. Null if the transaction runs synchronously. */
   readonly view: ReadView | null;
@@ -243,6 +245,10 @@ class ReadTxn implements Task {
     this.#steps = options.steps(this);
   }
 
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
+  }
+
   step(): boolean {
     if (this.#isOver) return true;
     this.view?.touch(this.#options.clock.monotonicMs());
@@ -253,6 +259,7 @@ class ReadTxn implements Task {
 
   /** Stops the work of a cancelled call. */
   cancel(): void {
+    if (this.#isOver) return;
     this.#isOver = true;
     this.view?.close();
     this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);

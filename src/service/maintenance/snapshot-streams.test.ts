@@ -32,6 +32,7 @@ const EMPTY = new Uint8Array(0);
 
 /** A reader that takes `window` messages, and more when it says so. */
 class Reader implements ReplySink {
+  readonly fault = (): never => assert.fail("a step has thrown");
   readonly messages: SnapshotResponse[] = [];
   window = Number.POSITIVE_INFINITY;
   ended: { readonly code: Code; readonly message: string } | null = null;

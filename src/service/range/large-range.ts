@@ -101,6 +101,10 @@ export class LargeRange implements Task {
     this.#giveMemory();
   }
 
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
+  }
+
   step(): boolean {
     if (this.#isOver) return true;
     const { view, clock } = this.#options;

@@ -322,7 +322,7 @@ export class RangeService {
       work();
       return true;
     };
-    const task = { step };
+    const task: Task = { step, onError: (error) => this.#context.sink.fault(callId, error) };
     this.#late.set(callId, task);
     const { scheduler, sink } = this.#context;
     scheduler.add(task, "background", ownerOf(sink.caller(callId)));

@@ -132,6 +132,10 @@ export class RangeStream implements Task {
     this.#end();
   }
 
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
+  }
+
   step(): boolean {
     if (this.#ended) return true;
     // As in etcd, a compaction ends the stream between two chunks.

@@ -68,8 +68,8 @@ export const CONTINUATION_FREE_FRAMES = 16;
 /** Each further frame needs this many bytes. No legitimate client uses smaller frames. */
 export const CONTINUATION_LEAST_BYTES = 1024;
 
-/** Header blocks up to this size do not count for the shared budget. */
-export const HEADER_BLOCK_FREE_BYTES = 64 * 1024;
+/** Of a block in several frames, each connection may buffer this much outside the shared budget. */
+export const HEADER_BLOCK_FREE_BYTES = 4 * 1024;
 
 /**
  * Budget for frames that cause work and carry nothing: PING, WINDOW_UPDATE, PRIORITY, unknown

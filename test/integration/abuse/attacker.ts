@@ -54,12 +54,15 @@ export class Attacker {
       if (request !== null) frames.push(data(id, grpcMessage(request), !isClientStreaming(method)));
     }
     const bytes = Buffer.concat(frames);
+    const peers: RawPeer[] = [];
     const connect = async (): Promise<void> => {
-      const peer = await RawPeer.connect(this.port, 0);
-      this.#open.push(peer);
-      await peer.sendWithin(PATIENCE_MS, bytes);
+      peers.push(await RawPeer.connect(this.port, 0));
+      this.#open.push(peers.at(-1)!);
     };
     await Promise.allSettled(Array.from({ length: connections }, connect));
+    // The server accepts in order, so it now reads from all connections at once.
+    await this.wire();
+    await Promise.all(peers.map((peer) => peer.sendWithin(PATIENCE_MS, bytes)));
   }
 
   /** Writes `bytes` to each of `count` new TCP connections, and reads nothing. */

@@ -1,7 +1,7 @@
 // The attacks: some for every listener, some for every method of the method table, and a few that
 // need knowledge of one method.
 import { methodIdOf, type MethodPath, METHODS, type RpcMethod } from "../../../src/rpc/methods.ts";
-import { PREFACE, settings } from "../../../src/wire/h2/testing/raw-frames.ts";
+import { PREFACE, rawFrame, settings } from "../../../src/wire/h2/testing/raw-frames.ts";
 import type { Attacker } from "./attacker.ts";
 import { asJson, costlyRequest, field, largeRequests, repeat } from "./requests.ts";
 
@@ -37,6 +37,10 @@ const SORTED_LIST = Buffer.concat([LIST, Buffer.of(0x28, 2, 0x30, 4)]);
 /** All values of the prefix are greater than the empty one. */
 const COMPARE = field(1, Buffer.of(0x08, 1, 0x10, 3), costlyRequest("etcdserverpb.Compare"));
 const GUESS = Buffer.concat([field(1, Buffer.from("root")), field(2, Buffer.from("guess"))]);
+/** A HEADERS and a CONTINUATION frame of a block that never ends. */
+const HEADER_FRAMES = [1, 9].map((type) => rawFrame(type, 0, 1, Buffer.alloc(16_000)));
+/** A watch from the first revision. */
+const HISTORY = field(1, LIST, Buffer.of(0x18, 1));
 const rangeOp = (range: Uint8Array): Buffer => field(2, field(1, range));
 const nest = (count: number, txn: Uint8Array): Buffer => repeat(count, field(2, field(4, txn)));
 const nested = (leaf: Uint8Array): Buffer => nest(40, nest(40, repeat(48, leaf)));
@@ -46,18 +50,25 @@ export const AIMED_ATTACKS: readonly Attack[] = [
   flood("silent connections", CONNECTIONS, ""),
   flood("idle HTTP/2 connections", CONNECTIONS, Buffer.concat([PREFACE, settings()])),
   flood("incomplete heads", CONNECTIONS, `${GET}X: ${"x".repeat(4000)}`),
+  flood(
+    "incomplete header blocks",
+    CONNECTIONS,
+    Buffer.concat([PREFACE, settings(), ...HEADER_FRAMES]).subarray(0, -1),
+  ),
   flood("unread metrics", 200, `${GET}\r\n`.repeat(200)),
   json("incomplete bodies", (a) => a.flood(600, a.post(TXN.paths[0]!, '{"'.padEnd(60_000), 9))),
   grpc("streams without a request", (a) => a.hold(RANGE, 3000, 30, null)),
   grpc("idle health watches", (a) =>
     a.hold(methodOf("grpc.health.v1.Health/Watch"), 2500, 60, Buffer.of()),
   ),
+  grpc("input on all connections", (a) => a.hold(TXN, 7000, 8, repeat(4000, field(1)))),
   grpc("password guesses", (a) => a.hold(LOGIN, 100, 30, GUESS)),
   grpc("nested compares", (a) => a.call(TXN, 20, times(2, nested(COMPARE)))),
   grpc("nested ranges", (a) => a.call(TXN, 20, times(2, nested(rangeOp(LIST))))),
   grpc("repeated ranges", (a) => a.hold(TXN, 2, 2, repeat(128, rangeOp(LIST)))),
   grpc("sorted ranges", (a) => a.hold(RANGE, 10, 500, SORTED_LIST)),
   grpc("sorted transactions", (a) => a.hold(TXN, 10, 100, rangeOp(SORTED_LIST))),
+  grpc("unread history", (a) => a.hold(WATCH, 20, 500, HISTORY)),
   grpc("watchers", async (attacker) => {
     const wire = await attacker.wire();
     let left = 200_000;

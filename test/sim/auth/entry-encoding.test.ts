@@ -1,8 +1,8 @@
-/** Refused writes enter the log too, so a client without a login chooses what etcd must decode. */
+/** A client chooses the bytes of a log entry, which etcd members must be able to decode. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../../src/base/byte-writer.ts";
-import { AuthWorld, EMPTY, NO_USER } from "./world.ts";
+import { AuthWorld, EMPTY } from "./world.ts";
 
 const hex = (text: string): Buffer => Buffer.from(text, "hex");
 
@@ -14,20 +14,20 @@ function field(tag: number, ...parts: Uint8Array[]): Uint8Array {
 }
 
 test("a transaction is refused if its log entry would be nested too deeply for etcd", () => {
-  const { nobody } = new AuthWorld(1, 1);
+  const { root } = new AuthWorld(1, 1);
   const send = (innermost: Uint8Array): string => {
     let txn = innermost;
     for (let i = 0; i < 4998; i++) txn = field(0x12, field(0x22, txn));
     // The put replaces the nested transaction, so that no limit on operations applies.
-    return nobody.call("Txn", field(0x12, field(0x22, txn), field(0x12, hex("0a0161"))));
+    return root.call("Txn", field(0x12, field(0x22, txn), field(0x12, hex("0a0161"))));
   };
-  assert.equal(send(EMPTY), NO_USER);
+  assert.equal(send(EMPTY), "ok");
   assert.match(send(field(0x12)), /recursion depth/);
 });
 
 // Also at 3.7: a lagging follower's proposal can enter the log after a downgrade.
 test("at every cluster version, entries have no encoding that older etcd misreads", (t) => {
-  const { nobody, first } = new AuthWorld(1, 1);
+  const { root, first } = new AuthWorld(1, 1);
   const { group, membership } = first.member!.replica;
   const proposals = t.mock.method(group, "propose");
   const bare = (request: Uint8Array) => request;
@@ -55,7 +55,7 @@ test("at every cluster version, entries have no encoding that older etcd misread
       for (const version of ["3.6.0", "3.7.0"]) {
         membership.clusterVersion = version;
         proposals.mock.resetCalls();
-        assert.equal(nobody.call(method, wrap(hex(key + odd))), NO_USER);
+        assert.equal(root.call(method, wrap(hex(key + odd))), "ok");
         const entry = Buffer.from(proposals.mock.calls[0]!.arguments[0]);
         assert.equal(entry.indexOf(field(tag, wrap(hex(key)))), 0);
       }

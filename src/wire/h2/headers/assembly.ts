@@ -5,9 +5,6 @@ import {
 } from "../limits.ts";
 import type { HeaderBudget } from "../types.ts";
 
-/** A buffer up to this size is kept for the next block in several frames. */
-const KEPT_BYTES = 16 * 1024;
-
 /**
  * Collects a header block that comes in several frames (RFC 9113 §4.3). Limits its size, the number
  * of its frames, and the memory that all connections together use for this.
@@ -54,7 +51,7 @@ export class HeaderAssembly {
     this.length = 0;
     this.#budget?.release(this.#chargedBytes);
     this.#chargedBytes = 0;
-    if (this.bytes.length > KEPT_BYTES) this.bytes = new Uint8Array(0);
+    if (this.bytes.length > HEADER_BLOCK_FREE_BYTES) this.bytes = new Uint8Array(0);
   }
 
   #grow(total: number): boolean {
