@@ -1,3 +1,4 @@
+import { hostOf } from "../../base/address.ts";
 import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import { FairShare, type Holding } from "../../platform/sched/fair-share.ts";
@@ -31,8 +32,6 @@ export interface ConnectionOwner {
   forget(connection: GrpcConnection): void;
   /** Call when unread output exceeds its limit. */
   shedLoad(): void;
-  /** Counts input that waits to be parsed. `bytes` may be negative. */
-  addUnparsed(bytes: number): void;
 }
 
 /**
@@ -72,8 +71,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   memoryUsedBytes = 0;
   /** Memory charged for output that the client has not read, bytes. */
   unreadBytes = 0;
-  /** The memory of `held`. */
-  unparsedBytes = 0;
   /** Bytes queued in the socket at the last check. */
   #socketBytes = 0;
   /** Output that flow control or a full socket held back at the last flush, in bytes. */
@@ -123,7 +120,14 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   receive(chunk: Uint8Array): void {
     if (this.#ended || this.#closing) return;
     this.#core.counters.receivedBytes += chunk.length;
-    this.#core.intake.receive(this, chunk);
+    if (this.#core.intake.admits(this, chunk)) return this.#core.intake.receive(this, chunk);
+    this.#core.counters.drop("memory");
+    this.close();
+  }
+
+  get client(): string {
+    const { user, address } = this.#core.clients.partyOf(this.caller.address);
+    return user ?? hostOf(address);
   }
 
   process(bytes: Uint8Array): void {
@@ -135,7 +139,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
 
   heldChanged(): void {
     if (this.#ended) return;
-    this.#countUnparsed();
     if (this.held.length > 0) {
       this.#pause();
     } else if (this.#paused && !this.h2.congested()) this.#resume();
@@ -231,9 +234,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   }
 
   /** Memory that only closing the connection frees. */
-  asHolding(amount: number, reason = "unread"): Holding {
+  asHolding(amount: number): Holding {
     const evict = (): void => {
-      if (!this.#ended) this.#core.counters.drop(reason);
+      if (!this.#ended) this.#core.counters.drop("unread");
       this.close();
     };
     return { ...this.#core.clients.partyOf(this.caller.address), amount, evict };
@@ -351,8 +354,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   #end(): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.held.length = 0;
-    this.#countUnparsed();
+    this.#core.intake.discard(this);
     this.h2.lost();
     this.#cancelAll();
     this.#charge(0);
@@ -371,13 +373,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   /** Takes back the memory of the output, if the socket has passed on all of it. */
   #recycle(): void {
     if (this.#reusesBuffers && this.#socket.queuedBytes() === 0) this.h2.recycleOutput();
-  }
-
-  #countUnparsed(): void {
-    const before = this.unparsedBytes;
-    this.unparsedBytes = 0;
-    for (const { byteOffset, length } of this.held) this.unparsedBytes += byteOffset + length;
-    this.#owner.addUnparsed(this.unparsedBytes - before);
   }
 
   #chargeOutput(): void {

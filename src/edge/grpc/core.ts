@@ -27,6 +27,7 @@ import {
   type GrpcLimits,
   MODEST_CONNECTION_BYTES,
   RESERVE_FACTOR,
+  UNPARSED_FRACTION,
 } from "./limits.ts";
 import { MethodPaths } from "./method-paths.ts";
 import { RequestHead } from "./request-head.ts";
@@ -96,7 +97,7 @@ export class ServerCore {
     this.plain = options.plain ?? null;
     this.methods = new MethodPaths(options.dispatcher.methods);
     this.counters = new GrpcCounters(options.dispatcher.methods);
-    const intake = new Intake(scheduler);
+    const intake = new Intake(scheduler, options.memory.limitBytes * UNPARSED_FRACTION);
     this.intake = intake;
     this.flusher = new Flusher(clock, scheduler, () => {
       intake.endIteration();

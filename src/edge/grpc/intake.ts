@@ -8,6 +8,8 @@ const SHORT_INPUT_BYTES = 512;
 
 /** A connection whose input may have to wait. */
 export interface InputSource {
+  /** Its user, or else its host. */
+  readonly client?: string;
   /** Input that waits, in order. Only the intake changes it. */
   readonly held: Uint8Array[];
   /** Handles bytes from the socket. */
@@ -16,9 +18,37 @@ export interface InputSource {
   heldChanged(): void;
 }
 
+/** Connections in round-robin order over their clients, and then within each client. */
+class ClientQueues {
+  size = 0;
+  /** The first client is served next. No queue is empty. */
+  readonly #queues = new Map<string | undefined, Queue<InputSource>>();
+
+  push(connection: InputSource): void {
+    const { client } = connection;
+    const queue = this.#queues.get(client) ?? new Queue<InputSource>();
+    this.#queues.set(client, queue);
+    queue.push(connection);
+    this.size += 1;
+  }
+
+  shift(): InputSource {
+    const [client, queue] = this.#queues.entries().next().value!;
+    this.#queues.delete(client);
+    if (queue.size > 1) this.#queues.set(client, queue);
+    this.size -= 1;
+    return queue.shift()!;
+  }
+
+  /** True if the client has fewer waiting connections than the average, even with one more. */
+  isLight({ client }: InputSource): boolean {
+    return (this.#queues.get(client)?.size ?? 0) + 1 < this.size / this.#queues.size;
+  }
+}
+
 /**
  * Handles input inline while the `input` time slice lasts, and as a task after that, round robin
- * over connections. One read can bring a thousand small requests, and Node reads all sockets before
+ * over clients. One read can bring a thousand small requests, and Node reads all sockets before
  * anything is sent or a timer runs.
  *
  * The method of a request is unknown before it is parsed, but renewals and health checks are short.
@@ -27,7 +57,7 @@ export interface InputSource {
 export class Intake implements Task {
   readonly #scheduler: Scheduler;
   /** Connections with waiting input, in round-robin order. */
-  readonly #waiting = new Queue<InputSource>();
+  readonly #waiting = new ClientQueues();
   /** Connections that had no waiting input before a short one arrived. */
   readonly #short = new Queue<InputSource>();
   /** Bytes handled from `#short` since the last slice from `#waiting`. */
@@ -39,8 +69,23 @@ export class Intake implements Task {
   /** Event-loop iterations for which slices stay small. */
   #throttledIterations = 0;
 
-  constructor(scheduler: Scheduler) {
+  readonly #heldBytesMax: number;
+  #heldBytes = 0;
+
+  constructor(scheduler: Scheduler, heldBytesMax = Infinity) {
+    this.#heldBytesMax = heldBytesMax;
     this.#scheduler = scheduler;
+  }
+
+  /** False if there is no memory for `chunk` to wait. The connection must then be closed. */
+  admits(connection: InputSource, chunk: Uint8Array): boolean {
+    if (this.#heldBytes <= this.#heldBytesMax || chunk.length <= SHORT_INPUT_BYTES) return true;
+    return this.#waiting.isLight(connection);
+  }
+
+  /** Frees the input of a closed connection. */
+  discard({ held }: InputSource): void {
+    for (const bytes of held.splice(0)) this.#heldBytes -= bytes.length;
   }
 
   /** Shrinks the slices, after input that took far longer than its size suggests. */
@@ -59,6 +104,7 @@ export class Intake implements Task {
       return;
     }
     if (connection.held.length > 0) {
+      this.#heldBytes += chunk.length;
       connection.held.push(new Uint8Array(chunk));
       connection.heldChanged();
       return;
@@ -72,6 +118,7 @@ export class Intake implements Task {
       }
     }
     if (at === chunk.length) return;
+    this.#heldBytes += chunk.length - at;
     connection.held.push(copyOf(chunk, at));
     (chunk.length <= SHORT_INPUT_BYTES ? this.#short : this.#waiting).push(connection);
     this.#scheduler.add(this, "input");
@@ -102,6 +149,7 @@ export class Intake implements Task {
     if (first === undefined) return this.#isIdle;
     this.#shortBytes = isShort ? this.#shortBytes + first.length : 0;
     const isWhole = first.length <= sliceBytes;
+    this.#heldBytes -= Math.min(first.length, sliceBytes);
     if (isWhole) held.shift();
     else held[0] = first.subarray(sliceBytes);
     connection.process(isWhole ? first : first.subarray(0, sliceBytes));

@@ -84,9 +84,9 @@ export const UNREAD_FACTOR = 1.5;
 
 /**
  * The part of the process's memory limit for input that waits to be parsed. Every connection can
- * add one read before it is paused. Above this, the heaviest clients are disconnected.
+ * add one read before it is paused. Above this, heavy clients lose the connections that send more.
  */
-export const UNPARSED_FRACTION = 1 / 5;
+export const UNPARSED_FRACTION = 1 / 8;
 
 /**
  * Bytes of input between two clock reads: 400 of the smallest requests, about 2 ms. Larger requests

@@ -5,7 +5,7 @@ import { heaviestFirst, type Holding } from "../../platform/sched/fair-share.ts"
 import { ConnectionSocketSide, type ConnectionOwner, GrpcConnection } from "./connection.ts";
 import { ServerCore, type GrpcServerOptions } from "./core.ts";
 import type { GrpcCounters } from "./counters.ts";
-import { TICK_MS, UNPARSED_FRACTION, UNREAD_FACTOR } from "./limits.ts";
+import { TICK_MS, UNREAD_FACTOR } from "./limits.ts";
 import { Replies } from "./replies.ts";
 import { Requests } from "./requests.ts";
 
@@ -20,8 +20,6 @@ export class GrpcServer implements ConnectionOwner {
   readonly #connections = new Set<GrpcConnection>();
   #ticking: TimerHandle | null = null;
   #isShedding = false;
-  readonly #unparsedBytesMax: number;
-  #unparsedBytes = 0;
   #stopping = false;
   #drained: (() => void) | null = null;
 
@@ -31,7 +29,6 @@ export class GrpcServer implements ConnectionOwner {
       (call) => this.requests.stalled(call),
       () => [...this.#connections].flatMap((connection) => connection.holdings()),
     );
-    this.#unparsedBytesMax = options.memory.limitBytes * UNPARSED_FRACTION;
     this.replies = new Replies(this.core);
     this.requests = new Requests(this.core, this.replies);
   }
@@ -90,17 +87,6 @@ export class GrpcServer implements ConnectionOwner {
   forget(connection: GrpcConnection): void {
     this.#connections.delete(connection);
     this.#checkDrained();
-  }
-
-  addUnparsed(bytes: number): void {
-    this.#unparsedBytes += bytes;
-    if (bytes <= 0 || this.#unparsedBytes <= this.#unparsedBytesMax) return;
-    // Not deferred, because one event-loop iteration can read from all sockets.
-    const all = [...this.#connections].map((each) => each.asHolding(each.unparsedBytes, "memory"));
-    for (const holding of heaviestFirst(all)) {
-      if (this.#unparsedBytes <= this.#unparsedBytesMax / 2) return;
-      holding.evict();
-    }
   }
 
   shedLoad(): void {

@@ -5,6 +5,7 @@ import type { Passwords } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
 import type { Random } from "../../platform/random.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { toBase64 } from "../../proto/json/base64.ts";
@@ -43,6 +44,7 @@ export interface AuthServiceOptions {
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly scheduler: Scheduler;
+  readonly memory: MemoryBudget;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -234,9 +236,10 @@ export class AuthService {
   }
 
   #proposeLogin(login: Login, checkedHash: string): void {
-    const { authStore, tokens, random, proposer } = this.#options;
+    const { authStore, tokens, random, proposer, memory, sink } = this.#options;
     const { callId, name } = login;
     if (tokens === null) return this.#answer(callId, "authFailed");
+    memory.clients.identify(sink.caller(callId).address, name);
     const prefix = tokens.kind === "simple" ? newTokenPrefix(random) : "";
     const request = { name, password: "", simpleToken: prefix };
     const entry = pb.encodeInternalAuthenticateRequestToBytes(request);
