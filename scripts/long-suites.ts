@@ -46,6 +46,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  readers: {
+    module: "test/compat/readers/suite.ts",
+    what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",
+    inCi: true,
+  },
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",
@@ -69,6 +74,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "mutation-federation": {
     module: "test/sim/federation/mutation.ts",
     what: "mutants of federation: which seed of federation-sim finds each; --only PATTERN",
+    inCi: false,
+  },
+  "federation-events": {
+    module: "test/sim/federation/events/suite.ts",
+    what: "clusters of a federation are wiped, rolled back, restored and forced; --from --to",
+    inCi: true,
+  },
+  "mutation-events": {
+    module: "test/sim/federation/events/mutation.ts",
+    what: "mutants of fencing: which seed of federation-events finds each; --only PATTERN",
     inCi: false,
   },
   "shard-sim": {
