@@ -20,7 +20,7 @@ const SMALL_SUMMARY_CHARS = 256;
 /** The part of the account for the summaries of calls in flight. The queue needs the rest. */
 const IN_FLIGHT_FRACTION = 0.5;
 /** With authentication, a larger request is decoded only once the service has admitted its call. */
-const EARLY_REQUEST_BYTES = 4096;
+const EARLY_REQUEST_BYTES = 1024;
 /** The daily quota for the records of refusals, as a part of one file. */
 const REFUSALS_FRACTION = 0.1;
 /** The least file size that counts for that quota. It also applies to a file without rotation. */
@@ -134,7 +134,12 @@ export class AuditLog implements Interceptor {
   }
 
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
-    if (this.#pending.get(call.id) === POSTPONED) {
+    const isPostponed = this.#pending.get(call.id) === POSTPONED;
+    const hasNoUser = call.caller.user === null && call.caller.credential !== undefined;
+    if (isPostponed && hasNoUser && call.method.name === "Txn") {
+      // Listing its operations would take milliseconds, and it is about to be refused.
+      this.#pending.set(call.id, { ...POSTPONED, isWrite: true });
+    } else if (isPostponed) {
       this.#pending.delete(call.id);
       const refusal = this.#summarize(call, bytes, start, end);
       if (refusal !== null) return refusal;

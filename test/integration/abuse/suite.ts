@@ -113,7 +113,7 @@ async function withstands(
   program: Running,
   holdMs: number,
 ): Promise<boolean> {
-  const startMs = performance.now();
+  let servedMs = Number.NaN;
   const problems: unknown[] = [];
   const over = new AbortController();
   const pulses = (async () => {
@@ -122,8 +122,10 @@ async function withstands(
   try {
     await attack.run(attacker);
     await sleep(holdMs);
+    const startMs = performance.now();
     await fixture.serveNewClients();
     await program.probe?.();
+    servedMs = Math.round(performance.now() - startMs);
   } catch (error) {
     problems.push(error);
   }
@@ -132,7 +134,7 @@ async function withstands(
   await pulses;
   const peak = Math.max(...[...new Set([fixture.member.pid, program.pid])].map(peakMib));
   if (peak >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
-  const figures = `${peak} MiB, ${Math.round(performance.now() - startMs)} ms`;
+  const figures = `${peak} MiB, new clients served in ${servedMs} ms`;
   console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
   for (const problem of problems) console.log(`     ${String(problem).split("\n")[0]}`);
   return problems.length === 0;
