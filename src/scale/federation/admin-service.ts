@@ -210,8 +210,9 @@ export class AdminService {
       () => standbys.every(({ id }) => duties.isCaughtUp(id)),
       CATCH_UP_MS,
       () => {
-        if (!duties.isCaughtUp(site.id))
-          return reply(`${wanted} is behind or not connected; nothing was changed`);
+        const late = [site.id, shared.waitsFor].find((id) => id !== 0 && !duties.isCaughtUp(id));
+        if (late !== undefined)
+          return reply(`${nameOf(shared, late)} is behind or not connected; nothing was changed`);
         if (state.epoch!.number === epoch) propose({ case: "end", value: { successor: site.id } });
         settle();
       },

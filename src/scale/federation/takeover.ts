@@ -93,6 +93,11 @@ export class Takeover {
     const { fence } = this.#fencing;
     if (fence !== undefined && !isForced) return done(isAutomatic ? "" : fence.reason);
     if (state.isPrimary && !isForced) return done(isAutomatic ? "" : "this cluster is the primary");
+    if (isAutomatic && this.#awaitsSynchronousStandby(state.shared)) {
+      const name = nameOf(state.shared, state.shared.waitsFor);
+      const remedy = "to go on without it, run skeinctl federation promote here";
+      return done(`the switch-over waits for the synchronous standby ${name}; ${remedy}`);
+    }
     if (witness === null || isForced) {
       const plan = this.#planAlone(state.shared, isForced);
       return done(isAutomatic && !plan.lossless ? "" : plan);
@@ -146,6 +151,17 @@ export class Takeover {
       if (result === true) begin();
       else done(result === false ? "the witness's record has just changed" : result.message);
     });
+  }
+
+  /**
+   * A new epoch acknowledges the queued writes, so the synchronous standby must have them first.
+   */
+  #awaitsSynchronousStandby(shared: Shared): boolean {
+    const { stored, queue } = this.#context.state;
+    const { successor, waitsFor } = shared;
+    if (successor !== stored!.id || waitsFor === successor || queue.size === 0) return false;
+    const point = this.#links.viewOf(waitsFor)?.claim?.point;
+    return point === undefined || !contains(shared, point) || point.sequence < shared.sequence;
   }
 
   #planAlone(shared: Shared, isForced: boolean): Plan {

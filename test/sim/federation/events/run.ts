@@ -90,12 +90,19 @@ class EventSimulation {
     world.clock.runFor(FENCED_MS);
     if (!clusters.some((each) => checker.hasLineage(each))) return false;
     this.#checkFences();
-    const steadyMs = world.clock.monotonicMs() + STEADY_MS - FENCED_MS;
-    while (world.clock.monotonicMs() < steadyMs && !isSettled(field)) world.clock.runFor(500);
+    this.#settle(STEADY_MS - FENCED_MS);
     this.#checkHealth();
     if (!isSettled(field)) recover(field);
     // The next events then hit the recovery.
     if (!isLast && prng.chance(0.4)) return true;
+    // A witness that is set up again may remember more than all clusters, and fence the primary.
+    this.#settle(STEADY_MS);
+    if (
+      clusters.some(({ hosts }) =>
+        /the witness (knows|remembers)/u.test(statusOf(hosts[0]!)?.problem ?? ""),
+      )
+    )
+      recover(field);
     world.until("the recovery", () => isSettled(field));
     const hosts = clusters.flatMap((each) => each.hosts);
     const texts = (): string[] =>
@@ -110,6 +117,11 @@ class EventSimulation {
     if (statusOf(hosts[0]!)!.synchronous !== "") world.until("synchronous mode", isActive);
     checker.settled();
     return true;
+  }
+
+  #settle(limitMs: number): void {
+    for (let ms = 0; ms < limitMs && !isSettled(this.#field); ms += 500)
+      this.#field.world.clock.runFor(500);
   }
 
   #takeCopies(): void {
@@ -154,7 +166,9 @@ class EventSimulation {
   #put(host: Host, done: (isAcknowledged: boolean) => void = () => {}): string {
     const key = `<w${this.#writes++}>`;
     host.member?.call("Put", putRequest(key, ""), ({ ok }) => {
-      if (ok) this.#field.checker.acknowledged(host, key);
+      const { world, checker } = this.#field;
+      // The entry that begins an epoch answers queued writes, and these count for the new epoch.
+      if (ok) world.clock.defer(() => checker.acknowledged(host, key));
       done(ok);
     });
     return key;
