@@ -9,8 +9,8 @@ import {
   encodeHashAnswer,
   readPeerHashRequest,
   type RepairHelper,
-  WITNESS_FIELD,
-  witnessText,
+  REPORTER_FIELD,
+  reporterText,
 } from "../../service/maintenance/hash-messages.ts";
 import type { PendingReads } from "../../service/reads.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
@@ -80,10 +80,10 @@ function serveComparison(
   const theirs = request.headers.get(COMPARE_FIELD)!;
   const answer: Parameters<KvHashes["fresh"]>[1] = (own) => {
     if (typeof own === "string") return reply(errorReply(400, REFUSALS[own]));
-    const witness = helper.witness();
-    const fields = answerFields(witness.clusterId.toString(16));
+    const reporter = helper.reporter();
+    const fields = answerFields(reporter.clusterId.toString(16));
     const body = encodeHashAnswer(hashes.revision, own);
-    reply({ status: 200, headers: [...fields, [WITNESS_FIELD, witnessText(witness)]], body });
+    reply({ status: 200, headers: [...fields, [REPORTER_FIELD, reporterText(reporter)]], body });
     if (revision <= 0 || !theirs.startsWith(`${own.compactRevision}/`)) return;
     if (theirs === compareText(own)) helper.agreed(revision);
     else helper.differed();

@@ -14,7 +14,7 @@ export function serveSnapshotRequest(
 ): void {
   const from = request.headers.get("x-server-from") ?? "";
   if (request.method !== "POST") return reply(methodNotAllowed("POST"));
-  if (request.headers.get("x-etcd-cluster-id") !== helper.witness().clusterId.toString(16)) {
+  if (request.headers.get("x-etcd-cluster-id") !== helper.reporter().clusterId.toString(16)) {
     return reply(errorReply(412, "cluster ID mismatch"));
   }
   if (!/^[0-9a-f]{1,16}$/u.test(from)) return reply(errorReply(400, "invalid from"));

@@ -9,7 +9,7 @@ import { readJoining } from "../bootstrap/joining.ts";
 import type { MemberConfig } from "../config.ts";
 import { type DamagedPart, DamageError, RecheckError, StartError } from "../start-error.ts";
 import { Marks } from "./marks.ts";
-import { quorumOf } from "./witnesses.ts";
+import { quorumOf } from "./member-hashes.ts";
 
 /** Other codes mean a lock, a newer format or the files of two members: an operator must look. */
 const DATABASE_CODES: readonly string[] = ["damaged", "invalid", "truncated"];

@@ -3,7 +3,7 @@
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
-import type { Witness } from "../../service/maintenance/hash-messages.ts";
+import type { Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -18,7 +18,7 @@ import {
   healthyMajority,
   type MemberHash,
   requestHash,
-} from "./witnesses.ts";
+} from "./member-hashes.ts";
 
 /** Election timeouts to wait for a majority: enough for a cluster whose members start together. */
 const PATIENCE_ELECTIONS = 20;
@@ -56,7 +56,7 @@ export interface Contacts {
 
 /** The cluster, as one of its members reports it after a read index. */
 export interface ClusterView {
-  readonly reporter: Witness;
+  readonly reporter: Reporter;
   readonly reporterUrl: string;
   readonly revision: number;
   readonly members: readonly ClusterMember[];
@@ -81,7 +81,7 @@ export function* viewCluster(
     let pending = urls.length;
     for (const url of urls) {
       requestHash(platform, [url], { clusterId, revision: -1, timeoutMs }, (answer) => {
-        const reporter = answer?.witness ?? null;
+        const reporter = answer?.reporter ?? null;
         if (answer !== null && reporter === null) unable += 1;
         if (reporter !== null && ids?.has(reporter.id) !== false) {
           done({ reporter, reporterUrl: url, revision: answer!.revision });
@@ -140,7 +140,7 @@ function* compare(
   const majority = yield* routine.request<readonly MemberHash[] | null>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
       const found = healthyMajority(members, hashes);
-      const hasDonor = found?.some(({ witness }) => witness !== null) === true;
+      const hasDonor = found?.some(({ reporter }) => reporter !== null) === true;
       if (hasDonor || isComplete) done(hasDonor ? found : null);
     });
   });

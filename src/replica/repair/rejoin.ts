@@ -33,7 +33,7 @@ import {
 import { Marks } from "./marks.ts";
 import { snapFileMembers } from "./replace-database.ts";
 import type { Steps } from "./routine.ts";
-import { requestHash } from "./witnesses.ts";
+import { requestHash } from "./member-hashes.ts";
 
 /** Only the member list is read from the old database. */
 const CACHE_BYTES = 1024 * 1024;

@@ -64,8 +64,8 @@ export function* replaceDatabase(context: RepairContext): Steps<void> {
       const { majority } = yield* findMajority(context, contacts, ({ id }) => id === log.memberId);
       // The leader comes first, because it retains the entries that follow its snapshot.
       const donors = majority
-        .filter(({ witness }) => witness !== null)
-        .sort((a, b) => Number(b.witness!.isLeader) - Number(a.witness!.isLeader));
+        .filter(({ reporter }) => reporter !== null)
+        .sort((a, b) => Number(b.reporter!.isLeader) - Number(a.reporter!.isLeader));
       const { member: donor } = donors[Math.floor(attempt / 2) % donors.length]!;
       const fields = { "remote-peer-id": donor.id.toString(16) };
       platform.logger.log("info", "fetching a database from a healthy member", fields);

@@ -5,7 +5,7 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import type { RepairHelper, Witness } from "../../service/maintenance/hash-messages.ts";
+import type { RepairHelper, Reporter } from "../../service/maintenance/hash-messages.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
@@ -20,7 +20,7 @@ import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
 import { Marks } from "./marks.ts";
 import { Routine, type Steps } from "./routine.ts";
 import { Scrubber } from "./scrubber.ts";
-import { collectHashes, hashTimeoutMs, judge, type MemberHash, type Verdict } from "./witnesses.ts";
+import { collectHashes, hashTimeoutMs, judge, type MemberHash, type Verdict } from "./member-hashes.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
 const FIRST_CHECK_MS = 15_000;
@@ -100,7 +100,7 @@ export class SelfCheck implements RepairHelper {
     this.#checks.stop();
   }
 
-  witness(): Witness {
+  reporter(): Reporter {
     const { start, storage, group } = this.#options;
     const { memberId: id, clusterId } = start;
     const databaseBytes = storage.backend.sizeInUseBytes;
@@ -201,8 +201,8 @@ export class SelfCheck implements RepairHelper {
       });
     });
     // Without keys, etcd's hash depends on how far its compaction is.
-    const others = answers.filter(({ witness }) => witness !== null || own.hasKeys);
-    const verdict = judge(members, { ...own, member, witness: this.witness() }, others);
+    const others = answers.filter(({ reporter }) => reporter !== null || own.hasKeys);
+    const verdict = judge(members, { ...own, member, reporter: this.reporter() }, others);
     this.#comparisons.with(verdict.kind).add(1);
     if (verdict.kind === "agreed") {
       if (verdict.isConfirmed) this.#confirmed(own.hashRevision);
@@ -242,10 +242,10 @@ export class SelfCheck implements RepairHelper {
   /** Beside etcd's checks or members, operators expect the alarm unless they say otherwise. */
   #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
     const { selfRepair, corruptCheckTimeMs, featureGates } = this.#options.config;
-    if (selfRepair === "on") return majority.some(({ witness }) => witness !== null);
+    if (selfRepair === "on") return majority.some(({ reporter }) => reporter !== null);
     const { CompactHashCheck, InitialCorruptCheck } = featureGates;
     const hasEtcdChecks = corruptCheckTimeMs > 0 || CompactHashCheck || InitialCorruptCheck;
-    return !hasEtcdChecks && answers.every(({ witness }) => witness !== null);
+    return !hasEtcdChecks && answers.every(({ reporter }) => reporter !== null);
   }
 
   *#scrub(): Steps<void> {
@@ -282,5 +282,5 @@ export class SelfCheck implements RepairHelper {
 function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
   if (verdict.kind === "outvoted") return [ownId];
   if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
-  return verdict.outsiders.filter(({ witness }) => witness === null).map(({ member }) => member.id);
+  return verdict.outsiders.filter(({ reporter }) => reporter === null).map(({ member }) => member.id);
 }

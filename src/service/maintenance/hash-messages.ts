@@ -7,11 +7,11 @@ export const HASH_PATH = "/members/hashkv";
 export const SNAPSHOT_REQUEST_PATH = "/skein/snapshot";
 /** Marks a hash request of self-repair. Holds the requester's own `compareText`, or `-`. */
 export const COMPARE_FIELD = "x-skein-compare";
-/** The response field with a `Witness`. etcd never sends it. */
-export const WITNESS_FIELD = "x-skein-witness";
+/** The response field with a `Reporter`. etcd never sends it. */
+export const REPORTER_FIELD = "x-skein-reporter";
 
 /** What a member that takes part in self-repair says about itself, along with its hash. */
-export interface Witness {
+export interface Reporter {
   readonly id: bigint;
   readonly clusterId: bigint;
   /** Its database came from another member, and no comparison has confirmed it since. */
@@ -22,7 +22,7 @@ export interface Witness {
 
 /** The part of self-repair that other members reach through the peer port. */
 export interface RepairHelper {
-  witness(): Witness;
+  reporter(): Reporter;
   /** A peer claims to have this member's hash at `revision`. */
   agreed(revision: number): void;
   /** A peer claims to have another hash. This member then makes its own comparison. */
@@ -36,14 +36,14 @@ export function compareText(of: Pick<HashAnswer, "hash" | "compactRevision">): s
   return `${of.compactRevision}/${of.hash}`;
 }
 
-/** The value of WITNESS_FIELD, such as `8e9e05c52164694d cdf818194e3a8c32 copy leader 20480`. */
-export function witnessText({ id, clusterId, isCopy, isLeader, databaseBytes }: Witness): string {
+/** The value of REPORTER_FIELD, such as `8e9e05c52164694d cdf818194e3a8c32 copy leader 20480`. */
+export function reporterText({ id, clusterId, isCopy, isLeader, databaseBytes }: Reporter): string {
   const roles = `${isCopy ? "copy" : "original"} ${isLeader ? "leader" : "follower"}`;
   return `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes}`;
 }
 
-/** Parses `witnessText`; null if the field is absent or malformed. */
-export function readWitness(text = ""): Witness | null {
+/** Parses `reporterText`; null if the field is absent or malformed. */
+export function readReporter(text = ""): Reporter | null {
   const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13})/u.exec(text);
   if (match === null) return null;
   const [, id, clusterId, origin, role, bytes] = match;

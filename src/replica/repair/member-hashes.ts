@@ -9,9 +9,9 @@ import {
   HASH_PATH,
   type HashAnswer,
   readHashAnswer,
-  readWitness,
-  type Witness,
-  WITNESS_FIELD,
+  readReporter,
+  type Reporter,
+  REPORTER_FIELD,
 } from "../../service/maintenance/hash-messages.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
@@ -26,7 +26,7 @@ const ANSWER_BYTES_MAX = 4096;
 export interface MemberHash extends Pick<HashAnswer, "hash" | "compactRevision"> {
   readonly member: ClusterMember;
   /** Null for etcd, and for a member with `--self-repair=false`. */
-  readonly witness: Witness | null;
+  readonly reporter: Reporter | null;
 }
 
 /** What to ask the members. */
@@ -50,13 +50,13 @@ export function requestHash(
   platform: Platform,
   urls: readonly string[],
   { clusterId, revision, own, timeoutMs }: HashQuery,
-  done: (answer: (HashAnswer & { readonly witness: Witness | null }) | null) => void,
+  done: (answer: (HashAnswer & { readonly reporter: Reporter | null }) | null) => void,
 ): void {
   const fields: HeadField[] = [[COMPARE_FIELD, own === undefined ? "-" : compareText(own)]];
   if (clusterId !== null) fields.push(["X-Etcd-Cluster-ID", clusterId.toString(16)]);
   const read = ({ status, fields: answered, body }: PeerResponse): Parameters<typeof done>[0] => {
     const answer = status === 200 ? readHashAnswer(body) : null;
-    return answer && { ...answer, witness: readWitness(answered.get(WITNESS_FIELD)) };
+    return answer && { ...answer, reporter: readReporter(answered.get(REPORTER_FIELD)) };
   };
   const body = encodePeerHashRequest(revision);
   const limits = { timeoutMs, responseBytesMax: ANSWER_BYTES_MAX };
@@ -76,7 +76,7 @@ export function collectHashes(
   for (const member of members) {
     requestHash(platform, member.peerUrls, query, (answer) => {
       // Another member may be listening at this URL.
-      if (answer !== null && (answer.witness?.id ?? member.id) === member.id) {
+      if (answer !== null && (answer.reporter?.id ?? member.id) === member.id) {
         hashes.push({ ...answer, member });
       }
       pending -= 1;
@@ -99,8 +99,8 @@ export function healthyMajority(
   members: readonly ClusterMember[],
   hashes: readonly MemberHash[],
 ): readonly MemberHash[] | null {
-  const counts = ({ member, witness }: MemberHash): boolean =>
-    !member.isLearner && witness?.isCopy !== true;
+  const counts = ({ member, reporter }: MemberHash): boolean =>
+    !member.isLearner && reporter?.isCopy !== true;
   const groups = [...Map.groupBy(hashes, compareText).values()];
   return groups.find((group) => group.filter(counts).length >= quorumOf(members)) ?? null;
 }
