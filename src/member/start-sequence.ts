@@ -1,15 +1,22 @@
 // What a member does between binding its listeners and serving clients, and after a fatal fault.
 // It runs on callbacks, so the simulator runs this same code in virtual time.
 
+import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import { fetchCluster, needsLookup } from "../replica/bootstrap/first-cluster.ts";
+import { checkRestoredStart } from "../replica/bootstrap/first-start.ts";
 import { joinCluster } from "../replica/bootstrap/join.ts";
 import { publish } from "../replica/bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
-import { joinedBefore, pendingDamage, reasonOf } from "../replica/repair/damage.ts";
+import {
+  noteWalPlace,
+  pendingDamage,
+  reasonOf,
+  unlessMisplaced,
+} from "../replica/repair/damage.ts";
 import { Repairs } from "../replica/repair/repair.ts";
 import { Routine, type Steps } from "../replica/repair/routine.ts";
 import {
@@ -90,6 +97,7 @@ export class StartSequence {
     yield* this.#repairs.cure(config, pendingDamage(platform.disk, config));
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
+    noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
     if (!config.forceNewCluster) yield* this.#checkReplica();
     host.run();
@@ -115,7 +123,7 @@ export class StartSequence {
     const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
       joinCluster(scoped, config, done);
     });
-    yield* this.#repairs.cure(config, refusal ?? joinedBefore(platform.disk, config));
+    yield* this.#repairs.cure(config, refusal);
     return config;
   }
 
@@ -129,7 +137,7 @@ export class StartSequence {
   }
 
   *#openReplica(config: MemberConfig): Steps<void> {
-    const { host } = this.#options;
+    const { platform, host } = this.#options;
     const error = yield* this.#routine.wait<Error | null>((done) => host.open(config, done));
     // Opening cannot be interrupted, so an abort takes effect only now.
     this.#routine.throwIfStopped();
@@ -137,18 +145,26 @@ export class StartSequence {
       // An interrupted first start left an empty WAL, so discovery was skipped but is needed.
       yield* this.#openReplica(yield* this.#lookUp(config));
     } else if (error !== null) {
-      yield* this.#repairs.cure(config, error);
+      yield* this.#repairs.cure(config, unlessMisplaced(platform.disk, config, error));
       yield* this.#openReplica(config);
     }
   }
 
   /**
-   * Checks the number of learners, and compares this member's keys with the others' before it
-   * serves (etcd's gate InitialCorruptCheck).
+   * Checks the number of learners, and that a restored member does not meet its old cluster. With
+   * etcd's gate InitialCorruptCheck, it compares this member's keys with the others'.
    */
   *#checkReplica(): Steps<void> {
     const { config, host } = this.#options;
-    const refusal = learnersError(host.replica.membership.list(), config.maxLearners);
+    const { start, membership } = host.replica;
+    const members = membership.list();
+    let refusal = learnersError(members, config.maxLearners);
+    // A restore ends the log with a snapshot. The first leader raises the term.
+    if (start.snapshotTerm === BOOTSTRAP_TERM && start.hardState.term === BOOTSTRAP_TERM) {
+      refusal ??= yield* this.#routine.request<StartError | null>((scoped, done) => {
+        checkRestoredStart(scoped, { ...start, members }, done);
+      });
+    }
     if (refusal !== null) throw refusal;
     if (!config.featureGates.InitialCorruptCheck) return;
     const error = yield* this.#routine.request<StartError | null>((scoped, done) => {

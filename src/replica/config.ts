@@ -183,6 +183,8 @@ export interface MemberConfig {
   readonly compactHashCheckTimeMs: number;
   /** `auto` leaves differing hashes to the alarm beside etcd's checks or members; `on` does not. */
   readonly selfRepair: "auto" | "on" | "off";
+  /** If the data is missing, replaces this member's id in its running cluster. */
+  readonly rejoin: boolean;
   /** The pause between two rounds of comparing hashes and verifying files. */
   readonly selfRepairIntervalMs: number;
   /** Acknowledges writes that a power loss can take back. For tests only. */
@@ -352,6 +354,7 @@ const DEFAULT_BEHAVIOUR = {
   corruptCheckTimeMs: 0,
   compactHashCheckTimeMs: 60_000,
   selfRepair: "auto",
+  rejoin: false,
   selfRepairIntervalMs: 300_000,
   unsafeNoFsync: false,
   maxTxnOps: 128,

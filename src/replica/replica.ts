@@ -6,6 +6,7 @@ import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
 import { CommittedLog } from "../consensus/group/committed-log.ts";
 import { Group } from "../consensus/group/group.ts";
+import type { TermHistory } from "../consensus/group/term-history.ts";
 import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
@@ -30,6 +31,7 @@ import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
 import { commitMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics } from "./metrics/request-metrics.ts";
+import { openHistory } from "./storage/history-file.ts";
 import { ReplicaStorage } from "./storage/replica-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
 import {
@@ -132,6 +134,8 @@ export class Replica {
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
+  readonly history: TermHistory;
+  readonly forks: Peers["forks"];
   readonly lateHeartbeats: LateHeartbeats;
   readonly federation: FederationSlot;
   /** Null if self-repair is off. */
@@ -167,11 +171,13 @@ export class Replica {
       onCompacted: () => this.service.compactionFinished(),
     });
     this.store = this.storage.store;
+    this.history = openHistory(platform.disk, config.dataDir, this);
     this.authStore = new AuthStore(this.storage.backend);
     this.#authorizer = new Authorizer(this.authStore, lessor, this.store);
     this.federation = new FederationSlot(() => options.newFederation(this, options));
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(transport);
+    this.forks = this.#peers.forks;
     this.service = this.#newService(options);
     this.group = this.#newGroup();
     const parts = { ...options, replica: this, onFatal: this.#stopFor };
@@ -305,6 +311,7 @@ export class Replica {
   #newTransfer(): SnapshotTransfer {
     return new SnapshotTransfer({
       platform: this.#platform,
+      dataDir: this.#config.dataDir,
       storage: this.storage,
       membership: this.membership,
       group: () => this.group,
@@ -330,6 +337,8 @@ export class Replica {
       config: this.#config,
       start: this.start,
       membership: this.membership,
+      alarms: this.alarms,
+      history: this.history,
       lessor: this.lessor,
       group: () => this.group,
       service: () => this.service,
@@ -390,6 +399,7 @@ export class Replica {
       id: this.start.memberId,
       start: this.storage.logStart(),
       log: this.storage.wal,
+      history: this.history,
       stateMachine: this.#newApplier(),
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),

@@ -23,6 +23,28 @@ export class DamageError extends StartError {
   }
 }
 
+/**
+ * A member that has run before does not find its data. A wrong flag or a volume that is not mounted
+ * looks the same as a lost disk, so only `--rejoin` allows a repair.
+ */
+export class MissingDataError extends StartError {
+  constructor(message: string) {
+    super(
+      message,
+      "Give it the data directory that it had: check --data-dir, --wal-dir and the volume. If " +
+        "its data is lost and the other members are a healthy majority, start it once with " +
+        "--rejoin. Or remove the member from the cluster, add it again, and start it with " +
+        "--initial-cluster-state existing.",
+    );
+  }
+}
+
+/** The remedy for intact data that is older than what the other members know of this member. */
+export const OLDER_DATA_REMEDY =
+  "Check --data-dir. To take the whole cluster back to a snapshot or a copy, stop and restore all " +
+  "members before you start any. To give this member the cluster's data instead, move its data " +
+  "directory aside, and start it once with --rejoin.";
+
 /** A running member has found a damaged WAL segment. A start shows whether it is needed. */
 export class RecheckError extends StartError {
   constructor(message: string) {
@@ -43,7 +65,7 @@ export class OtherLayoutError extends StartError {
   readonly layout: string;
 
   constructor(layout: string) {
-    super("the cluster has other shards", "Start with an empty data directory, without --shards.");
+    super("the cluster has other shards", "Start with a new data directory, without --shards.");
     this.layout = layout;
   }
 }
@@ -53,7 +75,7 @@ export class RemovedError extends StartError {
   constructor() {
     super(
       "this member has been permanently removed from the cluster",
-      "Remove its data directory; to let it take part again, add it as a new member.",
+      "To let it take part again, move its data directory aside, and add it as a new member.",
     );
   }
 }

@@ -169,11 +169,11 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
     for (const path of [key, other]) fs.writeFileSync(path, newKey());
     const urls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
     let repairs = 0;
-    const start = (at: number, file = key) =>
+    const start = (at: number, file = key, rejoin = false) =>
       startMember({
         ...{ name: `m${at}`, dataDir: `${dir}/m${at}`, listenPeerUrls: [urls[at]] },
         initialCluster: Object.fromEntries(urls.map((url, each) => [`m${each}`, url])),
-        flags: { "encryption-key-file": file, "self-repair-interval": "100ms" },
+        flags: { "encryption-key-file": file, "self-repair-interval": "100ms", rejoin },
         onLog: ({ message }) => void (repairs += Number(message.startsWith("repaired this"))),
         signal: t.signal,
       });
@@ -202,7 +202,7 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
       for (const [round, paths] of losses.entries()) {
         for (const path of paths) fs.rmSync(path, { recursive: true });
         await needsItsKey();
-        members[0] = await start(0);
+        members[0] = await start(0, key, paths.length > 1);
         await isRepaired(round + 1);
       }
     } finally {

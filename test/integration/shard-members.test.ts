@@ -81,6 +81,12 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   assert.ok(existsSync(`${shards}/damaged/db`));
   await allHoldAll(3);
 
+  await members[2]!.close();
+  rmSync(path.join(dir, "m2"), { recursive: true });
+  await assert.rejects(start(2), /has already been bootstrapped/u);
+  await start(2, { rejoin: true });
+  await allHoldAll(3);
+
   await prints(/removed|not found/u, "member", "remove", idOf(2));
   await prints(/run skeinctl shard drain first/u, "member", "remove", idOf(1));
   await prints(/only 1\n[^]*Member m1 is drained/u, "shard", "drain", "m1");

@@ -2,6 +2,7 @@ import type { Clock } from "../../platform/clock.ts";
 import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
 import type { StateMachine } from "../state-machine.ts";
+import type { TermHistory } from "./term-history.ts";
 
 /** Retry interval while the state machine is blocked, in ms. */
 const BLOCKED_RETRY_MS = 1;
@@ -14,6 +15,7 @@ export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
+  readonly history?: TermHistory | undefined;
   /** The last entry that the state has at the start. */
   readonly applied: { readonly index: number; readonly term: number };
   /** Called from the scheduler when apply can continue. */
@@ -102,6 +104,7 @@ export class ApplyQueue implements Task {
   #applySlice({ entries, responses }: Message): boolean {
     const count = this.#options.stateMachine.apply(entries, this.#done);
     if (count === 0) return false;
+    for (let at = 0; at < count; at += 1) this.#options.history?.add(entries[this.#done + at]!);
     this.#done += count;
     const { index, term } = entries[this.#done - 1]!;
     this.index = index;

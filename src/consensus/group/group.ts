@@ -85,6 +85,7 @@ export class Group {
       scheduler,
       clock,
       stateMachine,
+      history: options.history,
       applied: start.applied,
       onMore: () => this.#run(),
     });

@@ -5,12 +5,15 @@ import type { RaftLogger } from "../../raft/logger.ts";
 import type { Message } from "../../raft/message.ts";
 import type { LogStorage, StateMachine } from "../state-machine.ts";
 import type { LogStart } from "./recent-log.ts";
+import type { TermHistory } from "./term-history.ts";
 
 export interface GroupOptions extends Resources {
   readonly id: bigint;
   readonly start: LogStart;
   readonly log: LogStorage;
   readonly stateMachine: StateMachine;
+  /** Gets each applied entry. */
+  readonly history?: TermHistory;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: RaftLogger;

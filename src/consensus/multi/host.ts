@@ -8,6 +8,7 @@ import { NONE } from "../../raft/types.ts";
 import { type Context, Tags } from "./context.ts";
 import { damaged, Directory } from "./files.ts";
 import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
+import { Incarnations, UNKNOWN } from "./incarnations.ts";
 import { Links } from "./links.ts";
 import { firstMembership, hasRemoved, type Membership, replicaOn } from "./membership.ts";
 import { Kind, type Notice, type Packet, reversed, type Route } from "./packets.ts";
@@ -107,6 +108,14 @@ export class Host implements ReplicaEvents {
     this.#sender.add(replica, to);
   }
 
+  onStateLost(proof: string): void {
+    const { id, dir } = this.context;
+    const remedy =
+      "Give it the directory that it had. If that is lost, start a node with a new id, and move " +
+      "this node's replicas to it.";
+    this.#fail(new Error(`node ${id} lacks its earlier state in ${dir.path}: ${proof}. ${remedy}`));
+  }
+
   stop(done: () => void): void {
     const { clock, scheduler, links, log, dir } = this.context;
     if (this.#stopWaiters === null) clock.defer(done);
@@ -133,9 +142,12 @@ export class Host implements ReplicaEvents {
     const { clock, random, logger = SILENT } = platform;
     const log = new SharedLog(dir, clock, tuning.segmentBytes);
     const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
+    const incarnations = new Incarnations(dir, id, random);
     const links = new Links({
       ...{ id, clock, random, logger, transport },
       electionTicks: tuning.electionTicks,
+      incarnations,
+      admits: (node, theirs, ours) => this.#admits(incarnations, node, theirs, ours),
       onPacket: (node, packet) => this.#receive(node, packet),
       onChange: (node, isUp) => {
         if (node === id) return;
@@ -182,19 +194,35 @@ export class Host implements ReplicaEvents {
     const replica = new Replica({ context: this.context, events: this, log, machine, storedIndex });
     this.replicas.set(log.group, replica);
     this.context.usage.replicas = this.replicas.size;
+    this.#peers = null;
     replica.schedule();
     return replica;
   }
 
-  readonly #tick = (): void => {
-    const { clock, tuning, links, id } = this.context;
-    this.#timer = clock.startTimer(tuning.tickMs, this.#tick);
+  #currentPeers(): ReadonlySet<bigint> {
     if (this.#peers === null) {
       const replicas = [...this.replicas.values()];
       this.#peers = new Set(replicas.flatMap(({ membership }) => [...membership.nodes.values()]));
-      this.#peers.delete(id);
+      this.#peers.delete(this.context.id);
     }
-    links.tick(this.#peers);
+    return this.#peers;
+  }
+
+  /** Ignores a node that has another directory than before. Our frames then make it stop. */
+  #admits(known: Incarnations, node: bigint, theirs: number, ours: number): boolean {
+    if (known.of(node) !== UNKNOWN && known.of(node) !== theirs) return false;
+    if (ours !== UNKNOWN && ours !== known.of(this.context.id)) {
+      this.onStateLost(`node ${node} knows it with another directory`);
+    } else if (known.of(node) !== theirs && this.#currentPeers().has(node)) {
+      this.context.dir.attempt(() => known.remember(node, theirs));
+    }
+    return !this.isStopped;
+  }
+
+  readonly #tick = (): void => {
+    const { clock, tuning, links } = this.context;
+    this.#timer = clock.startTimer(tuning.tickMs, this.#tick);
+    links.tick(this.#currentPeers());
     for (const replica of this.replicas.values()) replica.tick();
     this.#sender.tick();
     this.#receiver.tick();

@@ -1,18 +1,20 @@
 // One link to each other node. It merges the packets of all groups into one frame for each
 // event-loop iteration, and detects failures on behalf of the groups that sleep.
 //
-// A frame: version, sender, receiver, session, serial number, packets. A frame without packets is
-// a ping. The session is random, so a restart of the sender looks like a lost frame.
+// A frame: version, sender, receiver, session, serial number, the incarnations of sender and receiver
+// as the sender knows them, packets. A frame without packets is a ping, which omits the incarnations
+// while the link is up. The session is random, so a restart of the sender looks like a lost frame.
 
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Random } from "../../platform/random.ts";
 import { FormatError, Reader, writeNodeId, written } from "./encoding.ts";
+import type { Incarnations } from "./incarnations.ts";
 import { type Body, type Packet, readPacket, type Route, writePacket } from "./packets.ts";
 import type { Transport } from "./types.ts";
 
-const WIRE_VERSION = 1;
+const WIRE_VERSION = 2;
 /** A frame of this size is sent at once, so that the link's buffer stays small. */
 const FRAME_BYTES = 256 * 1024;
 /** Pings in one election timeout. A node counts as down when all of them are missing. */
@@ -27,9 +29,20 @@ export interface LinksOptions {
   readonly logger: Logger;
   readonly transport: Transport;
   readonly electionTicks: number;
+  readonly incarnations: Incarnations;
+  /** Whether to handle a frame of `node`, which names its own incarnation and this node's. */
+  readonly admits: (node: bigint, theirs: number, ours: number) => boolean;
   readonly onPacket: (node: bigint, packet: Packet) => void;
   /** The node went down, or it is up and something that it sent may have been missed. */
   readonly onChange: (node: bigint, isUp: boolean) => void;
+}
+
+interface Frame {
+  readonly node: bigint;
+  readonly incarnations: readonly [theirs: number, ours: number] | null;
+  readonly session: number;
+  readonly serial: number;
+  readonly packets: readonly Packet[];
 }
 
 class Link {
@@ -37,7 +50,11 @@ class Link {
   readonly session: number;
   serial = 0;
   ticksSinceSend = Infinity;
+  /** Whether the frame in `out` has the incarnations. */
+  hasIncarnations = false;
   isUp = false;
+  /** The node's frames are ignored, so the link goes down. */
+  isRefused = false;
   silentTicks = 0;
   theirSession = -1;
   theirSerial = 0;
@@ -68,6 +85,7 @@ export class Links {
     if (this.#isClosed) return;
     const link = this.#linkTo(node);
     this.#beginFrame(node, link);
+    this.#addIncarnations(node, link);
     writePacket(link.out, route, body);
     if (link.out.length >= FRAME_BYTES) this.#sendFrame(node, link);
   }
@@ -98,8 +116,10 @@ export class Links {
     if (this.#isClosed) return;
     const parsed = this.#parse(frame);
     if (parsed === null) return;
-    const { node, session, serial, packets } = parsed;
+    const { node, incarnations, session, serial, packets } = parsed;
     const link = this.#linkTo(node);
+    if (incarnations !== null) link.isRefused = !this.#options.admits(node, ...incarnations);
+    if (link.isRefused) return;
     const isNext = link.isUp && session === link.theirSession && serial === link.theirSerial + 1;
     link.isUp = true;
     link.silentTicks = 0;
@@ -116,9 +136,7 @@ export class Links {
     this.#options.transport.close();
   }
 
-  #parse(
-    frame: Uint8Array,
-  ): { node: bigint; session: number; serial: number; packets: Packet[] } | null {
+  #parse(frame: Uint8Array): Frame | null {
     const input = new Reader(frame);
     try {
       if (input.number() !== WIRE_VERSION) throw new FormatError("unknown version");
@@ -126,9 +144,10 @@ export class Links {
       const to = input.nodeId();
       if (to !== this.#options.id) throw new FormatError(`node ${node} takes this for node ${to}`);
       const [session, serial] = [input.number(), input.number()];
+      const incarnations = input.isDone ? null : ([input.number(), input.number()] as const);
       const packets: Packet[] = [];
       while (!input.isDone) packets.push(readPacket(input));
-      return { node, session, serial, packets };
+      return { node, incarnations, session, serial, packets };
     } catch (error) {
       if (!(error instanceof FormatError)) throw error;
       const level = this.#hasWarned ? "debug" : "warn";
@@ -157,13 +176,23 @@ export class Links {
     this.#options.clock.defer(this.#flush);
   }
 
+  #addIncarnations(node: bigint, link: Link): void {
+    if (link.hasIncarnations) return;
+    const { incarnations, id } = this.#options;
+    link.hasIncarnations = true;
+    link.out.varint(incarnations.of(id));
+    link.out.varint(incarnations.of(node));
+  }
+
   readonly #flush = (): void => {
     this.#isFlushScheduled = false;
     for (const [node, link] of this.#links) if (link.out.length > 0) this.#sendFrame(node, link);
   };
 
   #sendFrame(node: bigint, link: Link): void {
+    if (!link.isUp) this.#addIncarnations(node, link);
     const frame = written(link.out);
+    link.hasIncarnations = false;
     link.out.reset();
     link.ticksSinceSend = 0;
     if (node !== this.#options.id) this.#options.transport.send(node, frame);

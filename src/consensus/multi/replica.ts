@@ -28,6 +28,8 @@ export interface ReplicaEvents {
   onChange(replica: Replica): void;
   onRemoved(replica: Replica, membership: Membership): void;
   onSnapshotNeeded(replica: Replica, to: bigint): void;
+  /** This node has less state than a peer remembers of it, and must stop. */
+  onStateLost(proof: string): void;
 }
 
 export interface ReplicaOptions {
@@ -351,8 +353,10 @@ export class Replica implements Task {
       case MessageType.app:
         return entries.length === 0 || !this.#isLogFull();
       case MessageType.heartbeat:
-        // Otherwise this node has lost entries that it acknowledged, and must not take part.
-        return commit <= this.node.core.log.lastIndex();
+        // A heartbeat commits only entries that this replica has acknowledged.
+        if (commit <= this.node.core.log.lastIndex()) return true;
+        this.#events.onStateLost(`it has acknowledged entry ${commit} of group ${this.group}`);
+        return false;
       case MessageType.readIndex:
         // Forwarding it again would change its sender. The sender repeats it.
         return this.isLeader;

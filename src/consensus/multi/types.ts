@@ -108,7 +108,7 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
   readonly onChange?: (group: number) => void;
   /** Receives what another node passed to `send`. `message` may be kept. */
   readonly onMessage?: (from: bigint, message: Uint8Array) => void;
-  /** The disk has failed, and the node has stopped. By default the error is thrown. */
+  /** The node has stopped: its disk has failed, or it has lost state. By default, this throws. */
   readonly onFailure?: (error: Error) => void;
 }
 

@@ -9,6 +9,8 @@ export interface Identity {
   readonly serverVersion: string;
   /** The advertised peer URLs. */
   readonly peerUrls: readonly string[];
+  /** The terms of its committed log. Its text goes into HISTORY_FIELD. */
+  readonly history?: { toString(): string };
 }
 
 /** The oldest version that this member accepts; etcd sends this value, whatever its own version. */
@@ -16,6 +18,9 @@ const OLDEST_CLUSTER_VERSION = "3.0.0";
 
 /** Announces the features that this binary supports. etcd ignores the field and never sends it. */
 export const CAPABILITIES_FIELD: HeadField = ["X-Skein-Capabilities", CAPABILITIES.join(",")];
+
+/** In Raft requests: the `TermHistory` of the sender. etcd ignores the field and never sends it. */
+export const HISTORY_FIELD = "x-skein-history";
 
 /** In the response to `/members` of a sharded cluster: its layout. */
 export const LAYOUT_FIELD = "x-skein-shards";
@@ -41,6 +46,7 @@ export function identityFields(identity: Identity): HeadField[] {
     ["X-Etcd-Cluster-ID", identity.clusterId.toString(16)],
     ["X-PeerURLs", identity.peerUrls.join(",")],
     CAPABILITIES_FIELD,
+    [HISTORY_FIELD, String(identity.history ?? "")],
   ];
 }
 

@@ -1,4 +1,4 @@
-import { CAPABILITIES_FIELD, type Identity, isCompatible } from "./identity.ts";
+import { CAPABILITIES_FIELD, HISTORY_FIELD, type Identity, isCompatible } from "./identity.ts";
 import { decodeMessage } from "./message-codec.ts";
 import type { Traffic } from "./peer-metrics.ts";
 import { StreamKind } from "./stream-dialer.ts";
@@ -25,6 +25,7 @@ import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 const POST_BYTES_MAX = 64 * 1024 * 1024;
 const STREAM_PATH = "/raft/stream/";
 const SNAPSHOT_PATH = "/raft/snapshot";
+const FORKED = "history mismatch";
 
 export interface RaftRoutesOptions {
   readonly transport: Transport;
@@ -144,7 +145,7 @@ export class RaftRoutes {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
         exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
-        onSnapshot(result);
+        onSnapshot({ ...result, history: historyOf(exchange.request) });
       } else {
         // If that fails, the next start removes it.
         disk.submit([{ op: "unlink", path: result.path }], () => {});
@@ -216,6 +217,10 @@ export class RaftRoutes {
       this.#refuse(exchange, 412, "cannot process message to mismatch member");
       return false;
     }
+    if (!this.#transport.admits(caller ?? message.from, historyOf(exchange.request))) {
+      this.#refuse(exchange, 412, FORKED);
+      return false;
+    }
     return true;
   }
 
@@ -229,6 +234,8 @@ export class RaftRoutes {
       this.#refuse(exchange, 410, "removed member");
     } else if (exchange.request.headers.get("x-raft-to") !== this.#identity.memberId.toString(16)) {
       this.#refuse(exchange, 412, "to field mismatch");
+    } else if (!this.#transport.admits(from, historyOf(exchange.request))) {
+      this.#refuse(exchange, 412, FORKED);
     } else if (!this.#transport.attach(from, kind, () => this.#open(exchange, from, connection))) {
       this.#learnRemote(exchange.request, callerOf(exchange.request));
       this.#refuse(exchange, 404, "error sender not found");
@@ -264,6 +271,10 @@ function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
 
 function callerOf({ headers }: HttpRequest): bigint | null {
   return hexId(headers.get("x-server-from") ?? "");
+}
+
+function historyOf({ headers }: HttpRequest): string {
+  return headers.get(HISTORY_FIELD) ?? "";
 }
 
 function hexId(text: string): bigint | null {

@@ -43,6 +43,8 @@ export interface ReceivedSnapshot {
    * removes leftovers.
    */
   readonly path: string;
+  /** The sender's HISTORY_FIELD, which becomes the history of a member that installs the snapshot. */
+  readonly history?: string | undefined;
 }
 
 export interface SnapshotReceiverOptions {

@@ -34,6 +34,8 @@ export interface TransportGroup {
   readonly writeTimeoutMs?: number;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
   readonly features?: () => readonly string[];
+  /** Whether to serve peer `id`, which has sent this HISTORY_FIELD. Default: always. */
+  readonly admits?: (id: bigint, history: string) => boolean;
   /** A message for this member. */
   readonly onMessage: (message: Message) => void;
   /** A message to member `id` was lost. */
@@ -117,6 +119,11 @@ export class Transport {
   receive(message: Message): void {
     if (this.#group === null || !isWellFormed(message)) return;
     if (message.to === this.identity.memberId) this.#group.onMessage(message);
+  }
+
+  /** See `TransportGroup.admits`. */
+  admits(id: bigint, history: string): boolean {
+    return this.#group?.admits?.(id, history) ?? true;
   }
 
   /** The receive metrics of `id`; undefined unless it is a member. */

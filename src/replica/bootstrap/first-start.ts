@@ -1,66 +1,111 @@
+// A member whose files say that it has never run asks its peers whether that is true. If it has run,
+// it has forgotten votes and acknowledgements on which the peers rely.
+
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../config.ts";
-import { DamageError, OtherLayoutError, type StartError } from "../start-error.ts";
+import { replacesVoter } from "../repair/replacement-id.ts";
+import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../start-error.ts";
+import type { Joining } from "./joining.ts";
 import { tryUrls } from "./try-urls.ts";
 import { readMemberList } from "./member-list.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
 const RESPONSE_TIMEOUT_MS = 1000;
 
-/**
- * Checks with the peers that a member without a WAL has not run before. Such a member would have
- * forgotten its votes and acknowledgements, on which the peers rely. `done` gets null if the member
- * may bootstrap.
- */
+type PeerPlatform = Pick<Platform, "clock" | "network">;
+type Done = (error: StartError | null) => void;
+
+/** A peer's answer to `/members`. */
+export interface ReportedCluster extends Omit<Joining, "memberId"> {
+  /** See `ShardRules.layout`; empty without shards. */
+  readonly layout: string;
+}
+
+/** Parses the answer to `/members`; null if it is malformed. */
+export function readCluster({ fields, body }: PeerResponse): ReportedCluster | null {
+  const id = fields.get("x-etcd-cluster-id") ?? "";
+  const members = readMemberList(new TextDecoder().decode(body));
+  if (members === null || !/^[0-9a-f]{1,16}$/u.test(id)) return null;
+  return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
+}
+
+/** For `--initial-cluster-state new`. `done` gets null if the member may bootstrap. */
 export function checkFirstStart(
-  platform: Pick<Platform, "clock" | "network" | "crypto">,
-  { name, initialCluster, initialClusterToken, shardLayout }: MemberConfig,
-  done: (error: StartError | null) => void,
+  platform: PeerPlatform & Pick<Platform, "crypto">,
+  { name, initialCluster, initialClusterToken }: MemberConfig,
+  done: Done,
 ): void {
   const own = initialCluster.find((each) => each.name === name);
-  const others = initialCluster.filter((each) => each !== own);
-  const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
-  if (own === undefined || urls.length === 0) {
-    done(null);
-    return;
-  }
-  const request = {
-    urls,
-    method: "GET",
-    path: "/members",
-    timeoutMs: RESPONSE_TIMEOUT_MS,
-  } as const;
-  const idOf = (peerUrls: readonly string[]): bigint =>
+  if (own === undefined) return done(null);
+  const idOf = ({ peerUrls }: typeof own): bigint =>
     memberId(platform.crypto, peerUrls, initialClusterToken);
-  const ids = initialCluster.map(({ peerUrls }) => idOf(peerUrls));
-  const read = ({ fields, body }: PeerResponse) => {
-    const members = readMemberList(new TextDecoder().decode(body));
-    const isOurs = fields.get("x-etcd-cluster-id") === clusterId(platform.crypto, ids).toString(16);
-    return members && { members, isOurs, layout: fields.get(LAYOUT_FIELD) ?? "" };
-  };
-  tryUrls(platform, request, read, (reported) => {
-    // A member that has rejoined since the bootstrap has another id, at the same URLs.
-    const known = reported?.members.find(
-      ({ id, peerUrls }) =>
-        id === idOf(own.peerUrls) || (reported.isOurs && peerUrls.join() === own.peerUrls.join()),
-    );
-    // A member that has run before has published its client URLs.
-    const hasRun = known !== undefined && known.clientUrls.length > 0;
-    if (!hasRun) done(null);
-    // A repair needs the layout, which was lost with the directory.
-    else if (reported!.layout !== shardLayout) done(new OtherLayoutError(reported!.layout));
-    else done(alreadyBootstrapped(known.id));
+  const id = idOf(own);
+  const ids = { memberId: id, clusterId: clusterId(platform.crypto, initialCluster.map(idOf)) };
+  // A member that was added after the bootstrap has another id than its flags give.
+  const isOwn = (member: ClusterMember): boolean =>
+    member.peerUrls.some((url) => own.peerUrls.includes(url));
+  const remembers = (cluster: ReportedCluster): boolean =>
+    remembersFirstMember(cluster, ids) || cluster.members.filter(isOwn).some(hasRun);
+  const others = initialCluster.filter((each) => each !== own);
+  askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
+}
+
+/** For `--initial-cluster-state existing`. `done` gets null if the member may take its id. */
+export function checkFirstJoin(platform: PeerPlatform, joining: Joining, done: Done): void {
+  const { memberId: id } = joining;
+  const remembers = ({ members }: Pick<Joining, "members">): boolean =>
+    members.some((member) => member.id === id && hasRun(member));
+  if (remembers(joining)) return done(alreadyBootstrapped(id));
+  const others = joining.members.filter((member) => member.id !== id);
+  askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
+}
+
+/** For the first start after a restore. `done` gets null unless the old cluster still runs. */
+export function checkRestoredStart(platform: PeerPlatform, restored: Joining, done: Done): void {
+  const others = restored.members.filter(({ id }) => id !== restored.memberId);
+  const remembers = (cluster: ReportedCluster): boolean => remembersFirstMember(cluster, restored);
+  const message =
+    `member ${restored.memberId.toString(16)} was restored from a snapshot, ` +
+    "but other members still run the cluster that it belonged to";
+  askAll(platform, others, remembers, (isKnown) => {
+    done(isKnown ? new StartError(message, OLDER_DATA_REMEDY) : null);
   });
 }
 
+/** A member publishes its client URLs at each start. Only a member itself replaces its id. */
+function hasRun({ id, clientUrls }: ClusterMember): boolean {
+  return clientUrls.length > 0 || replacesVoter(id);
+}
+
+/** Whether one of a cluster's first members has run in it, or has been removed from it. */
+function remembersFirstMember(cluster: ReportedCluster, ids: Omit<Joining, "members">): boolean {
+  const listed = cluster.members.find(({ id }) => id === ids.memberId);
+  if (listed !== undefined) return hasRun(listed);
+  return cluster.clusterId === ids.clusterId && cluster.members.some(hasRun);
+}
+
+/** Asks every peer, because the first to answer may have lost its data too. */
+function askAll(
+  platform: PeerPlatform,
+  peers: readonly { readonly peerUrls: readonly string[] }[],
+  remembers: (cluster: ReportedCluster) => boolean,
+  done: (isKnown: boolean) => void,
+): void {
+  const answers: boolean[] = [];
+  const request = { method: "GET", path: "/members", timeoutMs: RESPONSE_TIMEOUT_MS } as const;
+  if (peers.length === 0) done(false);
+  for (const { peerUrls: urls } of peers) {
+    tryUrls(platform, { ...request, urls }, readCluster, (cluster) => {
+      answers.push(cluster !== null && remembers(cluster));
+      if (answers.length === peers.length) done(answers.includes(true));
+    });
+  }
+}
+
 function alreadyBootstrapped(id: bigint): StartError {
-  return new DamageError(
-    "log",
-    `member ${id.toString(16)} has already been bootstrapped`,
-    "Give it the data directory that it had. If that is lost, remove the member from the " +
-      "cluster, add it again, and start it with --initial-cluster-state existing.",
-  );
+  return new MissingDataError(`member ${id.toString(16)} has already been bootstrapped`);
 }

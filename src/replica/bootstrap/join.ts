@@ -1,5 +1,4 @@
 import type { ClusterMember } from "../../state/membership/membership.ts";
-import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import {
@@ -9,11 +8,15 @@ import {
   type Version,
 } from "../../storage/schema/version.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
-import { learnersError, OtherLayoutError, StartError } from "../start-error.ts";
+import { learnersError, MissingDataError, OtherLayoutError, StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
-import { checkFirstStart } from "./first-start.ts";
+import {
+  checkFirstJoin,
+  checkFirstStart,
+  readCluster,
+  type ReportedCluster,
+} from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
-import { readMemberList } from "./member-list.ts";
 import {
   type DnsPlatform,
   asWritten,
@@ -29,9 +32,9 @@ const VERSION_MS = 3000;
 type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
 
 /**
- * Prepares a start without a WAL. With `--initial-cluster-state existing` it fetches and
- * saves the member's id; otherwise it checks that the member has not run before. `done` gets null
- * or the error, and may be called synchronously.
+ * Prepares a start without a WAL, and checks that the member has not run before. With
+ * `--initial-cluster-state existing` it fetches and saves the member's id. With `--rejoin` it always
+ * reports an error, for the repair. `done` gets null or the error, and may be called synchronously.
  */
 export function joinCluster(
   platform: JoinPlatform,
@@ -39,35 +42,28 @@ export function joinCluster(
   done: (error: StartError | null) => void,
 ): void {
   const { disk } = platform;
-  if (config.initialClusterState !== "existing") {
+  if (config.initialClusterState !== "existing" && !config.rejoin) {
     checkFirstStart(platform, config, done);
     return;
   }
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
   const request = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
-  const read = ({ fields, body }: { fields: ReadonlyMap<string, string>; body: Uint8Array }) => {
-    const clusterId = fields.get("x-etcd-cluster-id") ?? "";
-    const members = readMemberList(new TextDecoder().decode(body));
-    if (members === null || !/^[0-9a-f]{1,16}$/u.test(clusterId)) return null;
-    const layout = fields.get(LAYOUT_FIELD) ?? "";
-    return { clusterId: BigInt(`0x${clusterId}`), members, layout };
-  };
-  tryUrls(platform, request, read, (reported) => {
-    if (reported === null) {
-      done(unreached(urls));
-      return;
+  tryUrls(platform, request, readCluster, (reported) => {
+    if (reported === null) return done(unreached(urls));
+    const { layout } = reported;
+    const otherLayout = layout === config.shardLayout ? null : new OtherLayoutError(layout);
+    if (config.rejoin) {
+      return done(otherLayout ?? new MissingDataError(`${config.walDir} has no log`));
     }
     identify(platform, { config, reported }, (joining) => {
-      if (joining instanceof StartError) {
-        done(joining);
-        return;
-      }
-      if (reported.layout !== config.shardLayout)
-        return done(new OtherLayoutError(reported.layout));
-      checkVersions(platform, joining, (error) => {
-        if (error === null) saveJoining(disk, config.dataDir, joining);
-        done(error);
+      if (joining instanceof StartError) return done(joining);
+      checkFirstJoin(platform, joining, (refusal) => {
+        if (refusal !== null || otherLayout !== null) return done(refusal ?? otherLayout);
+        checkVersions(platform, joining, (error) => {
+          if (error === null) saveJoining(disk, config.dataDir, joining);
+          done(error);
+        });
       });
     });
   });
@@ -86,7 +82,7 @@ function unreached(urls: readonly string[]): StartError {
 /** The local configuration, and the membership that the cluster reports. */
 interface BothSides {
   readonly config: MemberConfig;
-  readonly reported: Omit<Joining, "memberId"> & { readonly layout: string };
+  readonly reported: ReportedCluster;
 }
 
 /** Matches the cluster's members to those of --initial-cluster, resolving names if needed. */

@@ -43,7 +43,7 @@ export function readJoining(disk: Disk, dataDir: string): Joining | null {
   if (head === null || members === null) {
     throw new StartError(
       `${path} is damaged`,
-      "This member had not joined yet: remove its data directory, and start it again.",
+      "This member had not joined yet: move its data directory aside, and start it again.",
     );
   }
   return { memberId: BigInt(`0x${head[1]!}`), clusterId: BigInt(`0x${head[2]!}`), members };

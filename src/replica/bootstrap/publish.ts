@@ -1,3 +1,4 @@
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import {
   encodeClusterMemberAttrSetRequestToBytes,
   encodeClusterVersionSetRequestToBytes,
@@ -27,8 +28,11 @@ export function* publish(
   const isChosen = urls.some(({ address }) => address.kind === "tcp" && address.port === 0);
   const clientUrls = isChosen ? [...boundUrls] : urls.map(({ text }) => text);
   for (;;) {
-    yield* routine.until(() => host.isOpen && host.replica.isReady);
+    yield* routine.until(
+      () => host.isOpen && (canPublish(host.replica) || isStranded(host.replica)),
+    );
     const { replica } = host;
+    if (isStranded(replica)) return;
     const { service, membership, start } = replica;
     const attributes = encodeClusterMemberAttrSetRequestToBytes({
       memberID: start.memberId,
@@ -43,6 +47,19 @@ export function* publish(
     yield* propose(routine, replica, RequestField.clusterVersionSet, version);
     if (!replica.isInstallingSnapshot) return service.tick();
   }
+}
+
+/** The member's own log must show that it has run before its peers can say so. */
+function canPublish({ isReady, group }: Replica): boolean {
+  return isReady && group.appliedTerm > BOOTSTRAP_TERM;
+}
+
+/**
+ * True if the member has served before, and a fork leaves it without a quorum. It then serves like
+ * any member without a leader, so that an operator can read its data and save a snapshot.
+ */
+function isStranded({ forks, membership, start }: Replica): boolean {
+  return forks.isOutnumbered && (membership.get(start.memberId)?.clientUrls.length ?? 0) > 0;
 }
 
 /** Retries a proposal until it is applied, or until a Raft snapshot replaces the replica. */
@@ -65,7 +82,7 @@ function* propose(
   };
   attempt();
   try {
-    yield* routine.until(() => isOver || replica.isInstallingSnapshot);
+    yield* routine.until(() => isOver || replica.isInstallingSnapshot || isStranded(replica));
   } finally {
     isOver = true;
   }

@@ -1,6 +1,7 @@
 import type { Platform } from "../../platform/platform.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { MemberConfig } from "../config.ts";
+import { collectHashes, provesCommonPast } from "../repair/member-hashes.ts";
 import type { Replica } from "../replica.ts";
 import { DamageError, StartError } from "../start-error.ts";
 import { requestHashes } from "./peer-hashes.ts";
@@ -13,7 +14,7 @@ import { differs } from "./verdicts.ts";
 export function checkBeforeServing(
   platform: Platform,
   { electionTimeoutMs, selfRepair }: MemberConfig,
-  { start, membership, service }: Replica,
+  { start, membership, service, history }: Replica,
   done: (error: StartError | null) => void,
 ): void {
   if (start.isNew) {
@@ -39,11 +40,19 @@ export function checkBeforeServing(
       const message = `${memberId.toString(16)} found data inconsistency with peers`;
       const remedy =
         `Its keys differ from those of ${ids}: find the bad one (skeinctl endpoint hashkv), ` +
-        "remove that member, and add it again with an empty directory.";
+        "remove that member, and add it again with a new directory.";
       if (selfRepair !== "on") done(new StartError(message, remedy));
       // Self-repair needs a majority against this member. Another member that differs finds out.
       else if (differing.length * 2 <= membership.list().length) done(null);
-      else done(new DamageError("database", message, remedy));
+      else {
+        const members = differing.map(({ id }) => membership.get(id)!);
+        const query = { clusterId, revision: -1, timeoutMs };
+        collectHashes(platform, members, query, (answers, isComplete) => {
+          if (!isComplete) return;
+          if (!provesCommonPast(history, answers)) done(new StartError(message, remedy));
+          else done(new DamageError("database", message, remedy));
+        });
+      }
     });
   });
 }

@@ -1,7 +1,9 @@
+import type { Alarms } from "../../state/membership/alarms.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Group } from "../../consensus/group/group.ts";
+import type { TermHistory } from "../../consensus/group/term-history.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershippb.ts";
@@ -14,9 +16,10 @@ import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { CorruptionMonitor } from "../corruption/monitor.ts";
-import { DamageError, RemovedError } from "../start-error.ts";
+import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
+import { ForkGuard } from "./fork-guard.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
 import { SelfPromotion } from "./self-promotion.ts";
 import { VersionMonitor } from "./version-monitor.ts";
@@ -36,6 +39,8 @@ export interface PeersOptions {
   readonly config: MemberConfig;
   readonly start: StartState;
   readonly membership: Membership;
+  readonly alarms: Alarms;
+  readonly history: TermHistory;
   readonly lessor: Lessor;
   readonly group: () => Group;
   readonly service: () => Service;
@@ -56,6 +61,7 @@ export class Peers {
   readonly leases: RemoteLeases;
   /** The operations that membership changes use. */
   readonly control: ClusterControl;
+  readonly forks: ForkGuard;
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
@@ -105,6 +111,10 @@ export class Peers {
       ...{ platform, config, memberId, clusterId, membership, timeoutMs, isLeader, service },
       onMismatch: options.onMismatch,
     });
+    this.forks = new ForkGuard(options, () => {
+      this.transport.setMembers([]);
+      this.transport.setMembers(this.#members());
+    });
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = new VersionMonitor({
       platform,
@@ -131,7 +141,9 @@ export class Peers {
         clusterId: start.clusterId,
         serverVersion: EMULATED_VERSION,
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
+        history: this.#options.history,
       },
+      admits: (id, history) => this.forks.admits(id, history),
       features: () => this.#options.membership.features,
       readTimeoutMs: config.raftReadTimeoutMs,
       writeTimeoutMs: config.raftWriteTimeoutMs,
@@ -151,14 +163,17 @@ export class Peers {
 
   /** Detects lost data: a heartbeat never commits beyond what this member has acknowledged. */
   #receive(message: Message): void {
+    if (!this.forks.accepts(message)) return;
     const group = this.#options.group();
     const { type, term, commit } = message;
     if (type === MessageType.prop && !message.entries.every(this.#isValid))
       this.#dropInvalid(message);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
-      const remedy = "Its data were lost or replaced: remove it from the cluster, and add it anew.";
-      this.#options.onFatal(new DamageError("log", text, remedy));
+      // If the start has cut off a torn tail, that was damage. An intact log was put here by someone.
+      const { start, onFatal } = this.#options;
+      if (start.repaired) onFatal(new DamageError("log", text, OLDER_DATA_REMEDY));
+      else onFatal(new StartError(text, OLDER_DATA_REMEDY));
     } else group.receive(message);
   }
 
@@ -182,6 +197,7 @@ export class Peers {
   tick(): void {
     if (!this.#isRunning) return;
     this.transport.tick();
+    this.forks.tick();
     this.#versions.tick();
     this.#corruption.tick();
     this.#promotion.tick();

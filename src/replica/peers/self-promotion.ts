@@ -3,7 +3,7 @@ import { ConfChangeType } from "../../raft/conf-change.ts";
 import type { Service } from "../../service/service.ts";
 import { encodePromoteContext, type Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
-import { Marks } from "../repair/marks.ts";
+import { replacesVoter } from "../repair/replacement-id.ts";
 
 export interface SelfPromotionOptions {
   readonly platform: Platform;
@@ -19,17 +19,15 @@ export interface SelfPromotionOptions {
  */
 export class SelfPromotion {
   readonly #options: SelfPromotionOptions;
-  readonly #marks: Marks;
   #phase: "idle" | "trying" | "over";
 
   constructor(options: SelfPromotionOptions) {
-    const { platform, config } = options;
+    const { config, memberId } = options;
     this.#options = options;
-    this.#marks = new Marks(platform.disk, config.dataDir);
-    this.#phase = config.learnerAutoPromote || this.#marks.has("promote") ? "idle" : "over";
+    this.#phase = config.learnerAutoPromote || replacesVoter(memberId) ? "idle" : "over";
   }
 
-  /** To be called once a tick. @throws DiskError. */
+  /** To be called once a tick. */
   tick(): void {
     const { membership, memberId } = this.#options;
     // A member that has just joined is unknown until it applies its own addition.
@@ -37,7 +35,6 @@ export class SelfPromotion {
     if (this.#isEligible()) return this.#try();
     // A voter becomes a learner only by a demotion, which this member must not undo.
     this.#phase = "over";
-    this.#marks.clear("promote");
   }
 
   #isEligible(): boolean {

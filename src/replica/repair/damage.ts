@@ -1,13 +1,21 @@
 // Decides which errors a repair can cure, and keeps the damaged files.
 
+import { assert } from "../../base/assert.ts";
+import { parentOf } from "../../base/parent-of.ts";
 import { type Disk, DiskError } from "../../platform/disk.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { DAMAGED_DIRECTORY, WalError, walExists } from "../../storage/wal/wal.ts";
-import { readJoining } from "../bootstrap/joining.ts";
+import { DAMAGED_DIRECTORY, WalError } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
-import { type DamagedPart, DamageError, RecheckError, StartError } from "../start-error.ts";
+import {
+  type DamagedPart,
+  DamageError,
+  MissingDataError,
+  RecheckError,
+  StartError,
+} from "../start-error.ts";
+import { makeDurableDirectory } from "../storage/directories.ts";
 import { Marks } from "./marks.ts";
 import { quorumOf } from "./member-hashes.ts";
 
@@ -73,27 +81,45 @@ export function pendingDamage(disk: Disk, config: MemberConfig): DamageError | n
   if (marks.has("rejoining")) {
     return new DamageError("log", "this member has lost its log, and has not rejoined yet", remedy);
   }
+  if (wasLogDeleted(disk, config)) {
+    return new DamageError("log", `${config.walDir} was deleted`, remedy);
+  }
   if (!marks.has("needs-repair")) return null;
   const [part, reason] = marks.read("needs-repair").split("\n");
   const message = `this member needs a repair: ${reason}`;
   return new DamageError(part === "database" ? part : "log", message, remedy);
 }
 
-/**
- * A member joins under an id that has run before. In a cluster that supports no repair, it goes on
- * as an etcd member would.
- */
-export class JoinedBefore extends DamageError {}
+/** Whether `--wal-dir` names another place than the usual one in the data directory. */
+function hasSeparateWal({ dataDir, walDir }: MemberConfig): boolean {
+  return walDir !== `${dataDir}/member/wal`;
+}
 
-/** Call after `joinCluster`. Returns the damage if the member has lost an earlier log, or null. */
-export function joinedBefore(disk: Disk, config: MemberConfig): JoinedBefore | null {
-  const { selfRepair, forceNewCluster, initialClusterState, walDir: dir } = config;
-  if (selfRepair === "off" || forceNewCluster || initialClusterState !== "existing") return null;
-  if (walExists({ disk, dir })) return null;
-  const { memberId, members } = readJoining(disk, config.dataDir)!;
-  if (members.some(({ id, clientUrls }) => id === memberId && clientUrls.length === 0)) return null;
-  const message = `member ${memberId.toString(16)} has run before, and has no log`;
-  return new JoinedBefore("log", message, "Remove it from the cluster, and add it again.");
+/** Call when the data directory and the WAL have been opened together. @throws DiskError. */
+export function noteWalPlace(disk: Disk, config: MemberConfig): void {
+  const marks = new Marks(disk, config.dataDir);
+  if (!hasSeparateWal(config)) marks.clear("separate-wal");
+  else if (!marks.has("separate-wal")) marks.set("separate-wal");
+}
+
+/**
+ * Returns `error`, which opening has thrown, unless a wrong `--data-dir` or `--wal-dir` explains it:
+ * a database and a log that have never been used together do not match, but neither is damaged.
+ */
+export function unlessMisplaced(disk: Disk, config: MemberConfig, error: Error): Error {
+  const isAsBefore = hasSeparateWal(config) === new Marks(disk, config.dataDir).has("separate-wal");
+  return error instanceof DamageError && !isAsBefore ? new MissingDataError(error.message) : error;
+}
+
+/**
+ * True if the WAL directory is gone from beside the database, where it has always been. Any other
+ * missing log may be a wrong flag, or a volume that is not mounted.
+ */
+function wasLogDeleted(disk: Disk, config: MemberConfig): boolean {
+  const marks = new Marks(disk, config.dataDir);
+  const dir = `${config.dataDir}/member`;
+  if (hasSeparateWal(config) || marks.has("separate-wal") || !marks.has("history")) return false;
+  return disk.existsSync(`${dir}/snap/db`) && !disk.listSync(dir).includes("wal");
 }
 
 /** The message of `error` without the remedy that storage errors append. */
@@ -102,24 +128,35 @@ export function reasonOf(error: Error): string {
 }
 
 /**
- * Moves the files `names` of `dir` to `parent/damaged`, where they replace files of the same name.
- * Missing files are skipped. @throws DiskError.
+ * Moves those of `paths` that exist to `parent/damaged`, in their order. If that folder has been
+ * used, they go to a new folder in it: `2`, `3` and so on. @throws DiskError.
  */
-export function setAside(disk: Disk, parent: string, dir: string, names: readonly string[]): void {
-  const present = names.filter((name) => disk.existsSync(`${dir}/${name}`));
+export function setAside(disk: Disk, parent: string, paths: readonly string[]): void {
+  const present = paths.filter((path) => disk.existsSync(path));
   if (present.length === 0) return;
-  const aside = `${parent}/${DAMAGED_DIRECTORY}`;
-  disk.mkdirSync(aside);
-  disk.syncDirSync(parent);
-  for (const name of present) disk.renameSync(`${dir}/${name}`, `${aside}/${name}`);
-  disk.syncDirSync(aside);
-  disk.syncDirSync(dir);
+  const first = `${parent}/${DAMAGED_DIRECTORY}`;
+  let aside = first;
+  for (let serial = 2; disk.existsSync(aside); serial += 1) aside = `${first}/${serial}`;
+  makeDurableDirectory(disk, first);
+  makeDurableDirectory(disk, aside);
+  for (const path of present) {
+    const target = aside + path.slice(path.lastIndexOf("/"));
+    assert(!disk.existsSync(target), "repair: a file that was set aside would be overwritten");
+    disk.renameSync(path, target);
+    disk.syncDirSync(aside);
+    disk.syncDirSync(parentOf(path));
+  }
 }
 
-/** Moves the database and its checksums to `member/damaged`. @throws DiskError. */
-export function setDatabaseAside(disk: Disk, dataDir: string): void {
+/** Sets the database and its checksums aside, and then `others` of `member/`. @throws DiskError. */
+export function setDatabaseAside(
+  disk: Disk,
+  dataDir: string,
+  others: readonly string[] = [],
+): void {
   const dir = `${dataDir}/member`;
   // The database goes first: without its checksums, a start could take it for intact.
-  setAside(disk, dir, `${dir}/snap`, ["db"]);
-  setAside(disk, dir, dir, ["db.sums", "db.index"]);
+  const names = new Set(["snap/db", "db.sums", "db.index", ...others]);
+  const paths = Array.from(names, (name) => `${dir}/${name}`);
+  setAside(disk, dir, paths);
 }

@@ -1,8 +1,10 @@
 // How a member without usable files finds its cluster, and a healthy majority in it.
 
+import { TermHistory } from "../../consensus/group/term-history.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { NONE } from "../../raft/types.ts";
 import type { Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
@@ -10,6 +12,7 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import type { MemberConfig } from "../config.ts";
+import { readHistory } from "../storage/history-file.ts";
 import { hasMajorityWithout } from "./damage.ts";
 import type { Routine, Steps } from "./routine.ts";
 import {
@@ -23,11 +26,13 @@ import {
 /** Election timeouts to wait for a majority: enough for a cluster whose members start together. */
 const PATIENCE_ELECTIONS = 20;
 
-/** What a repair uses of the process. */
+/** The platform, configuration and peer port that a repair needs. */
 export interface RepairContext {
   readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly routine: Routine;
+  /** True if `--rejoin` has asked for this repair, and false if damage has caused it. */
+  readonly isRequested: boolean;
   /** The peer port, which no replica uses during a repair. */
   readonly peerPort: {
     attach(handler: (exchange: Exchange, connection: PeerConnection) => ReturnType<Serve>): void;
@@ -37,9 +42,6 @@ export interface RepairContext {
 
 /** A repair is impossible now. The message says why. */
 export class RepairRefused extends Error {}
-
-/** A cluster of these members can never repair this one. */
-export class RepairUnsupported extends RepairRefused {}
 
 /** What this member's own files say about its cluster. */
 export interface Contacts {
@@ -64,8 +66,8 @@ export interface ClusterView {
 
 /** A cluster in which a healthy majority agrees. */
 export interface HealthyCluster extends ClusterView {
-  /** This member. */
-  readonly own: ClusterMember;
+  /** This member. Only a requested repair goes on if the cluster does not list it. */
+  readonly own: ClusterMember | undefined;
   readonly majority: readonly MemberHash[];
 }
 
@@ -89,7 +91,7 @@ export function* viewCluster(
       });
     }
   });
-  if (unable === urls.length) throw new RepairUnsupported("no other member supports self-repair");
+  if (unable === urls.length) throw new RepairRefused("no other member supports self-repair");
   if (first === null) return "no other member has a leader";
   const members = yield* routine.request<readonly ClusterMember[] | null>((platform, done) => {
     const read = ({ body }: PeerResponse) => readMemberList(new TextDecoder().decode(body));
@@ -121,15 +123,21 @@ export function* findMajority(
 }
 
 function* compare(
-  { config, routine }: RepairContext,
+  { platform: { disk }, config, routine, isRequested }: RepairContext,
   view: ClusterView,
   isOwn: (member: ClusterMember) => boolean,
 ): Steps<HealthyCluster | string> {
   const { members, reporter, revision } = view;
   const own = members.find(isOwn);
-  if (own === undefined) throw new RepairRefused("the cluster does not list this member");
-  if (!hasMajorityWithout(members, own.id)) {
-    throw new RepairUnsupported("the other members are too few for a majority");
+  if (own === undefined && !isRequested) {
+    throw new RepairRefused("the cluster does not list this member");
+  }
+  const history = TermHistory.parse(readHistory(disk, config.dataDir));
+  if (history.hasForkedFrom(TermHistory.parse(reporter.history))) {
+    throw new RepairRefused("the other members have another history than this data directory");
+  }
+  if (!hasMajorityWithout(members, own?.id ?? NONE)) {
+    throw new RepairRefused("the other members are too few for a majority");
   }
   const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
   const timeoutMs = hashTimeoutMs(requestMs, reporter.databaseBytes);
@@ -140,7 +148,7 @@ function* compare(
   const majority = yield* routine.request<readonly MemberHash[] | null>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
       const found = healthyMajority(members, hashes);
-      const hasDonor = found?.some(({ reporter }) => reporter !== null) === true;
+      const hasDonor = found?.some((hash) => hash.reporter !== null) === true;
       if (hasDonor || isComplete) done(hasDonor ? found : null);
     });
   });

@@ -1,13 +1,15 @@
 import type { Disk } from "../../platform/disk.ts";
+import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 
 /**
  * The facts that self-repair keeps across restarts:
  * - `needs-repair`: a running member found damage that the next start might not see.
  * - `copied`: the database came from another member, and no comparison has confirmed it since.
  * - `rejoining`: this member is being replaced in the membership, and must not run until then.
- * - `promote`: this member has rejoined as a learner, and was a voter before.
+ * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
+ * - `history`: see `history-file.ts`.
  */
-export type Mark = "needs-repair" | "copied" | "rejoining" | "promote";
+export type Mark = "needs-repair" | "copied" | "rejoining" | "separate-wal" | "history";
 
 /** Small files in `member/`, which etcd ignores. Changes are atomic and durable, and block. */
 export class Marks {
@@ -29,31 +31,12 @@ export class Marks {
 
   /** The text of a mark that exists. @throws DiskError. */
   read(mark: Mark): string {
-    const disk = this.#disk;
-    const file = disk.openSync(this.pathOf(mark), {});
-    try {
-      const bytes = new Uint8Array(disk.sizeSync(file));
-      disk.readSync(file, bytes, 0);
-      return new TextDecoder().decode(bytes);
-    } finally {
-      disk.closeSync(file);
-    }
+    return readTextFile(this.#disk, this.pathOf(mark));
   }
 
   /** @throws DiskError. */
   set(mark: Mark, text = ""): void {
-    const disk = this.#disk;
-    const temporary = `${this.pathOf(mark)}.tmp`;
-    const file = disk.openSync(temporary, { write: true, create: true });
-    try {
-      disk.truncateSync(file, 0);
-      if (text !== "") disk.writeSync(file, new TextEncoder().encode(text), 0);
-      disk.syncSync(file);
-    } finally {
-      disk.closeSync(file);
-    }
-    disk.renameSync(temporary, this.pathOf(mark));
-    disk.syncDirSync(this.#dir);
+    writeTextFile(this.#disk, this.pathOf(mark), text);
   }
 
   /** @throws DiskError. */

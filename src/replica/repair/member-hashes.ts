@@ -1,5 +1,6 @@
 // Collects the members' key hashes, and finds the healthy majority among them.
 
+import { TermHistory } from "../../consensus/group/term-history.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
@@ -103,6 +104,16 @@ export function healthyMajority(
     !member.isLearner && reporter?.isCopy !== true;
   const groups = [...Map.groupBy(hashes, compareText).values()];
   return groups.find((group) => group.filter(counts).length >= quorumOf(members)) ?? null;
+}
+
+/**
+ * Whether one of `others` has provably applied the same log as the member with the history `own`.
+ * Only then is a different hash damage. Otherwise that member may have writes that no other has.
+ */
+export function provesCommonPast(own: TermHistory, others: readonly MemberHash[]): boolean {
+  return others.some(({ reporter }) =>
+    own.sharesPastWith(TermHistory.parse(reporter?.history ?? "")),
+  );
 }
 
 /** The result of a comparison, for the member that made it. */

@@ -1,17 +1,16 @@
 // Repairs a member that has lost its log, term or vote. Its old id has made promises that it cannot
 // keep, so that id is removed, and the member joins as a learner with a new one.
 
-import { sendRequest } from "../../consensus/transport/http-client.ts";
+import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { identityFields } from "../../consensus/transport/identity.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import { NO_DATA } from "../../raft/types.ts";
+import { NO_DATA, NONE } from "../../raft/types.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
-import { memberId } from "../../state/membership/identity.ts";
 import { type ClusterMember, encodeMemberContext } from "../../state/membership/membership.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { PageFile } from "../../storage/bolt/pages/page-file.ts";
@@ -32,27 +31,27 @@ import {
 } from "./find-majority.ts";
 import { Marks } from "./marks.ts";
 import { snapFileMembers } from "./replace-database.ts";
+import { replacementId, replacesVoter } from "./replacement-id.ts";
 import type { Steps } from "./routine.ts";
 import { requestHash } from "./member-hashes.ts";
 
 /** Only the member list is read from the old database. */
 const CACHE_BYTES = 1024 * 1024;
-/** The last line of the plan, once the old files are out of the way. */
-const SET_ASIDE = "set aside\n";
 
 /** A replacement, as the mark `rejoining` holds it. Every step of it can be repeated. */
 interface Plan {
   readonly clusterId: bigint;
+  /** NONE if an earlier attempt, whose plan is lost, has removed it. */
   readonly oldId: bigint;
   readonly newId: bigint;
-  /** The membership before the replacement. */
+  /** The membership after the replacement. */
   readonly members: readonly ClusterMember[];
 }
 
 /**
  * Replaces this member in the membership, and leaves the files of a member that has just joined.
  * Once it has begun, it waits for the cluster without a time limit.
- * @throws RepairRefused before it has changed anything; DiskError.
+ * @throws RepairRefused, DiskError.
  */
 export function* rejoin(context: RepairContext): Steps<void> {
   const { platform, config } = context;
@@ -66,33 +65,40 @@ export function* rejoin(context: RepairContext): Steps<void> {
   // A member that has published its URLs has run under the new id, so its files are in use.
   const hasRun = members.some(({ id, clientUrls }) => id === plan.newId && clientUrls.length > 0);
   if (!hasRun) yield* resetFiles(context, plan, members);
-  if (!oldMember(plan).isLearner) marks.set("promote");
   marks.clear("needs-repair");
   marks.clear("rejoining");
 }
 
 function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   const { platform, config, routine } = context;
-  const advertised = urlsKey(config.initialAdvertisePeerUrls.map(({ text }) => text));
-  const isOwn = ({ peerUrls }: ClusterMember): boolean => urlsKey(peerUrls) === advertised;
+  const peerUrls = config.initialAdvertisePeerUrls.map(({ text }) => text).sort();
+  const isOwn = (member: ClusterMember): boolean => urlsKey(member.peerUrls) === urlsKey(peerUrls);
   const { own, members, reporter } = yield* findMajority(
     context,
     contactsOf(context, isOwn),
     isOwn,
   );
   const { clusterId } = reporter;
-  if (!hasLearnerCapacity(context, members, own.id)) {
+  const oldId = own?.id ?? NONE;
+  if (own === undefined && members.some(({ name }) => name === config.name)) {
+    throw new RepairRefused("the cluster lists this member with other peer URLs");
+  }
+  if (!hasLearnerCapacity(context, members, oldId)) {
     throw new RepairRefused("the cluster has --max-learners learners already");
   }
   const query = { clusterId, revision: -1, timeoutMs: config.electionTimeoutMs };
   const rival = yield* routine.request((scoped, done) => {
-    requestHash(scoped, own.peerUrls, query, done);
+    requestHash(scoped, peerUrls, query, done);
   });
   if (rival !== null) throw new RepairRefused("another process serves this member's peer URLs");
-  const newId = memberId(platform.crypto, own.peerUrls, `${own.id}-${platform.random.uint32()}`);
-  const ids = [clusterId, own.id, newId].map((id) => id.toString(16)).join(" ");
-  marks.set("rejoining", `${ids}\n[${members.map(encodeMember).join(",")}]\n`);
-  return { clusterId, oldId: own.id, newId, members };
+  const isForVoter = own?.isLearner !== true || (replacesVoter(oldId) && own.isDemoted !== true);
+  const newId = replacementId(platform.random, isForVoter);
+  // A demoted member stays demoted under its new id.
+  const learner = { ...own, id: newId, name: "", peerUrls, clientUrls: [], isLearner: true };
+  const after = [...members.filter((member) => member !== own), learner];
+  const ids = [clusterId, oldId, newId].map((id) => id.toString(16)).join(" ");
+  marks.set("rejoining", `${ids}\n[${after.map(encodeMember).join(",")}]\n`);
+  return { clusterId, oldId, newId, members: after };
 }
 
 function readPlan(marks: Marks): Plan {
@@ -100,12 +106,8 @@ function readPlan(marks: Marks): Plan {
   const ids = /^[0-9a-f]{1,16}( [0-9a-f]{1,16}){2}$/u.test(head) ? head.split(" ") : [];
   const [clusterId = 0n, oldId = 0n, newId = 0n] = ids.map((id) => BigInt(`0x${id}`));
   const members = readMemberList(list) ?? [];
-  if (members.some(({ id }) => id === oldId)) return { clusterId, oldId, newId, members };
+  if (members.some(({ id }) => id === newId)) return { clusterId, oldId, newId, members };
   throw new RepairRefused(`${marks.pathOf("rejoining")} is damaged`);
-}
-
-function oldMember({ members, oldId }: Plan): ClusterMember {
-  return members.find(({ id }) => id === oldId)!;
 }
 
 function urlsKey(urls: readonly string[]): string {
@@ -152,10 +154,9 @@ function hasLearnerCapacity(
 function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly ClusterMember[]> {
   const { platform, config, routine } = context;
   const { clusterId, oldId, newId } = plan;
-  const { peerUrls } = oldMember(plan);
-  const urls = plan.members.filter(({ id }) => id !== oldId).flatMap((member) => member.peerUrls);
-  // A demoted member stays demoted under its new id.
-  const learner = { ...oldMember(plan), id: newId, name: "", clientUrls: [], isLearner: true };
+  const learner = plan.members.find(({ id }) => id === newId)!;
+  const { peerUrls } = learner;
+  const urls = plan.members.filter(({ id }) => id !== newId).flatMap((member) => member.peerUrls);
   const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: NO_DATA };
   const type = ConfChangeType.addLearnerNode;
   const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };
@@ -167,7 +168,7 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
       const holder = view.members.find((member) => urlsKey(member.peerUrls) === urlsKey(peerUrls));
       if (holder?.id === newId) return view.members;
       if (holder !== undefined && holder.id !== oldId) {
-        throw new RepairRefused("this member was added again by hand: empty its data directory");
+        abandon(context, "another member id has taken this member's peer URLs");
       }
       if (!hasLearnerCapacity(context, view.members, oldId)) found = "too many learners";
       else yield* propose(context, plan, view, holder === undefined ? addition : removal);
@@ -182,11 +183,12 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
 
 /** Forwards `change` as a follower would. The members refuse a duplicate when they apply it. */
 function* propose(
-  { platform, config, routine }: RepairContext,
+  context: RepairContext,
   { clusterId, newId }: Plan,
   { reporter, reporterUrl: url }: ClusterView,
   change: Omit<ConfChange, "id">,
 ): Steps<void> {
+  const { platform, config, routine } = context;
   const message = new Message(MessageType.prop, reporter.id);
   message.from = newId;
   // No call waits for this request id. It must not be 0, which marks forced changes.
@@ -195,9 +197,16 @@ function* propose(
   const identity = { memberId: newId, clusterId, serverVersion: EMULATED_VERSION, peerUrls: [] };
   const post = { url, method: "POST", path: "/raft", body: encodeMessage(message) } as const;
   const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
-  yield* routine.request((scoped, done) => {
+  const answer = yield* routine.request<PeerResponse | null>((scoped, done) => {
     sendRequest(scoped, { ...post, fields: identityFields(identity), timeoutMs }, done);
   });
+  if (answer?.status === 403) abandon(context, "its new member id has been removed");
+}
+
+/** Forgets a plan that can never succeed, so that the next start decides anew. */
+function abandon({ platform, config }: RepairContext, reason: string): never {
+  new Marks(platform.disk, config.dataDir).clear("rejoining");
+  throw new RepairRefused(reason);
 }
 
 /** Sets all data files aside, and creates the empty log of the new id. */
@@ -209,21 +218,15 @@ function* resetFiles(
   const { disk, clock } = platform;
   const { dataDir, walDir: dir } = config;
   const marks = new Marks(disk, dataDir);
-  const [memberDir, snapDir] = [`${dataDir}/member`, `${dataDir}/member/snap`];
   const names = disk.existsSync(dir) ? disk.listSync(dir) : [];
-  const logFiles = names.filter((name) => name !== DAMAGED_DIRECTORY && name !== "lost+found");
-  const plan = marks.read("rejoining");
-  if (plan.endsWith(SET_ASIDE)) {
-    // These are files of the new id from before a crash. They must not replace the old ones.
-    for (const name of logFiles) disk.unlinkSync(`${dir}/${name}`);
-  } else {
-    setDatabaseAside(disk, dataDir);
-    setAside(disk, memberDir, snapDir, disk.listSync(snapDir));
-    // The WAL directory may be a mount point, so its files stay inside it.
-    setAside(disk, dir, dir, logFiles);
-    marks.clear("copied");
-    marks.set("rejoining", plan + SET_ASIDE);
-  }
+  const logFiles = names
+    .filter((name) => name !== DAMAGED_DIRECTORY && name !== "lost+found")
+    .map((name) => `${dir}/${name}`);
+  const snapFiles = disk.listSync(`${dataDir}/member/snap`).map((name) => `snap/${name}`);
+  setDatabaseAside(disk, dataDir, [...snapFiles, "history"]);
+  // The WAL directory may be a mount point, so its files stay inside it.
+  setAside(disk, dir, logFiles);
+  marks.clear("copied");
   saveJoining(disk, dataDir, { memberId: newId, clusterId, members });
   const options = { disk, clock, dir, onDurable: () => {}, onFailure: () => {} };
   const wal = createWal(options, encodeMetadata({ nodeId: newId, clusterId }));

@@ -2,9 +2,9 @@
 
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { MemberConfig } from "../config.ts";
-import type { DamagedPart } from "../start-error.ts";
-import { damagedPart, JoinedBefore, reasonOf } from "./damage.ts";
-import { type RepairContext, RepairRefused, RepairUnsupported } from "./find-majority.ts";
+import { type DamagedPart, MissingDataError, StartError } from "../start-error.ts";
+import { damagedPart, reasonOf } from "./damage.ts";
+import { type RepairContext, RepairRefused } from "./find-majority.ts";
 import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
 import type { Steps } from "./routine.ts";
@@ -14,14 +14,14 @@ const REPAIRS_MAX = 3;
 
 /** Runs the repairs of one start, one at a time. */
 export class Repairs {
-  readonly #parts: Omit<RepairContext, "config">;
+  readonly #parts: Omit<RepairContext, "config" | "isRequested">;
   readonly #onRepair: () => void;
   readonly #repaired: Labelled<Counter>;
   #count = 0;
   #isRunning = false;
 
   /** `onRepair` is called when a repair begins. */
-  constructor(parts: Omit<RepairContext, "config">, onRepair: () => void) {
+  constructor(parts: Omit<RepairContext, "config" | "isRequested">, onRepair: () => void) {
     const { platform } = parts;
     this.#parts = parts;
     this.#onRepair = onRepair;
@@ -45,8 +45,10 @@ export class Repairs {
   *cure(config: MemberConfig, cause: Error | null): Steps<void> {
     if (cause === null) return;
     const { logger } = this.#parts.platform;
-    const part = damagedPart(cause);
+    const isRequested = config.rejoin && cause instanceof MissingDataError;
+    const part = isRequested ? "log" : damagedPart(cause);
     const isAllowed = config.selfRepair !== "off" && !config.forceNewCluster;
+    if (isRequested && !isAllowed) throw cannotRejoin("self-repair is off for this start");
     this.#count += 1;
     if (part === null || !isAllowed || this.#count > REPAIRS_MAX) throw cause;
     const fields = { part, error: reasonOf(cause) };
@@ -54,11 +56,11 @@ export class Repairs {
     this.#isRunning = true;
     this.#onRepair();
     try {
-      yield* this.#repair({ ...this.#parts, config }, part);
+      yield* this.#repair({ ...this.#parts, config, isRequested }, part);
     } catch (error) {
       if (!(error instanceof RepairRefused)) throw error;
       logger.log("warn", "cannot repair this member", { reason: error.message });
-      if (!(cause instanceof JoinedBefore && error instanceof RepairUnsupported)) throw cause;
+      throw isRequested ? cannotRejoin(error.message) : cause;
     } finally {
       this.#isRunning = false;
     }
@@ -82,4 +84,13 @@ export class Repairs {
     const kept = `${context.config.dataDir}/member/damaged`;
     logger.log("warn", "repaired this member; check its disk", { part, took, "old-files": kept });
   }
+}
+
+function cannotRejoin(reason: string): StartError {
+  return new StartError(
+    `this member cannot rejoin its cluster: ${reason}`,
+    "Try again when the other members are a healthy majority, or remove this member from the " +
+      "cluster, add it again, and start it without --rejoin. If a majority has lost its data, " +
+      "start a member that still has its data with --force-new-cluster.",
+  );
 }

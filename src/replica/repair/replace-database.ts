@@ -1,6 +1,8 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
+import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
   BODY_BYTES_FIELD,
   type ReceivedSnapshot,
@@ -27,6 +29,7 @@ import {
 import { readJoining } from "../bootstrap/joining.ts";
 import { verifyingSnapshot } from "../snapshot/verify-snapshot.ts";
 import { DamageError } from "../start-error.ts";
+import { saveHistory } from "../storage/history-file.ts";
 import { reasonOf, setDatabaseAside } from "./damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { Marks } from "./marks.ts";
@@ -93,7 +96,12 @@ function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog
   const choice = { appliedIndex: snapshot.index, snapshotEntries, choose: () => snapshot };
   const opened = yield* routine.sliced(openingWal(options, choice));
   const { hardState, lastEntryIndex, wal } = opened;
-  if (hardState === null || hardState.commit > lastEntryIndex) {
+  // A log that has never seen a leader may come from a restore, after this id has run and voted.
+  if (
+    hardState === null ||
+    hardState.term === BOOTSTRAP_TERM ||
+    hardState.commit > lastEntryIndex
+  ) {
     yield* routine.wait((done) => wal.close(done));
     throw lost;
   }
@@ -186,8 +194,11 @@ function receive(
       const receiver = new SnapshotReceiver({
         ...{ disk, dir: `${config.dataDir}/member/snap`, serial: random.uint32(), connection },
         bodyBytes: Number(headers.get(BODY_BYTES_FIELD) ?? 0),
-        onDone: (result) =>
-          done({ result, reply: (status) => reply({ status, headers: [], body: "" }) }),
+        onDone: (got) => {
+          const history = headers.get(HISTORY_FIELD);
+          const result = typeof got === "string" ? got : { ...got, history };
+          done({ result, reply: (status) => reply({ status, headers: [], body: "" }) });
+        },
       });
       connection.onClose = () => receiver.abort();
       return receiver;
@@ -238,7 +249,7 @@ function* checking(
 function* install(
   context: RepairContext,
   log: OwnLog,
-  { message, path }: ReceivedSnapshot,
+  { message, path, history = "" }: ReceivedSnapshot,
 ): Steps<void> {
   const { platform, config, routine } = context;
   const { disk } = platform;
@@ -248,6 +259,7 @@ function* install(
   // After a crash from here on, the start must not rebuild a database under a half-written record.
   if (!marks.has("needs-repair")) marks.set("needs-repair", "database\na repair was cut off\n");
   setDatabaseAside(disk, config.dataDir);
+  saveHistory({ disk, dataDir: config.dataDir }, history, "received");
   const files = new SnapDirectory(disk, `${config.dataDir}/member/snap`);
   disk.renameSync(path, files.databasePath(metadata.index));
   const error = yield* routine.wait((done) => files.save({ ...metadata, data }, done));

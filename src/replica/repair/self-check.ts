@@ -1,6 +1,7 @@
 // The part of self-repair that runs in a healthy replica: it looks for damage, and helps others.
 
 import type { Group } from "../../consensus/group/group.ts";
+import type { TermHistory } from "../../consensus/group/term-history.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
@@ -20,7 +21,14 @@ import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
 import { Marks } from "./marks.ts";
 import { Routine, type Steps } from "./routine.ts";
 import { Scrubber } from "./scrubber.ts";
-import { collectHashes, hashTimeoutMs, judge, type MemberHash, type Verdict } from "./member-hashes.ts";
+import {
+  collectHashes,
+  hashTimeoutMs,
+  judge,
+  type MemberHash,
+  provesCommonPast,
+  type Verdict,
+} from "./member-hashes.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
 const FIRST_CHECK_MS = 15_000;
@@ -36,6 +44,7 @@ interface ReplicaParts {
   readonly membership: Membership;
   readonly storage: ReplicaStorage;
   readonly group: Group;
+  readonly history: TermHistory;
   readonly service: Service;
 }
 
@@ -71,8 +80,8 @@ export class SelfCheck implements RepairHelper {
 
   constructor(options: SelfCheckOptions) {
     const { platform, config } = options;
-    const { start, membership, storage, group, service } = options.replica;
-    this.#options = { ...options, start, membership, storage, group, service };
+    const { start, membership, storage, group, history, service } = options.replica;
+    this.#options = { ...options, start, membership, storage, group, history, service };
     this.#marks = new Marks(platform.disk, config.dataDir);
     this.#isCopy = this.#marks.has("copied");
     this.#checks = new Routine(platform);
@@ -104,7 +113,9 @@ export class SelfCheck implements RepairHelper {
     const { start, storage, group } = this.#options;
     const { memberId: id, clusterId } = start;
     const databaseBytes = storage.backend.sizeInUseBytes;
-    return { id, clusterId, isCopy: this.#isCopy, isLeader: group.isLeader, databaseBytes };
+    const { isLeader } = group;
+    const history = String(this.#options.history);
+    return { id, clusterId, isCopy: this.#isCopy, isLeader, databaseBytes, history };
   }
 
   agreed(revision: number): void {
@@ -242,7 +253,8 @@ export class SelfCheck implements RepairHelper {
   /** Beside etcd's checks or members, operators expect the alarm unless they say otherwise. */
   #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
     const { selfRepair, corruptCheckTimeMs, featureGates } = this.#options.config;
-    if (selfRepair === "on") return majority.some(({ reporter }) => reporter !== null);
+    if (!provesCommonPast(this.#options.history, majority)) return false;
+    if (selfRepair === "on") return true;
     const { CompactHashCheck, InitialCorruptCheck } = featureGates;
     const hasEtcdChecks = corruptCheckTimeMs > 0 || CompactHashCheck || InitialCorruptCheck;
     return !hasEtcdChecks && answers.every(({ reporter }) => reporter !== null);
@@ -282,5 +294,7 @@ export class SelfCheck implements RepairHelper {
 function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
   if (verdict.kind === "outvoted") return [ownId];
   if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
-  return verdict.outsiders.filter(({ reporter }) => reporter === null).map(({ member }) => member.id);
+  return verdict.outsiders
+    .filter(({ reporter }) => reporter === null)
+    .map(({ member }) => member.id);
 }

@@ -6,6 +6,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { DatabaseSnapshot } from "../../service/maintenance/snapshot-streams.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
+import { saveHistory } from "../storage/history-file.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
 import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
@@ -17,6 +18,7 @@ const POLL_MS = 1;
 
 export interface SnapshotTransferOptions {
   readonly platform: ProcessPlatform;
+  readonly dataDir: string;
   readonly storage: ReplicaStorage;
   readonly membership: Membership;
   readonly group: () => Group;
@@ -121,7 +123,7 @@ export class SnapshotTransfer {
    * Makes a received snapshot durable: database file, `.snap` file, WAL record, then hard state.
    * `adoptReceivedSnapshot` replaces the database when the storage is reopened.
    */
-  install({ message, path }: ReceivedSnapshot): void {
+  install({ message, path, history = "" }: ReceivedSnapshot): void {
     const { platform, storage, group, onBegin, onReplaced, onFatal } = this.#options;
     const { disk, logger } = platform;
     const { wal } = storage;
@@ -144,6 +146,7 @@ export class SnapshotTransfer {
     });
     this.#isInstalling = true;
     onBegin();
+    saveHistory({ disk, dataDir: this.#options.dataDir }, history, "received");
     const next = (step: () => void) => (error: Error | null) => {
       if (this.#isStopped) return;
       if (error === null) step();

@@ -1,5 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import { encodeMemberContext } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -21,8 +22,6 @@ import type { MemberConfig } from "../config.ts";
 import { forgetJoining, type Joining, readJoining } from "../bootstrap/joining.ts";
 import { DamageError, StartError, UnknownClusterError } from "../start-error.ts";
 
-/** Term of the entries that begin a new cluster, one for each first member (as in etcd). */
-const BOOTSTRAP_TERM = 1;
 const NO_HARD_STATE: HardState = { term: 0, vote: 0n, commit: 0 };
 
 /** The contents of the WAL when it was opened or created. */

@@ -32,7 +32,7 @@ import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { adoptSeed } from "../federation-slot.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
-import { DamageError, RemovedError, StartError } from "../start-error.ts";
+import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState, termAt } from "./open-log.ts";
@@ -198,10 +198,8 @@ export function refuseHalfRestored(disk: Disk, dataDir: string, shownDir = dataD
 
 function refuseWithoutLog(path: string, walDir: string, consistentIndex: number): void {
   if (consistentIndex === 0) return;
-  throw new DamageError(
-    "log",
+  throw new MissingDataError(
     `${path} has entries up to ${consistentIndex}, and ${walDir} has no log`,
-    "Put the segments back (--wal-dir), or restore the member from a snapshot.",
   );
 }
 

@@ -18,6 +18,8 @@ export interface Reporter {
   readonly isCopy: boolean;
   readonly isLeader: boolean;
   readonly databaseBytes: number;
+  /** The text of its `TermHistory`. */
+  readonly history: string;
 }
 
 /** The part of self-repair that other members reach through the peer port. */
@@ -36,20 +38,21 @@ export function compareText(of: Pick<HashAnswer, "hash" | "compactRevision">): s
   return `${of.compactRevision}/${of.hash}`;
 }
 
-/** The value of REPORTER_FIELD, such as `8e9e05c52164694d cdf818194e3a8c32 copy leader 20480`. */
-export function reporterText({ id, clusterId, isCopy, isLeader, databaseBytes }: Reporter): string {
+/** The value of REPORTER_FIELD, such as `8e9e05c5 cdf81819 copy leader 20480 1-1-3-1`. */
+export function reporterText(reporter: Reporter): string {
+  const { id, clusterId, isCopy, isLeader, databaseBytes, history } = reporter;
   const roles = `${isCopy ? "copy" : "original"} ${isLeader ? "leader" : "follower"}`;
-  return `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes}`;
+  return `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes} ${history}`;
 }
 
 /** Parses `reporterText`; null if the field is absent or malformed. */
 export function readReporter(text = ""): Reporter | null {
-  const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13})/u.exec(text);
+  const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13}) ?(\S*)/u.exec(text);
   if (match === null) return null;
-  const [, id, clusterId, origin, role, bytes] = match;
+  const [, id, clusterId, origin, role, bytes, history = ""] = match;
   const ids = { id: BigInt(`0x${id}`), clusterId: BigInt(`0x${clusterId}`) };
   const roles = { isCopy: origin !== "original", isLeader: role === "leader" };
-  return { ...ids, ...roles, databaseBytes: Number(bytes) };
+  return { ...ids, ...roles, databaseBytes: Number(bytes), history };
 }
 
 /** The hash of a member's keys, as it answers it. */

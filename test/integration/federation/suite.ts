@@ -99,7 +99,7 @@ async function repair(sites: Sites, seed: number): Promise<string> {
     const member = await until("leader", () => leaderOf(west.cluster.members));
     await west.cluster.end(member, "SIGKILL");
     rmSync(pathOf(member.dataDir), { recursive: true });
-    west.cluster.launch(member);
+    west.cluster.launch(member, ["--rejoin"]);
     await west.serves("STANDBY", 1);
     await until("a voter", async () => {
       return !(await ask(member, CALL_MS, ({ maintenance }) => maintenance.status())).isLearner;

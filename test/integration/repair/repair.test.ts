@@ -70,6 +70,7 @@ test("a running member repairs a flipped page, and keeps its id, port and metric
 test("a member without its log rejoins under a new id, after an aborted attempt", async (t) => {
   const { dataDir, members, start, said } = await threeMembers(t);
   const { memberId } = members[0]!.status();
+  await until("history", async () => existsSync(`${dataDir}/member/history`));
   await Promise.all(members.map((member) => member.close()));
   rmSync(`${dataDir}/member/wal`, { recursive: true });
   const abort = new AbortController();

@@ -172,8 +172,9 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
       const ids = new Set([await idOf(member)]);
       let note = "";
       for (const dir of [`${member.dataDir}/member/wal`, member.dataDir]) {
+        const flags = dir === member.dataDir ? ["--rejoin"] : [];
         const lose = (): void => rmSync(dir, { recursive: true });
-        note = await rig.repaired(member, () => rig.offline(member, lose));
+        note = await rig.repaired(member, () => rig.offline(member, lose, flags));
         ids.add(await idOf(member));
       }
       assert.equal(ids.size, 3);

@@ -54,6 +54,8 @@ function grow(world: ClusterWorld, at: Machine, isLearner = false): Machine {
   const machine = world.newMachine();
   const added = add(world, at, machine.name, isLearner);
   assert.ok(added.ok, textOf(added));
+  // The member that the newcomer asks must have applied the addition.
+  world.clock.runFor(50);
   assert.equal(world.join(machine), undefined);
   world.publish(machine);
   world.clock.runFor(HEALTHY_MS);

@@ -246,3 +246,20 @@ test("truncated and random frames are dropped", () => {
   receivers[2]!(frame);
   assert.ok(world.tally.counts.get("dropped a frame")! >= frame.length - 1);
 });
+
+for (const wiped of [[1n], [3n], [2n, 3n]]) {
+  test(`nodes that return without their directories stop: ${wiped.join(" and ")}`, () => {
+    const failures: string[] = [];
+    const world = worldOf(1, { options: { onFailure: ({ message }) => failures.push(message) } });
+    assert.equal(typeof outcomeOf(world, proposal(world, 1n, 0, 1)), "number");
+    for (const id of wiped) diskOf(world, id).renameSync(DIR, `${DIR}-lost`);
+    // After a restart of all nodes, no leader remembers what they had acknowledged.
+    for (const machine of world.machines) machine.crash("kill");
+    for (const node of world.start().nodes) node.createGroup(0, THREE, () => {});
+    world.clock.runFor(5000);
+    const stopped = failures.map(
+      (text) => /^node (\d) lacks its earlier .* new id/u.exec(text)?.[1],
+    );
+    assert.deepEqual(stopped.sort(), wiped.map(String));
+  });
+}

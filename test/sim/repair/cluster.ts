@@ -5,6 +5,7 @@ import { type NemesisTarget, noMessageFaults } from "../../../src/sim/cluster/ne
 import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
 import type { ClusterWorld } from "../cluster/world.ts";
 import { Tally } from "../seeds/tally.ts";
+import { Violation } from "../seeds/violation.ts";
 import { RepairHost } from "./host.ts";
 import { CANARY } from "./damage.ts";
 
@@ -17,6 +18,8 @@ export class RepairCluster implements NemesisTarget<object> {
   readonly machines: readonly RepairHost[];
   /** The revision at which the canary was written. */
   canaryRevision = 0;
+  /** A hash of the times of all steps, which two runs of one plan must share. */
+  hash = 0;
 
   constructor(world: ClusterWorld) {
     const { tally, problems } = this;
@@ -36,6 +39,17 @@ export class RepairCluster implements NemesisTarget<object> {
 
   get quorum(): number {
     return Math.floor(this.machines.length / 2) + 1;
+  }
+
+  /** Runs the world for `limitMs`, or until `isDone`. @throws Violation at the first problem. */
+  run(limitMs: number, isDone = (): boolean => false): void {
+    const { clock, problems } = this;
+    const untilMs = clock.monotonicMs() + limitMs;
+    while (!isDone() && clock.step(untilMs)) {
+      const whenUs = Math.round(clock.monotonicMs() * 1000);
+      this.hash = (Math.imul(this.hash, 31) + whenUs + clock.waiting) | 0;
+      if (problems.length > 0) throw new Violation("crash", problems[0]!);
+    }
   }
 
   leader(): RepairHost | null {

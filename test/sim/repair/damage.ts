@@ -8,15 +8,17 @@ import { HEADER_BYTES } from "../../../src/storage/encryption/header.ts";
 import { listSegments } from "../../../src/storage/wal/segments.ts";
 import type { RepairHost } from "./host.ts";
 
-const DATABASE = "data/member/snap/db";
+export const DATABASE = "data/member/snap/db";
 const WAL = "data/member/wal";
+export const DIRECTORIES = { dataDir: "data", walDir: WAL } as const;
 /** The two meta pages. Their damage is the subject of the suite `flip`. */
 const META_BYTES = 2 * 4096;
 
 /** A key that no client reads, so that its value can be made wrong on one member. */
 export const CANARY = { key: "z", value: "canary-0123456789" } as const;
 
-function contentOf(disk: Disk, path: string): Buffer {
+/** The bytes of a file; none if it is missing. */
+export function contentOf(disk: Disk, path: string): Buffer {
   if (!disk.existsSync(path)) return Buffer.alloc(0);
   const file = disk.openSync(path, {});
   const bytes = Buffer.alloc(disk.sizeSync(file));
@@ -58,8 +60,7 @@ export function deleteDatabase({ machine: { disk } }: RepairHost): void {
 export function deleteLog(host: RepairHost, isAll: boolean): void {
   const { disk } = host.machine;
   host.lostIds.add(host.id);
-  // With `new`, a member whose peers are all away would bootstrap again.
-  host.machine.state = "existing";
+  if (isAll) host.flags = { ...host.flags, rejoin: true };
   disk.removeTreeSync(isAll ? "data/member" : WAL);
   disk.syncDirSync(isAll ? "data" : "data/member");
 }
@@ -85,7 +86,7 @@ export function diverge({ disk }: RepairHost): void {
 
 /** The files in which someone without a key can read the canary, or a member's URL. */
 export function readableFiles({ machine: { disk } }: RepairHost): string[] {
-  return listMember(disk, { dataDir: "data", walDir: WAL }).files.filter((path) => {
+  return listMember(disk, DIRECTORIES).files.filter((path) => {
     const bytes = contentOf(disk, path);
     return bytes.includes(CANARY.value) || bytes.includes("http://");
   });

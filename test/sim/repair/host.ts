@@ -39,13 +39,18 @@ export class RepairHost implements Victim<object> {
   onRepaired = (): void => {};
   /** Called when a repair begins. */
   onRepair = (): void => {};
+  onStart = (): void => {};
+  /** Called when a run has opened and checked its replica. */
+  onOpen = (): void => {};
+  isRepairing = false;
+  /** Whether a running member may stop with a remedy for the operator. */
+  mayStop = false;
   /** The flags of its next processes, beside those of the world. */
   flags: Partial<MemberConfig> = {};
   /** Why the last process has exited; null once a later process serves. */
   exit: Error | null = null;
   readonly #options: HostOptions;
   #promises: Promises | null = null;
-  #isRepairing = false;
   #wasRepaired = false;
   /** Counts crashes, each of which cancels a restart by the supervisor. */
   #crashes = 0;
@@ -68,8 +73,8 @@ export class RepairHost implements Victim<object> {
     return this.machine.isStalled;
   }
 
-  get dataDir(): string {
-    return this.flags.dataDir ?? "data";
+  get isServing(): boolean {
+    return this.machine.member?.host.isServing === true;
   }
 
   /** The files as the member sees them. */
@@ -78,7 +83,7 @@ export class RepairHost implements Victim<object> {
   }
 
   get marks(): Marks {
-    return new Marks(this.disk, this.dataDir);
+    return new Marks(this.disk, "data");
   }
 
   /** The id under which the member has run last. */
@@ -87,18 +92,19 @@ export class RepairHost implements Victim<object> {
   }
 
   crash(mode: CrashMode): void {
-    if (this.#isRepairing && mode === "power") this.#options.tally.count("repair cut off");
-    this.#isRepairing = false;
+    if (this.isRepairing && mode === "power") this.#options.tally.count("repair cut off");
+    this.isRepairing = false;
     this.#crashes += 1;
     this.#options.world.kill(this.machine, mode);
   }
 
   start(): void {
     if (this.running !== null) return;
+    this.onStart();
     const events = {
       onRepair: () => {
         this.#promises ??= this.#readPromises();
-        this.#isRepairing = this.#wasRepaired = true;
+        this.isRepairing = this.#wasRepaired = true;
         this.onRepair();
       },
       onOpen: () => this.#opened(),
@@ -111,6 +117,7 @@ export class RepairHost implements Victim<object> {
   /** To be called when a fatal fault stops the member. */
   failed(error: Error): void {
     const { problems, tally } = this.#options;
+    if (this.mayStop && error instanceof StartError) return;
     if (!this.machine.run!.wantsRestart) problems.push(`${this.name} ended: ${error.stack}`);
     tally.count(error instanceof RecheckError ? "segment scrubbed" : "found while running");
   }
@@ -120,13 +127,19 @@ export class RepairHost implements Victim<object> {
     if (!(error instanceof StartError) && damagedPart(error) === null) {
       problems.push(`${this.name} exited without a remedy: ${error.stack}`);
     }
-    if (this.#isRepairing) tally.count("repair refused");
-    this.#isRepairing = this.#wasRepaired = false;
+    if (this.isRepairing) tally.count("repair refused");
+    this.isRepairing = this.#wasRepaired = false;
     this.exit = error;
     const crashes = this.#crashes;
     world.clock.startTimer(RESTART_MS, () => {
       if (this.#crashes === crashes) this.start();
     });
+  }
+
+  /** Call when the member gets another directory. */
+  forgetPromises(): void {
+    this.#promises = null;
+    this.#wasRepaired = false;
   }
 
   stall(): void {
@@ -142,7 +155,7 @@ export class RepairHost implements Victim<object> {
   slowDisk(): void {}
 
   #readPromises(): Promises | null {
-    const place = { disk: this.disk, dir: `${this.dataDir}/member/wal` };
+    const place = { disk: this.disk, dir: "data/member/wal" };
     try {
       const start = validSnapshots(place).at(-1);
       if (start === undefined) return null;
@@ -164,11 +177,12 @@ export class RepairHost implements Victim<object> {
     this.#promises = null;
     this.#lastId = memberId;
     this.isDamaged = false;
+    this.onOpen();
     if (this.#wasRepaired) {
       tally.count(isSame ? "database replaced" : "rejoined");
       this.onRepaired();
     }
-    this.#isRepairing = this.#wasRepaired = false;
+    this.isRepairing = this.#wasRepaired = false;
   }
 
   /** A member that keeps its id must keep its term, its vote and what it has acknowledged. */

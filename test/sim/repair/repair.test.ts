@@ -66,6 +66,16 @@ for (const [name, config, isRepaired] of [
   });
 }
 
+test("a wrong value raises the alarm without proof of a common past, even with --self-repair", () => {
+  const { world, cluster, wait, hosts } = started({ selfRepair: "on" });
+  const [leader, wrong] = hosts;
+  for (let i = 0; i < 20; i += 1) assert.ok(world.put(leader.machine, "k", `${i}`).ok);
+  world.clock.runFor(500);
+  restart(wrong, () => (diverge(wrong), wrong.marks.clear("history")));
+  assert.ok(wait(() => alarmsOf(leader).length > 0));
+  assert.equal(cluster.canaryOf(wrong), "wrong");
+});
+
 test("a wrong leader and its copy do not outvote the last good member", () => {
   const { world, cluster, wait, count, hosts } = started({ selfRepairIntervalMs: 10_000 });
   const [good, wrong, away] = hosts;

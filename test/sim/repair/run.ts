@@ -17,6 +17,7 @@ import { SILENT } from "../sim-member.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, readableFiles } from "./damage.ts";
 import { DamageFaults } from "./faults.ts";
+import { OperatorSimulation } from "./operator-run.ts";
 
 /** How long faults happen, in virtual ms. */
 export const TROUBLE_MS = 10_000;
@@ -33,7 +34,7 @@ const CLIENTS = 2;
 class RepairSimulation {
   readonly #plan: Plan;
   readonly #prng: Prng;
-  readonly #cluster: RepairCluster;
+  readonly cluster: RepairCluster;
   readonly #chronicle = new Chronicle(new LeaseBook());
   readonly #calls: Calls;
   readonly #clients: Clients;
@@ -43,17 +44,10 @@ class RepairSimulation {
   #isCalm = false;
   /** Ordinary Raft snapshots have spread the wrong value to every member that could object. */
   #isWrongEverywhere = false;
-  #hash = 0;
 
-  constructor(plan: Plan, log?: (line: string) => void) {
-    const prng = new Prng(plan.seed);
+  constructor(plan: Plan, prng: Prng, world: ClusterWorld) {
     this.#plan = plan;
     this.#prng = prng;
-    const world: ClusterWorld = newWorld(
-      prng,
-      log && loggerOf(log, () => world.clock.monotonicMs()),
-    );
-    world.isEncrypted = isEncryptedSeed(plan.seed, []);
     world.tuning = {
       walSegmentBytes: 32 * 1024,
       ...(prng.chance(0.3) ? { msPerRead: 0.2 } : {}),
@@ -66,30 +60,17 @@ class RepairSimulation {
         run();
       },
     };
-    this.#cluster = new RepairCluster(world);
+    this.cluster = new RepairCluster(world);
     this.#calls = new Calls(world, prng.fork());
-    const { clock, tally } = this.#cluster;
+    const { clock, tally } = this.cluster;
     const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally };
     this.#clients = new Clients({ ...shared, prng: prng.fork() });
-    this.#damage = new DamageFaults(this.#cluster, prng.fork());
+    this.#damage = new DamageFaults(this.cluster, prng.fork());
   }
 
-  run(): Outcome {
-    let wrong: Wrong | null = null;
-    let message = "";
-    try {
-      this.#live();
-    } catch (error) {
-      wrong = error instanceof Violation ? error.wrong : "crash";
-      message = error instanceof Violation ? error.message : String((error as Error).stack);
-    }
-    const { clock, tally } = this.#cluster;
-    const atMs = clock.monotonicMs();
-    return { wrong, message, atMs, counts: [...tally.counts], hash: this.#hash };
-  }
-
-  #live(): void {
-    const cluster = this.#cluster;
+  /** @throws Violation */
+  live(): void {
+    const { cluster } = this;
     for (const host of cluster.machines) {
       host.start();
       host.onRepaired = () => {
@@ -119,11 +100,11 @@ class RepairSimulation {
   }
 
   #writeCanary(): void {
-    const { world } = this.#cluster;
+    const { world } = this.cluster;
     const { key, value } = CANARY;
     const write = this.#chronicle.began("canary", () => [{ key, value, lease: 0n }]);
     if (!world.put(world.newLeader(), key, value).ok) throw new Error("no canary");
-    this.#cluster.canaryRevision = this.#chronicle.last;
+    this.cluster.canaryRevision = this.#chronicle.last;
     this.#chronicle.wrote(write, this.#chronicle.last, true);
     // Until all members have published their names, and have the canary in their files.
     this.#run(500, () => false);
@@ -131,7 +112,7 @@ class RepairSimulation {
 
   /** Checks regularly that each term has one leader, and that no alarm is raised without cause. */
   #look(): void {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     for (const replica of cluster.machines.flatMap((host) => replicaOf(host) ?? [])) {
       const { group, alarms } = replica;
       if (alarms.list(0).length > 0 && !this.#damage.hasDiverged) {
@@ -150,10 +131,10 @@ class RepairSimulation {
 
   #play(timeline: Timeline<Fault<object>>): void {
     const { atMs, what } = timeline.next().value!;
-    const { clock, tally } = this.#cluster;
+    const { clock, tally } = this.cluster;
     clock.startTimer(Math.max(0, atMs + 2000 - clock.monotonicMs()), () => {
       if (this.#isCalm) return;
-      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.#cluster);
+      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.cluster);
       this.#play(timeline);
       if (end === null) return;
       tally.count(what.kind);
@@ -166,7 +147,7 @@ class RepairSimulation {
 
   /** Waits for all repairs. Returns false if none is possible, for want of a healthy majority. */
   #converge(): boolean {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     const { machines, clock } = cluster;
     const hasRight = (host: (typeof machines)[number]): boolean =>
       cluster.canaryOf(host) === (this.#isWrongEverywhere ? "wrong" : "right");
@@ -196,7 +177,7 @@ class RepairSimulation {
 
   /** All members have all acknowledged writes and one hash, and the cluster takes writes. */
   #judge(): void {
-    const { world, machines, tally } = this.#cluster;
+    const { world, machines, tally } = this.cluster;
     const leader = world.newLeader();
     for (const { memberId: memberID, type: alarm } of leader.member!.replica.alarms.list(0)) {
       tally.count("alarm");
@@ -220,15 +201,9 @@ class RepairSimulation {
   }
 
   #run(limitMs: number, isDone: () => boolean): void {
-    const { clock, problems } = this.#cluster;
-    const untilMs = clock.monotonicMs() + limitMs;
     const answers = this.#chronicle.problems;
-    while (!isDone() && clock.step(untilMs)) {
-      const whenUs = Math.round(clock.monotonicMs() * 1000);
-      this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
-      if (problems.length > 0) throw new Violation("crash", problems[0]!);
-      if (answers.length > 0) throw new Violation("answer", answers[0]!);
-    }
+    this.cluster.run(limitMs, () => answers.length > 0 || isDone());
+    if (answers.length > 0) throw new Violation("answer", answers[0]!);
   }
 }
 
@@ -253,7 +228,24 @@ function newWorld(prng: Prng, logger: Logger = SILENT): ClusterWorld {
   return new ClusterWorld(prng.uint32(), size, { config, logger, diskMs: { min: 0.5, max: 8 } });
 }
 
-/** Runs one simulation. The plan determines everything that happens. `log` gets all log lines. */
+/**
+ * Runs one simulation: odd seeds have damage, and even seeds have operators' events. The plan
+ * determines everything that happens. `log` gets all log lines.
+ */
 export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
-  return new RepairSimulation(plan, log).run();
+  const prng = new Prng(plan.seed);
+  const world: ClusterWorld = newWorld(prng, log && loggerOf(log, () => world.clock.monotonicMs()));
+  world.isEncrypted = isEncryptedSeed(plan.seed, []);
+  const Simulation = plan.seed % 2 === 1 ? RepairSimulation : OperatorSimulation;
+  const simulation = new Simulation(plan, prng, world);
+  let wrong: Wrong | null = null;
+  let message = "";
+  try {
+    simulation.live();
+  } catch (error) {
+    wrong = error instanceof Violation ? error.wrong : "crash";
+    message = error instanceof Violation ? error.message : String((error as Error).stack);
+  }
+  const { clock, tally, hash } = simulation.cluster;
+  return { wrong, message, atMs: clock.monotonicMs(), counts: [...tally.counts], hash };
 }

@@ -2,6 +2,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { runSeeds } from "../seeds/suite.ts";
 import { REPAIR_FAULTS } from "./faults.ts";
+import { OPERATOR_EVENTS } from "./operator-run.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
 /** Damages members of simulated clusters under load; see docs/decisions/0035-self-repair.md. */
@@ -11,13 +12,16 @@ export function run(options: LongOptions): Promise<LongResult> {
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
     seeds: { ci: 40, full: 1000 },
-    twiceEvery: { ci: 20, full: 50 },
+    twiceEvery: { ci: 19, full: 49 },
     troubleMsMax: TROUBLE_MS,
-    faults: REPAIR_FAULTS,
+    faults: [...REPAIR_FAULTS, ...OPERATOR_EVENTS],
     happenings: [
       ...["put", "read", "read stale", "compact", "found while running", "segment scrubbed"],
       ...["database replaced", "log kept", "rejoined", "repair cut off", "repair refused"],
       ...["whole again", "left to the operator"],
+      "event during a repair",
+      "remedy followed",
+      "other history refused",
     ],
   };
   return runSeeds(suite, options);

@@ -210,6 +210,7 @@ export const FEATURE_FLAGS = section("Features", [
     "Repairs this member from a healthy majority. If given, also beside etcd's checks and members.",
   ],
   ["self-repair-interval", "duration", "5m0s", "Interval of comparing hashes and verifying files."],
+  ["rejoin", "bool", "false", "If its data is lost, joins its running cluster with a new id."],
   ["compaction-batch-limit", "int", "0", "Revisions per compaction batch; 0 is 1000."],
   ["compaction-sleep-interval", "duration", "0s", "Pause between batches; 0 is 10ms."],
   ["watch-progress-notify-interval", "duration", "0s", "Notification interval; 0 is 10m."],

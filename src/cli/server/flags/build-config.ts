@@ -263,6 +263,7 @@ function storageSettings(settings: Settings) {
     corruptCheckTimeMs: settings.number("corrupt-check-time"),
     compactHashCheckTimeMs: settings.number("compact-hash-check-time"),
     selfRepair: selfRepairMode(settings),
+    rejoin: settings.bool("rejoin"),
     selfRepairIntervalMs: Math.max(settings.number("self-repair-interval") || 300_000, 100),
     unsafeNoFsync: settings.bool("unsafe-no-fsync"),
   };

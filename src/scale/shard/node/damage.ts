@@ -3,18 +3,19 @@
 
 import { DamagedFileError } from "../../../consensus/multi/files.ts";
 import type { Disk } from "../../../platform/disk.ts";
+import { writeTextFile } from "../../../platform/text-file.ts";
 import { readJoining } from "../../../replica/bootstrap/joining.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { damagedPart, reasonOf, setAside } from "../../../replica/repair/damage.ts";
 import { DamageError } from "../../../replica/start-error.ts";
 import { DamagedStoreError } from "../../../state/mvcc/store/restore.ts";
 import { BoltError } from "../../../storage/bolt/pages/error.ts";
-import { DAMAGED_DIRECTORY, walExists } from "../../../storage/wal/wal.ts";
-import { readText, sharedDirOf, writeDurably } from "./directory.ts";
+import { walExists } from "../../../storage/wal/wal.ts";
+import { readText, sharedDirOf } from "./directory.ts";
 
 const REMEDY =
-  "With three or more replicas, remove this member from the cluster, and add it again with an " +
-  "empty directory. With fewer, keep the other members running, save a snapshot through one of " +
+  "With three or more replicas, remove this member from the cluster, and add it again with a " +
+  "new directory. With fewer, keep the other members running, save a snapshot through one of " +
   "them or use a backup, and restore it with skeinutl snapshot restore --shards.";
 
 /** The error for self-repair if `error` shows damage of the shards' files; otherwise null. */
@@ -36,10 +37,8 @@ export function claimFiles(disk: Disk, config: MemberConfig): void {
   const dir = sharedDirOf(config);
   const joined = readJoining(disk, config.dataDir)?.memberId.toString(16);
   if (joined !== undefined && joined !== readText(disk, `${dir}/owner`)) {
-    const earlier = `${dir}/${DAMAGED_DIRECTORY}/log`;
-    if (disk.existsSync(`${dir}/log`) && disk.existsSync(earlier)) disk.removeTreeSync(earlier);
-    setAside(disk, dir, dir, ["log", "db", "db.sums"]);
-    writeDurably(disk, dir, "owner", joined);
+    setAside(disk, dir, [`${dir}/log`, `${dir}/db`, `${dir}/db.sums`]);
+    writeTextFile(disk, `${dir}/owner`, joined);
     return;
   }
   // Empty replicas under the old member id would have forgotten their votes, and the writes that

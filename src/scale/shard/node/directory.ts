@@ -10,6 +10,7 @@
 
 import type { Crypto } from "../../../platform/crypto.ts";
 import type { Disk } from "../../../platform/disk.ts";
+import { readTextFile, writeTextFile } from "../../../platform/text-file.ts";
 import { type MemberConfig, shardsDirOf } from "../../../replica/config.ts";
 import { Marks } from "../../../replica/repair/marks.ts";
 import { type OtherLayoutError, StartError } from "../../../replica/start-error.ts";
@@ -58,7 +59,7 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
   if (hasWal ? stored === null : disk.existsSync(`${dir}/log`) && !isRejoining) {
     throw new StartError(
       `${hasWal ? `${dir}/layout` : walDir} is missing`,
-      "Put it back. Or empty the data directory, and let the member join its cluster again.",
+      "Put it back. Or move the data directory aside, and start the member once with --rejoin.",
     );
   }
   const wanted = { shards: config.shards, replicas: config.shardReplicas };
@@ -135,8 +136,8 @@ export function openLayout(
 /** Durably makes the folder `shards`, given as `dir`, with its layout. @throws DiskError */
 export function writeLayout(disk: Disk, dir: string, layout: StoredLayout): void {
   makeDurableDirectory(disk, dir);
-  writeDurably(disk, dir.slice(0, dir.lastIndexOf("/")), "member", MARKER);
-  writeDurably(disk, dir, "layout", `${lineOf(layout).replaceAll(", ", "\n")}\n`);
+  writeTextFile(disk, `${dir.slice(0, dir.lastIndexOf("/"))}/member`, MARKER);
+  writeTextFile(disk, `${dir}/layout`, `${lineOf(layout).replaceAll(", ", "\n")}\n`);
 }
 
 /** See `ShardRules.layout`. */
@@ -193,22 +194,5 @@ function parseLayout(text: string): StoredLayout | null {
 
 /** The content of a small file; null if it does not exist. @throws DiskError */
 export function readText(disk: Disk, path: string): string | null {
-  if (!disk.existsSync(path)) return null;
-  const file = disk.openSync(path, {});
-  const bytes = new Uint8Array(disk.sizeSync(file));
-  disk.readSync(file, bytes, 0);
-  disk.closeSync(file);
-  return new TextDecoder().decode(bytes);
-}
-
-/** Replaces a small file atomically. @throws DiskError */
-export function writeDurably(disk: Disk, dir: string, name: string, text: string): void {
-  const temporary = `${dir}/${name}.tmp`;
-  const file = disk.openSync(temporary, { write: true, create: true });
-  disk.truncateSync(file, 0);
-  disk.writeSync(file, new TextEncoder().encode(text), 0);
-  disk.syncSync(file);
-  disk.closeSync(file);
-  disk.renameSync(temporary, `${dir}/${name}`);
-  disk.syncDirSync(dir);
+  return disk.existsSync(path) ? readTextFile(disk, path) : null;
 }

@@ -1,0 +1,119 @@
+// What operators do to data directories. The member always uses the directory `data`, so another
+// --data-dir or volume is a directory that is renamed to that.
+
+import type { Disk } from "../../../src/platform/disk.ts";
+import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
+import { makeDurableDirectory } from "../../../src/replica/storage/directories.ts";
+import { clusterId, memberId } from "../../../src/state/membership/identity.ts";
+import { listMember } from "../../../src/storage/encryption/directory.ts";
+import { restore } from "../../../src/storage/restore/restore.ts";
+import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
+import { peerUrl } from "../cluster/world.ts";
+import type { RepairCluster } from "./cluster.ts";
+import { contentOf, DATABASE, DIRECTORIES } from "./damage.ts";
+import type { RepairHost } from "./host.ts";
+
+/** A data directory, and what the checks know about it. */
+export interface Volume {
+  /** Its path while it is not in use. */
+  readonly path: string;
+  /** What an operator has made it from; `used` once a replica has run on it since. */
+  origin: "empty" | "restored" | "older" | "used";
+  /** Its keys, by revision. Only keys that have had time to reach the database are listed. */
+  keys: string[];
+  /** True if its files were damaged, or a repair was requested on it. */
+  mayRepair: boolean;
+  /** The contents of the files that repairs have set aside, by path. */
+  readonly setAside: Map<string, Uint8Array>;
+}
+
+/** Each method that changes a directory stops the member first, and does not start it again. */
+export class Operator {
+  readonly #cluster: RepairCluster;
+  readonly #mounted = new Map<RepairHost, Volume>();
+  #volumes = 0;
+
+  constructor(cluster: RepairCluster) {
+    this.#cluster = cluster;
+    for (const host of cluster.machines) this.#mounted.set(host, this.#newVolume("used"));
+  }
+
+  volumeOf(host: RepairHost): Volume {
+    return this.#mounted.get(host)!;
+  }
+
+  /** Gives `host` another directory, by default an empty one. Returns the one that it had. */
+  mount(host: RepairHost, volume = this.#newVolume("empty")): Volume {
+    host.crash("kill");
+    host.forgetPromises();
+    host.flags = {};
+    const { disk } = host.machine;
+    const old = this.volumeOf(host);
+    if (disk.existsSync("data")) disk.renameSync("data", old.path);
+    if (disk.existsSync(volume.path)) disk.renameSync(volume.path, "data");
+    disk.syncDirSync(".");
+    this.#mounted.set(host, volume);
+    return old;
+  }
+
+  /** Follows the remedy: moves the directory aside, and sets --rejoin. */
+  rejoin(host: RepairHost): void {
+    this.mount(host);
+    this.volumeOf(host).mayRepair = true;
+    host.flags = { rejoin: true };
+  }
+
+  /** Copies the directory at one moment, as a snapshot of a volume does. */
+  copy(host: RepairHost): Volume {
+    const { disk } = host.machine;
+    const { keys, mayRepair, origin } = this.volumeOf(host);
+    const copy = this.#newVolume(origin === "used" ? "older" : origin);
+    const { dirs, files } = listMember(disk, DIRECTORIES);
+    const inCopy = (path: string): string => path.replace("data", copy.path);
+    for (const dir of dirs) makeDurableDirectory(disk, inCopy(dir));
+    for (const file of files) writeFile(disk, inCopy(file), contentOf(disk, file));
+    for (const dir of dirs) disk.syncDirSync(inCopy(dir));
+    return { ...copy, keys: [...keys], mayRepair };
+  }
+
+  /** The database of a member, for `restore`. */
+  snapshot(host: RepairHost): Uint8Array {
+    return contentOf(host.disk, DATABASE);
+  }
+
+  /** Restores `snapshot` with the flags of the first start, which give the same ids. */
+  restore(host: RepairHost, snapshot: Uint8Array): void {
+    this.mount(host, this.#newVolume("restored"));
+    const idOf = (name: string): bigint => memberId(nodeCrypto, [peerUrl(name)], "etcd-cluster");
+    const names = host.machine.cluster.toSorted((a, b) => (idOf(a) < idOf(b) ? -1 : 1));
+    const members = names.map((name) => {
+      return { id: idOf(name), name, peerUrls: [peerUrl(name)], clientUrls: [], isLearner: false };
+    });
+    const ids = { clusterId: clusterId(nodeCrypto, names.map(idOf)), memberId: idOf(host.name) };
+    const source = `snapshot-${this.#volumes}`;
+    writeFile(host.disk, source, snapshot);
+    restore({
+      ...DIRECTORIES,
+      disk: host.disk,
+      clock: this.#cluster.clock,
+      newDigest,
+      source,
+      cluster: { ...ids, members },
+      skipDigest: true,
+      bumpRevision: null,
+      onProgress: () => {},
+    });
+  }
+
+  #newVolume(origin: Volume["origin"]): Volume {
+    const path = `volume-${(this.#volumes += 1)}`;
+    return { path, origin, keys: [], mayRepair: false, setAside: new Map() };
+  }
+}
+
+function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
+  const file = disk.openSync(path, { write: true, create: true });
+  if (bytes.length > 0) disk.writeSync(file, bytes, 0);
+  disk.syncSync(file);
+  disk.closeSync(file);
+}
