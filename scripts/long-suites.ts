@@ -108,7 +108,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
-    what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",
+    what: "clusters in virtual time meet damaged files and operators' mistakes; --from --to",
     inCi: false,
   },
   "mutation-repair": {

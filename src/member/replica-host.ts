@@ -73,6 +73,7 @@ export class ReplicaHost {
     this.#options = options;
     const onFatal = (error: Error): void => this.#fatal(error);
     this.sharding = options.newSharding?.({ ...options, onFatal }) ?? null;
+    options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
   }
 
   /** The replica that was opened last. Unless `isOpen`, only its in-memory state may be read. */
@@ -104,6 +105,7 @@ export class ReplicaHost {
       done(error);
       for (const close of this.#afterOpen.splice(0)) close();
     };
+    assert(!this.isOpen, "member: the files of a running replica are opened again");
     this.#phase = "opening";
     this.#options.platform.scheduler.run(
       this.opening(config),

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
@@ -102,6 +103,7 @@ export class ApplyQueue implements Task {
 
   /** True when all of `work` is applied, and it is off the queue. */
   #applySlice({ entries, responses }: Message): boolean {
+    assert(entries[this.#done]!.index === this.index + 1, "apply: an entry is out of order");
     const count = this.#options.stateMachine.apply(entries, this.#done);
     if (count === 0) return false;
     for (let at = 0; at < count; at += 1) this.#options.history?.add(entries[this.#done + at]!);

@@ -1,4 +1,4 @@
-import type { Message } from "../../raft/message.ts";
+import { type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, StateType } from "../../raft/types.ts";
@@ -155,4 +155,12 @@ export function behindAll(
   count: number,
 ): readonly Message[] {
   return [...responses, ...messages.slice(0, count)];
+}
+
+/**
+ * True for a vote, a vote request or an acknowledgement. None may leave before the log is synced.
+ */
+export function needsDurability({ type, reject }: Message): boolean {
+  const isResponse = type === MessageType.appResp || type === MessageType.voteResp;
+  return type === MessageType.vote || (isResponse && !reject);
 }

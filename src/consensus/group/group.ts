@@ -1,6 +1,7 @@
+import { assert } from "../../base/assert.ts";
 import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
-import { type Message, MessageType } from "../../raft/message.ts";
+import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import { isTransfer } from "../../raft/core/election.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
@@ -17,7 +18,7 @@ import {
 } from "../../raft/types.ts";
 import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
-import { behindAll, DurableLog } from "./durable-log.ts";
+import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
@@ -266,6 +267,7 @@ export class Group {
   receive(message: Message): void {
     if (this.#stopped) return;
     const { type, term, entries } = message;
+    assert(!isLocalMessage(type), "group: the transport has passed on a local message");
     if (type === MessageType.timeoutNow) this.#proposals.handedOver(term + 1);
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
@@ -418,6 +420,7 @@ export class Group {
     }
     if (count === 0) return;
     for (let at = 0; at < count; at += 1) {
+      assert(!needsDurability(messages[at]!), "group: a promise leaves before it is durable");
       const { to, snapshot } = messages[at]!;
       if (snapshot !== null) this.#catchUps.began(to, snapshot.metadata.index);
     }
@@ -452,6 +455,7 @@ export class Group {
 
   #afterApply(): void {
     const applying = this.#applying;
+    assert(applying.index <= this.commitIndex, "group: an uncommitted entry was applied");
     for (const response of applying.takeResponses()) this.#node.step(response);
     this.#reads.applied(applying.index, this.#options.onReadable);
     if (this.#followUps.length > 0) this.#followUp(this.#node.core.log.applied);

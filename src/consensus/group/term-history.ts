@@ -107,7 +107,9 @@ export class TermHistory {
     return span.term !== term || (hasDigest && span.digest !== digestOf(index, data));
   }
 
-  /** True only with proof: `other` has the same origin, and the digest of each term with proposals. */
+  /**
+   * True only with proof: `other` has the same origin, and the digest of each term with proposals.
+   */
   sharesPastWith(other: TermHistory): boolean {
     const isShared = ({ term, first, last, digest }: Span): boolean =>
       digest === UNKNOWN

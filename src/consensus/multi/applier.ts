@@ -1,5 +1,6 @@
 // Feeds one group's state machine with committed entries and snapshots.
 
+import { assert } from "../../base/assert.ts";
 import { Queue } from "../../base/queue.ts";
 import { decodeConfChange } from "../../raft/conf-change-codec.ts";
 import { storageApplyResponse } from "../../raft/output/storage-messages.ts";
@@ -146,6 +147,8 @@ export class Applier {
   #apply(entry: Entry): boolean {
     const { machine, requests, node, storedIndex } = this.#options;
     const { index, term, data } = entry;
+    assert(index === this.applied + 1, "applier: an entry is out of order");
+    assert(index < node.core.log.unstable.offset, "applier: an entry is not durable");
     if (term > this.#term) requests.termBegins(term);
     let result: unknown;
     let membership = this.membership;

@@ -1,5 +1,6 @@
 // The replicas of one node: opens, creates and removes them, routes packets to them and ticks them.
 
+import { assert } from "../../base/assert.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
@@ -182,6 +183,8 @@ export class Host implements ReplicaEvents {
   }
 
   #add(group: number, replicaId: bigint, base: Base): Replica {
+    const lastId = this.context.log.get(group)?.replicaId ?? NONE;
+    assert(replicaId > lastId, "host: the id of a replica is used again");
     const hardState = { term: base.term, vote: NONE, commit: base.index };
     const log = new GroupLog(group, replicaId, base, hardState);
     const replica = this.#open(log, this.#options.createStateMachine(group), 0);

@@ -2,7 +2,8 @@
 // without its votes and acknowledgements. Each directory therefore gets a random number, its
 // incarnation, and each node remembers the incarnations of its peers.
 //
-// The file `nodes` has a line "ID INCARNATION" for this node and for each peer, and then a checksum.
+// The file `nodes` has a line "ID INCARNATION" for this node and for each peer, and then a
+// checksum.
 
 import { crc32c } from "../../base/crc32c.ts";
 import type { Random } from "../../platform/random.ts";

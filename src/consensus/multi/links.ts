@@ -1,9 +1,10 @@
 // One link to each other node. It merges the packets of all groups into one frame for each
 // event-loop iteration, and detects failures on behalf of the groups that sleep.
 //
-// A frame: version, sender, receiver, session, serial number, the incarnations of sender and receiver
-// as the sender knows them, packets. A frame without packets is a ping, which omits the incarnations
-// while the link is up. The session is random, so a restart of the sender looks like a lost frame.
+// A frame: version, sender, receiver, session, serial number, the incarnations of sender and
+// receiver as the sender knows them, packets. A frame without packets is a ping, which omits the
+// incarnations while the link is up. The session is random, so a restart of the sender looks like a
+// lost frame.
 
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Clock } from "../../platform/clock.ts";

@@ -4,11 +4,13 @@
 // depends on it. It wakes on any request or packet, and whenever a link to one of its peers fails,
 // returns or loses a frame.
 
+import { assert } from "../../base/assert.ts";
 import type { Task } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, NONE, StateType } from "../../raft/types.ts";
+import { needsDurability } from "../group/durable-log.ts";
 import { Applier } from "./applier.ts";
 import { type Context, serialOf } from "./context.ts";
 import { type Base, FIRST_TERM, type GroupLog, snapshotAt } from "./group-log.ts";
@@ -257,6 +259,7 @@ export class Replica implements Task {
   rebase(base: Base, change: "advance" | "reset"): void {
     const { log, snapshots } = this.#context;
     const { file } = this.log.base;
+    assert(file === 0 || file !== base.file, "replica: the snapshot to delete is still needed");
     this.log[change](base);
     log.put(this.log);
     log.whenDurable(this.group, () => snapshots.delete(file));
@@ -427,7 +430,10 @@ export class Replica implements Task {
       else if (message.type === MessageType.snap) this.#events.onSnapshotNeeded(this, message.to);
       // A candidate that could lead before its term is durable could lead that term twice.
       else if (message.type === MessageType.vote) this.#whenDurable([message]);
-      else this.#deliver(message);
+      else {
+        assert(!needsDurability(message), "replica: a promise leaves before it is durable");
+        this.#deliver(message);
+      }
     }
   }
 

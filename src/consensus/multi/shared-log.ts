@@ -4,6 +4,7 @@
 // The oldest segment is reclaimed by writing the state of the groups that still need it again,
 // from memory. So an idle group never pins a segment.
 
+import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { DiskOp, FileId } from "../../platform/disk.ts";
@@ -119,6 +120,8 @@ export class SharedLog {
     const ops = frame.length === HEADER_BYTES ? [] : this.#dir.attempt(() => this.#write(frame));
     if (ops === undefined) return;
     for (const { number } of this.#reclaimed.splice(0)) {
+      const isNeeded = this.#slots.values().some(({ segment }) => segment <= number);
+      assert(!isNeeded, "shared log: a group still needs the segment to delete");
       // A sync after each, so that a power loss leaves no gap between segments.
       ops.push({ op: "unlink", path: this.#dir.pathOf(number, "log") });
       ops.push({ op: "syncDir", path: this.#dir.path });

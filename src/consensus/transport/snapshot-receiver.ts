@@ -43,7 +43,9 @@ export interface ReceivedSnapshot {
    * removes leftovers.
    */
   readonly path: string;
-  /** The sender's HISTORY_FIELD, which becomes the history of a member that installs the snapshot. */
+  /**
+   * The sender's HISTORY_FIELD, which becomes the history of a member that installs the snapshot.
+   */
   readonly history?: string | undefined;
 }
 

@@ -1,5 +1,5 @@
-// A member whose files say that it has never run asks its peers whether that is true. If it has run,
-// it has forgotten votes and acknowledgements on which the peers rely.
+// A member whose files say that it has never run asks its peers whether that is true. If it has
+// run, it has forgotten votes and acknowledgements on which the peers rely.
 
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";

@@ -33,8 +33,9 @@ type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
 
 /**
  * Prepares a start without a WAL, and checks that the member has not run before. With
- * `--initial-cluster-state existing` it fetches and saves the member's id. With `--rejoin` it always
- * reports an error, for the repair. `done` gets null or the error, and may be called synchronously.
+ * `--initial-cluster-state existing` it fetches and saves the member's id. With `--rejoin` it
+ * always reports an error, for the repair. `done` gets null or the error, and may be called
+ * synchronously.
  */
 export function joinCluster(
   platform: JoinPlatform,

@@ -2,6 +2,7 @@ import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { Service } from "../../service/service.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
@@ -16,6 +17,12 @@ const REMEDY =
   "If it has no majority, stop all members, and start one of that side with --force-new-cluster. " +
   "Otherwise move the other side's directories aside, start those members with --rejoin, and run " +
   "skeinctl alarm disarm.";
+
+const OTHER_HISTORY: Refusal = {
+  name: "OTHER_HISTORY",
+  message: `this member's data has another history than that of its peers. ${REMEDY}`,
+  refusesReads: true,
+};
 
 export interface ForkGuardOptions {
   readonly platform: Platform;
@@ -53,6 +60,11 @@ export class ForkGuard {
     const members = this.#options.membership.list();
     const rest = members.filter(({ id, isLearner }) => !isLearner && !this.#forked.has(id));
     return rest.length < quorumOf(members);
+  }
+
+  /** For `Dispatcher.refusals`. The side that has a leader shows the CORRUPT alarm instead. */
+  refusals(): readonly Refusal[] {
+    return this.isOutnumbered ? [OTHER_HISTORY] : NO_REFUSALS;
   }
 
   /** Whether to serve a Raft request of peer `id`, which has presented the history `text`. */

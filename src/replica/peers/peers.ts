@@ -170,7 +170,8 @@ export class Peers {
       this.#dropInvalid(message);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
-      // If the start has cut off a torn tail, that was damage. An intact log was put here by someone.
+      // If the start has cut off a torn tail, that was damage. An intact log was put here by
+      // someone.
       const { start, onFatal } = this.#options;
       if (start.repaired) onFatal(new DamageError("log", text, OLDER_DATA_REMEDY));
       else onFatal(new StartError(text, OLDER_DATA_REMEDY));

@@ -103,8 +103,8 @@ export function noteWalPlace(disk: Disk, config: MemberConfig): void {
 }
 
 /**
- * Returns `error`, which opening has thrown, unless a wrong `--data-dir` or `--wal-dir` explains it:
- * a database and a log that have never been used together do not match, but neither is damaged.
+ * Returns `error`, which opening has thrown, unless a wrong `--data-dir` or `--wal-dir` explains
+ * it: a database and a log that have never been used together do not match, but neither is damaged.
  */
 export function unlessMisplaced(disk: Disk, config: MemberConfig, error: Error): Error {
   const isAsBefore = hasSeparateWal(config) === new Marks(disk, config.dataDir).has("separate-wal");

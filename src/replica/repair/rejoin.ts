@@ -1,6 +1,7 @@
 // Repairs a member that has lost its log, term or vote. Its old id has made promises that it cannot
 // keep, so that id is removed, and the member joins as a learner with a new one.
 
+import { assert } from "../../base/assert.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { identityFields } from "../../consensus/transport/identity.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
@@ -62,6 +63,7 @@ export function* rejoin(context: RepairContext): Steps<void> {
     "new-member-id": plan.newId.toString(16),
   });
   const members = yield* replaceMember(context, plan);
+  assert(!members.some(({ id }) => id === plan.oldId), "repair: the old id is still a member");
   // A member that has published its URLs has run under the new id, so its files are in use.
   const hasRun = members.some(({ id, clientUrls }) => id === plan.newId && clientUrls.length > 0);
   if (!hasRun) yield* resetFiles(context, plan, members);

@@ -1,5 +1,6 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
+import { assert } from "../../base/assert.ts";
 import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
 import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
@@ -256,6 +257,7 @@ function* install(
   const { wal, hardState, entries } = log;
   const { data, metadata } = message.snapshot!;
   const marks = new Marks(disk, config.dataDir);
+  assert(metadata.index >= hardState.commit, "repair: the new database lacks committed entries");
   // After a crash from here on, the start must not rebuild a database under a half-written record.
   if (!marks.has("needs-repair")) marks.set("needs-repair", "database\na repair was cut off\n");
   setDatabaseAside(disk, config.dataDir);

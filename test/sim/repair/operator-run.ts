@@ -1,4 +1,5 @@
-// A cluster under load whose operator wipes, rolls back, restores, forces and misconfigures members.
+// A cluster under load whose operator wipes, rolls back, restores, forces and misconfigures
+// members.
 
 import type { Prng } from "../../../src/base/prng.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";

@@ -74,6 +74,7 @@ for (const [event, newKeys, config] of [
     cluster.run(3000);
     assert.deepEqual(hosts.map(keysAt), [kept, theirs, theirs]);
     assert.equal(world.get(a.machine, "late0", true), "");
+    assert.equal(a.machine.member!.dispatcher.refusals()[0]?.name, "OTHER_HISTORY");
     assert.match(JSON.stringify(world.put(b.machine, "refused", "")), /corrupt cluster/u);
 
     // The remedy, for an operator who chooses the majority.

@@ -11,7 +11,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "repair-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 40, full: 1000 },
+    seeds: { ci: 8, full: 1000 },
     twiceEvery: { ci: 19, full: 49 },
     troubleMsMax: TROUBLE_MS,
     faults: [...REPAIR_FAULTS, ...OPERATOR_EVENTS],

@@ -323,7 +323,10 @@ async function shrink(): Promise<void> {
 
 async function restore(args: string[]): Promise<void> {
   if (POD !== pods()[0]) throw new Error(`run this in ${pods()[0]}`);
-  if (hasData()) throw new Error("this volume has data; delete the volumes of all pods first");
+  if (hasData())
+    throw new Error(
+      "this volume has data; copy the volumes of all pods, and then give the pods empty ones",
+    );
   await requireOthersEmpty();
   // The waiting pod starts as soon as it sees data, so the directory must appear complete.
   const partial = `data/restoring-${Date.now()}`;

@@ -1,5 +1,6 @@
 // The control group's part of the protocol: it numbers the slots of all shards (ADR 0042).
 
+import { assert } from "../../../base/assert.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
@@ -125,6 +126,7 @@ export class Ledger {
       for (const { slot } of unlogged.splice(0, kept < 0 ? unlogged.length : kept)) {
         this.#backend.delete(BUCKET, keyOf(Kind.resolution, shard, BigInt(slot)));
       }
+      assert((unlogged[0]?.slot ?? count.resolved + 1) <= logged + 1, "ledger: lost a resolution");
       this.#storeCount(shard);
     }
     if (slots <= count.resolved) return;
@@ -172,6 +174,7 @@ export class Ledger {
     const revision = takesRevision ? this.revision : 0;
     const revokedLease = revocation?.lease ?? 0n;
     for (const part of parts) {
+      assert(this.#isFrozen(part), "ledger: a commit would miss one of its shards");
       const { shard, steps } = part;
       for (const lease of leasesOf(part)) this.#register(lease, shard, state);
       this.#resolve(shard, { revision, steps, revokedLease });
@@ -190,6 +193,7 @@ export class Ledger {
     const count = this.#counts[shard]!;
     const resolution = { ...pb.createResolution(), slots: 1, ...fields, slot: count.resolved + 1 };
     const { slot, slots, revision, revokedLease } = resolution;
+    assert(revision === 0 || revision > count.lastRevision, "ledger: a revision is given twice");
     count.resolved += slots;
     if (revision > 0) count.lastRevision = revision + slots - 1;
     if (revokedLease !== 0n) count.fence = slot;

@@ -114,6 +114,10 @@ export class ShardKeys {
       if (at % STEP_KEYS === STEP_KEYS - 1) yield;
     }
     store.end();
+    if (revoked.length > 0) {
+      const left = yield* this.#keysOf({ ...pb.createRead(), lease: revokedLease });
+      assert(left.length === 0, "shard: a key outlives its lease");
+    }
     return resultAnswer(run.failure ?? newTxnResult(true, responses), { revision });
   }
 

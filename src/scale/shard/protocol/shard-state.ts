@@ -205,6 +205,7 @@ export class ShardState {
     if (read.some((keys) => this.#isWritten(keys))) return false;
     this.#unevaluated.shift();
     if (write === null) {
+      assert(this.#slotted.size === 0, "shard: a freeze begins before earlier slots are executed");
       this.#slotted.push(next);
       next.onAnswer?.(answerOf({ status: pb.AnswerStatus.FROZEN, slot: this.frozenSlot }));
       return true;
@@ -214,6 +215,7 @@ export class ShardState {
     if (next.plan === null) this.#finish(next, answerOf({ status: pb.AnswerStatus.DECLINED }));
     else {
       this.#slotted.push(next);
+      assert(write.policy === this.policy, "shard: slotted writes have different policies");
       this.#countWritten(next.plan, 1);
     }
     return true;
@@ -233,6 +235,7 @@ export class ShardState {
     } else if (next.plan !== null) {
       answer = yield* this.keys.execute(next.plan, revision + slot - resolution.slot, isWanted);
     } else answer = yield* this.keys.commit(resolution, isWanted);
+    assert(!this.keys.isWriting, "shard: a slot counts as executed within its write");
     // Only now may reads rely on the slot.
     this.#slotted.shift();
     this.#progress.executed = slot;
