@@ -2,19 +2,21 @@
  * The federation's records in the `cluster` bucket. They count only while the feature is enabled,
  * so a restored snapshot, which has no features, is in no federation.
  */
+import { assert } from "../../base/assert.ts";
 import { Queue } from "../../base/queue.ts";
 import { copyOfSpan } from "../../base/span.ts";
 import { decodeStored, encodeStoredToBytes, type Stored } from "../../proto/gen/federationpb.ts";
+import { FEDERATION_RECORD } from "../../replica/federation-slot.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
 import { deleteEntry, readEntry, writeEntry } from "../../storage/schema/entry.ts";
 import type { Place } from "../../storage/schema/error.ts";
 
 /** All keys of the federation begin with it. */
 export const KEY_PREFIX = "skein/federation/";
-const STORED: Place = { bucket: "cluster", key: `${KEY_PREFIX}record` };
 const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
 /** Outlasts the other records. It has the cluster's id, as seeds and backups carry it to others. */
 const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
+const LEFT_LINEAGE_PREFIX = "skein/left-lineage/";
 /** Hexadecimal digits of a number in a key. */
 const KEY_DIGITS = 14;
 /** Memory of a queued request besides its data. */
@@ -22,13 +24,13 @@ const QUEUED_BYTES = 128;
 
 /** Null if the cluster is in no federation. @throws ProtoError */
 export function readStored(reader: BackendReader): Stored | null {
-  const value = readEntry(reader, STORED);
+  const value = readEntry(reader, FEDERATION_RECORD);
   return value === null ? null : decodeStored(value, 0, value.length);
 }
 
 /** Puts the record into the open batch. */
 export function writeStored(backend: Backend, stored: Stored): void {
-  writeEntry(backend, STORED, encodeStoredToBytes(stored));
+  writeEntry(backend, FEDERATION_RECORD, encodeStoredToBytes(stored));
 }
 
 /** Records that this cluster was in a federation, and has disabled the feature. */
@@ -40,6 +42,18 @@ export function writeLeft(backend: Backend, clusterId: bigint): void {
 export function readLeft(reader: BackendReader, clusterId: bigint): boolean {
   const value = readEntry(reader, LEFT);
   return value !== null && new TextDecoder().decode(value) === clusterId.toString(16);
+}
+
+/**
+ * Records that the operator has given up a federation, whose clusters then cannot fence this one.
+ */
+export function leaveLineage(backend: Backend, lineage: number): void {
+  writeEntry(backend, numbered(LEFT_LINEAGE_PREFIX, lineage), Uint8Array.of(1));
+}
+
+/** True after `leaveLineage`. */
+export function hasLeftLineage(reader: BackendReader, lineage: number): boolean {
+  return readEntry(reader, numbered(LEFT_LINEAGE_PREFIX, lineage)) !== null;
 }
 
 /** Where a chunk of a seed is stored. */
@@ -118,6 +132,8 @@ export class RequestQueue {
   }
 
   push(item: Queued): void {
+    const isNext = item.sequence > (this.#items.at(-1)?.sequence ?? 0);
+    assert(isNext, "federation: a request is queued out of order");
     this.#items.push(item);
     this.bytes += item.data.length + QUEUED_BYTES;
   }
