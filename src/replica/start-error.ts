@@ -41,9 +41,9 @@ export class MissingDataError extends StartError {
 
 /** The remedy for intact data that is older than what the other members know of this member. */
 export const OLDER_DATA_REMEDY =
-  "Check --data-dir. To take the whole cluster back to a snapshot or a copy, stop and restore all " +
-  "members before you start any. To give this member the cluster's data instead, move its data " +
-  "directory aside, and start it once with --rejoin.";
+  "Check --data-dir. To take the whole cluster back to a snapshot or a copy, stop and restore " +
+  "all members before you start any. To give this member the cluster's data instead, move its " +
+  "data directory aside, and start it once with --rejoin.";
 
 /** A running member has found a damaged WAL segment. A start shows whether it is needed. */
 export class RecheckError extends StartError {

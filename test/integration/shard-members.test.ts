@@ -25,6 +25,12 @@ async function untilConfirmed(dataDir: string): Promise<void> {
   await until("confirmation", async () => !readdirSync(marks).includes("copied"));
 }
 
+async function ctl({ clientUrls }: EmbeddedMember, args: readonly string[]): Promise<string> {
+  const all = [`--endpoints=${clientUrls[0]!}`, ...args];
+  const { stdout, stderr } = await runHere({ stdin: "" } as Step, all);
+  return `${String(stderr)}${String(stdout)}`;
+}
+
 test("one member grows to three, one of them is damaged, and two leave", async (t) => {
   const dir = mkdtempSync(path.join(tmpdir(), "skein-shards-"));
   const peerUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
@@ -42,13 +48,8 @@ test("one member grows to three, one of them is damaged, and two leave", async (
       initialClusterState: at === 0 ? "new" : "existing",
     });
   };
-  const ctl = async (...args: string[]): Promise<string> => {
-    const all = [`--endpoints=${members[0]!.clientUrls[0]!}`, ...args];
-    const { stdout, stderr } = await runHere({ stdin: "" } as Step, all);
-    return `${String(stderr)}${String(stdout)}`;
-  };
   const prints = (pattern: RegExp, ...args: string[]) =>
-    until(String(pattern), async () => pattern.test(await ctl(...args)));
+    until(String(pattern), async () => pattern.test(await ctl(members[0]!, args)));
   await start(0, { shards: 2 });
   const client = members[0]!.client();
   const allHoldAll = (count: number) =>

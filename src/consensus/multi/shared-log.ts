@@ -120,7 +120,7 @@ export class SharedLog {
     const ops = frame.length === HEADER_BYTES ? [] : this.#dir.attempt(() => this.#write(frame));
     if (ops === undefined) return;
     for (const { number } of this.#reclaimed.splice(0)) {
-      const isNeeded = this.#slots.values().some(({ segment }) => segment <= number);
+      const isNeeded = [...this.#slots.values()].some(({ segment }) => segment <= number);
       assert(!isNeeded, "shared log: a group still needs the segment to delete");
       // A sync after each, so that a power loss leaves no gap between segments.
       ops.push({ op: "unlink", path: this.#dir.pathOf(number, "log") });

@@ -10,7 +10,7 @@ import {
 } from "./resolved-urls.ts";
 import { srvCluster } from "./srv-cluster.ts";
 
-/** Whether a member without a WAL needs `fetchCluster`. Otherwise its flags were checked already. */
+/** Whether a member without a WAL needs `fetchCluster`, for discovery or for DNS. */
 export function needsLookup(config: MemberConfig): boolean {
   if (config.discoverySrv !== "" || config.discoverCluster !== undefined) return true;
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);

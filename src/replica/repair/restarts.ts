@@ -25,6 +25,7 @@ export interface MemberRun {
 /** Creates a run. During a restart, `Restarts.run` is still the closed one. */
 type NewRun<Run> = (metrics: Platform["metrics"], isRestart: boolean) => Run;
 
+/** What `Restarts` reports to the owner of the member. */
 export interface RestartEvents {
   /** A run has begun to serve. */
   readonly onServing: () => void;

@@ -66,7 +66,7 @@ for (const [name, config, isRepaired] of [
   });
 }
 
-test("a wrong value raises the alarm without proof of a common past, even with --self-repair", () => {
+test("a wrong value raises the alarm without proof of a common past", () => {
   const { world, cluster, wait, hosts } = started({ selfRepair: "on" });
   const [leader, wrong] = hosts;
   for (let i = 0; i < 20; i += 1) assert.ok(world.put(leader.machine, "k", `${i}`).ok);
