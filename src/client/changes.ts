@@ -26,7 +26,7 @@ export interface CommittedEntry {
 
 /** One message of a change stream. Times are the member's, in ms since the Unix epoch. */
 export interface ChangeBatch {
-  /** Its revision is the one at `appliedIndex`. */
+  /** Its revision is the one at `appliedIndex`, or 0 while the next entry is half applied. */
   readonly header: ResponseHeader;
   /** They follow those of the previous batch without a gap. Empty in a progress message. */
   readonly entries: readonly CommittedEntry[];

@@ -365,7 +365,12 @@ export class Replica {
       metrics: platform.metrics,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
       consensus: consensusOf(() => this.group),
-      log: new CommittedLog({ group: () => this.group, wal: storage.wal, keptEntries }),
+      log: new CommittedLog({
+        group: () => this.group,
+        wal: storage.wal,
+        keptEntries,
+        applying: storage.committer,
+      }),
       leaseKeeper: this.#peers.leases,
       federation: this.federation,
       control: this.#peers.control,

@@ -1,12 +1,14 @@
 // `skein backup`: snapshots and committed changes, to a directory or S3.
 
 import { BackupService } from "../../tools/backup/backup-service.ts";
+import { Members } from "../../tools/backup/members.ts";
 import { BACKUP_KEY_FLAGS, openRepository } from "../../tools/backup/repository.ts";
 import { BackupError } from "../../tools/backup/target.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ToolCommand } from "./command.ts";
-import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { clientOptions, connect } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
 import { LOG_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
 
@@ -26,6 +28,7 @@ export const COMMAND: ToolCommand = {
     flag("retention", "duration", "168h", "how far back a restore can go (0: keep everything)"),
     flag("hash-interval", "duration", "1h", "time between hashes for `backup verify` (0: none)"),
     flag("status-key", "string", "/skein/backup/status", "key for the console (empty: none)"),
+    flag("command-timeout", "duration", "5s", "how long a member may take for a read"),
     ...BACKUP_KEY_FLAGS,
     ...CLIENT_FLAGS,
     METRICS_FLAG,
@@ -43,11 +46,15 @@ export const COMMAND: ToolCommand = {
 
 async function run(context: ToolContext, flags: FlagSet): Promise<void> {
   const { logger, metrics } = context.platform;
-  const settings = settingsOf(flags);
+  const { probeTimeoutMs, ...settings } = settingsOf(flags);
   const options = clientOptions(flags);
   const endpoints = flags.list("endpoints");
   if (endpoints.length === 0) throw new UsageError("--endpoints must name at least one member");
-  const members = endpoints.map((each) => connect(context, { ...options, endpoints: each }));
+  const memberAt = (endpoint: string) => ({
+    endpoint,
+    client: connect(context, { ...options, endpoints: endpoint }),
+  });
+  const members = new Members(endpoints.map(memberAt), probeTimeoutMs);
   const repository = await openRepository(
     flags.text("to"),
     (name) => flags.text(name),
@@ -76,6 +83,7 @@ function settingsOf(flags: FlagSet) {
     snapshotIntervalMs: duration("snapshot-interval"),
     retentionMs: duration("retention", true),
     hashIntervalMs: duration("hash-interval", true),
+    probeTimeoutMs: duration("command-timeout"),
     statusKey: flags.text("status-key"),
   };
 }

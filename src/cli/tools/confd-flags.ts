@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { ConfigError, readToml } from "../../tools/confd/resource.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
-import { CLIENT_FLAGS } from "./connect.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
 import { METRICS_FLAG } from "./listen.ts";
 import { LOG_FLAGS } from "./run-tool.ts";
 

@@ -31,7 +31,7 @@ export const COMMAND: ToolCommand = {
   rewriteArgs,
   async run({ flags }) {
     const unknown = await completeFlags(flags).catch(toToolError);
-    return runTool(flags, (context) => {
+    const main = (context: ToolContext): Promise<number> => {
       const { logger } = context.platform;
       const file = flags.text("config-file");
       if (unknown.length > 0) logger.log("warn", "ignoring unknown settings", { file, unknown });
@@ -39,7 +39,9 @@ export const COMMAND: ToolCommand = {
         logger.log("warn", "the configuration file does not exist", { file });
       }
       return start(context, flags).catch(toToolError);
-    });
+    };
+    // etcdctl's endpoints and password are not meant for a metadata server.
+    return runTool(flags, main, flags.text("backend") === "metad" ? {} : process.env);
   },
 };
 

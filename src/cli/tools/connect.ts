@@ -1,33 +1,15 @@
-// How a tool connects to its cluster. The flags have the names of etcdctl's.
+// How a tool connects to its cluster.
 
 import { readFileSync } from "node:fs";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
-import type { FlagSet, FlagSpec } from "../common/flags.ts";
-import { flag } from "./command.ts";
+import { type FlagSet, UsageError } from "../common/flags.ts";
 import type { ToolContext } from "./run-tool.ts";
 
-/** Without pings, a watch would wait for ever on a member that has lost power. */
-const KEEPALIVE = { timeMs: 10_000, timeoutMs: 10_000, withoutStream: false } as const;
+/** Members close a connection that pings too often, so gRPC clients have this minimum. */
+export const PING_INTERVAL_MIN_MS = 10_000;
 
-/** The flags that `clientTls` reads, and `--endpoints`. */
-export const ENDPOINT_FLAGS: readonly FlagSpec[] = [
-  flag("endpoints", "strings", "127.0.0.1:2379", "comma-separated client endpoints of the cluster"),
-  flag("cacert", "string", "", "file with the CA certificates that verify the cluster"),
-  flag("cert", "string", "", "file with the client certificate to show to the cluster"),
-  flag("key", "string", "", "file with the key of --cert"),
-  flag("insecure-skip-tls-verify", "bool", "false", "accept any certificate of the cluster"),
-];
-
-/** The flags that `clientOptions` reads. */
-export const CLIENT_FLAGS: readonly FlagSpec[] = [
-  ...ENDPOINT_FLAGS,
-  flag("user", "string", "", "name[:password] to log in with"),
-  flag("password", "string", "", "password; --user is then the whole name"),
-  flag("password-file", "string", "", "file with the password, which keeps it out of `ps`"),
-];
-
-/** The TLS settings in `ENDPOINT_FLAGS`; no `tls` if none is set. */
+/** The TLS settings in `CLIENT_FLAGS`; no `tls` if none is set. */
 export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
   const [caFile, certFile, keyFile] = [flags.text("cacert"), flags.text("cert"), flags.text("key")];
   const tls = {
@@ -42,7 +24,16 @@ export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
 /** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */
 export function clientOptions(flags: FlagSet): ClientOptions {
   const endpoints = flags.list("endpoints").map((each) => each.trim());
-  return { endpoints, ...clientTls(flags), ...login(flags) };
+  for (const name of ["dial-timeout", "keepalive-timeout"]) {
+    if (flags.durationMs(name) <= 0) throw new UsageError(`--${name} must be positive`);
+  }
+  const connectTimeoutMs = flags.durationMs("dial-timeout");
+  const keepalive = {
+    timeMs: Math.max(flags.durationMs("keepalive-time"), PING_INTERVAL_MIN_MS),
+    timeoutMs: flags.durationMs("keepalive-timeout"),
+    withoutStream: false,
+  };
+  return { endpoints, connectTimeoutMs, keepalive, ...clientTls(flags), ...login(flags) };
 }
 
 function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
@@ -70,7 +61,7 @@ function readPassword(file: string): string {
  */
 export function connect(context: ToolContext, options: ClientOptions): Client {
   try {
-    const client = new Client({ keepalive: KEEPALIVE, ...options });
+    const client = new Client(options);
     context.onStop(() => client.close());
     return client;
   } catch (error) {

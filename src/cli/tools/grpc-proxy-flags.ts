@@ -3,7 +3,7 @@
 import { type FlagSet, type FlagSpec } from "../common/flags.ts";
 import { checkTlsVersions } from "../server/flags/tls-versions.ts";
 import { flag } from "./command.ts";
-import { CLIENT_FLAGS } from "./connect.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
 import { DISCOVERY_FLAGS } from "./discover.ts";
 import { LISTENER_TLS_FLAGS, METRICS_FLAG } from "./listen.ts";
 import { LOG_FLAGS } from "./run-tool.ts";

@@ -21,7 +21,7 @@ import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import type { ToolCommand } from "./command.ts";
-import { clientOptions, clientTls } from "./connect.ts";
+import { clientOptions, clientTls, PING_INTERVAL_MIN_MS } from "./connect.ts";
 import { discover } from "./discover.ts";
 import { GRPC_PROXY_FLAGS, problemOf } from "./grpc-proxy-flags.ts";
 import {
@@ -36,9 +36,6 @@ import {
 } from "./listen.ts";
 import { runTool, type ToolContext } from "./run-tool.ts";
 
-const CONNECT_TIMEOUT_MS = 5000;
-/** Members close a connection that pings too often, so gRPC clients have this minimum. */
-const PING_INTERVAL_MIN_MS = 10_000;
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
 
@@ -120,10 +117,15 @@ async function openPool(
     if (urls.length === 0) throw new RangeError("no endpoints found");
     const isVerified = found.length > 0 && !flags.flag("insecure-discovery");
     const tls = { ...given, ...(isVerified ? { serverName: flags.text("discovery-srv") } : {}) };
-    const pingMs = flags.durationMs("dial-keepalive-time");
+    // etcd's proxy has names and defaults of its own for these two flags.
+    const durationMs = (name: string): number =>
+      flags.durationMs(
+        flags.changed(name) && !flags.changed(`dial-${name}`) ? name : `dial-${name}`,
+      );
+    const pingMs = durationMs("keepalive-time");
     const keepalive = {
       timeMs: Math.max(pingMs, PING_INTERVAL_MIN_MS),
-      timeoutMs: flags.durationMs("dial-keepalive-timeout"),
+      timeoutMs: durationMs("keepalive-timeout"),
       withoutStream: flags.flag("permit-without-stream"),
     };
     const pool = new Pool({
@@ -131,7 +133,7 @@ async function openPool(
       endpoints: urls.map(parse),
       tls,
       keepalive: pingMs > 0 ? keepalive : null,
-      connectTimeoutMs: CONNECT_TIMEOUT_MS,
+      connectTimeoutMs: flags.durationMs("dial-timeout"),
       maxReceiveBytes: Number(flags.number("max-recv-bytes")),
     });
     context.onStop(() => pool.close());

@@ -8,7 +8,8 @@ import { CONTROL_PREFIX } from "../../tools/metad/mirror.ts";
 import { parsePath } from "../../tools/metad/tree.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ToolCommand } from "./command.ts";
-import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { clientOptions, connect } from "./connect.ts";
 import {
   getRoutes,
   LISTENER_TLS_FLAGS,

@@ -7,6 +7,7 @@ import { type ProcessPlatform, withResources } from "../../platform/sched/resour
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
 import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/signals.ts";
+import { applyVariables } from "./client-flags.ts";
 import { flag } from "./command.ts";
 
 /** After a signal, the process ends within this time: less than Kubernetes' default of 30 s. */
@@ -36,15 +37,18 @@ export interface ToolContext {
 /**
  * Runs `main`, then the shutdown steps. A server sets itself up and ends with `await serve()`; a
  * job does its work and may return an exit code. After a signal, `main` should return soon, and the
- * process then ends by that signal.
+ * process then ends by that signal. etcdctl's variables in `env` complete the connection flags.
  * @returns the exit code. @throws ToolError, UsageError from `main`; other errors are bugs.
  */
 export async function runTool(
   flags: FlagSet,
   main: (context: ToolContext) => Promise<number | void>,
+  env = process.env,
 ): Promise<number> {
   ignoreUserSignals();
+  const variables = applyVariables(flags, env);
   const logger = openLog(flags);
+  if (variables.length > 0) logger.log("info", "using environment variables", { variables });
   const crash = (error: unknown): never => {
     const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
     logger.fatal("a bug of Skein stops the process", { error: text });

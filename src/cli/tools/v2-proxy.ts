@@ -6,7 +6,8 @@ import { errorReply, jsonReply } from "../../edge/http/reply.ts";
 import type { HttpHandler, HttpReply } from "../../platform/http.ts";
 import { V2Api } from "../../tools/v2/v2-api.ts";
 import { flag, type ToolCommand } from "./command.ts";
-import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { clientOptions, connect } from "./connect.ts";
 import {
   getRoutes,
   healthReply,

@@ -14,6 +14,7 @@ export interface CommittedLogOptions {
   readonly wal: Pick<Wal, "readerAt" | "isUnreadable">;
   /** Applied entries that stay in memory while a cursor is open, as far as the budget allows. */
   readonly keptEntries: number;
+  readonly applying: { readonly isMidEntry: boolean };
 }
 
 /** The log no longer has the entries that a cursor needs, or they cannot be read. */
@@ -45,6 +46,11 @@ export class CommittedLog {
 
   get appliedIndex(): number {
     return this.#options.group().appliedIndex;
+  }
+
+  /** True if the state may already show a part of the entry after `appliedIndex`. */
+  get isMidEntry(): boolean {
+    return this.#options.applying.isMidEntry;
   }
 
   /** The last applied entry. */

@@ -46,14 +46,17 @@ export interface ChangeStreamsOptions {
   readonly sink: ReplySink;
   readonly access: Pick<AccessControl, "checkRoot">;
   readonly reads: PendingReads;
+  /** The reads of clients, which in a federation also wait for the primary cluster. */
+  readonly data: { readonly reads: PendingReads };
   readonly log: CommittedLog;
   readonly clusterId: bigint;
-  readonly header: () => ResponseHeader;
+  readonly header: (revision?: number) => ResponseHeader;
 }
 
 /** Every entry that was committed before `timeMs` (wall clock) has at most this index. */
 interface Confirmation {
   readonly index: number;
+  /** 0 if only this cluster has answered, which shows no more than that it has a quorum. */
   readonly timeMs: number;
 }
 
@@ -112,21 +115,31 @@ export class ChangeStreams {
   tick(nowMs: number): void {
     if (this.#streams.size === 0 || this.#isConfirming) return;
     if (nowMs - this.#confirmedMs < CONFIRM_INTERVAL_MS) return;
-    const { reads, clock, log, dispatcher } = this.#options;
+    const { reads, data, clock, log, dispatcher } = this.#options;
     // A stream that begins later may have a position that this read index does not cover.
     const streams = [...this.#streams];
-    const timeMs = Math.floor(clock.wallMs());
+    const startMs = Math.floor(clock.wallMs());
+    const confirm = (timeMs: number): void => {
+      const index = log.appliedIndex + (log.isMidEntry ? 1 : 0);
+      for (const [, stream] of streams) stream.confirm({ index, timeMs });
+    };
     this.#isConfirming = true;
     this.#confirmedMs = nowMs;
     reads.add(
       () => {
         this.#isConfirming = false;
-        for (const [, stream] of streams) stream.confirm({ index: log.appliedIndex, timeMs });
+        confirm(0);
       },
       () => {
         this.#isConfirming = false;
         for (const [callId] of streams) dispatcher.calls.abort(callId, WIRE_ERRORS.timeout);
       },
+    );
+    // Only the primary of a federation knows that nothing is missing. Without its word the streams
+    // go on, because a standby must still get the last entries of a primary that has stepped down.
+    data.reads.add(
+      () => confirm(startMs),
+      () => {},
     );
   }
 
@@ -172,7 +185,7 @@ class ChangeStream implements Task {
   }
 
   confirm(confirmation: Confirmation): void {
-    this.#confirmation ??= confirmation;
+    if ((this.#confirmation?.timeMs ?? 0) === 0) this.#confirmation = confirmation;
     this.wake();
   }
 
@@ -207,8 +220,11 @@ class ChangeStream implements Task {
   }
 
   *#open(after: pb.Position): Sliced<void> {
-    const own = positionOf(after.clusterId, yield* this.#cursor.seek(after.index));
-    const areKnown = own.checksum !== 0 && after.checksum !== 0;
+    const entry = yield* this.#cursor.seek(after.index);
+    const own = positionOf(after.clusterId, entry);
+    const areKnown = entry.data !== null && after.checksum !== 0;
+    // The first message shows the client whether this member could compare the checksum.
+    this.#position = own;
     if (own.term !== after.term || (areKnown && own.checksum !== after.checksum)) {
       this.#fail(otherHistory(`entry ${after.index} is a different one here`));
     } else this.#send(NO_ENTRIES);
@@ -235,7 +251,7 @@ class ChangeStream implements Task {
     const completeMs = this.#isConfirmed ? this.#confirmation!.timeMs : 0;
     if (this.#isConfirmed) this.#confirmation = null;
     const message = pb.encodeChangesResponseToBytes({
-      header: header(),
+      header: log.isMidEntry ? header(0) : header(),
       entries: entries as Entry[],
       position: this.#position,
       appliedIndex: log.appliedIndex,

@@ -165,6 +165,7 @@ export class Applier implements StateMachine {
     }
     this.#times?.sliceEnded(startMs, this.#long === null);
     committer.hasPartialEntry = this.#store.pendingChanges > 0;
+    committer.isMidEntry = this.#long !== null;
     return at - from;
   }
 

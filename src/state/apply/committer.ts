@@ -50,6 +50,8 @@ export class Committer {
   isSealed = false;
   /** Set by the applier when a time slice ends with part of an entry's changes in the batch. */
   hasPartialEntry = false;
+  /** Also true between two requests of one entry of a federation, where a commit is allowed. */
+  isMidEntry = false;
   /** Writes state that changes with most entries into the batch, just before each commit. */
   beforeCommit: (() => void) | null = null;
   /** The number of the last committed batch, and the last entry in it. */

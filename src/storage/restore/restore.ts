@@ -10,7 +10,7 @@ import type { ConfState, Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
-import { REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
+import { mainAt, REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
 import { checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
@@ -208,7 +208,10 @@ function openBackend(
  * schedules a compaction at it.
  */
 function bump(backend: Backend, amount: number, onBump: Restore["onBump"]): void {
-  const main = scheduleBump(backend, lastMain(backend), amount, onBump);
+  // A promotion in a federation raises the revision with a compaction mark alone.
+  const mark = readEntry(backend, SCHEDULED);
+  const last = Math.max(lastMain(backend), mark?.length === REVISION_BYTES ? mainAt(mark, 0) : 0);
+  const main = scheduleBump(backend, last, amount, onBump);
   backend.appendChange({ main, sub: 0, isTombstone: false }, 0, newSpan());
 }
 

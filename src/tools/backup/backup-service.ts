@@ -1,9 +1,11 @@
-import { type Client, EtcdError } from "../../client/index.ts";
-import { type Backup, historyOf, manifestFile, newBackupId, type SourceHash } from "./catalog.ts";
+import { EtcdError } from "../../client/index.ts";
+import { type Backup, changesFiles, link, manifestFile, newBackupId } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
+import { addAnchor, relationOf, relationUpTo } from "./history.ts";
+import type { Member, Members, Session } from "./members.ts";
 import { Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
-import type { Repository } from "./repository.ts";
+import { CATALOG, type Repository } from "./repository.ts";
 import {
   BadSnapshotError,
   fetchHash,
@@ -17,14 +19,20 @@ import { backOff, Wakeup } from "./wakeup.ts";
 
 /** How often the status key is written. Each write adds a revision to the cluster. */
 const STATUS_INTERVAL_MS = 60_000;
+/** The longest pause while no member begins a snapshot. Such attempts cost the cluster nothing. */
+const CONNECT_BACKOFF_MAX_MS = 2000;
+/** How often the health is logged. */
+const HEALTH_INTERVAL_MS = 5000;
+/** The target is checked after this many flush intervals, for each page of an S3 listing. */
+const CHECK_FLUSHES = 3;
+const LISTING_PAGE_FILES = 1000;
 /** The longest pause between snapshots that fail, or that end in a gap at once. */
 const SNAPSHOT_BACKOFF_MAX_MS = 60_000;
 /** The schedule follows the wall clock, which can jump, so it is read at least this often. */
 const SLEEP_MAX_MS = 60_000;
 
 export interface BackupServiceOptions extends MonitorOptions {
-  /** One client for each endpoint, because a snapshot and a stream concern one member. */
-  readonly members: readonly Client[];
+  readonly members: Members;
   readonly repository: Repository;
   /** 0 keeps all backups. */
   readonly retentionMs: number;
@@ -38,6 +46,12 @@ interface Recording {
   readonly recorder: Recorder;
   /** Never rejects. */
   readonly ended: Promise<void>;
+}
+
+/** A backup that the catalog does not list yet, and its recording. */
+interface StoredSnapshot {
+  readonly backup: Backup;
+  readonly next: Recording | null;
 }
 
 /**
@@ -56,29 +70,35 @@ export class BackupService {
   readonly #recordings = new Set<Recording>();
   /** The recording of the newest backup. */
   #current: Recording | null = null;
-  /** The newest backup cannot be continued. */
-  #hasGap = false;
-  /** The member to use first. */
-  #member = 0;
+  /** Why the newest backup cannot be continued, or null. */
+  #gap: string | null = null;
+  /** Snapshots that members have begun to send since the last one that could be continued. */
+  #downloads = 0;
+  #isTargetReadable = true;
   #hashedMs = Date.now();
   #fatal: { readonly error: unknown } | null = null;
 
   private constructor(options: BackupServiceOptions, catalog: CatalogWriter) {
     this.#options = options;
     this.#catalog = catalog;
-    this.monitor = new Monitor(options, () => catalog.saved);
+    this.monitor = new Monitor(
+      options,
+      () => catalog.saved,
+      () => this.#obstacle(),
+    );
   }
 
   /** Takes over the target. @throws BackupError if it cannot be read and written. */
   static async open(options: BackupServiceOptions): Promise<BackupService> {
-    const service = new BackupService(options, await CatalogWriter.open(options.repository));
-    const { saved: newest, isRebuilt } = service.#catalog;
-    if (isRebuilt) {
+    const service = new BackupService(
+      options,
+      await CatalogWriter.open(options.repository, retainedSinceMs(options)),
+    );
+    if (service.#catalog.isRebuilt) {
       const remedy = "Other files may be lost too. Run skeinutl backup verify.";
       options.logger.log("warn", "rebuilt a missing or damaged catalog", { remedy });
     }
-    const [missing] = newest === null ? [] : await options.repository.missingFiles(newest);
-    if (missing !== undefined) service.#noteGap(`${missing} is missing`);
+    await service.#checkFiles();
     return service;
   }
 
@@ -94,12 +114,15 @@ export class BackupService {
       for (const { recorder } of this.#recordings) recorder.stop();
     });
     const newest = this.#catalog.backups.at(-1);
-    if (newest?.hasChanges === true && !this.#hasGap) {
-      this.#current = this.#record(newest);
+    if (newest?.hasChanges === true && this.#gap === null) {
+      this.#current = this.#record(newest, null);
       const fields = { backup: newest.id, revision: newest.end.revision };
       this.#options.logger.log("info", "continuing the last backup", fields);
     }
-    await Promise.all([this.#schedule().catch(this.#fail), this.#reportStatus().catch(this.#fail)]);
+    const logging = setInterval(() => this.monitor.logHealth(), HEALTH_INTERVAL_MS);
+    const loops = [this.#schedule(), this.#watchTarget(), this.#reportStatus()];
+    await Promise.all(loops.map((loop) => loop.catch(this.#fail)));
+    clearInterval(logging);
     await Promise.all([...this.#recordings].map(({ ended }) => ended));
     if (this.#fatal !== null) throw this.#fatal.error;
   }
@@ -114,16 +137,18 @@ export class BackupService {
     const { snapshotIntervalMs, hashIntervalMs } = this.#options;
     for (let attempts = 0; !signal.aborted;) {
       const gap = this.#current?.recorder.gap ?? null;
-      if (gap !== null && !this.#hasGap) this.#noteGap(gap);
+      if (gap !== null) this.#noteGap(gap);
       const ageMs = Date.now() - (this.#catalog.backups.at(-1)?.start.completeMs ?? 0);
-      const snapshotInMs = this.#hasGap ? 0 : snapshotIntervalMs - ageMs;
+      const snapshotInMs = this.#gap !== null ? 0 : snapshotIntervalMs - ageMs;
       const hashes = hashIntervalMs > 0 && this.#current !== null;
       const hashInMs = hashes ? this.#hashedMs + hashIntervalMs - Date.now() : Infinity;
       if (snapshotInMs <= 0) {
-        if (attempts > 0) await backOff(attempts, SNAPSHOT_BACKOFF_MAX_MS, signal);
-        const isStored = await this.#attempt("snapshot", () => this.#beginBackup());
-        if (!isStored) this.#member += 1;
-        attempts = isStored && !this.#current?.recorder.gap ? 0 : attempts + 1;
+        if (this.#downloads > 0) await backOff(this.#downloads, SNAPSHOT_BACKOFF_MAX_MS, signal);
+        else if (attempts > 0) await backOff(attempts, CONNECT_BACKOFF_MAX_MS, signal);
+        const isStored = await this.#beginBackup();
+        attempts = isStored ? 0 : attempts + 1;
+        if (isStored) await this.#hash();
+        if (isStored && !this.#current?.recorder.gap) this.#downloads = 0;
         await this.#attempt("retention", () => this.#prune());
       } else if (hashInMs <= 0) await this.#hash();
       else await this.#scheduleDue.wait(Math.min(snapshotInMs, hashInMs, SLEEP_MAX_MS), signal);
@@ -131,48 +156,120 @@ export class BackupService {
   }
 
   #noteGap(reason: string): void {
-    this.#hasGap = true;
+    if (this.#gap !== null) return;
+    this.#gap = reason;
     this.monitor.gaps.add(1);
     const text = "the last backup cannot be continued; taking a new snapshot";
     this.#options.logger.log("warn", text, { reason });
+    this.#scheduleDue.wake();
   }
 
-  async #beginBackup(): Promise<void> {
-    const { repository, logger } = this.#options;
-    // Before the snapshot, so that both this backup and the previous one reach its revision.
-    const hash = this.#catalog.saved?.hasChanges === false ? null : await this.#hash();
+  #obstacle(): string | null {
+    const { saved, backups } = this.#catalog;
+    if (this.#gap !== null) return `the last backup cannot be continued: ${this.#gap}`;
+    if (!this.#isTargetReadable) return "the target cannot be read";
+    const newest = backups.at(-1);
+    if (newest?.followsGap && newest.id !== saved?.id) return "the new snapshot is not listed yet";
+    return this.#current?.recorder.problem ?? null;
+  }
+
+  /** Notices lost files, and makes room on a target that may be full. */
+  async #watchTarget(): Promise<void> {
+    const { signal } = this.#stopping;
+    for (let failures = 0; ;) {
+      const { saved } = this.#catalog;
+      const pages = 1 + (saved === null ? 0 : changesFiles(saved).length) / LISTING_PAGE_FILES;
+      const pauseMs = CHECK_FLUSHES * this.#options.flushIntervalMs * pages;
+      await new Wakeup().wait(Math.min(pauseMs, SLEEP_MAX_MS), signal);
+      if (signal.aborted) return;
+      this.#isTargetReadable = await this.#attempt("store", () => this.#checkFiles());
+      if (!this.#isTargetReadable || failures === this.monitor.storeFailures) continue;
+      failures = this.monitor.storeFailures;
+      await this.#attempt("retention", () => this.#prune());
+    }
+  }
+
+  /** Notes a gap if the newest backup has lost a file. @throws TargetError */
+  async #checkFiles(): Promise<void> {
+    const { repository } = this.#options;
+    const { saved } = this.#catalog;
+    if (saved === null || (await repository.missingFiles(saved)).length === 0) return;
+    // All files seem to be lost while a mount is gone, and it can come back at any moment.
+    if ((await repository.target.get(CATALOG)) === null) {
+      const { location } = repository.target;
+      throw new TargetError(`${location} has lost its files; if that lasts, restart skein backup`);
+    }
+    const [missing] = await repository.missingFiles(saved);
+    const isNewest = saved.id === this.#catalog.backups.at(-1)?.id;
+    if (missing !== undefined && isNewest) this.#noteGap(`${missing} is missing`);
+  }
+
+  /** Stores and lists a snapshot, from a member that runs Skein if possible. False if it fails. */
+  async #beginBackup(): Promise<boolean> {
+    const { logger } = this.#options;
     const previous = structuredClone(this.#catalog.backups.at(-1));
-    const download = new AbortController();
-    let next: Recording | null = null;
-    let backup: Backup;
+    const withoutStream: Member[] = [];
+    let stored = await this.#onAnyMember("snapshot", async (session, member) => {
+      const snapshot = await openSkeinSnapshot(session);
+      if (snapshot === null) withoutStream.push(member);
+      return snapshot && this.#store(session, member, snapshot, previous);
+    });
+    if (stored === null && withoutStream.length > 0) {
+      const loss = "A restore loses the writes since the last snapshot; see --snapshot-interval.";
+      const text = "etcd and sharded clusters have no change stream; taking snapshots only";
+      logger.log("warn", text, { loss });
+      const store = async (session: Session, member: Member): Promise<StoredSnapshot> =>
+        this.#store(session, member, await openEtcdSnapshot(session), previous);
+      stored = await this.#onAnyMember("snapshot", store, withoutStream);
+    }
+    if (stored === null) return false;
+    const { backup, next } = stored;
+    await this.#publish(backup, next);
+    if (this.#catalog.saved?.id !== backup.id) return false;
+    const fields = { backup: backup.id, revision: backup.start.revision };
+    logger.log("info", "stored a snapshot", { ...fields, bytes: backup.databaseBytes });
+    return true;
+  }
+
+  /** Writes the folder of a new backup. @throws EtcdError, TargetError, BadSnapshotError. */
+  async #store(
+    session: Session,
+    member: Member,
+    snapshot: OpenSnapshot,
+    previous: Backup | undefined,
+  ): Promise<StoredSnapshot> {
+    const { repository, hashIntervalMs } = this.#options;
+    const backup = newBackup(snapshot, this.#gap !== null);
+    this.#catalog.begunId = backup.id;
+    this.#downloads += 1;
+    // Both read the log at once, because it could be purged before a large snapshot is stored.
+    const next = backup.hasChanges ? this.#record(backup, member) : null;
+    const relating = relationOf(session, previous, backup);
+    relating.catch(() => {});
     try {
-      const signal = AbortSignal.any([download.signal, this.#stopping.signal]);
-      const { chunks, ...snapshot } = await this.#openSnapshot(signal);
-      const hashes = hash !== null && snapshot.hasChanges ? [hash] : [];
-      backup = newBackup({ ...snapshot, hashes, followsGap: this.#hasGap }, previous);
-      // At once, because the log could be purged before a large snapshot is stored.
-      if (backup.hasChanges) next = this.#record(backup);
-      const bytes = await storeSnapshot(repository, backup, chunks);
+      const bytes = await storeSnapshot(repository, backup, snapshot.chunks, session.progressed);
       backup.storedBytes += bytes;
       this.monitor.writtenBytes.add(bytes);
-      const manifest: Backup = { ...backup, end: backup.start, runs: [], hashes };
+      if (previous !== undefined) link(backup, previous, await relating);
+      if (backup.hasChanges && backup.start.checksum === 0) await addAnchor(session);
+      if (!backup.hasChanges && hashIntervalMs > 0) {
+        backup.fingerprint = await fetchHash(session, backup.start.revision);
+      }
+      const manifest: Backup = { ...backup, end: backup.start, runs: [] };
       await repository.write(manifestFile(backup), Buffer.from(JSON.stringify(manifest)));
+      return { backup, next };
     } catch (error) {
       next?.recorder.stop();
       await next?.ended;
+      this.#catalog.begunId = null;
       throw error;
-    } finally {
-      download.abort();
     }
-    await this.#publish(backup, next);
-    const fields = { backup: backup.id, revision: backup.start.revision };
-    logger.log("info", "stored a snapshot", { ...fields, bytes: backup.databaseBytes });
   }
 
   async #publish(backup: Backup, next: Recording | null): Promise<void> {
     const { signal } = this.#stopping;
     const previous = this.#current;
-    [this.#current, this.#hasGap] = [next, false];
+    [this.#current, this.#gap] = [next, null];
     this.#catalog.backups.push(backup);
     for (
       let failures = 0;
@@ -183,42 +280,17 @@ export class BackupService {
       await backOff(failures, SNAPSHOT_BACKOFF_MAX_MS, signal);
     }
     this.#statusDue.wake();
-    if (next === null) previous?.recorder.stop();
+    if (next === null || backup.followsGap || backup.history === backup.id)
+      previous?.recorder.stop();
     else previous?.recorder.finishAt(backup.start.index);
     await previous?.ended;
   }
 
-  /** Prefers a member that runs Skein. */
-  async #openSnapshot(signal: AbortSignal): Promise<OpenSnapshot> {
-    const { members, logger } = this.#options;
-    let [etcd, failure]: [Client | null, unknown] = [null, null];
-    for (let left = members.length; left > 0; left -= 1, this.#member += 1) {
-      try {
-        const snapshot = await openSkeinSnapshot(this.#client, signal);
-        if (snapshot !== null) return snapshot;
-        etcd ??= this.#client;
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
-        failure = error;
-      }
-    }
-    if (etcd === null) throw failure;
-    const loss = "A restore loses the writes since the last snapshot; see --snapshot-interval.";
-    const text = "etcd and sharded clusters have no change stream; taking snapshots only";
-    logger.log("warn", text, { loss });
-    return openEtcdSnapshot(etcd, signal);
-  }
-
-  get #client(): Client {
-    const { members } = this.#options;
-    return members[this.#member % members.length]!;
-  }
-
-  #record(backup: Backup): Recording {
+  #record(backup: Backup, source: Member | null): Recording {
     const { monitor } = this;
     const recorder = new Recorder({ ...this.#options, catalog: this.#catalog, monitor }, backup);
     const ended = recorder
-      .run(this.#member)
+      .run(source)
       .catch(this.#fail)
       .finally(() => {
         this.#recordings.delete(recording);
@@ -230,21 +302,22 @@ export class BackupService {
     return recording;
   }
 
-  /** Fetches a hash, and adds it to the newest backup. */
-  async #hash(): Promise<SourceHash | null> {
-    if (this.#options.hashIntervalMs === 0) return null;
-    const { signal } = this.#stopping;
-    let hash: SourceHash | null = null;
-    await this.#onAnyMember("hash", async (member) => (hash = await fetchHash(member, signal)));
+  /** Fetches a hash, and adds it to the newest backup if the member has that backup's history. */
+  async #hash(): Promise<void> {
+    const recorder = this.#current?.recorder;
+    if (this.#options.hashIntervalMs === 0 || recorder === undefined) return;
+    await this.#onAnyMember("hash", async (session) => {
+      const hash = await fetchHash(session);
+      const relation = await relationUpTo(session, recorder.backup.clusterId, recorder.received, 0);
+      if (hash !== null && relation === "same") recorder.addHash(hash);
+    });
     this.#hashedMs = Date.now();
-    if (hash !== null) this.#current?.recorder.addHash(hash);
-    return hash;
   }
 
   async #prune(): Promise<void> {
-    const { retentionMs, logger } = this.#options;
+    const { logger } = this.#options;
     if (this.#stopping.signal.aborted) return;
-    const backups = await this.#catalog.prune(retentionMs === 0 ? 0 : Date.now() - retentionMs);
+    const backups = await this.#catalog.prune(retainedSinceMs(this.#options));
     if (backups.length > 0) logger.log("info", "deleted old or unfinished backups", { backups });
   }
 
@@ -263,20 +336,34 @@ export class BackupService {
         revision: newest.end.revision,
         lateAfter: new Date(newest.end.completeMs + this.monitor.ageMaxMs + STATUS_INTERVAL_MS),
       });
-      await this.#onAnyMember("status", (member) => member.kv.put(statusKey, status, { signal }));
+      await this.#onAnyMember("status", (session) =>
+        session.client.kv.put(statusKey, status, { signal: session.signal }),
+      );
     }
   }
 
-  /** Tries the members in turn, and reports a failure if `call` succeeds on none. */
-  async #onAnyMember(operation: Operation, call: (member: Client) => Promise<unknown>) {
-    const { members } = this.#options;
-    const first = this.#member;
-    const from = (at: number): Promise<unknown> =>
-      call(members[(first + at) % members.length]!).catch((error: unknown) => {
-        if (at + 1 === members.length || !(error instanceof EtcdError)) throw error;
-        return from(at + 1);
-      });
-    await this.#attempt(operation, () => from(0));
+  /**
+   * Tries `work` on the members in turn, until one gives a result other than null. Reports each
+   * failure. Resolves with null if there is no result.
+   */
+  async #onAnyMember<T>(
+    operation: Operation,
+    work: (session: Session, member: Member) => Promise<T | null>,
+    candidates = this.#options.members.inTurn(),
+  ): Promise<T | null> {
+    const { signal } = this.#stopping;
+    for (const member of candidates) {
+      try {
+        const result = await this.#options.members.attempt(member, signal, (session) =>
+          work(session, member),
+        );
+        if (result !== null) return result;
+      } catch (error) {
+        this.#report(operation, error, member.endpoint);
+        if (error instanceof TargetError) break;
+      }
+    }
+    return null;
   }
 
   /** Resolves with false after a failure that may pass. */
@@ -285,19 +372,26 @@ export class BackupService {
       await work();
       return true;
     } catch (error) {
-      const mayPass = [EtcdError, TargetError, BadSnapshotError].some((c) => error instanceof c);
-      if (!mayPass) throw error;
-      if (!this.#stopping.signal.aborted) this.monitor.failed(operation, error as Error);
+      this.#report(operation, error);
       return false;
     }
   }
+
+  /** Reports a failure that may pass. @throws any other `error`. */
+  #report(operation: Operation, error: unknown, endpoint?: string): void {
+    const mayPass = [EtcdError, TargetError, BadSnapshotError].some((c) => error instanceof c);
+    if (!mayPass) throw error;
+    if (!this.#stopping.signal.aborted) this.monitor.failed(operation, error as Error, endpoint);
+  }
 }
 
-function newBackup(
-  known: Pick<Backup, "clusterId" | "hasChanges" | "start" | "hashes" | "followsGap">,
-  previous: Backup | undefined,
-): Backup {
-  const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [] };
-  const backup = { id: newBackupId(known.start.completeMs), ...known, end: known.start, ...empty };
-  return { ...backup, history: historyOf(previous, backup) };
+/** The oldest time that must stay restorable, in ms since the Unix epoch. */
+function retainedSinceMs({ retentionMs }: BackupServiceOptions): number {
+  return retentionMs === 0 ? 0 : Date.now() - retentionMs;
+}
+
+function newBackup({ clusterId, hasChanges, start }: OpenSnapshot, followsGap: boolean): Backup {
+  const id = newBackupId(start.completeMs);
+  const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [], hashes: [] };
+  return { id, history: id, clusterId, hasChanges, followsGap, start, end: start, ...empty };
 }

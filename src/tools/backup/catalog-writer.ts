@@ -1,6 +1,6 @@
 import { type Backup, type Catalog, randomId, retained } from "./catalog.ts";
 import { DamagedFileError, ifDamaged } from "./envelope.ts";
-import { recoverBackups } from "./recovery.ts";
+import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
 import { BackupError, TargetError } from "./target.ts";
 
@@ -17,6 +17,8 @@ export class CatalogWriter {
   backups: Backup[] = [];
   /** The newest backup as it was last saved; null if there is none. */
   saved: Backup | null = null;
+  /** The id of the backup whose snapshot is being stored, or null. `prune` leaves it alone. */
+  begunId: string | null = null;
   /** True if `open` found no usable catalog, and made one from the other files. */
   isRebuilt = false;
   readonly #repository: Repository;
@@ -27,49 +29,90 @@ export class CatalogWriter {
     this.#repository = repository;
   }
 
-  /** Takes over the target. @throws BackupError */
-  static async open(repository: Repository): Promise<CatalogWriter> {
+  /**
+   * Takes over the target. If that is full, it first deletes what `prune(sinceMs)` would.
+   * @throws BackupError
+   */
+  static async open(repository: Repository, sinceMs = 0): Promise<CatalogWriter> {
     await repository.target.prepare();
     const writer = new CatalogWriter(repository);
     try {
-      writer.backups = [...((await repository.readCatalog())?.backups ?? [])];
+      writer.backups = await withUnlisted(
+        repository,
+        (await repository.readCatalog())?.backups ?? [],
+      );
     } catch (error) {
       if (!(error instanceof DamagedFileError)) throw error;
       writer.backups = await recoverBackups(repository);
       writer.isRebuilt = true;
     }
-    await writer.#write();
+    writer.saved = writer.backups.at(-1) ?? null;
+    if (!(await writer.#tryWrite())) await writer.#delete(await writer.#unwanted(sinceMs));
     return writer;
   }
 
   /** @throws TargetError; BackupError if another process has taken over. */
   save(): Promise<void> {
-    const saving = this.#queue.then(() => this.#checkOwner()).then(() => this.#write());
-    this.#queue = saving.catch(() => {});
-    return saving;
+    return this.#inTurn(() => this.#checkOwner().then(() => this.#write()));
   }
 
   /**
-   * Deletes the backups that no time from `sinceMs` on needs, and unfinished ones. Do not call it
-   * while a snapshot is being stored. Resolves with their ids. @throws as `save`.
+   * Deletes the backups that no time from `sinceMs` on needs, and unfinished ones. It needs no free
+   * space. Resolves with their ids. @throws as `save`.
    */
   async prune(sinceMs: number): Promise<string[]> {
+    const ids = await this.#unwanted(sinceMs);
+    if (ids.length === 0) return ids;
+    await this.#checkOwner();
+    await this.#delete(ids);
+    return ids;
+  }
+
+  /** The ids of expired and unfinished backups, and of those whose folder someone has deleted. */
+  async #unwanted(sinceMs: number): Promise<string[]> {
+    const { saved } = this;
+    const durable = this.backups.slice(0, this.backups.findIndex(({ id }) => id === saved?.id) + 1);
     const folders = await this.#repository.backupFolders();
-    // The last backup of an earlier history stays until an operator deletes its folder.
-    const { history } = this.backups.at(-1) ?? {};
-    const isWanted = (each: Backup): boolean =>
-      each.history === history || folders.includes(each.id);
-    // The list is empty while a mount is gone, and then this fails.
-    await this.save();
-    this.backups = retained(this.backups, sinceMs).filter(isWanted);
-    // Neither catalog may list a file that is deleted.
-    await this.#queue;
+    const isUnfinished = (id: string): boolean =>
+      id !== this.begunId && !this.backups.some((each) => each.id === id);
+    const unfinished = folders.filter(isUnfinished);
+    // All folders seem to be deleted while a mount is gone.
+    if (saved === null || !folders.includes(saved.id)) return unfinished;
+    // A backup expires only in favour of a later one that the saved catalog lists, with all files.
+    const present = durable.filter(({ id }) => folders.includes(id));
+    const whole = new Set(present);
+    for (const each of present.filter(({ start }) => start.completeMs <= sinceMs)) {
+      if ((await this.#repository.missingFiles(each)).length > 0) whole.delete(each);
+    }
+    const kept = [...retained(present, sinceMs), ...retained([...whole], sinceMs)];
+    return [...durable.filter((each) => !kept.includes(each)).map(({ id }) => id), ...unfinished];
+  }
+
+  /** Drops the backups from both catalogs before it deletes their files, if the target allows. */
+  async #delete(ids: readonly string[]): Promise<void> {
+    this.backups = this.backups.filter(({ id }) => !ids.includes(id));
+    const isDropped = await this.#inTurn(() => this.#tryWrite());
+    for (const id of ids) await this.#repository.target.removeFolder(id);
+    if (!isDropped) await this.#inTurn(() => this.#write());
+  }
+
+  /** Writes the catalog and its copy. Resolves with false if the target refuses. */
+  async #tryWrite(): Promise<boolean> {
     this.#copiedMs = Number.NEGATIVE_INFINITY;
-    await this.save();
-    const kept = new Set(this.backups.map(({ id }) => id));
-    const unused = folders.filter((id) => !kept.has(id));
-    for (const id of unused) await this.#repository.target.removeFolder(id);
-    return unused;
+    try {
+      await this.#write();
+      return true;
+    } catch (error) {
+      if (error instanceof TargetError) return false;
+      throw error;
+    }
+  }
+
+  /** Runs the writes of the catalog one after another. */
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#queue.then(work);
+    this.#queue = done.catch(() => {});
+    return done;
   }
 
   async #checkOwner(): Promise<void> {

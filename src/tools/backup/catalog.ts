@@ -20,8 +20,10 @@ export interface Backup {
   readonly id: string;
   /** In hexadecimal. */
   readonly clusterId: string;
-  /** The id of the first backup of its history, which may have expired; see `historyOf`. */
-  readonly history: string;
+  /** The id of the first backup of its history, which may have expired; see `link`. */
+  history: string;
+  /** The id of the first backup that it is proven to continue. Older catalogs have none. */
+  chain?: string;
   /** False for a snapshot of etcd or of a sharded cluster, which have no change stream. */
   readonly hasChanges: boolean;
   /** True if the previous backup could not be continued. */
@@ -38,7 +40,15 @@ export interface Backup {
   storedBytes: number;
   /** What the cluster reported, for `backup verify`. */
   hashes: readonly SourceHash[];
+  /** Only without changes: a hash that the cluster reports again if it keeps its history. */
+  fingerprint?: SourceHash | null;
 }
+
+/** The last entry with a request at or before a point. Its checksum is 0 if none is known. */
+export type Anchor = Pick<Point, "index" | "term" | "checksum">;
+
+/** Whether a cluster has the history of a backup. It is `unknown` if the log is gone. */
+export type Relation = "same" | "other" | "unknown";
 
 /** A state of the cluster. Times are in ms since the Unix epoch. */
 export interface Point {
@@ -46,6 +56,8 @@ export interface Point {
   readonly index: number;
   readonly term: number;
   readonly checksum: number;
+  /** Identifies the history. If it is absent, the position is the anchor. */
+  readonly anchor?: Anchor;
   /** A lower bound for etcd, and while the stream catches up; otherwise exact. */
   readonly revision: number;
   /** The state has no change that was committed after this time. */
@@ -110,14 +122,17 @@ export function hasGap(previous: Backup, next: Backup): boolean {
 }
 
 /**
- * A new history begins if `next` is of another cluster than `previous`, or of one that was restored
- * or emptied. A revision can then mean a different state in each. Only neighbours show that, so it
- * is decided once, before retention removes any. `previous` must be as it was before the snapshot
- * of `next` was requested, because the two overlap.
+ * Records how `next` relates to the backup before it. In another history, the same revision can
+ * mean a different state. Only neighbours show that, so it is decided before retention removes any.
  */
-export function historyOf(previous: Backup | undefined, next: Omit<Backup, "history">): string {
-  if (previous?.clusterId !== next.clusterId) return next.id;
-  return next.start.revision < previous.end.revision ? next.id : previous.history;
+export function link(next: Backup, previous: Backup, relation: Relation): void {
+  next.history = relation === "other" ? next.id : previous.history;
+  next.chain = relation === "same" ? chainOf(previous) : next.id;
+}
+
+/** Equal for two backups only if the later one is proven to continue the earlier one. */
+export function chainOf({ chain, history }: Backup): string {
+  return chain ?? history;
 }
 
 /** The backups before the history that `backup` belongs to, the oldest first. */
@@ -129,11 +144,11 @@ export function beforeHistoryOf(backups: readonly Backup[], backup: Backup): Bac
 }
 
 /**
- * The backups that are needed to restore any time from `sinceMs` on, and the last one of each
- * history. A cluster that has lost its data is backed up like any other, which must not
- * displace the backups of that data.
+ * The backups that are needed to restore any time from `sinceMs` on, and each one that its
+ * successor is not proven to continue. A cluster that has lost its data is backed up like any
+ * other, which must not displace the backups of that data.
  */
 export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
   const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);
-  return backups.filter(({ history }, at) => at >= first || history !== backups[at + 1]!.history);
+  return backups.filter((each, at) => at >= first || chainOf(each) !== chainOf(backups[at + 1]!));
 }

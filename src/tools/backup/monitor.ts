@@ -7,6 +7,8 @@ import type { Backup } from "./catalog.ts";
 const CONTINUOUS_AGE_MAX_MS = 120_000;
 /** A backup is late when it has missed one whole interval. */
 const INTERVALS_MAX = 2;
+/** How often a lasting problem is logged again. */
+const WARNING_INTERVAL_MS = 30_000;
 const OPERATIONS = ["stream", "store", "snapshot", "hash", "retention", "status"] as const;
 const LOGIN_ERRORS = ["AuthFailed", "PermissionDenied", "UserEmpty"];
 
@@ -24,15 +26,22 @@ export interface MonitorOptions {
 export class Monitor {
   readonly gaps: Counter;
   readonly writtenBytes: Counter;
+  /** Failed attempts to use the target so far. */
+  storeFailures = 0;
   readonly #options: MonitorOptions;
   readonly #newest: () => Backup | null;
   readonly #failures: Labelled<Counter>;
+  readonly #obstacle: () => string | null;
   #lastFailure = "";
+  /** When the present problem was last logged, monotonic; null without a problem. */
+  #warnedMs: number | null = null;
 
-  constructor(options: MonitorOptions, newest: () => Backup | null) {
+  /** `obstacle` tells why the newest backup cannot be extended or restored now, or is null. */
+  constructor(options: MonitorOptions, newest: () => Backup | null, obstacle: () => string | null) {
     const { metrics, snapshotIntervalMs } = options;
     this.#options = options;
     this.#newest = newest;
+    this.#obstacle = obstacle;
     const named = (name: string, help: string) => ({ name: `skein_backup_${name}`, help });
     const gauge = (name: string, help: string, read: () => number | undefined): void =>
       metrics.sampled({ ...named(name, help), type: "gauge" }, () => read() ?? 0);
@@ -49,6 +58,7 @@ export class Monitor {
     gauge("age_limit_seconds", "An older backup is unhealthy.", () => this.ageMaxMs / 1000);
     gauge("snapshot_interval_seconds", "--snapshot-interval.", () => snapshotIntervalMs / 1000);
     gauge("revision", "The newest revision that can be restored.", () => newest()?.end.revision);
+    gauge("healthy", "1 while /health passes.", () => Number(this.problem(Date.now()) === null));
     this.gaps = metrics.counter(named("gaps_total", "Times that changes could not be continued."));
     this.writtenBytes = metrics.counter(named("written_bytes_total", "Bytes of stored files."));
     const failures = named("failures_total", "Failed attempts, which are repeated.");
@@ -64,13 +74,27 @@ export class Monitor {
     return Math.max(CONTINUOUS_AGE_MAX_MS, INTERVALS_MAX * flushIntervalMs);
   }
 
-  failed(operation: Operation, error: Error): void {
+  failed(operation: Operation, error: Error, endpoint?: string): void {
     const isLogin = error instanceof EtcdError && LOGIN_ERRORS.includes(error.code);
     const remedy = isLogin ? "Give --user a user with the root role." : undefined;
-    const fields = { operation, error: error.message, remedy };
+    const fields = { operation, endpoint, error: error.message, remedy };
     this.#failures.with(operation).add(1);
+    if (operation === "store") this.storeFailures += 1;
     this.#lastFailure = `; the last failure was: ${error.message}`;
     this.#options.logger.log("warn", "a backup operation failed; it will be repeated", fields);
+  }
+
+  /** Call every few seconds. Logs that the backup is unhealthy, and that it has recovered. */
+  logHealth(): void {
+    const { logger } = this.#options;
+    const reason = this.problem(Date.now());
+    if (reason === null) {
+      if (this.#warnedMs !== null) logger.log("info", "the backup is up to date");
+      [this.#warnedMs, this.#lastFailure] = [null, ""];
+    } else if (performance.now() - (this.#warnedMs ?? -Infinity) >= WARNING_INTERVAL_MS) {
+      this.#warnedMs = performance.now();
+      logger.log("warn", "the backup is not up to date", { reason });
+    }
   }
 
   /** Null if the backups are up to date, else the reason. */
@@ -86,7 +110,10 @@ export class Monitor {
       ],
     ] as const;
     const late = ages.find(([, ageMs, maxMs]) => ageMs > maxMs);
-    if (late === undefined) return null;
+    if (late === undefined) {
+      const obstacle = this.#obstacle();
+      return obstacle === null ? null : `${obstacle}${this.#lastFailure}`;
+    }
     return `the last ${late[0]} is ${Math.round(late[1] / 1000)} s old${this.#lastFailure}`;
   }
 }

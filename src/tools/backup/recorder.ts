@@ -1,7 +1,8 @@
-import { GrpcCode } from "../../client/errors.ts";
-import { type ChangeBatch, type Client, EtcdError } from "../../client/index.ts";
+import { type ChangeBatch, EtcdError } from "../../client/index.ts";
 import { type Backup, changesFile, type Point, type SourceHash } from "./catalog.ts";
 import type { CatalogWriter } from "./catalog-writer.ts";
+import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
+import type { Member, Members } from "./members.ts";
 import type { Monitor } from "./monitor.ts";
 import { encodeBatch, FILE_BYTES, type Repository } from "./repository.ts";
 import { TargetError } from "./target.ts";
@@ -11,15 +12,16 @@ import { backOff, Wakeup } from "./wakeup.ts";
 const IDLE_SAVE_MS = 10_000;
 /** The longest pause between attempts, and so the delay after an outage has ended. */
 const BACKOFF_MAX_MS = 5000;
-/** Further attempts while only a failing member may have the entries: some 10 to 30 s. */
-const GAP_WAIT_ROUNDS = 5;
+/** How long a member that is down is waited for, while only that member may have the entries. */
+const GAP_WAIT_MS = 20_000;
+/** A recording that is this much later than its flush interval is stalled. It allows one fail-over. */
+const STALL_MS = 10_000;
 /** The newest hash may be ahead of the stored changes, so the one before it is kept too. */
 const HASHES_MAX = 2;
 
 /** What the recorders of a process share. */
 export interface RecorderOptions {
-  /** One client for each endpoint. */
-  readonly members: readonly Client[];
+  readonly members: Members;
   readonly repository: Repository;
   readonly catalog: CatalogWriter;
   readonly monitor: Monitor;
@@ -48,6 +50,13 @@ export class Recorder {
   #newHash: SourceHash | null = null;
   #finalIndex = Number.POSITIVE_INFINITY;
   #isReading = true;
+  /** False until a member confirms the stream, at the start and after all members have failed. */
+  #isFollowing = false;
+  #isStoreFailing = false;
+  #failedMember: Member | null = null;
+  /** When the last confirmation arrived, and the same for what is stored; monotonic. */
+  #confirmedMs = performance.now();
+  #storedMs = this.#confirmedMs;
 
   constructor(options: RecorderOptions, backup: Backup) {
     this.#options = options;
@@ -58,10 +67,12 @@ export class Recorder {
 
   /**
    * Records until a gap, `stop` or `finishAt`, and then stores what it has received.
+   * `source` is the member that is sending the backup's snapshot; null for an older backup.
    * @throws BackupError if another process has taken over the target.
    */
-  async run(firstMember: number): Promise<void> {
-    const reading = this.#read(firstMember).finally(() => {
+  async run(source: Member | null): Promise<void> {
+    this.#isFollowing = source !== null;
+    const reading = this.#read(source).finally(() => {
       this.#isReading = false;
       this.#flushDue.wake();
     });
@@ -77,50 +88,78 @@ export class Recorder {
     this.#finalIndex = index;
   }
 
-  /** Stores the hash once the stream shows that the cluster still has this backup's history. */
+  /** Stores a hash of this backup's history, if the current stream reaches its revision. */
   addHash(hash: SourceHash): void {
     this.#newHash = hash;
+    this.#acceptHash();
   }
 
-  async #read(firstMember: number): Promise<void> {
-    const { members, monitor } = this.#options;
+  /** The state after all changes so far, which may not be stored yet. */
+  get received(): Point {
+    return this.#received;
+  }
+
+  /** Why new changes are not being stored, or null. */
+  get problem(): string | null {
+    if (this.#isStoreFailing) return "the target cannot be written";
+    if (!this.#isFollowing) return "no member has confirmed that the backup has all changes";
+    const lagMs = performance.now() - this.#storedMs;
+    if (lagMs <= this.#options.flushIntervalMs + STALL_MS) return null;
+    return `the changes of the last ${Math.round(lagMs / 1000)} s may not be stored`;
+  }
+
+  async #read(source: Member | null): Promise<void> {
     const { signal } = this.#stopping;
-    /** The errors since the last progress, one for each member. */
-    let errors: EtcdError[] = [];
-    for (let at = firstMember, rounds = 0; !signal.aborted; at += 1) {
-      const before = this.#received;
-      const error = await this.#follow(members[at % members.length]!);
-      if (error === null || signal.aborted) return;
-      if (error.code !== "Unimplemented") monitor.failed("stream", error);
-      const { index, completeMs } = this.#received;
-      if (index > before.index || completeMs > before.completeMs) [errors, rounds] = [[], 0];
-      else errors.push(error);
-      if (errors.length < members.length) continue;
-      this.gap = gapOf(errors, rounds);
+    if (source !== null && (await this.#follow(source, true)) === null) return;
+    let lostSinceMs = Infinity;
+    for (let rounds = 0; !signal.aborted; rounds += 1) {
+      const errors: EtcdError[] = [];
+      // The errors of other members are out of date once a member has sent confirmed changes.
+      const confirmedMs = this.#confirmedMs;
+      const members = this.#options.members.inTurn();
+      if (members[0] === this.#failedMember) members.push(members.shift()!);
+      for (const member of members) {
+        const error = await this.#follow(member, false);
+        if (error === null) return;
+        if (this.#confirmedMs !== confirmedMs) break;
+        errors.push(error);
+      }
+      if (errors.length < members.length) {
+        [rounds, lostSinceMs] = [0, Infinity];
+        continue;
+      }
+      this.#isFollowing = false;
+      lostSinceMs = Math.min(lostSinceMs, performance.now());
+      this.gap = gapOf(errors, performance.now() - lostSinceMs);
       if (this.gap !== null) return;
-      errors = [];
-      await backOff(rounds++, BACKOFF_MAX_MS, signal);
+      await backOff(rounds, BACKOFF_MAX_MS, signal);
     }
   }
 
-  /** Reads one member's stream. Resolves with its error, or with null when finished. */
-  async #follow(member: Client): Promise<EtcdError | null> {
+  /** Reads one member's stream. Resolves with its error, or with null when finished or stopped. */
+  async #follow(member: Member, isFresh: boolean): Promise<EtcdError | null> {
+    const { members, monitor } = this.#options;
     const { signal } = this.#stopping;
-    const { index, term, checksum } = this.#received;
-    const after = { clusterId: BigInt(`0x${this.backup.clusterId}`), index, term, checksum };
     try {
-      for await (const batch of member.changes.stream(after, { signal })) {
-        this.#take(batch);
-        if (batch.position.index >= this.#finalIndex) return null;
-        while (this.#batchBytes >= FILE_BYTES && !signal.aborted) {
-          this.#flushDue.wake();
-          await this.#hasCapacity.wait(BACKOFF_MAX_MS, signal);
+      await members.attempt(member, signal, async (session) => {
+        const { clusterId } = this.backup;
+        for await (const batch of changesAfter(session, clusterId, this.#received, isFresh)) {
+          this.#take(batch);
+          if (batch.position.index >= this.#finalIndex) return;
+          while (this.#batchBytes >= FILE_BYTES && !signal.aborted) {
+            this.#flushDue.wake();
+            await this.#hasCapacity.wait(BACKOFF_MAX_MS, signal);
+          }
         }
-      }
-      return new EtcdError(GrpcCode.unavailable, "the member has ended the change stream");
+      });
+      return null;
     } catch (error) {
-      if (error instanceof EtcdError) return error;
-      throw error;
+      if (!(error instanceof EtcdError)) throw error;
+      if (signal.aborted) return null;
+      if (error.code !== "Unimplemented") monitor.failed("stream", error, member.endpoint);
+      if (relationAfter(error) === "other") this.#isFollowing = false;
+      [this.#newHash, this.#failedMember] = [null, member];
+      return error;
     }
   }
 
@@ -134,12 +173,21 @@ export class Recorder {
       this.#batchBytes += encoded.length;
     }
     this.#received = {
-      ...{ index, term, checksum },
+      index,
+      term,
+      checksum,
+      anchor: anchorAfter(before, entries),
       revision: Math.max(before.revision, revision),
       timeMs: entries.length > 0 ? timeMs : before.timeMs,
       completeMs: Math.max(before.completeMs, completeMs),
     };
-    if (this.#newHash !== null) this.#hashes = [...this.#hashes, this.#newHash].slice(-HASHES_MAX);
+    if (completeMs > 0) [this.#isFollowing, this.#confirmedMs] = [true, performance.now()];
+    this.#acceptHash();
+  }
+
+  #acceptHash(): void {
+    if (this.#newHash === null || this.#newHash.revision > this.#received.revision) return;
+    this.#hashes = [...this.#hashes, this.#newHash].slice(-HASHES_MAX);
     this.#newHash = null;
   }
 
@@ -149,7 +197,9 @@ export class Recorder {
         await this.#flushDue.wait(startMs + this.#options.flushIntervalMs - performance.now());
         startMs = performance.now();
         isLast = !this.#isReading;
+        const confirmedMs = this.#confirmedMs;
         await this.#flush(isLast);
+        [this.#storedMs, this.#isStoreFailing] = [confirmedMs, false];
       }
     } catch (error) {
       // Only after `stop`. The next process receives these changes again.
@@ -188,6 +238,7 @@ export class Recorder {
         return await write();
       } catch (error) {
         if (!(error instanceof TargetError)) throw error;
+        this.#isStoreFailing = true;
         this.#options.monitor.failed("store", error);
         if (signal.aborted) throw error;
         await backOff(failures, BACKOFF_MAX_MS, signal);
@@ -200,9 +251,10 @@ export class Recorder {
  * Decides from one error of each member whether the stream is lost. A member that is down may have
  * the entries, but a long wait for it would leave new changes without a backup.
  */
-function gapOf(errors: readonly EtcdError[], rounds: number): string | null {
+function gapOf(errors: readonly EtcdError[], waitedMs: number): string | null {
   if (errors.every(({ code }) => code === "Unimplemented")) return "the endpoints now run etcd";
-  const isLost = ({ code }: EtcdError) => code === "OutOfRange" || code === "FailedPrecondition";
-  if (rounds < GAP_WAIT_ROUNDS && !errors.every(isLost)) return null;
-  return errors.find(isLost)?.message ?? null;
+  const other = errors.find((error) => relationAfter(error) === "other");
+  if (other !== undefined) return other.message;
+  if (waitedMs < GAP_WAIT_MS && errors.some((error) => relationAfter(error) === null)) return null;
+  return errors.find(({ code }) => code === "OutOfRange")?.message ?? null;
 }

@@ -38,6 +38,25 @@ export async function recoverBackups(repository: Repository): Promise<Backup[]> 
   return backups.sort((a, b) => a.start.completeMs - b.start.completeMs);
 }
 
+/**
+ * `listed`, and the whole backups that it lacks, the oldest first. Someone may have put back an
+ * older catalog, and retention would delete the newer backups as unfinished.
+ */
+export async function withUnlisted(
+  repository: Repository,
+  listed: readonly Backup[],
+): Promise<Backup[]> {
+  const backups = [...listed];
+  for (const id of await repository.backupFolders()) {
+    const found = listed.some((each) => each.id === id) ? null : await readManifest(repository, id);
+    // Files are missing if the deletion of an expired backup was interrupted.
+    if (found === null || (await repository.missingFiles(found)).length > 0) continue;
+    const before = backups.findLastIndex(({ start }) => start.completeMs <= found.start.completeMs);
+    backups.splice(before + 1, 0, await extend(repository, found));
+  }
+  return backups;
+}
+
 /** Null for an unfinished backup. A damaged manifest is an error, as retention would delete it. */
 async function readManifest(repository: Repository, id: string): Promise<Backup | null> {
   const name = manifestFile({ id });

@@ -143,7 +143,9 @@ export class Repository {
 
   /** The names of the backup's files that the target does not have. */
   async missingFiles(backup: Backup): Promise<string[]> {
+    // A recorder may add files to `backup` while they are listed.
+    const expected = [...snapshotFiles(backup), ...changesFiles(backup)];
     const present = new Set(await this.target.files(backup.id));
-    return [...snapshotFiles(backup), ...changesFiles(backup)].filter((name) => !present.has(name));
+    return expected.filter((name) => !present.has(name));
   }
 }

@@ -1,8 +1,9 @@
 // Fetches a database snapshot from a cluster, and stores it in parts.
 
 import { createHash } from "node:crypto";
-import { type Client, EtcdError } from "../../client/index.ts";
+import { EtcdError } from "../../client/index.ts";
 import { type Backup, type Point, snapshotFile, type SourceHash } from "./catalog.ts";
+import { confirmedRead, type Session } from "./members.ts";
 import { FILE_BYTES, type Repository } from "./repository.ts";
 import { BackupError } from "./target.ts";
 
@@ -20,21 +21,31 @@ export interface OpenSnapshot extends Pick<Backup, "clusterId" | "hasChanges" | 
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
-/** The member's HashKV; null if it does not say for which revision, as etcd 3.5 does not. */
-export async function fetchHash(member: Client, signal: AbortSignal): Promise<SourceHash | null> {
-  const reply = await member.maintenance.hashKv({ signal, timeoutMs: HASH_TIMEOUT_MS });
-  const { hash, hashRevision: revision, compactRevision } = reply;
-  return revision > 0 ? { revision, compactRevision, hash } : null;
+/**
+ * The member's HashKV at `revision`, where 0 is the newest. Null if that revision is compacted, or
+ * if the member does not say which one is the newest, as etcd 3.5 does not. @throws EtcdError
+ */
+export async function fetchHash(
+  { client, signal }: Session,
+  revision = 0,
+): Promise<SourceHash | null> {
+  try {
+    const reply = await client.maintenance.hashKv({ revision, signal, timeoutMs: HASH_TIMEOUT_MS });
+    const { hash, hashRevision, compactRevision } = reply;
+    const hashed = revision || hashRevision;
+    return hashed > 0 ? { revision: hashed, compactRevision, hash } : null;
+  } catch (error) {
+    if (error instanceof EtcdError && error.code === "Compacted") return null;
+    throw error;
+  }
 }
 
 /** Begins a snapshot with a position; null if the member runs etcd. @throws EtcdError */
-export async function openSkeinSnapshot(
-  member: Client,
-  signal: AbortSignal,
-): Promise<OpenSnapshot | null> {
-  const { clusterId, start } = await confirmedState(member, signal);
+export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot | null> {
+  const { client, signal } = session;
+  const { clusterId, start } = await confirmedState(session);
   try {
-    const { header, position, timeMs, chunks } = await member.changes.snapshot({ signal });
+    const { header, position, timeMs, chunks } = await client.changes.snapshot({ signal });
     const { index, term, checksum } = position;
     const exact = { ...start, index, term, checksum, revision: header.revision, timeMs };
     return { clusterId, hasChanges: true, start: exact, chunks };
@@ -45,9 +56,9 @@ export async function openSkeinSnapshot(
 }
 
 /** Begins a snapshot through etcd's API. @throws EtcdError */
-export async function openEtcdSnapshot(member: Client, signal: AbortSignal): Promise<OpenSnapshot> {
-  const { clusterId, start } = await confirmedState(member, signal);
-  const pieces = member.maintenance.snapshot({ signal });
+export async function openEtcdSnapshot(session: Session): Promise<OpenSnapshot> {
+  const { clusterId, start } = await confirmedState(session);
+  const pieces = session.client.maintenance.snapshot({ signal: session.signal });
   const first = await pieces.next();
   async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
     if (first.done !== true) yield first.value.blob;
@@ -62,12 +73,9 @@ export async function openEtcdSnapshot(member: Client, signal: AbortSignal): Pro
 }
 
 /** Makes a linearizable read, because a member that is cut off would send an old snapshot. */
-async function confirmedState(
-  member: Client,
-  signal: AbortSignal,
-): Promise<{ clusterId: string; start: Point }> {
+async function confirmedState(session: Session): Promise<{ clusterId: string; start: Point }> {
   const completeMs = Date.now();
-  const { header } = await member.kv.range("skein", { countOnly: true, signal });
+  const { header } = await confirmedRead(session);
   const { revision } = header;
   const start = { index: 0, term: 0, checksum: 0, revision, timeMs: completeMs, completeMs };
   return { clusterId: header.clusterId.toString(16), start };
@@ -81,6 +89,7 @@ export async function storeSnapshot(
   repository: Repository,
   backup: Backup,
   chunks: AsyncIterable<Uint8Array>,
+  progressed: () => void,
 ): Promise<number> {
   const digest = createHash("sha256");
   let part: Uint8Array[] = [];
@@ -94,6 +103,7 @@ export async function storeSnapshot(
   // Only the end of the stream shows that a chunk is the digest.
   let last: Uint8Array = new Uint8Array(0);
   for await (const chunk of chunks) {
+    progressed();
     digest.update(last);
     backup.databaseBytes += last.length;
     if (partBytes >= FILE_BYTES) await store();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult, LongSize } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { hasGap } from "../../../src/tools/backup/catalog.ts";
@@ -12,9 +12,11 @@ import { agree, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snaps
 import { type Program, spawnServer, withTempDir } from "../program.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import { Place, randomWrite, type State, stateOf } from "./checks.ts";
+import { Operator } from "./operator.ts";
 import { BUCKET, S3Server } from "./s3-server.ts";
 
 const RESTORES = 20;
+const EVENTS_PER_RUN = 10;
 const WRITERS = 16;
 /** Revisions between two faults. */
 const PHASE_REVISIONS = 200;
@@ -44,6 +46,7 @@ class Cleanup {
 /** What a scenario gets. Everything in `cleanup` ends with it. */
 interface Context {
   readonly seed: number;
+  readonly size: LongSize;
   readonly place: Place;
   /** Null if the target is a directory. */
   readonly s3: S3Server | null;
@@ -51,8 +54,9 @@ interface Context {
 }
 
 function startBackup({ place, cleanup }: Context, endpoints: string, ...flags: string[]): Program {
-  const args = ["backup", `--to=${place.location}`, `--endpoints=${endpoints}`];
-  const program = spawnServer([...args, ...place.keyFlags, ...flags], place.env);
+  const args = ["backup", `--to=${place.location}`];
+  const env = { ...place.env, ETCDCTL_ENDPOINTS: endpoints };
+  const program = spawnServer([...args, ...place.keyFlags, ...flags], env);
   cleanup.defer(() => end(program, "SIGKILL"));
   return program;
 }
@@ -182,6 +186,7 @@ async function purgedLog(context: Context): Promise<string> {
   const refused = await place.utl("restore", `--data-dir=${place.dir}/no`, "--to-revision=2");
   assert.match(refused.err, /no backup has revision 2/);
   assert.equal((await fetch(`http://127.0.0.1:${port}/health`)).status, 200);
+  await place.restored([], async (_, { err }) => assert.match(err, /may have been restored/));
   const metrics = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
   assert.match(metrics, /^skein_backup_gaps_total 1$/m);
   return "the gap is listed";
@@ -249,15 +254,32 @@ async function lag(context: Context): Promise<string> {
   return `${rate} puts/s: median ${at(0.5)} s, p99 ${at(0.99)} s, max ${at(1)} s; ${drill}`;
 }
 
-const SCENARIOS = { calls: targetCalls, faults, purge: purgedLog, lag };
+async function events({ seed, size }: Context): Promise<string> {
+  const runs = size === "ci" ? 2 : 20;
+  for (let at = 0; at < runs; at += 1) {
+    await using cleanup = new Cleanup();
+    const operator = await Operator.start(
+      { after: (step) => cleanup.defer(step) },
+      (seed + at) >>> 0,
+    );
+    await operator.actRandomly(EVENTS_PER_RUN);
+  }
+  return `${runs * EVENTS_PER_RUN} events`;
+}
+
+const SCENARIOS = { calls: targetCalls, events, faults, purge: purgedLog, lag };
+/** These need no S3 server, and take seconds. */
+const CI_SCENARIOS = "directory-(events|purge)";
 
 /** `--only PATTERN` selects scenarios, such as `s3-lag`. Backups in S3 are encrypted. */
-export async function run({ seed, args }: LongOptions): Promise<LongResult> {
-  const only = args.includes("--only") ? args[args.indexOf("--only") + 1]! : "";
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const fallback = size === "ci" ? CI_SCENARIOS : "";
+  const only = args.includes("--only") ? args[args.indexOf("--only") + 1]! : fallback;
   const result = { passed: 0, failed: 0 };
   for (const kind of ["directory", "s3"]) {
     for (const [name, scenario] of Object.entries(SCENARIOS)) {
       if (!new RegExp(only).test(`${kind}-${name}`)) continue;
+      if (kind === "s3" && name === "events") continue;
       await withTempDir(async (dir) => {
         await using cleanup = new Cleanup();
         try {
@@ -266,7 +288,7 @@ export async function run({ seed, args }: LongOptions): Promise<LongResult> {
           const place = new Place(s3 ? `s3://${BUCKET}/prod` : `${dir}/target`, dir, s3?.env);
           if (s3 !== null) place.keyFile = `${dir}/key`;
           writeFileSync(`${dir}/key`, randomBytes(32).toString("base64"));
-          console.log(`ok  ${kind}-${name}: ${await scenario({ seed, place, s3, cleanup })}`);
+          console.log(`ok  ${kind}-${name}: ${await scenario({ seed, size, place, s3, cleanup })}`);
           result.passed += 1;
         } catch (error) {
           console.log(`FAILED  ${kind}-${name}:`, error);

@@ -7,6 +7,7 @@ export class Relay {
   readonly #sockets = new Set<net.Socket>();
   #target: string | null = null;
   #delayMs = 0;
+  #isFrozen = false;
 
   /**
    * Starts a relay that refuses connections until `route` is called. With `delayMs` it holds all
@@ -27,7 +28,14 @@ export class Relay {
   /** Ends all connections. New ones go to `target`, a `host:port`; null refuses them. */
   route(target: string | null): void {
     this.#target = target;
+    this.#isFrozen = false;
     for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /** Until the next `route`, connections stay open and carry nothing, as with a frozen process. */
+  freeze(): void {
+    this.#isFrozen = true;
+    for (const socket of this.#sockets) socket.unpipe().pause();
   }
 
   close(): void {
@@ -40,6 +48,7 @@ export class Relay {
     const far = net.connect(Number(this.#target.split(":")[1]), "127.0.0.1");
     this.#forward(near, far);
     this.#forward(far, near);
+    if (this.#isFrozen) this.freeze();
   }
 
   #forward(from: net.Socket, to: net.Socket): void {

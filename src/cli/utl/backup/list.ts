@@ -11,7 +11,7 @@ const MISSING_SHOWN_MAX = 10;
 function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
   const size = `${(storedBytes / 1e6).toFixed(1)} MB`;
   if (!hasChanges) return [id, timeText(start.timeMs), "snapshot only", `${start.revision}+`, size];
-  const to = timeText(Math.max(end.timeMs, end.completeMs));
+  const to = timeText(Math.max(start.timeMs, end.completeMs));
   return [id, timeText(start.timeMs), to, `${start.revision}-${end.revision}`, size];
 }
 
@@ -33,7 +33,7 @@ async function run(invocation: Invocation): Promise<number> {
     const items = backups.map(({ id, clusterId, hasChanges, start, end, storedBytes }, at) => ({
       ...{ id, clusterId, hasChanges, followsGap: isAfterGap(at), storedBytes },
       from: { revision: start.revision, time: new Date(start.timeMs) },
-      to: { revision: end.revision, time: new Date(Math.max(end.timeMs, end.completeMs)) },
+      to: { revision: end.revision, time: new Date(Math.max(start.timeMs, end.completeMs)) },
       missingFiles: missing[at],
     }));
     world.out(`${JSON.stringify(items)}\n`);

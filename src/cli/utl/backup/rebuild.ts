@@ -1,7 +1,11 @@
 // Makes a database file from one backup: its snapshot, and then its changes up to a goal.
 
 import { type Backup, changesFiles, snapshotFiles } from "../../../tools/backup/catalog.ts";
-import { decodeBatches, type Repository } from "../../../tools/backup/repository.ts";
+import {
+  decodeBatches,
+  type Repository,
+  type StoredBatch,
+} from "../../../tools/backup/repository.ts";
 import { BackupError } from "../../../tools/backup/target.ts";
 import type { Progress } from "../../common/progress.ts";
 import type { World } from "../world.ts";
@@ -133,7 +137,7 @@ class ChangeReader {
         if (entry.index !== this.#index + 1) {
           throw new BackupError(`${name} has entry ${entry.index} after entry ${this.#index}`);
         }
-        this.#replay.apply(entry);
+        this.#apply(entry);
         this.#index = entry.index;
         this.#checkHashes();
         if (this.#isAtGoal) return false;
@@ -141,6 +145,18 @@ class ChangeReader {
       if (revision !== 0) this.#checkRevision(revision, name);
     }
     return true;
+  }
+
+  #apply(entry: StoredBatch["entries"][number]): void {
+    const { store } = this.#replay;
+    const { revision } = this.#work.goal;
+    const before = store.currentRevision;
+    this.#replay.apply(entry);
+    if (store.currentRevision <= revision) return;
+    throw new BackupError(
+      `this cluster never had revision ${revision}: a promotion went from revision ${before} to ` +
+        `${store.currentRevision}. For the state before it, use --to-revision ${before}`,
+    );
   }
 
   #checkRevision(expected: number, source: string): void {

@@ -1,6 +1,6 @@
 import { beginRestore } from "../../../storage/restore/half-restored.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
-import { type Backup, beforeHistoryOf } from "../../../tools/backup/catalog.ts";
+import { type Backup, beforeHistoryOf, chainOf } from "../../../tools/backup/catalog.ts";
 import { DamagedFileError } from "../../../tools/backup/envelope.ts";
 import { BackupError } from "../../../tools/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
@@ -142,6 +142,19 @@ export async function restoreBackup(
   }
 }
 
+/** A cluster that has lost its disks may start empty, and is then backed up like any other. */
+function historyWarning(backups: readonly Backup[], backup: Backup): string {
+  const certain = beforeHistoryOf(backups, backup).at(-1);
+  const possible = backups[backups.findIndex((each) => chainOf(each) === chainOf(backup)) - 1];
+  const warning = (earlier: Backup | undefined, verb: string): string =>
+    earlier === undefined
+      ? ""
+      : `Warning: the cluster ${verb} restored, emptied or replaced after ` +
+        `${timeText(earlier.end.completeMs)}. For its data from before ` +
+        `(revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`;
+  return warning(certain, "was") + (possible === certain ? "" : warning(possible, "may have been"));
+}
+
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
   const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
@@ -171,15 +184,7 @@ async function run(invocation: Invocation): Promise<number> {
   if (goal.timeMs !== Infinity && goal.timeMs - rebuilt.completeMs > TIME_TOLERANCE_MS) {
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
   }
-  // A cluster that has lost its disks may start empty, and is then backed up like any other.
-  const earlier = beforeHistoryOf(backups, backup).at(-1);
-  if (goal.revision === Infinity && earlier !== undefined) {
-    const { id, end } = earlier;
-    world.err(
-      `Warning: the cluster was restored, emptied or replaced after ${timeText(end.completeMs)}. ` +
-        `For its data from before (revision ${end.revision}), use --backup ${id}.\n`,
-    );
-  }
+  if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);
   world.out(`It has every change before ${complete}.\n`);

@@ -1,0 +1,93 @@
+import { GrpcCode } from "../../client/errors.ts";
+import { type Client, EtcdError } from "../../client/index.ts";
+import { Wakeup } from "./wakeup.ts";
+
+/** Work that is silent for this long causes a probe. A change stream reports once a second. */
+const QUIET_MS = 1500;
+/** Other errors, such as a missing permission, do not show that the member is unusable. */
+const UNUSABLE: readonly number[] = [GrpcCode.unavailable, GrpcCode.deadlineExceeded];
+
+/** One member, for the time of one piece of work. */
+export interface Session {
+  readonly client: Client;
+  /** Pass it to every call. It is aborted when the member is unusable, or the work has ended. */
+  readonly signal: AbortSignal;
+  /** Reports progress, which makes a probe unnecessary. */
+  readonly progressed: () => void;
+}
+
+/** A client of a single member, because a snapshot and a stream concern one member. */
+export interface Member {
+  readonly endpoint: string;
+  readonly client: Client;
+}
+
+/** The cheapest linearizable read. On a standby, it needs the primary. @throws EtcdError */
+export function confirmedRead({ client, signal }: Session, limit: { timeoutMs?: number } = {}) {
+  return client.kv.range("skein", { countOnly: true, signal, ...limit });
+}
+
+/**
+ * The members of the cluster. All calls of a backup go through `attempt`.
+ *
+ * A hash or a snapshot can take minutes, so its time limit cannot tell a busy member from one that
+ * is dead, frozen or cut off. A linearizable read beside the work can.
+ */
+export class Members {
+  readonly #members: readonly Member[];
+  readonly #probeTimeoutMs: number;
+  /** The index of the member that has last made progress. */
+  #preferred = 0;
+
+  constructor(members: readonly Member[], probeTimeoutMs: number) {
+    this.#members = members;
+    this.#probeTimeoutMs = probeTimeoutMs;
+  }
+
+  /** All members, beginning with the one that has last made progress. */
+  inTurn(): Member[] {
+    return [...this.#members.slice(this.#preferred), ...this.#members.slice(0, this.#preferred)];
+  }
+
+  /** Runs `work`, and aborts it if the member turns out to be unusable. @throws as `work`. */
+  async attempt<T>(
+    member: Member,
+    stop: AbortSignal,
+    work: (session: Session) => Promise<T>,
+  ): Promise<T> {
+    const ending = new AbortController();
+    const signal = AbortSignal.any([stop, ending.signal]);
+    let progress = 0;
+    const progressed = (): void => {
+      progress += 1;
+      this.#preferred = this.#members.indexOf(member);
+    };
+    const session = { client: member.client, signal, progressed };
+    void this.#untilUnusable(session, () => progress).then((error) => ending.abort(error));
+    try {
+      return await work(session);
+    } catch (error) {
+      const { reason } = ending.signal;
+      throw error instanceof EtcdError && reason instanceof EtcdError ? reason : error;
+    } finally {
+      ending.abort();
+    }
+  }
+
+  /** Resolves with the error of a probe during which the work stood still; null at its end. */
+  async #untilUnusable(session: Session, progress: () => number): Promise<EtcdError | null> {
+    while (!session.signal.aborted) {
+      const before = progress();
+      await new Wakeup().wait(Math.min(QUIET_MS, this.#probeTimeoutMs), session.signal);
+      if (progress() !== before) continue;
+      const outcome = await confirmedRead(session, { timeoutMs: this.#probeTimeoutMs }).catch(
+        (error: unknown) => error,
+      );
+      const hasFailed = outcome instanceof EtcdError && UNUSABLE.includes(outcome.grpcCode);
+      if (!hasFailed || progress() !== before) continue;
+      const text = "the member is down, or is cut off from its quorum or its primary cluster";
+      return new EtcdError(GrpcCode.unavailable, text, outcome.message);
+    }
+    return null;
+  }
+}

@@ -1,0 +1,129 @@
+/** Single events of operators. `npm run long -- backup --only events` combines them at random. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ops } from "../../../src/client/index.ts";
+import { testMember } from "../../../src/embed/testing.ts";
+import { TargetError } from "../../../src/tools/backup/target.ts";
+import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { stateOf } from "./checks.ts";
+import { Operator } from "./operator.ts";
+import { Rig } from "./rig.ts";
+
+test("a cluster is wiped and passes its old revision while the backup is stopped", async (t) => {
+  const operator = await Operator.start(t, 1);
+  await operator.act("wipe", "overdue");
+});
+
+test("a former primary is seeded again", async (t) => {
+  const operator = await Operator.start(t, 1);
+  await operator.act("seedAgain", "running");
+});
+
+test("dead and frozen endpoints are skipped, and without any the backup is unhealthy", async (t) => {
+  const { site } = await Operator.start(t, 1);
+  const rig = new Rig(t);
+  rig.probeTimeoutMs = 500;
+  site.relays[0].route(null);
+  site.relays[1].freeze();
+  const { service } = await rig.start([...site.endpoints, site.link.endpoint]);
+  await rig.put(site.client, "a");
+  for (const endpoint of site.endpoints) assert.ok(rig.log.includes(endpoint));
+  site.link.freeze();
+  await until("bad health", async () => service.monitor.problem(Date.now()) !== null);
+  service.monitor.logHealth();
+  assert.match(rig.log, /the backup is not up to date/);
+  assert.equal(rig.metric("healthy"), 0);
+  await rig.stop();
+});
+
+test("a standby claims nothing while it is cut off, and its promotion skips revisions", async (t) => {
+  const operator = await Operator.start(t, 1);
+  const { site: primary } = operator;
+  const standby = await operator.newSite(primary);
+  const rig = new Rig(t);
+  rig.probeTimeoutMs = 1000;
+  const { service } = await rig.start([standby.endpoints[0]!]);
+  const { revision } = (await rig.put(primary.client, "shared")).end;
+  for (const { link } of [primary, standby]) link.route(null);
+  await primary.client.kv.put("missing", "");
+  const missingMs = Date.now();
+  await until("bad health", async () => service.monitor.problem(Date.now()) !== null);
+  await rig.stop();
+  assert.ok((await rig.backups()).at(-1)!.end.completeMs <= missingMs);
+
+  await standby.client.federation.promote({ force: true });
+  const promoted = await until("read", () => stateOf(standby.client));
+  await rig.start(standby.endpoints);
+  await rig.reached(promoted.revision);
+  await rig.stop();
+  const refusal = await rig.failure("restore", `--to-revision=${revision + 4}`);
+  assert.match(refusal, new RegExp(`never had revision .* use --to-revision ${revision}\n`));
+  await rig.assertRestores(promoted);
+  await rig.restored(["--bump-revision=5"], async (client) =>
+    assert.deepEqual(await stateOf(client), { ...promoted, revision: promoted.revision + 5 }),
+  );
+});
+
+test("a standby's entries with many requests are recorded with the right revisions", async (t) => {
+  const operator = await Operator.start(t, 1);
+  await operator.rig.stop();
+  const { site: primary } = operator;
+  const standby = await operator.newSite(primary);
+  const rig = new Rig(t);
+  await rig.start(standby.endpoints);
+  primary.link.route(null);
+  const puts = Array.from({ length: 100 }, (_, at) => ops.put(`k${at}`, ""));
+  await Promise.all(
+    Array.from({ length: 300 }, () =>
+      primary.client.kv
+        .txn()
+        .then(...puts)
+        .commit(),
+    ),
+  );
+  primary.connect(primary.link);
+  await rig.put(primary.client, "last");
+  await rig.stop();
+  assert.equal((await rig.utl("verify")).err, "");
+});
+
+for (const when of ["at the start", "later"]) {
+  test(`retention makes room on a target that is full ${when}`, async (t) => {
+    const rig = new Rig(t);
+    const { client, endpoints } = await testMember(t);
+    await rig.start(endpoints, { snapshotIntervalMs: 50 });
+    await until("two backups", async () => (await rig.backups()).length > 1);
+    await rig.stop();
+    const oldest = (await rig.backups())[0]!.id;
+    const repository = await rig.repository();
+    const { target } = repository;
+    const put = target.put.bind(target);
+    let isLimited = when === "at the start";
+    target.put = async (name, bytes) => {
+      if (isLimited && (await target.folders()).includes(oldest)) throw new TargetError("ENOSPC");
+      return put(name, bytes);
+    };
+    await rig.start(endpoints, { repository, retentionMs: 1 });
+    isLimited = true;
+    await rig.put(client, "a");
+    await rig.stop();
+    assert.equal((await rig.backups()).length, 1);
+    await rig.assertRestores(await stateOf(client));
+  });
+}
+
+test("without a change stream, a hash shows that the history is another one", async (t) => {
+  const rig = new Rig(t);
+  for (const keys of [["old"], ["new", "newer"]]) {
+    const { client, endpoints } = await testMember(t, { flags: { shards: 2 } });
+    let revision = 0;
+    for (const key of keys) revision = (await client.kv.put(key, "")).header.revision;
+    await rig.start(endpoints, { snapshotIntervalMs: 50 });
+    const { id } = await rig.reached(revision);
+    await rig.reached(revision, (newest) => newest.id !== id);
+    await rig.stop();
+  }
+  const backups = await rig.backups();
+  assert.equal(new Set(backups.map(({ clusterId }) => clusterId)).size, 1);
+  assert.equal(new Set(backups.map(({ history }) => history)).size, 2);
+});
