@@ -8,6 +8,7 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, mapConcurrently, runJob } from "./job.ts";
 import { LONG_SUITES } from "./long-suites.ts";
+import { EXIT_TIMED_OUT } from "./time-outs.ts";
 
 const ROOT = path.join(import.meta.dirname, "..");
 /** Guards against hangs, several times the usual durations. */
@@ -25,6 +26,8 @@ export interface StepResult {
   readonly failed: number;
   readonly wallSeconds: number;
   readonly cpuSeconds: number;
+  /** True if every failure was a time-out. */
+  readonly hasTimedOut: boolean;
   /** True when the step failed beside other steps, and this is the result of running it alone. */
   readonly isRetry?: boolean;
 }
@@ -60,12 +63,13 @@ async function runStep(name: string, seed: string): Promise<StepResult> {
   const times = `${wallSeconds.toFixed(0)} s, CPU ${cpuSeconds.toFixed(0)} s`;
   console.log(`== ${name}: ${failed === 0 ? "ok" : "FAILED"} (${times})`);
   console.log(failed === 0 ? output.split("\n").slice(-TAIL_LINES).join("\n") : output);
-  return { name, passed, failed, wallSeconds, cpuSeconds };
+  const hasTimedOut = result.exitCode === EXIT_TIMED_OUT;
+  return { name, passed, failed, wallSeconds, cpuSeconds, hasTimedOut };
 }
 
 /**
- * Runs `test` alone, as it uses all cores, and then the suites, `jobs` at a time. A failed suite
- * that is load-sensitive runs once more at the end, alone. Every other failure is final.
+ * Runs `test` alone, as it uses all cores, and then the suites, `jobs` at a time. A load-sensitive
+ * suite that has only timed out runs once more at the end, alone. Every other failure is final.
  */
 export async function runSteps(
   names: readonly string[],
@@ -75,7 +79,7 @@ export async function runSteps(
   const results = names.includes("test") ? [await run("test")] : [];
   const suites = names.filter((name) => name !== "test");
   for (const result of await mapConcurrently(suites, jobs, run)) {
-    const isRetry = result.failed > 0 && LONG_SUITES[result.name]?.isLoadSensitive === true;
+    const isRetry = result.hasTimedOut && LONG_SUITES[result.name]?.isLoadSensitive === true;
     results.push(isRetry ? { ...(await run(result.name)), isRetry } : result);
   }
   return results;

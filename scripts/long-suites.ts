@@ -9,10 +9,11 @@ export interface LongSuiteEntry {
    * 25 minutes. Never use that for a suite that looks for lost writes or missing permissions.
    */
   readonly inCi: boolean | "alternate";
+  /** Set when CI never runs some of its scenarios, so that `npm run long -- all` includes it. */
+  readonly isPartlyInCi?: true;
   /**
-   * Set when a starved process can fail the suite: it waits for real TTLs or timeouts, or measures
-   * memory. CI counts its failure only if it repeats when the suite runs alone. Never set it for a
-   * suite that looks for lost writes or events, where one failure is proof of a bug.
+   * Set when a starved process can make the suite time out. If all its failures are time-outs (see
+   * time-outs.ts), CI runs it once more, alone. A wrong answer is never repeated.
    */
   readonly isLoadSensitive?: true;
 }
@@ -54,7 +55,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",
-    inCi: false,
+    inCi: true,
   },
   "mutation-multiraft": {
     module: "test/sim/multiraft/mutation.ts",
@@ -64,12 +65,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "learner-sim": {
     module: "test/sim/cluster/simulation/learner-suite.ts",
     what: "cluster-sim with observers, automatic promotion and demotions; --from N --to M",
-    inCi: false,
+    inCi: true,
   },
   "federation-sim": {
     module: "test/sim/federation/suite.ts",
     what: "a primary, standbys and a witness in virtual time, with all faults; --from --to",
-    inCi: false,
+    inCi: true,
   },
   "mutation-federation": {
     module: "test/sim/federation/mutation.ts",
@@ -89,7 +90,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "shard-sim": {
     module: "test/sim/shards/suite.ts",
     what: "sharded clusters in virtual time: order, watches, a bank, lease races; --from --to",
-    inCi: false,
+    inCi: true,
   },
   "shard-policy-sim": {
     module: "test/sim/shards/policy/suite.ts",
@@ -119,7 +120,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",
-    inCi: false,
+    inCi: true,
   },
   "mutation-repair": {
     module: "test/sim/repair/mutation.ts",
@@ -133,8 +134,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   backup: {
     module: "test/integration/backup/suite.ts",
-    what: "skein backup to a directory and a real S3 server, with kills; its lag; --only PATTERN",
-    inCi: false,
+    what: "skein backup to a directory and to S3, with operators' events; --only PATTERN",
+    inCi: true,
+    isPartlyInCi: true,
+    isLoadSensitive: true,
   },
   campaign: {
     module: "test/integration/campaign/suite.ts",
@@ -223,7 +226,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   v2: {
     module: "test/compat/v2/suite.ts",
     what: "the v2 API beside etcd 3.4: random programs, etcdctl, python-etcd, flannel's requests",
-    inCi: false,
+    inCi: true,
+    isLoadSensitive: true,
   },
   sim: {
     module: "test/sim/raft/suite.ts",
@@ -239,6 +243,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "differential-cluster": {
     module: "test/compat/differential/cluster-suite.ts",
     what: "the same to clusters of three members, each request to any of them",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  "differential-shards": {
+    module: "test/compat/differential/shards-suite.ts",
+    what: "the same to a member with four shards",
     inCi: true,
     isLoadSensitive: true,
   },

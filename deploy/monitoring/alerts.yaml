@@ -145,6 +145,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no recent backup."
           description: Check that skein backup runs. Its /health and its log give the reason.
+      - alert: SkeinBackupUnhealthy
+        expr: skein_backup_healthy == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} stores no changes, or cannot be restored."
+          description: Its /health and its log give the reason.
       - alert: SkeinBackupSnapshotOverdue
         expr: time() - (skein_backup_last_snapshot_timestamp_seconds > 0) > 2 * skein_backup_snapshot_interval_seconds
         for: 15m

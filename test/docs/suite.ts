@@ -1,9 +1,10 @@
 /** Runs the commands in the documentation. See test/docs/README.md. */
 import { execFileSync } from "node:child_process";
-import { globSync, mkdirSync, readFileSync } from "node:fs";
+import { existsSync, globSync, mkdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import { noteFailure } from "../../scripts/time-outs.ts";
 import { oraclePath } from "../compat/oracles/oracles.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
 import { envOfProject, linkClone } from "../linked-clone.ts";
@@ -21,14 +22,17 @@ export function testedPages(): string[] {
 }
 
 /** Runs one page in a new directory below `project`, where the package is installed. */
-export function runPage(page: string, project: string): Promise<boolean> {
+export async function runPage(page: string, project: string): Promise<boolean> {
   const dir = path.join(project, `page-${path.basename(page)}`);
   const [cwd, logs] = [path.join(dir, "home"), path.join(dir, "logs")];
   for (const each of [cwd, logs]) mkdirSync(each, { recursive: true });
   const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");
   const env = { ...envOfProject(project), CLONE: ROOT, ORACLES };
   const command = [process.execPath, path.join(import.meta.dirname, "run-page.ts"), page, logs];
-  return runInNamespaces(command, { cwd, env });
+  const isOk = await runInNamespaces(command, { cwd, env });
+  const failure = path.join(logs, "failure");
+  if (existsSync(failure)) noteFailure(readFileSync(failure, "utf8"));
+  return isOk;
 }
 
 function select(only: string | undefined, { seed, size }: LongOptions): string[] {

@@ -45,7 +45,7 @@ function memberWith(log: string): Session {
   return { client: { changes: { stream } }, progressed() {} } as unknown as Session;
 }
 
-test("a backup continues exactly if it has a request, and is a prefix of the member's log", async () => {
+test("a backup continues exactly if it has a request, and is a prefix of the log", async () => {
   for (const stored of logs(4)) {
     const entries = entriesOf(stored);
     const end = { ...START, ...entries.at(-1), anchor: anchorAfter(START, entries) };

@@ -14,7 +14,7 @@ const IDLE_SAVE_MS = 10_000;
 const BACKOFF_MAX_MS = 5000;
 /** How long a member that is down is waited for, while only that member may have the entries. */
 const GAP_WAIT_MS = 20_000;
-/** A recording that is this much later than its flush interval is stalled. It allows one fail-over. */
+/** The healthy delay beyond the flush interval. It allows for one move to another member. */
 const STALL_MS = 10_000;
 /** The newest hash may be ahead of the stored changes, so the one before it is kept too. */
 const HASHES_MAX = 2;

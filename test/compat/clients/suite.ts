@@ -7,6 +7,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { noteFailure } from "../../../scripts/time-outs.ts";
 import { variantsFor } from "../../sample.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -120,6 +121,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     await Promise.all(judging);
   }
   lines.push(...keepDocs(listed, args.includes("--write-docs")));
+  for (const line of lines) if (line.startsWith("FAIL ")) noteFailure(line);
   return count(lines);
 }
 

@@ -132,14 +132,15 @@ async function watchInteractive({ client, identity, run }: Stage): Promise<reado
 async function keysBelow(client: Client, name: string, count: number): Promise<void> {
   const deadlineMs = performance.now() + TIMEOUT_MS;
   while ((await client.kv.getAll(`${name}/`)).length !== count) {
-    if (performance.now() > deadlineMs) throw new Error(`never ${count} keys below ${name}/`);
+    if (performance.now() > deadlineMs)
+      throw new Error(`timed out waiting for ${count} keys below ${name}/`);
   }
 }
 
 async function watchers(endpoint: string, count: number): Promise<void> {
   const deadlineMs = performance.now() + TIMEOUT_MS;
   while ((await watcherCounts(endpoint)).all !== count) {
-    if (performance.now() > deadlineMs) throw new Error(`never ${count} watchers`);
+    if (performance.now() > deadlineMs) throw new Error(`timed out waiting for ${count} watchers`);
   }
 }
 

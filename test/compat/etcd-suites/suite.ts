@@ -4,6 +4,7 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { mapConcurrently } from "../../../scripts/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { isTimeOut, noteFailure } from "../../../scripts/time-outs.ts";
 import { isUnexpected, type Outcome, outcomeOf, parseList, sample } from "./results.ts";
 import { listTests, Sandbox } from "./sandbox.ts";
 
@@ -63,6 +64,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     if (values.record) record(readDurations(all), results);
     for (const [at, { test, outcome }] of results.entries()) {
       if (outcome !== "failed" || expected.has(test) || values["no-retry"]) continue;
+      if (!TIMING_SENSITIVE.test(test) && !isTimeOut(readFileSync(logFile(test), "utf8"))) continue;
       console.log(`running ${test} again, alone`);
       results[at] = await runOne(test);
     }
@@ -103,6 +105,7 @@ function report(results: readonly Result[], expected: ReadonlyMap<string, string
       continue;
     }
     unexpected += 1;
+    if (outcome === "failed") noteFailure(readFileSync(logFile(test), "utf8"));
     const remedy =
       outcome === "failed" ? `see ${logFile(test)}` : "remove it from expected-failures.txt";
     console.log(`UNEXPECTED: ${test} ${outcome}; ${remedy}`);

@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { noteFailure } from "../../../scripts/time-outs.ts";
 import { freePort, ServerProcess } from "../../integration/server-process.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
@@ -39,6 +40,7 @@ export async function run(_options: LongOptions): Promise<LongResult> {
     console.log(`  ${verdict.closingLine}`);
     for (const title of verdict.skipped) console.log(`  skipped: ${title}`);
     if (verdict.failed > 0) console.log(verdict.failures);
+    verdict.failures.match(/Actual: .*/g)?.forEach(noteFailure);
     passed += verdict.passed;
     failed += verdict.failed;
   }

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { noteFailure } from "../../../scripts/time-outs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { SCENARIOS } from "./scenarios.ts";
 
@@ -36,7 +37,7 @@ export function run({ seed, size, args }: LongOptions): Promise<LongResult> {
 function runOne(name: string, server: string): boolean {
   const cwd = mkdtempSync(path.join(tmpdir(), "hosts-"));
   const command = [process.execPath, path.join(import.meta.dirname, "scenarios.ts"), name, server];
-  const { status, stderr } = spawnSync("unshare", [...UNSHARE, ...command], {
+  const { status, stderr, error } = spawnSync("unshare", [...UNSHARE, ...command], {
     cwd,
     encoding: "utf8",
     timeout: HANG_MS,
@@ -46,5 +47,6 @@ function runOne(name: string, server: string): boolean {
   rmSync(cwd, { recursive: true });
   console.log(`${status === 0 ? "ok" : "FAILED"} ${path.basename(server)}: ${name}`);
   if (status !== 0) console.log(stderr.split("\n").slice(-30).join("\n"));
+  if (status !== 0) noteFailure(error ?? stderr.match(/^\w*Error\b.*/gm)?.at(-1));
   return status === 0;
 }

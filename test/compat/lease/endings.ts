@@ -86,7 +86,7 @@ export async function endings(endpoint: string): Promise<Ending> {
         lives.delete(key);
         if (answeredMs < fromMs + ttlMs) problem ??= `${endpoint}: ${key} went too early`;
       } else if (askedMs > toMs + ttlMs) life.late += 1;
-      if (life.late > LATE_LOOKS) problem ??= `${endpoint}: ${key} stays too long`;
+      if (life.late > LATE_LOOKS) problem ??= `${endpoint}: timed out waiting for ${key} to expire`;
     }
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }

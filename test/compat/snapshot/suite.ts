@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { promisify } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { noteFailure } from "../../../scripts/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type RunningServer, startServer } from "../ctl/servers.ts";
@@ -47,6 +48,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       passed += checked.length;
     } catch (error) {
       console.log(`round ${round}: FAILED`, error);
+      noteFailure(error);
       failed += 1;
     } finally {
       rmSync(dir, { recursive: true, force: true });

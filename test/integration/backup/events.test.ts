@@ -19,7 +19,7 @@ test("a former primary is seeded again", async (t) => {
   await operator.act("seedAgain", "running");
 });
 
-test("dead and frozen endpoints are skipped, and without any the backup is unhealthy", async (t) => {
+test("dead and frozen endpoints are skipped; without any the backup is unhealthy", async (t) => {
   const { site } = await Operator.start(t, 1);
   const rig = new Rig(t);
   rig.probeTimeoutMs = 500;
@@ -36,7 +36,7 @@ test("dead and frozen endpoints are skipped, and without any the backup is unhea
   await rig.stop();
 });
 
-test("a standby claims nothing while it is cut off, and its promotion skips revisions", async (t) => {
+test("a cut-off standby claims nothing, and its promotion skips revisions", async (t) => {
   const operator = await Operator.start(t, 1);
   const { site: primary } = operator;
   const standby = await operator.newSite(primary);

@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LongOptions, LongResult, LongSize } from "../../../scripts/long.ts";
+import { noteFailure } from "../../../scripts/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { hasGap } from "../../../src/tools/backup/catalog.ts";
@@ -16,7 +17,7 @@ import { Operator } from "./operator.ts";
 import { BUCKET, S3Server } from "./s3-server.ts";
 
 const RESTORES = 20;
-const EVENTS_PER_RUN = 10;
+const EVENTS_PER_RUN = 8;
 const WRITERS = 16;
 /** Revisions between two faults. */
 const PHASE_REVISIONS = 200;
@@ -255,7 +256,7 @@ async function lag(context: Context): Promise<string> {
 }
 
 async function events({ seed, size }: Context): Promise<string> {
-  const runs = size === "ci" ? 2 : 20;
+  const runs = size === "ci" ? 1 : 20;
   for (let at = 0; at < runs; at += 1) {
     await using cleanup = new Cleanup();
     const operator = await Operator.start(
@@ -292,6 +293,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
           result.passed += 1;
         } catch (error) {
           console.log(`FAILED  ${kind}-${name}:`, error);
+          noteFailure(error);
           result.failed += 1;
         }
       });

@@ -4,6 +4,7 @@ import path from "node:path";
 import { type Phase, runLatency } from "../../../bench/latency.ts";
 import { memoryOf } from "../../../bench/proc.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { isTimeOut, noteFailure } from "../../../scripts/time-outs.ts";
 import { Client } from "../../../src/client/index.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import {
@@ -51,6 +52,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
 }
 
 function count(found: readonly (readonly string[])[]): LongResult {
+  for (const problems of found) if (problems.every(isTimeOut)) noteFailure(problems[0]);
   const failed = found.filter((problems) => problems.length > 0).length;
   return { passed: found.length - failed, failed };
 }

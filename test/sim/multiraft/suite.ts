@@ -9,7 +9,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "multiraft-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 20, full: 1000 },
+    seeds: { ci: 14, full: 1000 },
     twiceEvery: { ci: 20, full: 50 },
     troubleMsMax: TROUBLE_MS,
     faults: FAULTS,

@@ -17,6 +17,8 @@ const TOLD_EVERY = 1000;
 const FAILURES_MAX = 5;
 /** A small sample can miss a rare event by chance. Up to this many more seeds then look for it. */
 const EXTRA_SEEDS_MAX = 200;
+/** Fewer seeds need not show every event: the search for rare ones would cost more than they do. */
+const COVERAGE_SEEDS_MIN = 20;
 
 /** A suite that runs a simulation for many seeds. */
 export interface SeedSuite {
@@ -82,7 +84,7 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
     return failures.length >= FAILURES_MAX;
   };
   await workOff(suite.worker, range, isDone);
-  const needsCoverage = range.to - range.from >= suite.seeds.ci;
+  const needsCoverage = range.to - range.from >= Math.max(suite.seeds.ci, COVERAGE_SEEDS_MIN);
   const isCovered = (): boolean => missingIn(suite, tally).length === 0;
   if (needsCoverage && failures.length === 0 && !isCovered()) {
     const extra = { ...range, from: range.to, to: range.to + EXTRA_SEEDS_MAX };

@@ -37,7 +37,8 @@ export async function align(sides: Both<Side>): Promise<void> {
     await Promise.all(clusters.map((cluster, at) => lead(cluster, moves[at]!)));
     const isDone = clusters.every(({ ids, leader, isMarked }) => leader === ids[0] && isMarked);
     if (isDone && moves.every((move) => move === null)) return;
-    if (performance.now() > endMs) throw new Error("the clusters did not get into one state");
+    if (performance.now() > endMs)
+      throw new Error("timed out waiting for the clusters to get into one state");
     await sleep(POLL_MS);
   }
 }

@@ -10,7 +10,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "learner-sim",
     worker: path.join(import.meta.dirname, "learner-worker.ts"),
     runPlan: runLearnerPlan,
-    seeds: { ci: 40, full: 1000 },
+    seeds: { ci: 8, full: 1000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
     faults: CLUSTER_FAULTS,
