@@ -28,7 +28,10 @@ test("dead and frozen endpoints are skipped; without any the backup is unhealthy
   const { service } = await rig.start([...site.endpoints, site.link.endpoint]);
   await rig.put(site.client, "a");
   for (const endpoint of site.endpoints) assert.ok(rig.log.includes(endpoint));
+  site.connect(site.relays[0]);
   site.link.freeze();
+  await rig.put(site.client, "b");
+  site.relays[0].freeze();
   await until("bad health", async () => service.monitor.problem(Date.now()) !== null);
   service.monitor.logHealth();
   assert.match(rig.log, /the backup is not up to date/);
