@@ -70,9 +70,24 @@ export const WIRE_ERRORS = {
     "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",
   ),
   // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
+  tooMuchWork: failure(
+    Code.invalidArgument,
+    "skein: the transaction reads the same keys so often that it would hold up all writes; " +
+      "split it, or raise --max-txn-repeated-keys",
+  ),
   replyTooLarge: failure(
     Code.resourceExhausted,
     "skein: the reply of this transaction is too large, ask for fewer keys; its writes are done",
+  ),
+  // Unavailable makes clients resume their watches, and assume that a write may have been applied.
+  evicted: failure(
+    Code.unavailable,
+    "skein: the call was ended because memory is short and this client holds the most; " +
+      "make fewer calls at a time, or raise --memory-limit",
+  ),
+  handlerFault: failure(
+    Code.internal,
+    "skein: the server failed while it handled this request; its log has the cause",
   ),
   noLeader: failure(Code.unavailable, "etcdserver: no leader"),
   notCapable: failure(Code.failedPrecondition, "etcdserver: not capable"),

@@ -1,8 +1,11 @@
-/** The Auth service. As in etcd, every call goes through the log and is authorized at apply. */
+/** The Auth service. As in etcd, a permitted call goes through the log and is checked at apply. */
+import { hostOf } from "../../base/address.ts";
+import type { ByteSpan } from "../../base/span.ts";
 import type { Passwords } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
 import type { Random } from "../../platform/random.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { toBase64 } from "../../proto/json/base64.ts";
@@ -20,6 +23,7 @@ import { logAuthChange } from "./auth-log.ts";
 import type { TokenProvider } from "./authenticator.ts";
 import { CryptoQueue } from "./crypto-queue.ts";
 import { newTokenPrefix, simpleToken } from "./simple-tokens.ts";
+import type { WriteGate } from "./write-gate.ts";
 
 /** bcrypt ignores the rest of a longer password. */
 const PASSWORD_BYTES_MAX = 72;
@@ -36,9 +40,11 @@ export interface AuthServiceOptions {
   readonly passwords: Passwords;
   readonly bcryptCost: number;
   readonly consensus: Consensus;
+  readonly gate: WriteGate;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly scheduler: Scheduler;
+  readonly memory: MemoryBudget;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -80,14 +86,19 @@ export class AuthService {
     );
   }
 
-  /** Returns the handler of a method whose request is proposed unchanged, as `field`. */
-  proposing(field: RequestField): Handler {
-    const { dispatcher, proposer } = this.#options;
+  /** Returns the handler of a method whose request is proposed unchanged. */
+  proposing(kind: AuthRequest["case"]): Handler {
+    const { dispatcher, proposer, gate } = this.#options;
     return {
       request: (callId, bytes, start, end) => {
         // A malformed entry would stop every member.
-        dispatcher.calls.find(callId)!.method.decode(bytes, start, end);
-        proposer.propose(field, bytes, { start, end }, callId);
+        const value = dispatcher.calls.find(callId)!.method.decode(bytes, start, end);
+        const request = { case: kind, value } as AuthRequest;
+        const raw = { bytes, start, end };
+        if (!this.#permits(callId, request, raw)) return;
+        // A caller without a login may only read, and does so without a log entry.
+        if (!gate.isAnonymous(callId)) proposer.propose(RequestField[kind], bytes, raw, callId);
+        else if (!gate.postpones(callId, raw)) this.#answer(callId, this.#responseTo(request));
       },
     };
   }
@@ -95,17 +106,20 @@ export class AuthService {
   roleAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { name } = pb.decodeAuthRoleAddRequest(bytes, start, end);
     if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else this.#options.proposer.propose(RequestField.authRoleAdd, bytes, { start, end }, callId);
+    else this.proposing("authRoleAdd").request!(callId, bytes, start, end);
   }
 
   userAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { name, password, options } = pb.decodeAuthUserAddRequest(bytes, start, end);
+    const value = pb.decodeAuthUserAddRequest(bytes, start, end);
+    const { name, password, options } = value;
     const propose = (hashedPassword: string): void => {
       const request = { name, password: "", options, hashedPassword };
       this.#propose(callId, RequestField.authUserAdd, pb.encodeAuthUserAddRequestToBytes(request));
     };
-    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else if (options?.noPassword === true) propose("");
+    const error = lengthError(name, options?.noPassword === true ? "" : password);
+    if (error !== null) return this.#answer(callId, error);
+    if (!this.#permits(callId, { case: "authUserAdd", value }, { bytes, start, end })) return;
+    if (options?.noPassword === true) propose("");
     else this.#hash(callId, password, propose);
   }
 
@@ -118,8 +132,11 @@ export class AuthService {
       const encoded = pb.encodeAuthUserChangePasswordRequestToBytes(request);
       this.#propose(callId, RequestField.authUserChangePassword, encoded);
     };
-    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
-    else if (password === "") propose(given.hashedPassword);
+    const error = lengthError(name, password);
+    if (error !== null) return this.#answer(callId, error);
+    const change = { case: "authUserChangePassword", value: given } as const;
+    if (!this.#permits(callId, change, { bytes, start, end })) return;
+    if (password === "") propose(given.hashedPassword);
     else this.#hash(callId, password, propose);
   }
 
@@ -152,6 +169,14 @@ export class AuthService {
     logAuthChange(logger, request);
     const callId = proposer.take(requestId);
     if (this.#isLive(callId)) this.#answer(callId, this.#responseTo(request));
+  }
+
+  /** After false, the gate has taken over the call. */
+  #permits(callId: CallId, request: AuthRequest, raw: ByteSpan): boolean {
+    const { gate } = this.#options;
+    const denial = gate.denialOf(callId, request);
+    if (denial !== null) gate.refuse(callId, denial, raw);
+    return denial === null;
   }
 
   #updateTokens({ case: kind, value }: AuthRequest, index: number): void {
@@ -201,7 +226,7 @@ export class AuthService {
     if (!account.hasPassword) return this.#reject(login, "noPasswordUser");
     const { passwordHash } = account;
     this.#offload<boolean>(
-      callId,
+      login,
       (finish) => passwords.verify(password, passwordHash, finish),
       (matches) => {
         if (matches) this.#proposeLogin(login, passwordHash);
@@ -211,9 +236,10 @@ export class AuthService {
   }
 
   #proposeLogin(login: Login, checkedHash: string): void {
-    const { authStore, tokens, random, proposer } = this.#options;
+    const { authStore, tokens, random, proposer, memory, sink } = this.#options;
     const { callId, name } = login;
     if (tokens === null) return this.#answer(callId, "authFailed");
+    memory.clients.identify(sink.caller(callId).address, name);
     const prefix = tokens.kind === "simple" ? newTokenPrefix(random) : "";
     const request = { name, password: "", simpleToken: prefix };
     const entry = pb.encodeInternalAuthenticateRequestToBytes(request);
@@ -227,7 +253,7 @@ export class AuthService {
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
       if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
       const { revision } = authStore;
-      this.#offload<string>(callId, (finish) => tokens.issue(name, revision, finish), reply);
+      this.#offload<string>(login, (finish) => tokens.issue(name, revision, finish), reply);
     });
     if (refusal !== null) this.#answer(callId, refusal);
   }
@@ -245,27 +271,30 @@ export class AuthService {
   #hash(callId: CallId, password: string, done: (hash: string) => void): void {
     const { passwords, bcryptCost } = this.#options;
     const encoder = new TextEncoder();
-    if (encoder.encode(password).length > PASSWORD_BYTES_MAX) {
-      return this.#answer(callId, "passwordTooLong");
-    }
     this.#offload<string>(
-      callId,
+      { callId, name: "" },
       (finish) => passwords.hash(password, bcryptCost, finish),
       (hash) => done(toBase64(encoder.encode(hash))),
     );
   }
 
-  /** Runs `job` on another thread. `done` follows unless the job fails or the call ends. */
+  /** Calls `run`, which uses another thread. `done` follows unless it fails or the call ends. */
   #offload<T>(
-    callId: CallId,
-    job: (finish: (result: T | Error) => void) => void,
+    { callId, name }: Pick<Login, "callId" | "name">,
+    run: (finish: (result: T | Error) => void) => void,
     done: (result: T) => void,
   ): void {
-    const isQueued = this.#queue.add(callId, job, (result) => {
-      if (result instanceof Error) this.#options.sink.finish(callId, Code.unknown, result.message);
-      else if (this.#isLive(callId)) done(result);
+    const { sink } = this.#options;
+    const { address } = sink.caller(callId);
+    // Guesses at one user's password do not delay other users of the same host.
+    this.#queue.add<T | Error>(callId, [hostOf(address), name, address], {
+      run,
+      done: (result) => {
+        if (result instanceof Error) sink.finish(callId, Code.unknown, result.message);
+        else if (this.#isLive(callId)) done(result);
+      },
+      refused: () => this.#answer(callId, "authBusy"),
     });
-    if (!isQueued) this.#answer(callId, "authBusy");
   }
 
   #isLive(callId: CallId): boolean {
@@ -281,4 +310,9 @@ export class AuthService {
     if (typeof answer !== "string") sink.reply(callId, answer, 0, answer.length);
     else sink.finish(callId, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
   }
+}
+
+function lengthError(name: string, password: string): RequestError | null {
+  if (isNameTooLong(name)) return "nameTooLong";
+  return new TextEncoder().encode(password).length > PASSWORD_BYTES_MAX ? "passwordTooLong" : null;
 }

@@ -15,7 +15,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { type LargeReplies } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
@@ -27,6 +27,8 @@ const AT_ONCE_ENTRY_BYTES = 16 * 1024;
 
 /** Memory of a waiting transaction, besides its request and reply, bytes. */
 const TXN_BYTES = 4096;
+/** The memory of a decoded compare or operation, with its step of the plan and its result. */
+export const PART_BYTES = 768;
 
 export interface ReadTxnsOptions {
   readonly clock: Clock;
@@ -60,7 +62,7 @@ export class ReadTxns {
     this.#options = options;
     this.#comparer = new Comparer(store);
     this.#checker = new PlanChecker(store, leases);
-    this.#executor = new Executor(store, new RangeReader(store), true);
+    this.#executor = new Executor(store, new RangeReader(store), true, options.memory.capBytes);
   }
 
   /**
@@ -68,21 +70,48 @@ export class ReadTxns {
    * copy of it. `own` is called at most once, before `start` returns.
    */
   start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
-    const { store, clock, scheduler, memory, sink, access } = this.#options;
+    const { store, sink, access } = this.#options;
     const refusal = access.check(callId, { case: "txn", value: request });
     if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
+    const parts = request.compare.length + request.success.length + request.failure.length;
+    this.#run(callId, isLong, requestBytes + parts * PART_BYTES, (txn) =>
+      this.#steps(isLong ? own() : request, revision, txn),
+    );
+  }
+
+  /**
+   * Like `start`, for a nested transaction that is not borrowed. `check` authorizes it, and begins
+   * in the step that chooses the revision.
+   */
+  startNested(
+    callId: CallId,
+    request: TxnRequest,
+    heldBytes: number,
+    check: Sliced<RequestError | null>,
+  ): void {
+    const steps = this.#steps.bind(this, request, this.#options.store.currentRevision);
+    this.#run(callId, true, heldBytes, function* (txn) {
+      return (yield* check) ?? (yield* steps(txn));
+    });
+  }
+
+  #run(callId: CallId, isLong: boolean, heldBytes: number, steps: ReadTxnOptions["steps"]): void {
+    const { store, clock, scheduler, memory, sink } = this.#options;
+    const revision = store.currentRevision;
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
     const { txnTimes } = this.#options;
     const timed = isLong ? txnTimes?.long() : undefined;
     const startMs = txnTimes?.begin() ?? 0;
     const txn = new ReadTxn({
+      callId,
+      sink,
       clock,
       view: view === null || typeof view === "string" ? null : view,
       memory,
-      heldBytes: TXN_BYTES + requestBytes,
-      steps: (one) => this.#steps(isLong ? own() : request, revision, one),
+      heldBytes: TXN_BYTES + heldBytes,
+      steps,
       finished: (result) => {
         this.#waiting.delete(callId);
         this.#answer(callId, result, revision);
@@ -91,11 +120,11 @@ export class ReadTxns {
         else txnTimes?.end(startMs);
       },
     });
+    this.#waiting.set(callId, txn);
     do {
       if (txn.step()) return;
     } while (!isLong || this.#options.scheduler.hasTime("request"));
-    this.#waiting.set(callId, txn);
-    scheduler.add(txn, "background", sink.caller(callId).address);
+    scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
   }
 
   /** Frees the state of a cancelled call. */
@@ -159,21 +188,26 @@ export class ReadTxns {
   }
 }
 
-/** True if the transaction reads or compares a range, or more than a few single keys. */
-function mayBeLong({ compare, success, failure }: TxnRequest): boolean {
+/** True if the transaction is nested, or names a range or more than a few single keys. */
+export function mayBeLong({ compare, success, failure }: TxnRequest): boolean {
   if (Math.max(compare.length, success.length, failure.length) > AT_ONCE_KEYS) return true;
-  if (compare.some((one) => one.rangeEnd.length > 0)) return true;
-  return [success, failure].some((ops) =>
-    ops.some(
-      ({ request }) => request?.case === "requestRange" && request.value.rangeEnd.length > 0,
-    ),
-  );
+  return compare.some(hasRangeEnd) || success.some(mayBeLongOp) || failure.some(mayBeLongOp);
 }
 
-/** The oldest revision that is read, not above `revision`. Such transactions are not nested. */
+function mayBeLongOp({ request }: RequestOp): boolean {
+  if (request === undefined || request.case === "requestPut") return false;
+  return request.case === "requestTxn" || hasRangeEnd(request.value);
+}
+
+function hasRangeEnd({ rangeEnd }: { readonly rangeEnd: Uint8Array }): boolean {
+  return rangeEnd.length > 0;
+}
+
+/** The oldest revision that is read, not above `revision`. */
 function oldestRevision(plan: TxnPlan, revision: number): number {
   let oldest = revision;
-  for (const { op } of plan.steps) {
+  for (const { op, nested } of plan.steps) {
+    if (nested !== null) oldest = oldestRevision(nested, oldest);
     if (op?.request?.case !== "requestRange") continue;
     const at = op.request.value.revision;
     if (at > 0 && at < oldest) oldest = at;
@@ -182,6 +216,8 @@ function oldestRevision(plan: TxnPlan, revision: number): number {
 }
 
 interface ReadTxnOptions {
+  readonly callId: CallId;
+  readonly sink: ReplySink;
   readonly clock: Clock;
   /** Protects the revision from compaction. Null if the transaction runs synchronously. */
   readonly view: ReadView | null;
@@ -209,6 +245,10 @@ class ReadTxn implements Task {
     this.#steps = options.steps(this);
   }
 
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
+  }
+
   step(): boolean {
     if (this.#isOver) return true;
     this.view?.touch(this.#options.clock.monotonicMs());
@@ -219,9 +259,10 @@ class ReadTxn implements Task {
 
   /** Stops the work of a cancelled call. */
   cancel(): void {
+    if (this.#isOver) return;
     this.#isOver = true;
     this.view?.close();
-    this.#options.memory.release(this.#takenBytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);
   }
 
   #finish(result: TxnResult | RequestError): true {
@@ -233,9 +274,10 @@ class ReadTxn implements Task {
   /** Reserves memory for the reply. Returns false if the account is full. */
   #takeMemory(): boolean {
     const { memory, heldBytes } = this.#options;
-    const more = heldBytes + (this.run?.replyBytes ?? 0) - this.#takenBytes;
-    if (more === 0) return true;
-    if (!memory.tryTake(more, this.#takenBytes)) return false;
+    const runBytes = this.run === null ? 0 : this.run.replyBytes + this.run.rangeBytes;
+    const more = heldBytes + runBytes - this.#takenBytes;
+    if (more <= 0) return true;
+    if (!memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) return false;
     this.#takenBytes += more;
     return true;
   }

@@ -2,6 +2,7 @@ import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
 import {
+  EXPECTED_ROW_BYTES,
   type KeysOnly,
   keyRangeOf,
   keysOnlyOf,
@@ -35,8 +36,6 @@ const STEP_KEYS = 2000;
 const RANGE_BYTES = 4096;
 /** Memory of a table besides its rows: it grows by pages of 10 KiB, and its sort has some more. */
 const TABLE_BYTES = 12 * 1024;
-/** Estimated memory per row, used before the table exists. */
-const EXPECTED_ROW_BYTES = 56;
 
 /** Memory of a large range for `request`, without its table. */
 export function largeRangeBytes(request: RangeRequest): number {
@@ -100,6 +99,10 @@ export class LargeRange implements Task {
     this.#isOver = true;
     this.#options.view.close();
     this.#giveMemory();
+  }
+
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
   }
 
   step(): boolean {
@@ -171,7 +174,7 @@ export class LargeRange implements Task {
   #growTable(rowsBytes: number): boolean {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
     if (more <= 0) return false;
-    if (!this.#options.memory.tryTake(more, this.#takenBytes))
+    if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;
     return false;
@@ -181,7 +184,7 @@ export class LargeRange implements Task {
   #settleTable(rowsBytes: number): boolean {
     if (this.#growTable(rowsBytes)) return true;
     const bytes = this.#bytesWith(rowsBytes);
-    this.#options.memory.release(this.#takenBytes - bytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes - bytes);
     this.#takenBytes = bytes;
     return false;
   }
@@ -191,7 +194,7 @@ export class LargeRange implements Task {
   }
 
   #giveMemory(): void {
-    this.#options.memory.release(this.#takenBytes);
+    this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);
     this.#takenBytes = 0;
   }
 
