@@ -26,6 +26,7 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
+import { StartGate } from "../edge/http/start-gate.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
@@ -42,6 +43,7 @@ export class FrontEnds {
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
   #refusesGrpc = false;
+  readonly #startGate = new StartGate();
   readonly #mounts: HttpMount[];
   #gateway: gatewayModule.Gateway | undefined;
   #profiler: Profiler | undefined;
@@ -64,6 +66,7 @@ export class FrontEnds {
     const handlers = httpHandlers(config, platform, host, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
+      startGate: this.#startGate,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
     });
     const isSplit = config.listenClientHttpUrls.length > 0;
@@ -105,6 +108,11 @@ export class FrontEnds {
     const { clock, scheduler, memory } = this.#platform;
     const { dispatcher, counters, limits } = this.#grpc.core;
     return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });
+  }
+
+  /** Answers the HTTP requests that have waited for the member to be ready. */
+  serve(): void {
+    this.#startGate.open();
   }
 
   /** While `isRefused`, closes new HTTP/2 connections to the client port. */
@@ -183,7 +191,7 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars" | "startGate">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);

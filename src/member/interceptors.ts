@@ -15,6 +15,10 @@ export async function installInterceptors(
   platform: ProcessPlatform,
   dispatcher: Dispatcher,
 ): Promise<() => Promise<void>> {
+  if (config.trustedProxies.length > 0) {
+    const { forwardedCallers } = await import("../rpc/forwarded-callers.ts");
+    dispatcher.intercept(forwardedCallers(dispatcher.sink, config.trustedProxies));
+  }
   const slowMs = config.warningUnaryRequestDurationMs;
   dispatcher.intercept(new SlowCalls(platform, slowMs, dispatcher.slowCalls));
   if (config.rateLimitPerAddress > 0 || config.rateLimitPerUser > 0) {

@@ -78,7 +78,7 @@ export interface StartTuning extends ReplicaTuning {
   /** Aborts the start. Has no effect once the member serves. */
   readonly signal?: AbortSignal | undefined;
   /** More HTTP routes for the client listeners. They get requests as soon as those are bound. */
-  readonly mounts?: readonly HttpMount[];
+  readonly mounts?: (platform: ProcessPlatform) => readonly HttpMount[];
 }
 
 type OwnTuning = StartTuning & Pick<ReplicaHostOptions, "newSharding">;
@@ -147,7 +147,7 @@ class RunningMember implements Member {
   #fatal: Error | null = null;
 
   /** Builds the parts. Touches neither disk nor network. */
-  constructor(config: MemberConfig, world: Platform, { mounts = [], ...tuning }: OwnTuning) {
+  constructor(config: MemberConfig, world: Platform, { mounts = () => [], ...tuning }: OwnTuning) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
@@ -169,7 +169,7 @@ class RunningMember implements Member {
       // Deferred, because the entry is still being applied.
       onClusterChange: () => platform.clock.defer(() => this.#leaveIfRemoved()),
     });
-    this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host, mounts);
+    this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host, mounts(platform));
     this.#clientListeners = new Listeners(
       platform.clientNetwork ?? platform.network,
       config.socketReusePort,
@@ -203,6 +203,7 @@ class RunningMember implements Member {
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     await this.#publish();
     this.#host.serve();
+    this.#frontEnds.serve();
     this.#frontEnds.refuseGrpc(false);
     this.#platform.logger.log("info", "ready to serve client requests", {
       "member-id": this.#host.replica.start.memberId.toString(16),

@@ -196,6 +196,8 @@ export interface MemberConfig {
   readonly rateLimitPerAddress: number;
   /** Requests per second of one authenticated user; 0 is unlimited. */
   readonly rateLimitPerUser: number;
+  /** The IP addresses of proxies whose calls count for the client that they name. */
+  readonly trustedProxies: readonly string[];
   /** Where the master keys come from; both are empty without encryption at rest. */
   readonly encryptionKey: { readonly file: string; readonly command: string };
   /** The path of the audit log; empty for none. */
@@ -333,6 +335,7 @@ const DEFAULT_BEHAVIOUR = {
   memoryLimitBytes: 0,
   rateLimitPerAddress: 0,
   rateLimitPerUser: 0,
+  trustedProxies: [],
   encryptionKey: { file: "", command: "" },
   auditLog: "",
   auditLogRotation: {

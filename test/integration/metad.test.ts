@@ -190,9 +190,11 @@ async function checkWrites(server: Server): Promise<void> {
     assert.equal((await server.manage(line, body)).status, status, line);
   }
   assert.equal((await server.manage("POST /v1/data", {}, { origin: "http://x" })).status, 403);
-  const hosts = { "evil.example:9611": 421, "localhost:1": 200, "[::1]:1": 200, "metad.lan": 200 };
+  const hosts = { "evil.example:9611": 403, "localhost:1": 200, "[::1]:1": 200, "metad.lan": 200 };
   for (const [host, status] of Object.entries(hosts)) {
-    assert.equal((await server.manage("GET /v1/data", undefined, { host })).status, status, host);
+    const browser = { host, "user-agent": "Mozilla/5.0" };
+    assert.equal((await server.manage("GET /v1/data", undefined, browser)).status, status, host);
+    assert.equal((await server.manage("GET /v1/data", undefined, { host })).status, 200, host);
   }
   assert.deepEqual(await data(), expected);
   const { version } = await server.manage("GET /v1/data");

@@ -9,6 +9,7 @@ import type { Note } from "./flags/note.ts";
 import { flagsText, usageText } from "./help.ts";
 import { openLog, runServer } from "./run-server.ts";
 import { versionText } from "./versions.ts";
+import { redactUrls } from "../../base/secrets.ts";
 
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
@@ -68,12 +69,12 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
       return;
     case "usage": {
       const hint = outcome.hint === null ? "" : `${outcome.hint}\n`;
-      process.stderr.write(`${outcome.message}\n${hint}${usageText()}`);
+      process.stderr.write(`${redactUrls(outcome.message)}\n${hint}${usageText()}`);
       process.exitCode = EXIT_USAGE;
       return;
     }
     case "plain":
-      process.stderr.write(`${outcome.message}\n`);
+      process.stderr.write(`${redactUrls(outcome.message)}\n`);
       process.exitCode = EXIT_FAILURE;
       return;
     case "conflict":

@@ -8,7 +8,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ToolCommand } from "./command.ts";
 import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
-import { LOG_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
+import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
 
 /** Shorter intervals would keep the process, the target or a member busy all the time. */
 const INTERVAL_MIN_MS = 10;
@@ -29,7 +29,7 @@ export const COMMAND: ToolCommand = {
     ...BACKUP_KEY_FLAGS,
     ...CLIENT_FLAGS,
     METRICS_FLAG,
-    ...LOG_FLAGS,
+    ...PROCESS_FLAGS,
   ],
   required: ["to"],
   argCount: 0,

@@ -5,6 +5,7 @@ import { type CommandNode, execute } from "../common/command-tree.ts";
 import { ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
+import { redactUrls } from "../../base/secrets.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
@@ -39,13 +40,13 @@ export async function runSubcommand(command: ToolCommand): Promise<never> {
   try {
     const code = await execute(root, command.rewriteArgs?.(given) ?? given, {
       out: (text) => writeOut(STDOUT, Buffer.from(text)),
-      usageError: (line, help) => writeOut(STDERR, Buffer.from(line + help)),
+      usageError: (line, help) => writeOut(STDERR, Buffer.from(redactUrls(line) + help)),
       invocation: (args, flags) => ({ args, flags }),
     });
     exitProcess(code);
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
-    writeOut(STDERR, Buffer.from(`Error: ${error.message}\n`));
+    writeOut(STDERR, Buffer.from(`Error: ${redactUrls(error.message)}\n`));
     exitProcess(error.exitCode);
   }
 }

@@ -6,7 +6,7 @@ import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
 import { CLIENT_FLAGS } from "./connect.ts";
 import { METRICS_FLAG } from "./listen.ts";
-import { LOG_FLAGS } from "./run-tool.ts";
+import { PROCESS_FLAGS } from "./run-tool.ts";
 
 /** confd's names of the flags that all tools have. */
 const ALIASES: Readonly<Record<string, string>> = {
@@ -56,7 +56,7 @@ export const CONFD_FLAGS: readonly FlagSpec[] = [
     return flag(alias, type, type === "bool" ? "false" : "", `the same as --${name}`);
   }),
   METRICS_FLAG,
-  ...LOG_FLAGS,
+  ...PROCESS_FLAGS,
 ];
 
 /** Accepts what Go's `flag` package accepts in confd: one dash, and `-node` more than once. */

@@ -14,7 +14,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import type { ToolCommand } from "./command.ts";
 import { completeFlags, CONFD_FLAGS, rewriteArgs } from "./confd-flags.ts";
-import { clientOptions, connect } from "./connect.ts";
+import { clientOptions, connect, warnOfPlainEndpoints } from "./connect.ts";
 import { serveMetrics } from "./listen.ts";
 import { runTool, type ToolContext } from "./run-tool.ts";
 
@@ -89,6 +89,7 @@ async function openBackend(context: ToolContext, flags: FlagSet): Promise<Backen
   const fallback = name === "metad" && !flags.changed("endpoints") ? ["127.0.0.1:80"] : undefined;
   const endpoints = (await fromDns(context, flags)) ?? fallback ?? flags.list("endpoints");
   if (name === "etcdv3") return new V3Backend(connect(context, { ...options, endpoints }));
+  if (options.tls !== undefined) warnOfPlainEndpoints(context, endpoints);
   return httpBackend(name === "metad" ? METAD_API : V2_API, endpoints, options);
 }
 

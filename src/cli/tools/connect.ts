@@ -70,11 +70,23 @@ function readPassword(file: string): string {
  */
 export function connect(context: ToolContext, options: ClientOptions): Client {
   try {
+    if (options.tls !== undefined) warnOfPlainEndpoints(context, [options.endpoints ?? []].flat());
     const client = new Client({ keepalive: KEEPALIVE, ...options });
     context.onStop(() => client.close());
     return client;
   } catch (error) {
     if (!(error instanceof RangeError || error instanceof TlsConfigError)) throw error;
     throw new ToolError(Exit.error, error.message);
+  }
+}
+
+/** Call it if a TLS flag for the cluster is set. Logs each endpoint that ignores those flags. */
+export function warnOfPlainEndpoints(
+  { platform }: ToolContext,
+  endpoints: readonly string[],
+): void {
+  for (const endpoint of endpoints.filter((each) => each.trim().startsWith("http://"))) {
+    const remedy = `Use https for ${endpoint}.`;
+    platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
   }
 }

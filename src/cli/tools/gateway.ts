@@ -7,8 +7,16 @@ import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ToolCommand } from "./command.ts";
 import { discover, DISCOVERY_FLAGS } from "./discover.ts";
-import { drainOnStop, listen, METRICS_FLAG, parseAddress, serveMetrics } from "./listen.ts";
-import { LOG_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
+import {
+  CORS_FLAG,
+  drainOnStop,
+  listen,
+  METRICS_FLAG,
+  parseAddress,
+  serveMetrics,
+  warnOfIdleTls,
+} from "./listen.ts";
+import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
 
 /** `skein gateway`. */
 export const COMMAND: ToolCommand = {
@@ -21,8 +29,9 @@ export const COMMAND: ToolCommand = {
     flag("retry-delay", "duration", "1m", "time between probes of an endpoint that is down"),
     flag("trusted-ca-file", "string", "", "file with the CAs that verify discovered endpoints"),
     ...DISCOVERY_FLAGS,
+    CORS_FLAG,
     METRICS_FLAG,
-    ...LOG_FLAGS,
+    ...PROCESS_FLAGS,
   ],
   children: [
     {
@@ -38,11 +47,16 @@ async function start(context: ToolContext, flags: FlagSet): Promise<void> {
   const retryDelayMs = flags.durationMs("retry-delay");
   if (retryDelayMs <= 0) throw new UsageError("--retry-delay must be positive");
   const caFile = flags.text("trusted-ca-file");
+  if (flags.text("discovery-srv") === "" || flags.flag("insecure-discovery")) {
+    const remedy =
+      "It only verifies the endpoints of --discovery-srv; the gateway does not end TLS.";
+    warnOfIdleTls(context, flags, ["trusted-ca-file"], remedy);
+  }
   const discovered = await discover(context, flags, caFile === "" ? {} : { caFile });
   const endpoints = discovered.length > 0 ? discovered : flags.list("endpoints").map(parseEndpoint);
   if (endpoints.length === 0) throw new ToolError(Exit.error, "no endpoints found");
   await refuseLoop(context, flags.text("listen-addr"), endpoints);
-  const proxy = new TcpProxy(context.platform, endpoints, retryDelayMs);
+  const proxy = new TcpProxy(context.platform, endpoints, retryDelayMs, context.pages);
   drainOnStop(context, proxy);
   const address = await listen(context, flags.text("listen-addr"), (each) => proxy.accept(each));
   await serveMetrics(context, flags, async () =>

@@ -5,8 +5,8 @@ import { checkTlsVersions } from "../server/flags/tls-versions.ts";
 import { flag } from "./command.ts";
 import { CLIENT_FLAGS } from "./connect.ts";
 import { DISCOVERY_FLAGS } from "./discover.ts";
-import { LISTENER_TLS_FLAGS, METRICS_FLAG } from "./listen.ts";
-import { LOG_FLAGS } from "./run-tool.ts";
+import { CORS_FLAG, LISTENER_TLS_FLAGS, METRICS_FLAG } from "./listen.ts";
+import { PROCESS_FLAGS } from "./run-tool.ts";
 
 /** All flags of the proxy. */
 export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
@@ -41,8 +41,9 @@ export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
   ...CLIENT_FLAGS,
   ...DISCOVERY_FLAGS,
   ...LISTENER_TLS_FLAGS,
+  CORS_FLAG,
   METRICS_FLAG,
-  ...LOG_FLAGS,
+  ...PROCESS_FLAGS,
 ];
 
 /** What is wrong with the flags, in etcd's words where it has some; null if nothing is. */

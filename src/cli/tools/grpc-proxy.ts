@@ -11,7 +11,6 @@ import { ClientPort } from "../../edge/client-port.ts";
 import { grpcLimits } from "../../edge/grpc/limits.ts";
 import { GrpcServer } from "../../edge/grpc/server.ts";
 import { Http1Server } from "../../edge/http/http1-server.ts";
-import type { HttpHandler } from "../../platform/http.ts";
 import { NodeGzip } from "../../platform/node/gzip.ts";
 import type { TlsEndpoint, TlsVersion } from "../../platform/tls.ts";
 import { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -21,10 +20,11 @@ import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import type { ToolCommand } from "./command.ts";
-import { clientOptions, clientTls } from "./connect.ts";
+import { clientOptions, clientTls, warnOfPlainEndpoints } from "./connect.ts";
 import { discover } from "./discover.ts";
 import { GRPC_PROXY_FLAGS, problemOf } from "./grpc-proxy-flags.ts";
 import {
+  defended,
   drainOnStop,
   getRoutes,
   healthReply,
@@ -33,8 +33,10 @@ import {
   metricsReply,
   parseAddress,
   serveHttp,
+  warnOfIdleTls,
 } from "./listen.ts";
 import { runTool, type ToolContext } from "./run-tool.ts";
+import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 const CONNECT_TIMEOUT_MS = 5000;
 /** Members close a connection that pings too often, so gRPC clients have this minimum. */
@@ -118,6 +120,7 @@ async function openPool(
     const discovered = found.map(({ scheme, host, port }) => `${scheme}://${host}:${port}`);
     let urls = found.length > 0 ? discovered : flags.list("endpoints");
     if (urls.length === 0) throw new RangeError("no endpoints found");
+    if (given !== undefined) warnOfPlainEndpoints(context, urls);
     const isVerified = found.length > 0 && !flags.flag("insecure-discovery");
     const tls = { ...given, ...(isVerified ? { serverName: flags.text("discovery-srv") } : {}) };
     const pingMs = flags.durationMs("dial-keepalive-time");
@@ -164,11 +167,15 @@ function refuseCommonName(tls: TlsOptions): void {
 async function serve(
   context: ToolContext,
   flags: FlagSet,
-  { dispatcher, proxy, routes }: { dispatcher: Dispatcher; proxy: GrpcProxy; routes: HttpHandler },
+  {
+    dispatcher,
+    proxy,
+    routes,
+  }: { dispatcher: Dispatcher; proxy: GrpcProxy; routes: ExchangeHandler },
 ): Promise<string> {
   const { platform } = context;
   const tls = await openListenerTls(context, flags);
-  const plain = flags.flag("enable-pprof") ? await withProfiles(routes) : routes;
+  const plain = defended(context, flags.flag("enable-pprof") ? await withProfiles(routes) : routes);
   const streams = Number(flags.number("max-concurrent-streams"));
   const limits = grpcLimits({
     maxRequestBytes: Number(flags.number("max-send-bytes")),
@@ -208,6 +215,11 @@ function openListenerTls(context: ToolContext, flags: FlagSet): Promise<TlsEndpo
     cipherSuites: flags.list("listen-cipher-suites"),
   };
   const hasFiles = ["cert-file", "key-file", "trusted-ca-file"].some((name) => flags.text(name));
+  if (hasFiles) warnOfIdleTls(context, flags, ["auto-tls"], "Omit it, or the certificate files.");
+  else if (!flags.flag("auto-tls")) {
+    const names = ["tls-min-version", "tls-max-version", "listen-cipher-suites"];
+    warnOfIdleTls(context, flags, names, "Set --cert-file and --key-file, or --auto-tls.");
+  }
   if (hasFiles || !flags.flag("auto-tls")) return listenerTls(context, flags, versions);
   const { address } = parseAddress(flags.text("listen-addr"));
   const hosts = address.kind === "tcp" && address.host !== "" ? [address.host] : [];
@@ -217,10 +229,15 @@ function openListenerTls(context: ToolContext, flags: FlagSet): Promise<TlsEndpo
   return listenerTls(context, flags, { ...versions, ...files, selfSigned });
 }
 
-async function withProfiles(routes: HttpHandler): Promise<HttpHandler> {
+async function withProfiles(routes: ExchangeHandler): Promise<ExchangeHandler> {
   const { Profiler } = await import("../../platform/node/diagnostics/profiler.ts");
   const profiler = new Profiler();
   await profiler.start();
-  return (request, response) =>
-    (request.target.startsWith("/debug/pprof/") ? profiler.handle : routes)(request, response);
+  return (exchange) => {
+    const {
+      request: { target },
+      signal,
+    } = exchange;
+    return target.startsWith("/debug/pprof/") ? profiler.answer(target, signal) : routes(exchange);
+  };
 }

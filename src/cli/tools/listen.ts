@@ -12,6 +12,8 @@ import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
 import type { ToolContext } from "./run-tool.ts";
+import type { ExchangeHandler } from "../../edge/http/exchange.ts";
+import { judgePage, originRefused } from "../../edge/http/origin.ts";
 
 /** At shutdown, requests in flight get this long to finish. */
 const DRAIN_MS = 2000;
@@ -20,6 +22,14 @@ const HANDSHAKES_MAX = 4096;
 
 /** The flag that `serveMetrics` reads. */
 export const METRICS_FLAG = flag("metrics-addr", "string", "", "address for /metrics and /health");
+
+/** The flag of every tool that serves data; see `ToolContext.pages`. */
+export const CORS_FLAG = flag(
+  "cors",
+  "strings",
+  "",
+  "origins of the web pages that may send requests, or *",
+);
 
 /** The flags that `listenerTls` reads. */
 export const LISTENER_TLS_FLAGS: readonly FlagSpec[] = [
@@ -60,6 +70,8 @@ export async function listenerTls(
     ...overrides,
   } as const;
   if (!(options.certFile || options.keyFile || options.trustedCaFile || options.crlFile)) return;
+  if (!options.trustedCaFile)
+    warnOfIdleTls(context, flags, ["client-crl-file"], "Set --trusted-ca-file.");
   if (!options.certFile || !options.keyFile) {
     throw new ToolError(Exit.error, "TLS for clients needs both --cert-file and --key-file");
   }
@@ -69,6 +81,18 @@ export async function listenerTls(
   });
   context.onStop(() => endpoint.close());
   return endpoint;
+}
+
+/** Logs each of these TLS flags that is set, because it has no effect. */
+export function warnOfIdleTls(
+  { platform }: ToolContext,
+  flags: FlagSet,
+  names: readonly string[],
+  remedy: string,
+): void {
+  for (const name of names.filter((each) => flags.changed(each))) {
+    platform.logger.log("warn", "a TLS flag has no effect", { flag: `--${name}`, remedy });
+  }
 }
 
 /** Parses `host:port`, `:port` or a URL. @throws ToolError */
@@ -93,6 +117,10 @@ export async function listen(
   const isSecure = url.scheme === "https" || url.scheme === "unixs";
   if (isSecure && tls === undefined) {
     throw new ToolError(Exit.error, `${address} needs a certificate and its key`);
+  }
+  if (!isSecure && tls !== undefined) {
+    const remedy = `Use https or unixs for ${url.text}.`;
+    context.platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
   }
   const secure = (socket: ByteSocket): void => tls!.accept(socket, { offersHttp2 }, accept);
   const { network, clientNetwork = network } = context.platform;
@@ -121,19 +149,31 @@ export function drainOnStop(
   });
 }
 
+/** The only way to an `HttpHandler` in a tool: `handler` behind the defences of all listeners. */
+export function defended(context: ToolContext, handler: ExchangeHandler): HttpHandler {
+  const checked: ExchangeHandler = (exchange) => {
+    const { request } = exchange;
+    // A tool does not know whether the cluster has authentication, so it assumes none.
+    const verdict = judgePage(request, context.pages, () => false);
+    return verdict === "refused" ? originRefused(request, "proxy") : handler(exchange);
+  };
+  return (request, response) => context.exchanges.serve(checked, request, response);
+}
+
 /** Like `listen`, and serves HTTP/1.1 there. */
 export function serveHttp(
   context: ToolContext,
   address: string,
-  handler: HttpHandler,
+  handler: ExchangeHandler,
   tls?: TlsEndpoint,
 ): Promise<string> {
+  const guarded = defended(context, handler);
   const server = new Http1Server(context.platform);
   drainOnStop(context, server);
   const port = new ClientPort({
     clock: context.platform.clock,
     http2: () => null,
-    http1: (socket) => server.accept(socket, handler),
+    http1: (socket) => server.accept(socket, guarded),
   });
   return listen(context, address, (socket) => port.accept(socket), { tls });
 }
@@ -151,17 +191,23 @@ export async function healthReply(check: HealthCheck): Promise<HttpReply> {
   return errorReply(503, JSON.stringify({ health: "false", reason }));
 }
 
-/** A handler that answers GET requests for these paths. The functions must not reject. */
+/** Answers GET requests for these paths. Concurrent requests share one call of a function. */
 export function getRoutes(
   routes: Readonly<Record<`/${string}`, () => HttpReply | Promise<HttpReply>>>,
-): HttpHandler {
+): ExchangeHandler {
   const byPath = new Map(Object.entries(routes));
-  return (request, response) => {
-    const route = byPath.get(request.target.split("?", 1)[0]!);
-    if (route === undefined) response.send(notFound());
-    else if (request.method !== "GET") response.send(methodNotAllowed());
-    else void Promise.resolve(route()).then((reply) => response.send(reply));
-    return null;
+  const running = new Map<unknown, Promise<HttpReply>>();
+  return (exchange) => {
+    const route = byPath.get(exchange.request.target.split("?", 1)[0]!);
+    if (route === undefined) return notFound();
+    if (exchange.request.method !== "GET") return methodNotAllowed();
+    const start = async (): Promise<HttpReply> => exchange.step(route);
+    if (!running.has(route))
+      running.set(
+        route,
+        start().finally(() => running.delete(route)),
+      );
+    return running.get(route)!;
   };
 }
 

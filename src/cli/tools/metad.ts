@@ -2,7 +2,6 @@
 
 import { isLoopback } from "../../base/address.ts";
 import { jsonReply } from "../../wire/http1/reply.ts";
-import type { HttpHandler } from "../../platform/http.ts";
 import { Metad } from "../../tools/metad/metad.ts";
 import { CONTROL_PREFIX } from "../../tools/metad/mirror.ts";
 import { parsePath } from "../../tools/metad/tree.ts";
@@ -10,6 +9,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ToolCommand } from "./command.ts";
 import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
 import {
+  CORS_FLAG,
   getRoutes,
   LISTENER_TLS_FLAGS,
   listenerTls,
@@ -19,7 +19,8 @@ import {
   serveHttp,
   serveMetrics,
 } from "./listen.ts";
-import { LOG_FLAGS, runTool } from "./run-tool.ts";
+import { PROCESS_FLAGS, runTool } from "./run-tool.ts";
+import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** The subcommand. */
 export const COMMAND: ToolCommand = {
@@ -28,19 +29,15 @@ export const COMMAND: ToolCommand = {
   flags: [
     flag("listen", "string", ":80", "address of the metadata API"),
     flag("listen-manage", "string", "127.0.0.1:9611", "address of the management API"),
-    flag(
-      "host-whitelist",
-      "strings",
-      "",
-      "host names by which the management API is reached, or *",
-    ),
+    flag("host-whitelist", "strings", "", "host names that browsers may use, or *"),
+    CORS_FLAG,
     flag("prefix", "string", "/", "prefix of the metadata's keys; all of them are kept in memory"),
     flag("group", "string", "default", "servers of one group share mappings and rules"),
     flag("xff", "bool", "false", "trust X-Forwarded-For; only if callers must pass a proxy"),
     ...CLIENT_FLAGS,
     ...LISTENER_TLS_FLAGS,
     METRICS_FLAG,
-    ...LOG_FLAGS,
+    ...PROCESS_FLAGS,
   ],
   argCount: 0,
   run: ({ flags }) =>
@@ -57,8 +54,8 @@ export const COMMAND: ToolCommand = {
           return jsonReply(reason === null ? 200 : 503, JSON.stringify(health));
         },
       });
-      const manage: HttpHandler = (request, response) =>
-        (request.target.startsWith("/v1/") ? metad.handleManagement : others)(request, response);
+      const manage: ExchangeHandler = (exchange) =>
+        (exchange.request.target.startsWith("/v1/") ? metad.handleManagement : others)(exchange);
       if (!isLoopback(parseAddress(flags.text("listen-manage")))) {
         const remedy = "give --listen-manage a loopback address, or protect it with a firewall";
         platform.logger.log("warn", "other hosts can change metadata without a login", { remedy });

@@ -8,23 +8,39 @@ import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
 import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/signals.ts";
 import { flag } from "./command.ts";
+import type { PagePolicy } from "../../edge/http/origin.ts";
+import { parseSize } from "../server/flags/values.ts";
+import { startCollections } from "../server/garbage-collection.ts";
+import { Exchanges } from "../../edge/http/exchange.ts";
 
 /** After a signal, the process ends within this time: less than Kubernetes' default of 30 s. */
 const STOP_TIMEOUT_MS = 20_000;
 /** Exit code after a bug, as for the server. */
 const EXIT_CRASH = 2;
+/** Timers start the checks of garbage collection, and a busy tool may have no other timer. */
+const TICK_MS = 250;
 const LOG_LEVELS = ["debug", "info", "warn", "error"];
 
-/** The flags that `runTool` reads. A command may leave them out. */
-export const LOG_FLAGS: readonly FlagSpec[] = [
+/** The flags that `runTool` reads. */
+export const PROCESS_FLAGS: readonly FlagSpec[] = [
   flag("log-level", "string", "info", "least severe level to log: debug, info, warn or error"),
   flag("log-format", "string", "json", "format of the log on standard error: json or console"),
+  flag(
+    "memory-limit",
+    "string",
+    "0",
+    "memory to stay within, as 512MiB; 0: what the system allows",
+  ),
 ];
 
 /** What a running tool gets from its process. */
 export interface ToolContext {
   /** Logger, metrics, clock, network, scheduler and memory budget. */
   readonly platform: ProcessPlatform;
+  /** The web pages that may use the listeners: `--cors` and `--host-whitelist`, if it has them. */
+  readonly pages: PagePolicy;
+  /** Runs the HTTP requests of all listeners. */
+  readonly exchanges: Exchanges;
   /** Aborted by SIGINT or SIGTERM, and when the tool's function has ended. */
   readonly signal: AbortSignal;
   /** Registers a step of the shutdown. Steps run one at a time, the last registered first. */
@@ -61,12 +77,14 @@ export async function runTool(
     setTimeout(endBySignal, STOP_TIMEOUT_MS);
     stopping.abort();
   });
-  // Signal handlers do not keep the event loop alive.
-  const keepAlive = setInterval(() => {}, 2 ** 30);
+  const platform = openPlatform(flags, logger);
+  const list = (name: string) => (hasFlag(flags, name) ? flags.list(name) : []);
   const steps: (() => void | Promise<void>)[] = [];
   try {
     const code = await main({
-      platform: withResources(nodePlatform(logger)),
+      platform,
+      exchanges: new Exchanges(platform),
+      pages: { origins: list("cors"), hosts: list("host-whitelist") },
       signal: stopping.signal,
       onStop: (step) => void steps.unshift(step),
       serve: async () => {
@@ -83,17 +101,31 @@ export async function runTool(
   } finally {
     stopping.abort();
     for (const step of steps) await step();
-    clearInterval(keepAlive);
     await logger.close();
     endBySignal?.();
   }
 }
 
+function hasFlag(flags: FlagSet, name: string): boolean {
+  return flags.specs.some((spec) => spec.name === name);
+}
+
+/** A platform within `--memory-limit`. Its timer keeps the event loop alive. */
+function openPlatform(flags: FlagSet, logger: NodeLogger): ProcessPlatform {
+  const limit = parseSize(flags.text("memory-limit"));
+  if ("error" in limit) throw new UsageError(`--memory-limit: ${limit.error}`);
+  const node = nodePlatform(logger);
+  const platform = withResources(node, limit.value);
+  startCollections(node.clock, platform.memory.limitBytes, () => platform.memory.usedBytes);
+  const tick = (): void => void node.clock.startTimer(TICK_MS, tick);
+  tick();
+  return platform;
+}
+
 function openLog(flags: FlagSet): NodeLogger {
-  const has = (name: string): boolean => flags.specs.some((spec) => spec.name === name);
-  const given = has("log-level") ? flags.text("log-level") : "info";
-  const level = has("debug") && flags.flag("debug") ? "debug" : given;
-  const format = has("log-format") ? flags.text("log-format") : "json";
+  const given = flags.text("log-level");
+  const level = hasFlag(flags, "debug") && flags.flag("debug") ? "debug" : given;
+  const format = flags.text("log-format");
   if (!LOG_LEVELS.includes(level)) {
     throw new UsageError(`--log-level must be one of ${LOG_LEVELS.join(", ")}`);
   }

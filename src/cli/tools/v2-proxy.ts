@@ -1,13 +1,13 @@
 // `skein v2-proxy`: the v2 API in front of any cluster that has the v3 API.
 
 import { type Client, EtcdError } from "../../client/index.ts";
-import { judgeOrigin, originRefused } from "../../edge/http/origin.ts";
 import { errorReply, jsonReply } from "../../wire/http1/reply.ts";
-import type { HttpHandler, HttpReply } from "../../platform/http.ts";
-import { V2Api } from "../../tools/v2/v2-api.ts";
+import type { HttpReply } from "../../platform/http.ts";
+import { serviceLimits, V2Api } from "../../tools/v2/v2-api.ts";
 import { flag, type ToolCommand } from "./command.ts";
 import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
 import {
+  CORS_FLAG,
   getRoutes,
   healthReply,
   LISTENER_TLS_FLAGS,
@@ -17,7 +17,8 @@ import {
   serveHttp,
   serveMetrics,
 } from "./listen.ts";
-import { LOG_FLAGS, runTool } from "./run-tool.ts";
+import { PROCESS_FLAGS, runTool } from "./run-tool.ts";
+import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** Time limit of the cluster's answer for `/health` and `/version`. */
 const PROBE = { timeoutMs: 3000 } as const;
@@ -29,22 +30,26 @@ export const COMMAND: ToolCommand = {
   flags: [
     flag("listen-addr", "string", "127.0.0.1:4001", "address for v2 clients"),
     flag("advertise-client-urls", "strings", "", "URLs to report; default: that of the request"),
-    flag("cors", "strings", "", "origins of the web pages that may send requests, or *"),
+    CORS_FLAG,
     ...CLIENT_FLAGS,
     ...LISTENER_TLS_FLAGS,
     METRICS_FLAG,
-    ...LOG_FLAGS,
+    ...PROCESS_FLAGS,
   ],
   argCount: 0,
   run: ({ flags }) =>
     runTool(flags, async (context) => {
       const { clock, logger, metrics, memory } = context.platform;
       const { auth, ...connection } = clientOptions(flags);
-      const service = connect(context, auth === undefined ? connection : { ...connection, auth });
+      const limited = { ...connection, ...serviceLimits(memory) };
+      const service = connect(context, auth === undefined ? limited : { ...limited, auth });
       const api = new V2Api({
-        ...{ clock, logger, metrics, service },
+        clock,
+        logger,
+        metrics,
+        service,
         callers: connect(context, connection),
-        memory: memory.account("v2"),
+        memory,
         proxyUrls: flags.list("advertise-client-urls"),
       });
       // At once, so that the shutdown does not wait for watches.
@@ -56,15 +61,8 @@ export const COMMAND: ToolCommand = {
         "/metrics": () => metricsReply(context),
         "/version": () => versionReply(service),
       });
-      const origins = flags.list("cors");
-      const handler: HttpHandler = (request, response) => {
-        if (!request.target.startsWith("/v2/")) return others(request, response);
-        // A proxy does not know whether the cluster has authentication, so it assumes none.
-        const verdict = judgeOrigin(request, origins, () => false);
-        if (verdict !== "refused") return api.handle(request, response, []);
-        response.send(originRefused(request, "proxy"));
-        return null;
-      };
+      const handler: ExchangeHandler = (exchange) =>
+        (exchange.request.target.startsWith("/v2/") ? api.handle : others)(exchange);
       const tls = await listenerTls(context, flags);
       const address = await serveHttp(context, flags.text("listen-addr"), handler, tls);
       await serveMetrics(context, flags, check);

@@ -7,6 +7,7 @@ import { encodeMethodBlock } from "./method.ts";
 import type { Method } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Pool } from "./pool.ts";
+import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
 
 /** Options that every call takes. */
 export interface CallOptions {
@@ -16,6 +17,13 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
   /** For a proxy: the auth token of this unary call, on a client without credentials of its own. */
   readonly token?: string;
+  /** For a proxy: the `host:port` of the client of this unary call; see `--trusted-proxies`. */
+  readonly forwardedFor?: string;
+  /**
+   * Gets the size of a unary response before it is received, in bytes. If it returns false, the
+   * call fails with `ResourceExhausted`, although the server has carried it out.
+   */
+  readonly admitsResponse?: (bytes: number) => boolean;
 }
 
 /** Describes a failed attempt that will be retried. */
@@ -105,6 +113,7 @@ export class Channel {
       readonly deadlineMs: number | null;
       readonly hasBackpressure: boolean;
       readonly token?: string | undefined;
+      readonly forwardedFor?: string | undefined;
     },
     handler: CallHandler,
   ): LiveCall | null {
@@ -118,6 +127,7 @@ export class Channel {
     if (method.needsLeader === true) extraFields.push(["hasleader", "true"]);
     const token = how.token ?? this.options.credentials?.token;
     if (token !== undefined) extraFields.push(["token", token]);
+    if (how.forwardedFor !== undefined) extraFields.push([FORWARDED_FOR, how.forwardedFor]);
     const methodBlock = this.#blockOf(connection, method.path);
     const isOpen = method.isOpen ?? false;
     const call = connection.start(

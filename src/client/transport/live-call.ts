@@ -23,6 +23,8 @@ export interface CallStatus {
 
 /** Receives the events of one call attempt. */
 export interface CallHandler {
+  /** Sees the length of each message before it is buffered. Return false to fail the call. */
+  admits?(lengthBytes: number): boolean;
   /** One complete message. The handler owns the bytes. */
   onMessage(message: Uint8Array): void;
   /** Return false to withhold flow-control credit until `LiveCall.release`. */
@@ -94,6 +96,11 @@ export class LiveCall implements MessageHandler {
     this.#owner.send(this.streamId, message);
   }
 
+  /** Lets a message of this length, whose memory is reserved, be allocated in one piece. */
+  preallocate(lengthBytes: number): void {
+    this.#reader.preallocBytes = lengthBytes;
+  }
+
   /** Returns the withheld flow-control credit. */
   release(): void {
     const heldBytes = this.#heldBytes;
@@ -145,6 +152,13 @@ export class LiveCall implements MessageHandler {
     // A partial message gets credit immediately, because it may be larger than the window.
     this.#heldBytes += end - start;
     if (this.handler.wantsMore()) this.release();
+  }
+
+  onPrefix(lengthBytes: number): boolean {
+    if (this.handler.admits?.(lengthBytes) ?? true) return true;
+    const text = `skein: no memory for a response of ${lengthBytes} bytes`;
+    this.fail(GrpcCode.resourceExhausted, `${text}; request less, or raise the memory limit`);
+    return false;
   }
 
   onMessage(flag: number, bytes: Uint8Array, start: number, end: number): boolean {

@@ -29,7 +29,7 @@ export class UnaryCall implements CallHandler {
   #live: LiveCall | null = null;
   #reply: Uint8Array | null = null;
   #attempt = 0;
-  #token: string | undefined;
+  #options: CallOptions;
   /** The limit that the caller or the client's options set. */
   #timeoutMs: number | undefined;
   /** The endpoint and error of the last attempt that was retried. */
@@ -47,7 +47,7 @@ export class UnaryCall implements CallHandler {
     this.#channel = channel;
     this.#method = what.method;
     this.#request = what.request;
-    this.#token = what.options.token;
+    this.#options = what.options;
     this.#resolve = resolve;
     this.#reject = reject;
     const refusal = channel.refusal(what.request, what.options.signal);
@@ -60,6 +60,10 @@ export class UnaryCall implements CallHandler {
     const { credentials } = channel.options;
     if (credentials === null || credentials.ready) this.#try();
     else this.#renew(credentials);
+  }
+
+  admits(lengthBytes: number): boolean {
+    return this.#options.admitsResponse?.(lengthBytes) ?? true;
   }
 
   onMessage(message: Uint8Array): void {
@@ -114,7 +118,8 @@ export class UnaryCall implements CallHandler {
 
   #try(): void {
     if (this.#done) return;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false, token: this.#token };
+    const { token, forwardedFor } = this.#options;
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false, token, forwardedFor };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
       const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;

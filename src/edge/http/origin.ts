@@ -12,7 +12,7 @@ export type OriginVerdict = "trusted" | "anonymous" | "refused";
 export interface PagePolicy {
   /** `--cors`; empty if it is not set. */
   readonly origins: readonly string[];
-  /** `--host-whitelist`: the names by which a browser on this machine may reach the listener. */
+  /** The host names that a browser on this machine may use, or `*`. */
   readonly hosts: readonly string[];
 }
 
@@ -42,7 +42,7 @@ export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolic
   if (request.headers.get("origin") === `https://${request.host}`) return false;
   const origin = request.headers.get("origin") ?? `http://${request.host}`;
   if (origins.includes("*") || origins.includes(origin)) return false;
-  return !hosts.some((each) => each.toLowerCase() === name);
+  return !hosts.some((each) => each === "*" || each.toLowerCase() === name);
 }
 
 /** True for a request of a browser, whatever headers its page has set. */

@@ -19,6 +19,7 @@ import {
   notFound,
   redirect,
 } from "../../wire/http1/reply.ts";
+import type { StartGate } from "./start-gate.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 export const METRICS_CONTENT_TYPE =
@@ -77,6 +78,8 @@ export interface HttpRoutesOptions {
   readonly debugVars?: () => object;
   /** Optional routes, such as `/debug/pprof`. The list may grow later. */
   readonly mounts?: readonly HttpMount[];
+  /** Holds `/version`: clients take its answer to mean that the member is ready, as etcd is. */
+  readonly startGate?: StartGate;
   /** Runs the work for any other path. Default: at once. */
   readonly schedule?: (path: string, work: () => void) => void;
 }
@@ -90,12 +93,14 @@ export class HttpRoutes {
   constructor(options: HttpRoutesOptions) {
     this.#options = options;
     this.#health = options.health ?? new Health(options.source, options.metrics);
-    this.#pages = { origins: options.corsOrigins ?? [], hosts: options.hostWhitelist ?? [] };
+    // `*` is the default of the flag, so it is no consent to pages.
+    const hosts = options.hostWhitelist?.filter((host) => host !== "*") ?? [];
+    this.#pages = { origins: options.corsOrigins ?? [], hosts };
   }
 
   /** Answers a request, now or later. */
   readonly handle: HttpHandler = (request, response) => {
-    const { metricsOnly = false, gateway, schedule } = this.#options;
+    const { metricsOnly = false, gateway, schedule, startGate } = this.#options;
     const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
     const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
     const filtered = metricsOnly ? null : this.#filter(request, path, cors);
@@ -119,6 +124,9 @@ export class HttpRoutes {
     if (mount !== undefined) return mount.handle(request, response, cors);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
+    if (path === "/version" && startGate?.isOpen === false) {
+      return startGate.hold(() => this.#route(request, path, respond));
+    }
     if (schedule === undefined) this.#route(request, path, respond);
     else schedule(path, () => this.#route(request, path, respond));
     return null;
@@ -129,7 +137,8 @@ export class HttpRoutes {
   /** etcd's checks before routing, in its order. Null if the request passes. */
   #filter(request: HttpRequest, path: string, cors: HttpHeaders): HttpReply | null {
     const host = hostName(request.host);
-    if (!request.secure && !allows(this.#pages.hosts, host)) return misdirected(host);
+    if (!request.secure && !allows(this.#options.hostWhitelist ?? [], host))
+      return misdirected(host);
     const hasCommonName = (request.tlsIdentity ?? "") !== "";
     if (hasCommonName && path.startsWith("/v3/") && this.#options.gateway?.isAuthEnabled()) {
       return errorReply(400, COMMON_NAME_IGNORED);

@@ -4,6 +4,7 @@ import type { LogRotation } from "../log-file.ts";
 import type { LogFields, Logger, LogLevel } from "../logger.ts";
 import { LineSampler } from "./logger-sampler.ts";
 import { LineSinks } from "./logger-sinks.ts";
+import { redactUrls } from "../../base/secrets.ts";
 
 export interface NodeLoggerOptions {
   /** `default`, `stderr` or `stdout`, or paths of files. */
@@ -43,7 +44,7 @@ export function createNodeLogger(options: NodeLoggerOptions): NodeLogger {
       timestamp: () => `,"ts":"${timestamp(new Date())}"`,
       formatters: { level: (label) => ({ level: label }) },
     },
-    sinks,
+    { write: (line) => sinks.write(redactUrls(line)) },
   );
   return new PinoLogger(logger, sinks, new LineSampler());
 }

@@ -25,7 +25,7 @@ const ACCOUNTS = {
   http: { max: 128, min: 16 },
   /** JSON request bodies, and stream messages that are being converted. */
   gateway: { max: 192, min: 16 },
-  /** Requests of the v2 API: bodies, listings and events that are not sent yet. */
+  /** Requests of the v2 API and of tools: bodies, listings and events that are not sent yet. */
   v2: { max: 256, min: 16 },
   /** Incomplete HTTP/2 header blocks. */
   headers: { max: 64, min: 2 },

@@ -1,6 +1,9 @@
 // Responses as text, JSON or YAML.
 
 import { stringify } from "yaml";
+import { PIECE_CHARACTERS, piecesOf, quoted } from "../common/pieces.ts";
+
+const NOT_PRINTABLE_IN_YAML = /[\u007f-\u009f\u2028\u2029\ufffe\uffff]/g;
 
 /** A response body. Maps keep their order, and can hold any name. */
 export type Document = string | number | readonly Document[] | ReadonlyMap<string, Document>;
@@ -29,27 +32,66 @@ function formatOf(type: string): Format | null {
 }
 
 /** Text has one line for each value: its path, a tab and the value. `isPretty` indents JSON. */
-export function render(document: Document, format: Format, isPretty = false): string {
+export function render(document: Document, format: Format, isPretty = false): Iterable<string> {
   if (format === "application/json") return json(document, isPretty ? "\n" : "");
-  // `compat` quotes strings such as `no`, which older parsers read as booleans.
-  if (format === "application/yaml")
-    return stringify(document, { compat: "yaml-1.1", lineWidth: 0 });
-  return typeof document === "object" ? lines(document, "") : String(document);
+  if (format === "application/yaml") return yaml(document, "");
+  return typeof document === "object" ? lines(document, "") : piecesOf(String(document));
 }
 
-function lines(document: Document, path: string): string {
-  if (typeof document !== "object") return `${path}\t${document}\n`;
-  return [...document.entries()].map(([name, each]) => lines(each, `${path}/${name}`)).join("");
+function* lines(document: Document, path: string): Generator<string> {
+  if (typeof document === "object") {
+    for (const [name, each] of document.entries()) yield* lines(each, `${path}/${name}`);
+  } else for (const text of [path, "\t", String(document), "\n"]) yield* piecesOf(text);
 }
 
 /** `margin` is a line break with the current indentation, or empty for compact output. */
-function json(document: Document, margin: string): string {
-  if (typeof document !== "object") return JSON.stringify(document);
+function* json(document: Document, margin: string): Generator<string> {
+  if (typeof document === "number") return yield String(document);
+  if (typeof document === "string") return yield* quoted(document);
   const inner = margin && `${margin}  `;
-  const items = [...document.entries()].map(([name, each]) => {
-    const label = typeof name === "string" ? `${JSON.stringify(name)}:${margin && " "}` : "";
-    return inner + label + json(each, inner);
-  });
-  const body = items.length === 0 ? "" : items.join(",") + margin;
-  return Array.isArray(document) ? `[${body}]` : `{${body}}`;
+  let separator = "";
+  yield Array.isArray(document) ? "[" : "{";
+  for (const [name, each] of document.entries()) {
+    yield separator + inner;
+    if (typeof name === "string") {
+      yield* quoted(name);
+      yield margin === "" ? ":" : ": ";
+    }
+    yield* json(each, inner);
+    separator = ",";
+  }
+  yield (separator && margin) + (Array.isArray(document) ? "]" : "}");
+}
+
+/** The library writes one entry at a time. A long text is quoted as in JSON, which YAML accepts. */
+function* yaml(document: Document, indent: string): Generator<string> {
+  // `compat` quotes strings such as `no`, which older parsers read as booleans.
+  const whole = (part: Document): string =>
+    stringify(part, { compat: "yaml-1.1", lineWidth: 0 }).replace(/(?<=^|\n)(?=[^\n])/g, indent);
+  if (isLong(document)) {
+    yield indent;
+    yield* quoted(document as string, NOT_PRINTABLE_IN_YAML);
+    return yield "\n";
+  }
+  if (!hasEntries(document)) return yield whole(document);
+  for (const [name, each] of document) {
+    if (isLong(name)) {
+      yield `${indent}? `;
+      yield* quoted(name, NOT_PRINTABLE_IN_YAML);
+      yield `\n${indent}: `;
+      yield* json(each, "");
+      yield "\n";
+    } else if (isLong(each) || hasEntries(each)) {
+      yield whole(new Map([[name, 0]])).replace(/ 0\n$/, "\n");
+      yield* yaml(each, `${indent}  `);
+    } else yield whole(new Map([[name, each]]));
+  }
+}
+
+function isLong(document: Document): boolean {
+  return typeof document === "string" && document.length > PIECE_CHARACTERS;
+}
+
+function hasEntries(document: Document): document is ReadonlyMap<string, Document> {
+  return document instanceof Map && document.size > 0;
 }

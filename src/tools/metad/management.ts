@@ -3,14 +3,16 @@
 import type { Client, TxnResult } from "../../client/index.ts";
 import type { Document } from "./format.ts";
 import { CONTROL_PREFIX, type Mirror } from "./mirror.ts";
-import { Access, storedRules } from "./rules.ts";
+import { Access, type Charge, storedRules } from "./rules.ts";
 import { type Path, Tree } from "./tree.ts";
-import { addressOf, dataValues, mappingValues, planWrite, Refusal, ruleValues } from "./writes.ts";
+import { addressOf, dataValues, mappingValues, planWrite, ruleValues } from "./writes.ts";
 import type { Values } from "./writes.ts";
+import { HttpError } from "../../edge/http/exchange.ts";
 
 /** etcd's request timeout, with its default election timeout. */
 const TIMEOUT_MS = 7000;
-const EVERYTHING = new Access([{ path: "/", mode: 1 }]);
+/** Rules as maps take this many times the memory of their JSON. */
+const PARSED_JSON_FACTOR = 12;
 
 /** What the management API works on. */
 export interface Managed {
@@ -27,23 +29,24 @@ export interface ManagementRequest {
   readonly path: Path;
   readonly query: URLSearchParams;
   readonly body: string;
+  readonly charge: Charge;
 }
 
-/** Resolves with the result of a read, or with null after a write. @throws Refusal, EtcdError */
+/** Resolves with the result of a read, or with null after a write. @throws HttpError, EtcdError */
 export async function manage(
   managed: Managed,
   request: ManagementRequest,
 ): Promise<Document | null> {
-  const { method, query, body } = request;
+  const { method, query, body, charge } = request;
   const [version, area, ...path] = request.path;
   const isKnown = area === "data" || area === "mapping" || (area === "rule" && path.length === 0);
-  if (version !== "v1" || !isKnown) throw new Refusal(404, "Not found");
+  if (version !== "v1" || !isKnown) throw new HttpError(404, "Not found");
   if (area === "mapping" && path.length > 0) path[0] = addressOf(path[0]!);
   const { mirror, group } = managed;
   const hosts = listOf(query, "hosts")?.map(addressOf);
   if (method === "GET") {
     const root = area === "data" ? mirror.data : (mirror.control.find([area, group]) ?? new Tree());
-    return area === "rule" ? rulesOf(root, hosts) : read(root, path);
+    return area === "rule" ? rulesOf(root, hosts, charge) : read(root, path, charge);
   }
   const prefix = area === "data" ? managed.prefix : `${CONTROL_PREFIX}${area}/${group}/`;
   let values: Values = new Map();
@@ -51,7 +54,7 @@ export async function manage(
   if (method === "DELETE") {
     if (area !== "rule") cleared = childrenOf(path, query) ?? [path];
     else if (hosts !== undefined) cleared = hosts.map((host) => [host]);
-    else throw new Refusal(400, "name the addresses in ?hosts=");
+    else throw new HttpError(400, "name the addresses in ?hosts=");
   } else if (area === "rule") values = ruleValues(body);
   else {
     values = (area === "data" ? dataValues : mappingValues)(body, path);
@@ -71,22 +74,23 @@ function listOf(query: URLSearchParams, name: string): string[] | undefined {
 /** An empty `subs` names no child, so that a script with an empty list deletes nothing. */
 function childrenOf(path: Path, query: URLSearchParams): Path[] | undefined {
   return listOf(query, "subs")?.map((name) => {
-    if (name.includes("/")) throw new Refusal(400, "subs must be names, not paths");
+    if (name.includes("/")) throw new HttpError(400, "subs must be names, not paths");
     return [...path, name];
   });
 }
 
-function read(root: Tree, path: Path): Document {
-  const value = EVERYTHING.read(root, path);
-  if (value === undefined && path.length > 0) throw new Refusal(404, "Not found");
+function read(root: Tree, path: Path, charge: Charge): Document {
+  const value = new Access([{ path: "/", mode: 1 }], charge).read(root, path);
+  if (value === undefined && path.length > 0) throw new HttpError(404, "Not found");
   return value ?? new Map();
 }
 
-function rulesOf(root: Tree, hosts: readonly string[] | undefined): Document {
+function rulesOf(root: Tree, hosts: readonly string[] | undefined, charge: Charge): Document {
   const result = new Map<string, Document>();
   for (const host of hosts?.length ? hosts : [...(root.children?.keys() ?? [])].sort()) {
     const text = root.find([host])?.value;
     if (text === undefined) continue;
+    charge(PARSED_JSON_FACTOR * text.length);
     const rules = storedRules(text).map((rule) => new Map<string, Document>(Object.entries(rule)));
     result.set(host, rules);
   }
@@ -105,7 +109,7 @@ function untilSeen({ client, mirror }: Managed, prefix: string, revision: number
   return new Promise((resolve, reject) => {
     const timer = client.platform.startTimer(TIMEOUT_MS, () => {
       mirror.listeners.delete(check);
-      reject(new Refusal(503, "the change is stored, but this server does not serve it yet"));
+      reject(new HttpError(503, "the change is stored, but this server does not serve it yet"));
     });
     const check = (): void => {
       if (!mirror.hasSeen(prefix, revision)) return;

@@ -1,9 +1,9 @@
 // The two HTTP APIs of `skein metad`. See docs/metad.md.
 
-import { hash } from "node:crypto";
+import { createHash } from "node:crypto";
 import { hostName, isHostName } from "../../base/address.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
-import type { HttpHandler, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
+import type { HttpRequest } from "../../platform/http.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Document, negotiate, render } from "./format.ts";
@@ -11,15 +11,23 @@ import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
 import { parsePath, type Path } from "./tree.ts";
 import { type Query, type View, viewOf } from "./view.ts";
-import { addressOf, BODY_BYTES_MAX, Refusal } from "./writes.ts";
+import { addressOf, BODY_BYTES_MAX } from "./writes.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import { isBrowser } from "../../edge/http/origin.ts";
+import {
+  chunksOf,
+  type Exchange,
+  type ExchangeHandler,
+  HttpError,
+  type StreamedReply,
+} from "../../edge/http/exchange.ts";
 
 /** Waiters are checked at most this often, so that a burst of changes costs one check. */
 const CHECK_DELAY_MS = 20;
 /** Time limit of the cluster's answer to a health check. */
 const PROBE_TIMEOUT_MS = 3000;
 const METHODS = { metadata: ["GET", "HEAD"], management: ["GET", "PUT", "POST", "DELETE"] };
-const NOT_FOUND = new Refusal(404, "Not found");
-const IGNORE_BODY = { onBody() {}, onEnd() {}, onWritable() {}, onAbort() {} } as const;
+const NOT_FOUND = new HttpError(404, "Not found");
 
 export interface MetadOptions {
   readonly client: Client;
@@ -36,26 +44,13 @@ export interface MetadOptions {
   readonly signal: AbortSignal;
 }
 
-interface Exchange {
-  readonly api: keyof typeof METHODS;
-  readonly request: HttpRequest;
-  readonly response: HttpResponse;
-  readonly query: URLSearchParams;
-}
-
-/** A request that waits until its view changes. It keeps a hash, because views can be large. */
-interface Waiter {
-  readonly exchange: Exchange;
-  readonly query: Query;
-  readonly digest: string;
-  mayHaveChanged: () => boolean;
-}
+type Api = keyof typeof METHODS;
 
 /** Serves metadata from memory, by the caller's address. */
 export class Metad {
   readonly #options: MetadOptions;
   readonly #mirror: Mirror;
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<Exchange>();
   readonly #requests: Labelled<Counter>;
   #requestCount = 0;
   #isCheckDue = false;
@@ -94,65 +89,47 @@ export class Metad {
   }
 
   /** The metadata API. */
-  readonly handleMetadata: HttpHandler = (request, response) => {
-    const exchange = exchangeOf("metadata", request, response);
-    try {
-      const path = this.#admit(exchange);
-      const { group } = this.#options;
-      return this.#read(exchange, { group, address: this.#callerOf(request), path });
-    } catch (error) {
-      this.#reply(exchange, refusalOf(error));
-      return null;
-    }
-  };
+  readonly handleMetadata: ExchangeHandler = (exchange) =>
+    this.#read(exchange).catch((error: unknown) =>
+      this.#reply("metadata", exchange.request, refusalOf(error)),
+    );
 
   /** The management API. It has no login, so it belongs on a loopback address. */
-  readonly handleManagement: HttpHandler = (request, response) => {
-    const exchange = exchangeOf("management", request, response);
-    const chunks: Buffer[] = [];
-    let length = 0;
-    const run = async (): Promise<Document | null> => {
-      // Any web page can make a browser send a POST to a loopback address.
-      if (request.headers.has("origin")) throw new Refusal(403, "web pages may not use this API");
-      this.#checkHost(request);
-      if (length > BODY_BYTES_MAX) throw new Refusal(413, "the body is too large; split it");
-      const { method } = request;
-      const [path, body] = [this.#admit(exchange), Buffer.concat(chunks).toString()];
-      const managed = { ...this.#options, mirror: this.#mirror };
-      return manage(managed, { method, path, query: exchange.query, body });
-    };
-    return {
-      ...IGNORE_BODY,
-      onBody(bytes, start, end) {
-        length += end - start;
-        if (length <= BODY_BYTES_MAX) chunks.push(Buffer.from(bytes.subarray(start, end)));
-      },
-      onEnd: () => {
-        void run()
-          .catch(refusalOf)
-          .then((result) => this.#reply(exchange, result));
-      },
-    };
-  };
+  readonly handleManagement: ExchangeHandler = async (exchange) =>
+    this.#reply("management", exchange.request, await this.#manage(exchange).catch(refusalOf));
+
+  async #manage(exchange: Exchange): Promise<Document | null> {
+    const { request } = exchange;
+    // Any web page can make a browser send a POST to a loopback address.
+    if (request.headers.has("origin")) throw new HttpError(403, "web pages may not use this API");
+    this.#checkHost(request);
+    const body = (await exchange.body(BODY_BYTES_MAX))?.toString();
+    if (body === undefined) throw new HttpError(413, "the body is too large; split it");
+    const path = this.#admit("management", request);
+    const charge = (bytes: number): void => exchange.charge(bytes);
+    const parsed = { method: request.method, path, query: queryOf(request), body, charge };
+    return exchange.step(() => manage({ ...this.#options, mirror: this.#mirror }, parsed));
+  }
 
   /** After DNS rebinding, a page's reads have no `Origin`, but the page's name as `Host`. */
   #checkHost(request: HttpRequest): void {
     const host = hostName(request.host).toLowerCase();
     const names = ["localhost", ...this.#options.managementHosts];
+    if (!isBrowser(request)) return;
     if (!isHostName(host) || names.some((name) => name === "*" || name.toLowerCase() === host))
       return;
-    throw new Refusal(421, `unknown host ${JSON.stringify(host)}; add it to --host-whitelist`);
+    throw new HttpError(421, `unknown host ${JSON.stringify(host)}; add it to --host-whitelist`);
   }
 
-  /** Returns the path of a request that can be served. @throws Refusal */
-  #admit({ api, request }: Exchange): Path {
-    if (!METHODS[api].includes(request.method)) throw new Refusal(405, "Method Not Allowed");
+  /** Returns the path of a request that can be served. @throws HttpError */
+  #admit(api: Api, request: HttpRequest): Path {
+    if (!METHODS[api].includes(request.method)) throw new HttpError(405, "Method Not Allowed");
     // A 404 would tell the caller that its metadata is gone.
-    if (this.#mirror.version === 0) throw new Refusal(503, "the metadata is not loaded yet");
+    if (this.#mirror.version === 0) throw new HttpError(503, "the metadata is not loaded yet");
     try {
       return parsePath(decodeURIComponent(request.target.split("?", 1)[0]!));
     } catch {
-      throw new Refusal(400, "the path has an invalid escape");
+      throw new HttpError(400, "the path has an invalid escape");
     }
   }
 
@@ -163,69 +140,102 @@ export class Metad {
     return remoteAddress.replace(/^\[?(.*?)\]?:\d+$/, "$1");
   }
 
-  #read(exchange: Exchange, query: Query): HttpListener | null {
-    const view = viewOf(this.#mirror, query);
-    const since = Number(exchange.query.get("prev_version"));
-    // A higher version comes from another server, or from before a restore.
-    const isOutdated = since > 0 && since !== this.#mirror.version;
-    const waits = exchange.query.get("wait")?.toLowerCase() === "true";
-    if (!waits || isOutdated || this.#options.signal.aborted) {
-      this.#reply(exchange, view.value ?? NOT_FOUND);
-      return null;
+  /** Invariant: a change that a caller may not read does not end its wait. */
+  async #read(exchange: Exchange): Promise<StreamedReply> {
+    const { request } = exchange;
+    const { group, signal } = this.#options;
+    const path = this.#admit("metadata", request);
+    const query = { group, address: this.#callerOf(request), path };
+    const waits = queryOf(request).get("wait")?.toLowerCase() === "true";
+    const since = Number(queryOf(request).get("prev_version"));
+    // A waiting request keeps a hash, because views can be large.
+    let known: string | undefined;
+    const look = async (): Promise<StreamedReply | View["mayHaveChanged"]> => {
+      const { view, version, bytes } = await exchange.step(() => this.#view(exchange, query));
+      // A higher version comes from another server, or from before a restore.
+      const isOutdated = known === undefined && since > 0 && since !== version;
+      const mayWait = waits && !isOutdated && !signal.aborted;
+      const digest = mayWait ? await exchange.run(digestOf(view)) : null;
+      if (digest === null || digest !== (known ??= digest)) {
+        return this.#reply("metadata", request, view.value ?? NOT_FOUND, version);
+      }
+      exchange.charge(-bytes);
+      return view.mayHaveChanged;
+    };
+    try {
+      for (;;) {
+        const seen = await look();
+        if (typeof seen !== "function") return seen;
+        this.#waiters.add(exchange);
+        await exchange.until(() => signal.aborted || seen());
+      }
+    } finally {
+      this.#waiters.delete(exchange);
     }
-    const waiter = { exchange, query, digest: digestOf(view), mayHaveChanged: view.mayHaveChanged };
-    this.#waiters.add(waiter);
-    return { ...IGNORE_BODY, onAbort: () => void this.#waiters.delete(waiter) };
   }
 
-  /** Invariant: a change that a caller may not read does not end its wait. */
+  /** The current view, and the bytes that `exchange` was charged for it. */
+  #view(exchange: Exchange, query: Query): { view: View; version: number; bytes: number } {
+    exchange.signal.throwIfAborted();
+    let bytes = 0;
+    const view = viewOf(this.#mirror, query, (more) => {
+      exchange.charge(more);
+      bytes += more;
+    });
+    return { view, version: this.#mirror.version, bytes };
+  }
+
   #checkWaiters(): void {
     this.#isCheckDue = false;
-    const isStopping = this.#options.signal.aborted;
-    // A reply can start the next request of its connection, which adds a waiter.
-    for (const waiter of Array.from(this.#waiters)) {
-      if (!isStopping && !waiter.mayHaveChanged()) continue;
-      const view = viewOf(this.#mirror, waiter.query);
-      waiter.mayHaveChanged = view.mayHaveChanged;
-      if (!isStopping && digestOf(view) === waiter.digest) continue;
-      this.#waiters.delete(waiter);
-      this.#reply(waiter.exchange, view.value ?? NOT_FOUND);
-    }
+    for (const waiter of this.#waiters) waiter.wake();
   }
 
   /** `result` is null after a write. */
-  #reply({ api, request, response, query }: Exchange, result: Document | Refusal | null): void {
+  #reply(
+    api: Api,
+    request: HttpRequest,
+    result: Document | HttpError | null,
+    version = this.#mirror.version,
+  ): StreamedReply {
     const format = negotiate(request.headers.get("accept"));
-    const status = result instanceof Refusal ? result.status : 200;
-    const isOutcome = result === null || result instanceof Refusal;
+    const status = result instanceof HttpError ? result.status : 200;
+    const isOutcome = result === null || result instanceof HttpError;
     const document = isOutcome ? outcomeOf(result, format === "text/plain") : result;
-    const isPretty = !["", "false"].includes(query.get("pretty") ?? "");
+    const isPretty = !["", "false"].includes(queryOf(request).get("pretty") ?? "");
     const id = `REQ-${++this.#requestCount}`;
     const headers: [string, string][] = [
       ["Content-Type", format],
       // The same URL has another answer for each caller.
       ["Cache-Control", "no-store"],
+      // Otherwise a web page could load a value as a script.
+      ["X-Content-Type-Options", "nosniff"],
       ["X-Metad-RequestID", id],
-      ["X-Metad-Version", String(this.#mirror.version)],
+      ["X-Metad-Version", String(version)],
     ];
     if (status === 405) headers.push(["Allow", METHODS[api].join(", ")]);
     const { method, target, remoteAddress: from } = request;
     this.#options.platform.logger.log("debug", "request", { id, from, method, target, status });
     this.#requests.with(api, String(status)).add(1);
-    response.send({ status, headers, body: render(document, format, isPretty) });
+    return { status, headers, pieces: render(document, format, isPretty) };
   }
 }
 
-function exchangeOf(api: Exchange["api"], request: HttpRequest, response: HttpResponse): Exchange {
-  const query = new URLSearchParams(/\?.*/s.exec(request.target)?.[0]);
-  return { api, request, response, query };
+function queryOf({ target }: HttpRequest): URLSearchParams {
+  return new URLSearchParams(/\?.*/s.exec(target)?.[0]);
 }
 
-function digestOf({ value }: View): string {
-  return value === undefined ? "" : hash("sha256", render(value, "application/json"));
+function* digestOf({ value }: View): Sliced<string> {
+  const hash = createHash("sha256");
+  const chunks = chunksOf(value === undefined ? [] : render(value, "application/json"));
+  for (;;) {
+    const chunk = chunks.next();
+    hash.update(chunk.value);
+    if (chunk.done === true) return hash.digest("hex");
+    yield;
+  }
 }
 
-function outcomeOf(refusal: Refusal | null, isText: boolean): Document {
+function outcomeOf(refusal: HttpError | null, isText: boolean): Document {
   if (isText) return refusal === null ? "OK" : `${refusal.message}\n`;
   const fields =
     refusal === null
@@ -234,8 +244,8 @@ function outcomeOf(refusal: Refusal | null, isText: boolean): Document {
   return new Map<string, Document>(Object.entries(fields));
 }
 
-function refusalOf(error: unknown): Refusal {
-  if (error instanceof Refusal) return error;
-  if (error instanceof EtcdError) return new Refusal(500, error.message);
+function refusalOf(error: unknown): HttpError {
+  if (error instanceof HttpError) return error;
+  if (error instanceof EtcdError) return new HttpError(500, error.message);
   throw error;
 }

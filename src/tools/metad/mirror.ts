@@ -4,16 +4,19 @@
 //   /_metad/mapping/GROUP/10.0.0.1/node    /nodes/1
 //   /_metad/rule/GROUP/10.0.0.1            [{"path":"/nodes","mode":1}]
 
-import { type Client, EtcdError, type KeyValue } from "../../client/index.ts";
+import { type Client, EtcdError, type KeyValue, prefixEnd } from "../../client/index.ts";
 import { follow, type Source } from "../../client/recipes/follow.ts";
 import { pause } from "../../client/transport/pause.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { DEPTH_MAX, Tree } from "./tree.ts";
+import { Pager } from "../common/pager.ts";
 
 /** The keys of mappings and rules. They are never served as data. */
 export const CONTROL_PREFIX = "/_metad/";
 /** The pause after the cluster refused a read or a watch. An administrator may repair that. */
 const REFUSED_PAUSE_MS = 1000;
+/** The most keys in a page. etcd counts the rest of the range for each page, so pages are long. */
+const PAGE_KEYS = 10_000;
 
 interface Trees {
   readonly data: Tree;
@@ -81,6 +84,7 @@ export class Mirror {
       } catch (error) {
         if (signal.aborted) return;
         if (!(error instanceof EtcdError)) throw error;
+        if (error.code === "Compacted") continue;
         const refusal = `cannot follow ${prefix}: ${error.message}; check --user and its roles`;
         if (this.#refusals.get(prefix) !== refusal) logger.log("warn", refusal);
         this.#refusals.set(prefix, refusal);
@@ -94,7 +98,9 @@ export class Mirror {
     const store = (trees: Trees, kv: KeyValue, value: string | undefined): true => {
       const key = kv.keyText();
       const isControl = key.startsWith(CONTROL_PREFIX);
-      const path = key.slice((isControl ? CONTROL_PREFIX : prefix).length).split("/");
+      const path = key
+        .slice((isControl ? CONTROL_PREFIX : prefix).length)
+        .split("/", DEPTH_MAX + 1);
       // A key with an empty name would share its path with another key.
       if (path.length > DEPTH_MAX || path.includes("")) return true;
       (isControl ? trees.control : trees.data).set(path, value, kv.modRevision);
@@ -103,10 +109,18 @@ export class Mirror {
     return {
       prefix,
       async read(options) {
-        const { header, kvs } = await client.kv.range(prefix, { ...options, prefix: true });
         const state = { data: new Tree(), control: new Tree() };
-        for (const kv of kvs) store(state, kv, kv.text());
-        return { state, revision: header.revision };
+        const pager = new Pager(PAGE_KEYS);
+        const rest = { ...options, rangeEnd: prefixEnd(prefix), revision: 0 };
+        for (let key = Buffer.from(prefix); ;) {
+          const { header, kvs, more } = await pager.read(rest, (page) =>
+            client.kv.range(key, page),
+          );
+          for (const kv of kvs) store(state, kv, kv.text());
+          rest.revision ||= header.revision;
+          if (!more) return { state, revision: rest.revision };
+          key = Buffer.concat([kvs.at(-1)!.key, Buffer.of(0)]);
+        }
       },
       apply: (trees, { type, kv }) => store(trees, kv, type === "put" ? kv.text() : undefined),
     };

@@ -17,6 +17,13 @@ export interface Rule {
 /** A value, or a directory that is not empty. */
 export type Visible = string | Map<string, Visible>;
 
+/** Counts the bytes of a result while it is built. Throws if there is no memory for them. */
+export type Charge = (bytes: number) => void;
+
+/** The memory of a directory in a result, and of each entry. Names and values are the mirror's. */
+const DIRECTORY_BYTES = 200;
+const ENTRY_BYTES = 64;
+
 interface Pattern {
   readonly path: Path;
   readonly allows: boolean;
@@ -48,8 +55,10 @@ export function storedRules(text: string): Rule[] {
 export class Access {
   /** Highest priority first. */
   readonly #patterns: readonly Pattern[];
+  readonly #charge: Charge;
 
-  constructor(rules: readonly Rule[]) {
+  constructor(rules: readonly Rule[], charge: Charge = () => {}) {
+    this.#charge = charge;
     const patterns = rules.map(({ path, mode }) => ({ path: parsePath(path), allows: mode === 1 }));
     this.#patterns = patterns.sort(byPriority);
   }
@@ -57,7 +66,7 @@ export class Access {
   /** The readable part of the node at `path`; undefined if there is none. */
   read(root: Tree, path: Path): Visible | undefined {
     const node = root.find(path);
-    return node && visible(node, path.reduce(matching, this.#patterns), path.length);
+    return node && visible(node, path.reduce(matching, this.#patterns), path.length, this.#charge);
   }
 }
 
@@ -77,19 +86,25 @@ function matching(patterns: readonly Pattern[], name: string, depth: number): re
   return patterns.filter(({ path }) => depth >= path.length || ["*", name].includes(path[depth]!));
 }
 
-function visible(node: Tree, patterns: readonly Pattern[], depth: number): Visible | undefined {
+function visible(
+  node: Tree,
+  patterns: readonly Pattern[],
+  depth: number,
+  charge: Charge,
+): Visible | undefined {
   if (!patterns.some(({ allows }) => allows)) return undefined;
   if (node.children === undefined) {
     return patterns.find(({ path }) => path.length <= depth)?.allows ? node.value : undefined;
   }
-  return directoryOf(node, (child, name) =>
-    visible(child, matching(patterns, name, depth), depth + 1),
+  return directoryOf(node, charge, (child, name) =>
+    visible(child, matching(patterns, name, depth), depth + 1, charge),
   );
 }
 
 /** The results of `read` for the children of `node`, sorted; undefined if there are none. */
 export function directoryOf(
   node: Tree,
+  charge: Charge,
   read: (child: Tree, name: string) => Visible | undefined,
 ): Visible | undefined {
   const entries: [string, Visible][] = [];
@@ -97,5 +112,7 @@ export function directoryOf(
     const value = read(child, name);
     if (value !== undefined) entries.push([name, value]);
   }
-  return entries.length === 0 ? undefined : new Map(entries.sort(([a], [b]) => (a < b ? -1 : 1)));
+  if (entries.length === 0) return undefined;
+  charge(DIRECTORY_BYTES + ENTRY_BYTES * entries.length);
+  return new Map(entries.sort(([a], [b]) => (a < b ? -1 : 1)));
 }

@@ -1,7 +1,7 @@
 // What one caller sees at one path.
 
 import type { Mirror } from "./mirror.ts";
-import { Access, directoryOf, type Rule, storedRules, type Visible } from "./rules.ts";
+import { Access, type Charge, directoryOf, type Rule, storedRules, type Visible } from "./rules.ts";
 import { parsePath, type Path, type Tree } from "./tree.ts";
 
 const SELF = "self";
@@ -23,7 +23,7 @@ export interface View {
 }
 
 /** Evaluates `query` on the current state. */
-export function viewOf(mirror: Mirror, { group, address, path }: Query): View {
+export function viewOf(mirror: Mirror, { group, address, path }: Query, charge: Charge): View {
   const { data, control } = mirror;
   const checks: (() => boolean)[] = [() => mirror.data !== data || mirror.control !== control];
   const track = (root: Tree, at: Path): Tree | undefined => {
@@ -35,10 +35,10 @@ export function viewOf(mirror: Mirror, { group, address, path }: Query): View {
   const mapping = track(control, ["mapping", group, address]);
   const rules = rulesOf(track(control, ["rule", group, address]), mapping);
   if (rules === undefined) return { value: undefined, mayHaveChanged };
-  const access = new Access(rules);
+  const access = new Access(rules, charge);
   const read = (at: Path): Visible | undefined => track(data, at) && access.read(data, at);
   if (path[0] === SELF) {
-    const value = mapping && resolve(mapping, path.slice(1), read);
+    const value = mapping && resolve(mapping, path.slice(1), read, charge);
     return {
       value: value ?? (mapping && path.length === 1 ? new Map() : undefined),
       mayHaveChanged,
@@ -47,7 +47,7 @@ export function viewOf(mirror: Mirror, { group, address, path }: Query): View {
   if (path.length > 0) return { value: read(path), mayHaveChanged };
   const root = new Map(read([]) as Map<string, Visible> | undefined);
   root.delete(SELF);
-  if (mapping !== undefined) root.set(SELF, resolve(mapping, [], read) ?? new Map());
+  if (mapping !== undefined) root.set(SELF, resolve(mapping, [], read, charge) ?? new Map());
   return { value: root, mayHaveChanged };
 }
 
@@ -67,11 +67,13 @@ function resolve(
   mapping: Tree,
   path: Path,
   read: (path: Path) => Visible | undefined,
+  charge: Charge,
 ): Visible | undefined {
   if (mapping.children === undefined) {
     return isLink(mapping.value!) ? read([...parsePath(mapping.value!), ...path]) : undefined;
   }
-  if (path.length === 0) return directoryOf(mapping, (child) => resolve(child, [], read));
+  if (path.length === 0)
+    return directoryOf(mapping, charge, (child) => resolve(child, [], read, charge));
   const child = mapping.children.get(path[0]!);
-  return child && resolve(child, path.slice(1), read);
+  return child && resolve(child, path.slice(1), read, charge);
 }

@@ -5,6 +5,7 @@ import { type Op, ops, prefixEnd } from "../../client/index.ts";
 import { CONTROL_PREFIX } from "./mirror.ts";
 import { checkRules } from "./rules.ts";
 import { DEPTH_MAX, parsePath, type Path } from "./tree.ts";
+import { HttpError } from "../../edge/http/exchange.ts";
 
 /** The default `--max-request-bytes` of a cluster. */
 export const BODY_BYTES_MAX = 1.5 * 1024 * 1024;
@@ -15,38 +16,27 @@ const KEYS_MAX = 2000;
 /** The names of a mapping's key before the address: `mapping` and the group. */
 const CONTROL_DEPTH = 2;
 
-/** A request that fails with an HTTP status. */
-export class Refusal extends Error {
-  override readonly name = "Refusal";
-  readonly status: number;
-
-  constructor(status: number, message: string) {
-    super(message);
-    this.status = status;
-  }
-}
-
-/** The canonical form of an IP address. @throws Refusal */
+/** The canonical form of an IP address. @throws HttpError */
 export function addressOf(text: string): string {
   const address = canonicalIp(text.trim());
-  if (address === null) throw new Refusal(400, `"${text}" is not an IP address`);
+  if (address === null) throw new HttpError(400, `"${text}" is not an IP address`);
   return address;
 }
 
 /** The values of a JSON document at `path`, by their paths. Arrays become directories. */
 function* leaves(json: unknown, path: Path): Generator<readonly [Path, unknown]> {
-  if (path.length > DEPTH_MAX - CONTROL_DEPTH) throw new Refusal(400, "the path is too deep");
+  if (path.length > DEPTH_MAX - CONTROL_DEPTH) throw new HttpError(400, "the path is too deep");
   if (typeof json !== "object" || json === null) {
-    if (path.length === 0) throw new Refusal(400, "the root must be a JSON object");
+    if (path.length === 0) throw new HttpError(400, "the root must be a JSON object");
     return yield [path, json];
   }
   for (const [name, child] of Object.entries(json)) {
-    if (parsePath(name).length === 0) throw new Refusal(400, "a name must not be empty");
+    if (parsePath(name).length === 0) throw new HttpError(400, "a name must not be empty");
     yield* leaves(child, [...path, ...parsePath(name)]);
   }
 }
 
-/** `leaves`, within the limits of one request. @throws Refusal */
+/** `leaves`, within the limits of one request. @throws HttpError */
 function limitedLeaves(json: unknown, path: Path): (readonly [Path, unknown])[] {
   const found = [];
   let keyChars = 0;
@@ -54,27 +44,28 @@ function limitedLeaves(json: unknown, path: Path): (readonly [Path, unknown])[] 
     // A name is in the body once, but in the key of each value below it.
     keyChars += leaf[0].join("/").length;
     if (found.push(leaf) > KEYS_MAX) throw tooManyValues();
-    if (keyChars > BODY_BYTES_MAX) throw new Refusal(413, "the keys are too long; split the body");
+    if (keyChars > BODY_BYTES_MAX)
+      throw new HttpError(413, "the keys are too long; split the body");
   }
   return found;
 }
 
-function tooManyValues(): Refusal {
-  return new Refusal(413, `a request can change at most ${KEYS_MAX} values; split it`);
+function tooManyValues(): HttpError {
+  return new HttpError(413, `a request can change at most ${KEYS_MAX} values; split it`);
 }
 
 function parseJson(body: string, reviver?: Parameters<typeof JSON.parse>[1]): unknown {
   try {
     return JSON.parse(body, reviver);
   } catch (error) {
-    throw new Refusal(400, `the body is not valid JSON: ${(error as Error).message}`);
+    throw new HttpError(400, `the body is not valid JSON: ${(error as Error).message}`);
   }
 }
 
 /** Values to store, by their keys without the prefix. */
 export type Values = ReadonlyMap<string, string>;
 
-/** The values in a body for `/v1/data`. Numbers keep their digits. @throws Refusal */
+/** The values in a body for `/v1/data`. Numbers keep their digits. @throws HttpError */
 export function dataValues(body: string, path: Path): Values {
   const asText = (_: string, value: unknown, context?: { source?: string }): unknown => {
     if (value === null) return "";
@@ -84,23 +75,23 @@ export function dataValues(body: string, path: Path): Values {
   return new Map(found.map(([at, value]) => [at.join("/"), value as string]));
 }
 
-/** The links in a body for `/v1/mapping`. @throws Refusal */
+/** The links in a body for `/v1/mapping`. @throws HttpError */
 export function mappingValues(body: string, path: Path): Values {
   const values = new Map<string, string>();
   for (const [[host, ...names], link] of limitedLeaves(parseJson(body), path)) {
     const address = addressOf(host!);
     if (names.length === 0 || typeof link !== "string" || !link.startsWith("/")) {
-      throw new Refusal(400, `map ${address} to names and paths, such as {"node":"/nodes/1"}`);
+      throw new HttpError(400, `map ${address} to names and paths, such as {"node":"/nodes/1"}`);
     }
     values.set([address, ...names].join("/"), link);
   }
   return values;
 }
 
-/** The rules in a body for `/v1/rule`. @throws Refusal */
+/** The rules in a body for `/v1/rule`. @throws HttpError */
 export function ruleValues(body: string): Values {
   const json = parseJson(body);
-  const invalid = new Refusal(400, 'write rules as {"10.0.0.1":[{"path":"/a","mode":0 or 1}]}');
+  const invalid = new HttpError(400, 'write rules as {"10.0.0.1":[{"path":"/a","mode":0 or 1}]}');
   if (typeof json !== "object" || json === null || Array.isArray(json)) throw invalid;
   const values = new Map<string, string>();
   for (const [host, given] of Object.entries(json)) {
@@ -114,14 +105,14 @@ export function ruleValues(body: string): Values {
 /**
  * Stores `values` under `prefix`, and deletes all other keys at or below the paths in `cleared`.
  * A transaction may not put a key that it also deletes, so the deletions cover the gaps between the
- * keys. @throws Refusal
+ * keys. @throws HttpError
  */
 export function planWrite(prefix: string, values: Values, cleared: readonly Path[]): Op[] {
   if (values.size + cleared.length > KEYS_MAX) throw tooManyValues();
   const isData = !prefix.startsWith(CONTROL_PREFIX);
   const keyOf = (name: string): string => {
     if (isData && `${prefix}${name}/`.startsWith(CONTROL_PREFIX)) {
-      throw new Refusal(400, `${CONTROL_PREFIX} is reserved; use /v1/mapping and /v1/rule`);
+      throw new HttpError(400, `${CONTROL_PREFIX} is reserved; use /v1/mapping and /v1/rule`);
     }
     return prefix + name;
   };

@@ -37,14 +37,3 @@ export class KeyError extends Error {
     this.index = index;
   }
 }
-
-/** An error of any other path. Its body is `{"message": …}`. */
-export class HttpError extends Error {
-  override readonly name = "HttpError";
-  readonly status: number;
-
-  constructor(status: number, message: string) {
-    super(message);
-    this.status = status;
-  }
-}

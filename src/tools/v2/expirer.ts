@@ -1,11 +1,13 @@
 import { Heap } from "../../base/heap.ts";
-import { type Client, compare, EtcdError, type Op, ops } from "../../client/index.ts";
+import { type Client, compare, type Op, ops } from "../../client/index.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeNode, guard, keyOf, type TreeNode } from "./layout.ts";
 import { removeAs } from "./store.ts";
 
-/** The longest sleep, so that a step of the wall clock is noticed. Also the pause after errors. */
+/** The longest sleep, so that a step of the wall clock is noticed. */
 const TICK_MS = 500;
+/** The pause before a failed deletion is repeated. It doubles, so that such nodes cost little. */
+const RETRY_MS = { first: 500, max: 8000 } as const;
 /** Deletions in flight. They share the cluster's disk syncs. */
 const BATCH_MAX = 64;
 /** A deletion that takes longer is tried again. */
@@ -14,6 +16,9 @@ const TIMEOUT_MS = 5000;
 interface Deadline {
   /** Without its value. */
   readonly node: TreeNode;
+  /** The time of the next attempt, in Unix ms. */
+  dueMs: number;
+  failures: number;
   heapIndex: number;
 }
 
@@ -22,7 +27,7 @@ export interface ExpirerOptions {
   readonly client: Client;
   readonly clock: Clock;
   readonly onExpired: () => void;
-  readonly onError: (error: EtcdError) => void;
+  readonly onError: (error: Error) => void;
 }
 
 /**
@@ -33,7 +38,7 @@ export class Expirer {
   readonly #options: ExpirerOptions;
   readonly #deadlines = new Map<string, Deadline>();
   readonly #heap = new Heap<Deadline>(
-    (a, b) => a.node.expiresMs! - b.node.expiresMs! || a.node.revision - b.node.revision,
+    (a, b) => a.dueMs - b.dueMs || a.node.revision - b.node.revision,
     (deadline, index) => (deadline.heapIndex = index),
   );
   #timer = 0;
@@ -49,10 +54,15 @@ export class Expirer {
     if (old !== undefined && old.heapIndex >= 0) this.#heap.removeAt(old.heapIndex);
     this.#deadlines.delete(path);
     if (node === null || node.expiresMs === null) return;
-    const deadline = { node: { ...node, value: "" }, heapIndex: -1 };
+    const deadline = {
+      node: { ...node, value: "" },
+      dueMs: node.expiresMs,
+      failures: 0,
+      heapIndex: -1,
+    };
     this.#deadlines.set(path, deadline);
     this.#heap.push(deadline);
-    if (this.#heap.peek() === deadline) this.#schedule(0);
+    if (this.#heap.peek() === deadline) this.#schedule();
   }
 
   /** Forgets all nodes, which leaves no timer. */
@@ -61,11 +71,11 @@ export class Expirer {
     this.#options.clock.cancelTimer(this.#timer);
   }
 
-  #schedule(delayMinMs: number): void {
+  #schedule(): void {
     const { clock } = this.#options;
     const first = this.#heap.peek();
     if (first === undefined || this.#isDeleting) return;
-    const delayMs = Math.min(Math.max(first.node.expiresMs! - clock.wallMs(), delayMinMs), TICK_MS);
+    const delayMs = Math.min(Math.max(first.dueMs - clock.wallMs(), 0), TICK_MS);
     clock.cancelTimer(this.#timer);
     this.#timer = clock.startTimer(delayMs, () => void this.#deleteDue());
   }
@@ -73,18 +83,18 @@ export class Expirer {
   async #deleteDue(): Promise<void> {
     const nowMs = this.#options.clock.wallMs();
     const due: Deadline[] = [];
-    while (due.length < BATCH_MAX && (this.#heap.peek()?.node.expiresMs ?? Infinity) <= nowMs) {
+    while (due.length < BATCH_MAX && (this.#heap.peek()?.dueMs ?? Infinity) <= nowMs) {
       due.push(this.#heap.pop()!);
     }
     this.#isDeleting = true;
-    const results = await Promise.all(due.map((deadline) => this.#delete(deadline)));
+    await Promise.all(due.map((deadline) => this.#delete(deadline)));
     this.#isDeleting = false;
-    this.#schedule(results.includes(false) ? TICK_MS : 0);
+    this.#schedule();
   }
 
-  /** Returns false after an error. If the guard fails, `update` will bring the newer state. */
-  async #delete(deadline: Deadline): Promise<boolean> {
-    const { client, onExpired, onError } = this.#options;
+  /** If the guard fails, `update` will bring the newer state. */
+  async #delete(deadline: Deadline): Promise<void> {
+    const { client, clock, onExpired, onError } = this.#options;
     const { node } = deadline;
     const key = keyOf(node.path);
     // In-order keys rewrite their directory with the same value, which must not delay its expiry.
@@ -95,13 +105,13 @@ export class Expirer {
     try {
       const removal = ops.delete(key, { prefix: node.isDirectory });
       if ((await removeAs("expire", [removal], run)).succeeded) onExpired();
-      return true;
     } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      if (this.#deadlines.get(node.path) !== deadline) return true;
+      if (this.#deadlines.get(node.path) !== deadline) return;
+      // The node goes behind those that are due, so it holds none of them up.
+      const pauseMs = Math.min(RETRY_MS.first * 2 ** deadline.failures++, RETRY_MS.max);
+      deadline.dueMs = clock.wallMs() + pauseMs;
       this.#heap.push(deadline);
-      onError(error);
-      return false;
+      onError(error as Error);
     }
   }
 }

@@ -17,6 +17,7 @@ const REPLAY_REVISIONS = 10_000;
 const RETRY_MS = 250;
 /** Time limit of one page of the scan. */
 const PAGE_TIMEOUT_MS = 10_000;
+const TOO_LARGE = /received message larger than max/;
 const NO_PATHS: ReadonlySet<string> = new Set();
 
 export interface FollowerOptions {
@@ -25,17 +26,17 @@ export interface FollowerOptions {
   readonly history: History;
   readonly expirer: Expirer;
   readonly signal: AbortSignal;
-  readonly onError: (error: EtcdError) => void;
+  readonly onError: (error: Error) => void;
 }
 
 /** Runs until `signal` aborts. After a compaction or an error, it scans the tree again. */
 export class Follower {
   readonly #options: FollowerOptions;
-  /** The next revision that the history needs; 0 before the first scan. */
+  /** The next revision that the history needs; 0 before the first scan; Infinity to skip ahead. */
   #next = 0;
   #compactRevision = 0;
   #settled = Promise.withResolvers<void>();
-  #error: EtcdError | null = null;
+  #error: Error | null = null;
 
   constructor(options: FollowerOptions) {
     this.#options = options;
@@ -43,7 +44,7 @@ export class Follower {
   }
 
   /** Resolves with null if the follower works, or else with the error that stops it. */
-  async problem(): Promise<EtcdError | null> {
+  async problem(): Promise<Error | null> {
     await this.#settled.promise;
     return this.#error;
   }
@@ -53,10 +54,14 @@ export class Follower {
     while (!signal.aborted) {
       try {
         await this.#watch(await this.#scan());
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
+      } catch (thrown) {
+        const error = thrown as Error;
         if (error instanceof WatchCompactedError) this.#compactRevision = error.compactRevision;
         if (signal.aborted || hasCode(error, "Compacted")) continue;
+        // A revision that is too large to receive, or that hits a bug, would fail again. The history
+        // begins anew after it, and the next scan brings the expirer up to date.
+        const wouldRecur = !(error instanceof EtcdError) || TOO_LARGE.test(error.message);
+        if (wouldRecur) this.#next = Infinity;
         this.#error = error;
         this.#settled.resolve();
         onError(error);

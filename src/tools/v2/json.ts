@@ -1,8 +1,9 @@
 // The JSON of `/v2/keys`, with etcd's order of fields and Go's escapes.
 
 import type { KeyError } from "./errors.ts";
-import { modifiedIndexOf, parentOf, ROOT, type TreeEvent, type TreeNode } from "./layout.ts";
+import { modifiedIndexOf, ROOT, type TreeEvent, type TreeNode } from "./layout.ts";
 import type { Listing } from "./store.ts";
+import { quoted, unicodeEscape } from "../common/pieces.ts";
 
 /** Fields that are undefined are left out. */
 interface JsonNode {
@@ -11,15 +12,38 @@ interface JsonNode {
   dir: true | undefined;
   expiration: string | undefined;
   ttl: number | undefined;
-  nodes: JsonNode[] | undefined;
+  nodes: Iterable<JsonNode> | undefined;
   modifiedIndex: number | undefined;
   createdIndex: number | undefined;
 }
 
-/** One line of JSON, as Go's encoder writes it. */
+const GO_ESCAPED = /[<>&\u2028\u2029]/g;
+
+/** One short line of JSON, as Go's encoder writes it. */
 export function jsonLine(value: object): string {
-  const escape = (sign: string): string => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return `${JSON.stringify(value).replace(/[<>&\u2028\u2029]/g, escape)}\n`;
+  return `${JSON.stringify(value).replace(GO_ESCAPED, unicodeEscape)}\n`;
+}
+
+/** Like `jsonLine`, for a value of any size. Strings are byte strings, and iterables are arrays. */
+function* linePieces(value: object): Generator<string> {
+  yield* jsonPieces(value);
+  yield "\n";
+}
+
+function* jsonPieces(value: unknown): Generator<string> {
+  if (typeof value === "string") return yield* quoted(utf8(value), GO_ESCAPED);
+  if (typeof value !== "object" || value === null) return yield JSON.stringify(value);
+  const isArray = Symbol.iterator in value;
+  let separator = "";
+  yield isArray ? "[" : "{";
+  for (const item of isArray ? (value as Iterable<unknown>) : Object.entries(value)) {
+    const [name, each] = isArray ? ["", item] : (item as [string, unknown]);
+    if (each === undefined) continue;
+    yield isArray ? separator : `${separator}"${name}":`;
+    yield* jsonPieces(each);
+    separator = ",";
+  }
+  yield isArray ? "]" : "}";
 }
 
 function utf8(bytes: string): string {
@@ -31,8 +55,8 @@ function jsonNode(node: TreeNode, nowMs: number): JsonNode {
   const isRoot = path === ROOT;
   const expiration = expiresMs === null ? undefined : new Date(expiresMs).toJSON();
   return {
-    key: isRoot ? undefined : utf8(path),
-    value: isDirectory ? undefined : utf8(node.value),
+    key: isRoot ? undefined : path,
+    value: isDirectory ? undefined : node.value,
     dir: isDirectory || undefined,
     // Some clients parse only times with a fraction, so its zeros stay.
     expiration,
@@ -44,29 +68,25 @@ function jsonNode(node: TreeNode, nowMs: number): JsonNode {
 }
 
 /** The response to a GET. */
-export function listingJson({ node, below }: Listing, nowMs: number): string {
-  const top = jsonNode(node, nowMs);
-  const directories = new Map([[node.path, top]]);
-  // The order of v3 keys differs from that of paths, because of their last slash.
-  for (const each of below.toSorted((a, b) => (a.path < b.path ? -1 : 1))) {
-    const json = jsonNode(each, nowMs);
-    const parent = directories.get(parentOf(each.path));
-    if (parent !== undefined) (parent.nodes ??= []).push(json);
-    if (each.isDirectory) directories.set(each.path, json);
-  }
-  return jsonLine({ action: "get", node: top });
+export function listingJson({ node, children }: Listing, nowMs: number): Iterable<string> {
+  const withChildren = (parent: TreeNode): JsonNode => {
+    // The order of v3 keys differs from that of paths, because of their last slash.
+    const sorted = children.get(parent.path)?.sort((a, b) => (a.path < b.path ? -1 : 1));
+    return { ...jsonNode(parent, nowMs), nodes: sorted?.values().map(withChildren) };
+  };
+  return linePieces({ action: "get", node: withChildren(node) });
 }
 
 /** The response to a write or a watch. A removal without `previous` is that of a directory. */
-export function eventJson(event: TreeEvent, nowMs: number): string {
+export function eventJson(event: TreeEvent, nowMs: number): Iterable<string> {
   const { action, index, path, node, previous } = event;
   const removed = {
-    key: utf8(path),
+    key: path,
     dir: previous?.isDirectory !== false || undefined,
     modifiedIndex: index,
     createdIndex: previous?.createdIndex,
   };
-  return jsonLine({
+  return linePieces({
     action,
     node: node === null ? removed : { ...jsonNode(node, nowMs), modifiedIndex: index },
     prevNode: previous === null ? undefined : jsonNode(previous, nowMs),
@@ -74,6 +94,6 @@ export function eventJson(event: TreeEvent, nowMs: number): string {
 }
 
 /** The body of an error response. */
-export function errorJson({ errorCode, message, cause, index }: KeyError): string {
-  return jsonLine({ errorCode, message, cause: utf8(cause) || undefined, index });
+export function errorJson({ errorCode, message, cause, index }: KeyError): Iterable<string> {
+  return linePieces({ errorCode, message, cause: cause || undefined, index });
 }

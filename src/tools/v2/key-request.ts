@@ -1,13 +1,23 @@
 // Parses the parameters of `/v2/keys`, with etcd's errors in etcd's order. Texts are byte strings.
 
 import { KeyError } from "./errors.ts";
+import { inOneGo, type Sliced } from "../../base/sliced.ts";
+import { DEPTH_MAX, isTooDeep } from "./layout.ts";
 
-/** A transaction has at most 128 operations by default, and one write creates all parents. */
-const DEPTH_MAX = 100;
 /** 100 years. In etcd, a TTL of 292 years overflows. */
 const TTL_MAX_S = 100 * 365 * 86_400;
 /** Go's limit on the parameters of a query. */
 const PARAMETERS_MAX = 10_000;
+/** No parameter has a longer name. Very long strings of one length would collide in a map. */
+const NAME_BYTES_MAX = 32;
+/** What is decoded in one step, in about a millisecond at most. */
+const SLICE_BYTES = 32 * 1024;
+const SLICE_PARAMETERS = 16;
+const [SPACE, PERCENT, PLUS] = [0x20, 0x25, 0x2b];
+/** By byte; NaN unless it is a hexadecimal digit. */
+const HEX_VALUES = Array.from({ length: 256 }, (_, byte) =>
+  parseInt(String.fromCharCode(byte), 16),
+);
 const UINT64_END = 2n ** 64n;
 
 /** The name of an operation, as responses report it. */
@@ -40,33 +50,68 @@ export interface KeyRequest {
   readonly noValueOnSuccess: boolean;
 }
 
-/** Decodes percent escapes. @throws KeyError 210 for a malformed one. */
+/** Decodes the percent escapes of a path. @throws KeyError 210 for a malformed one. */
 export function unescape(text: string): string {
-  const bad = /%(?![0-9a-f]{2}).{0,2}/is.exec(text);
-  if (bad !== null) throw new KeyError("invalidForm", `invalid URL escape "${bad[0]}"`);
-  return text.replace(/%(..)/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16)));
+  return text.includes("%") ? inOneGo(unescapeInPlace(Buffer.from(text, "latin1"), PLUS)) : text;
 }
 
-/** The first value of each parameter in these URL-encoded forms. */
-function parseForms(forms: readonly string[]): Map<string, string> {
+/** `plus` is the byte that a plus sign stands for. */
+function* unescapeInPlace(bytes: Buffer, plus: number): Sliced<string> {
+  let [at, length] = [0, 0];
+  const decodeUpTo = (end: number): void => {
+    while (at < end) {
+      const byte = bytes[at]!;
+      bytes[length++] = byte === PERCENT ? escapedByte(bytes, at) : byte === PLUS ? plus : byte;
+      at += byte === PERCENT ? 3 : 1;
+    }
+  };
+  while (at + SLICE_BYTES < bytes.length) yield void decodeUpTo(at + SLICE_BYTES);
+  decodeUpTo(bytes.length);
+  return bytes.toString("latin1", 0, length);
+}
+
+function escapedByte(bytes: Buffer, at: number): number {
+  const byte = 16 * HEX_VALUES[bytes[at + 1] ?? 0]! + HEX_VALUES[bytes[at + 2] ?? 0]!;
+  if (!Number.isNaN(byte)) return byte;
+  throw new KeyError("invalidForm", `invalid URL escape "${bytes.toString("latin1", at, at + 3)}"`);
+}
+
+/**
+ * The first value of each parameter in these URL-encoded forms, which are overwritten.
+ * @throws KeyError 210
+ */
+export function* parseForms(forms: readonly Buffer[]): Sliced<Map<string, string>> {
   const values = new Map<string, string>();
   for (const form of forms) {
-    const pairs = form.split("&", PARAMETERS_MAX + 1);
-    if (pairs.length > PARAMETERS_MAX) throw new KeyError("invalidForm", "too many parameters");
-    for (const pair of pairs) {
+    for (let start = 0, count = 1; start < form.length; count++) {
+      if (count > PARAMETERS_MAX) throw new KeyError("invalidForm", "too many parameters");
+      const pair = before("&", form.subarray(start));
+      start += pair.length + 1;
       if (pair.includes(";")) {
         throw new KeyError("invalidForm", "invalid semicolon separator in query");
       }
-      const [, name, value] = /^([^=]*)=?(.*)$/s.exec(pair.replaceAll("+", " "))!.map(unescape);
-      if (!values.has(name!)) values.set(name!, value!);
+      const escapedName = before("=", pair);
+      const name = yield* unescapeInPlace(escapedName, SPACE);
+      const value = yield* unescapeInPlace(pair.subarray(escapedName.length + 1), SPACE);
+      if (name.length <= NAME_BYTES_MAX && !values.has(name)) values.set(name, value);
+      if (count % SLICE_PARAMETERS === 0) yield;
     }
   }
   return values;
 }
 
-/** `forms` are the body and the query, in order of precedence. @throws KeyError */
-export function parseKeyRequest(method: string, path: string, forms: string[]): KeyRequest {
-  const form = parseForms(forms);
+/** The bytes before the first `separator`; all of them if there is none. */
+function before(separator: string, bytes: Buffer): Buffer {
+  const at = bytes.indexOf(separator);
+  return at < 0 ? bytes : bytes.subarray(0, at);
+}
+
+/** `form` has the parameters of the body and the query. @throws KeyError */
+export function parseKeyRequest(
+  method: string,
+  path: string,
+  form: ReadonlyMap<string, string>,
+): KeyRequest {
   const number = (name: string, kind: "indexNotNumber" | "ttlNotNumber"): bigint => {
     const text = (form.get(name) ?? "0").replace(/^0+(?=\d)/, "");
     if (/^\d{1,20}$/.test(text) && BigInt(text) < UINT64_END) return BigInt(text);
@@ -99,7 +144,7 @@ export function parseKeyRequest(method: string, path: string, forms: string[]): 
     throw new KeyError("refreshValue", "A value was provided on a refresh");
   }
   if (refresh && ttl === null) throw new KeyError("refreshTtlRequired", "No TTL value set");
-  if (path.split("/").length > DEPTH_MAX + 1) {
+  if (isTooDeep(path)) {
     throw new KeyError("invalidField", `a key can have at most ${DEPTH_MAX} path elements`);
   }
   const action = actionOf(method, prevExist, prevValue !== "" || prevIndex !== 0n);

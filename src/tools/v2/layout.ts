@@ -18,7 +18,11 @@ export const REMOVAL_KEY = "/skein/v2/removal";
 export const RESERVED_PREFIX = "/skein/v2/";
 /** The path of the root. Other paths begin with a slash, and none ends with one. */
 export const ROOT = "";
+/** A transaction has at most 128 operations by default, and one write creates all parents. */
+export const DEPTH_MAX = 100;
 
+/** Longer than every header. */
+const HEADER_BYTES_MAX = 80;
 const HEADER = /^(dir|file) (set|create|update|compareAndSwap|-) (\d+|-) (\d+|-)\n/;
 /** Sorts between the two kinds of header, so a transaction can test the kind of a node. */
 const BETWEEN_KINDS = "e";
@@ -73,6 +77,11 @@ export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
 }
 
+/** True if `path` has more than `DEPTH_MAX` elements. */
+export function isTooDeep(path: string): boolean {
+  return path.length > DEPTH_MAX && path.split("/", DEPTH_MAX + 2).length > DEPTH_MAX + 1;
+}
+
 /** True if `path` is a descendant of `ancestor`. */
 export function isBelow(path: string, ancestor: string): boolean {
   return path.startsWith(ancestor) && path[ancestor.length] === "/";
@@ -93,17 +102,18 @@ export function encodeNode(node: NewNode): Uint8Array {
 /** Null for a key that is not a node. Only a v3 client can write such a key. */
 export function decodeNode(kv: KeyValue): TreeNode | null {
   const key = textOf(kv.key);
-  const text = textOf(kv.value);
-  const header = HEADER.exec(text);
+  // The parts of a match keep its whole input in memory, so that must not include the value.
+  const header = HEADER.exec(textOf(kv.value.subarray(0, HEADER_BYTES_MAX)));
   if (header === null || !isBelow(key, KEYS) || !key.endsWith("/") || key.includes("//")) {
     return null;
   }
   const [line, kind, action, created, expires] = header;
   const path = key.slice(KEYS.length, -1);
+  if (isTooDeep(path)) return null;
   return {
     path,
     isDirectory: kind === "dir",
-    value: text.slice(line.length),
+    value: textOf(kv.value.subarray(line.length)),
     createdIndex: created === "-" ? kv.modRevision : Number(created),
     revision: kv.modRevision,
     expiresMs: expires === "-" || path === ROOT ? null : Number(expires),

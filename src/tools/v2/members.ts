@@ -3,7 +3,7 @@
 import type { Member } from "../../client/index.ts";
 import { errorReply, jsonReply, textReply } from "../../wire/http1/reply.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
-import { HttpError } from "./errors.ts";
+import { HttpError } from "../../edge/http/exchange.ts";
 import { jsonLine } from "./json.ts";
 import { type Access, hasCode } from "./snapshot.ts";
 

@@ -9,8 +9,9 @@ import {
 } from "../../client/index.ts";
 import { KeyError } from "./errors.ts";
 import { decodeNode, descendantsOf, keyOf, parentOf, ROOT, type TreeNode } from "./layout.ts";
+import { Pager } from "../common/pager.ts";
 
-/** Keys per range request. Few, because the size of their values is unknown. */
+/** The most keys in a page. Few, because a listing may skip most of them. */
 const PAGE_KEYS = 256;
 
 /** The rights and limits under which one request uses the cluster. */
@@ -108,8 +109,10 @@ export class Snapshot {
   /** The descendants of `path`, parents first. Skips subtrees that `enters` refuses. */
   async *descendants(path: string, enters: (node: TreeNode) => boolean): AsyncGenerator<TreeNode> {
     const { key: first, rangeEnd } = descendantsOf(path);
+    const pager = new Pager(PAGE_KEYS);
+    const options = { ...this.#access.options, rangeEnd };
     for (let key = first; ;) {
-      const { kvs, more } = await this.#range(key, { rangeEnd, limit: PAGE_KEYS });
+      const { kvs, more } = await pager.read(options, (page) => this.#range(key, page));
       for (const kv of kvs) {
         if (Buffer.compare(kv.key, key) < 0) continue;
         const node = decodeNode(kv);

@@ -2,7 +2,14 @@ import { LocalMutexes } from "../../client/concurrency/local-mutex.ts";
 import { type Op, ops, type ResponseHeader, type TxnResult } from "../../client/index.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { KeyRequest } from "./key-request.ts";
-import { decodeNode, keyOf, REMOVAL_KEY, type TreeEvent, type TreeNode } from "./layout.ts";
+import {
+  decodeNode,
+  keyOf,
+  parentOf,
+  REMOVAL_KEY,
+  type TreeEvent,
+  type TreeNode,
+} from "./layout.ts";
 import { type Plan, planWrite } from "./plans.ts";
 import { type Access, hasCode, Snapshot } from "./snapshot.ts";
 
@@ -13,8 +20,8 @@ const NODE_BYTES = 256;
 export interface Listing {
   readonly header: ResponseHeader;
   readonly node: TreeNode;
-  /** The visible children, or all visible descendants; parents come first. */
-  readonly below: readonly TreeNode[];
+  /** The visible children, or all visible descendants, by the path of their directory. */
+  readonly children: ReadonlyMap<string, TreeNode[]>;
 }
 
 /** The result of a write. */
@@ -49,15 +56,16 @@ export class Store {
     return retrying(async () => {
       const snapshot = new Snapshot(access, request.quorum ? Infinity : this.#revisionSeen);
       const node = await snapshot.existing(request.path);
-      const below: TreeNode[] = [];
-      charge(node.value.length);
+      const children = new Map<string, TreeNode[]>();
       for await (const each of node.isDirectory ? snapshot.descendants(node.path, enters) : []) {
         if (!isVisible(each)) continue;
         charge(NODE_BYTES + each.path.length + each.value.length);
-        below.push(each);
+        const parent = parentOf(each.path);
+        if (children.has(parent)) children.get(parent)!.push(each);
+        else children.set(parent, [each]);
       }
       this.observe(snapshot.header.revision);
-      return { header: snapshot.header, node, below };
+      return { header: snapshot.header, node, children };
     });
   }
 
@@ -114,8 +122,10 @@ function commit({ client, options }: Access, plan: Plan, action: string): Promis
   const hasTtl = (plan.node?.expiresMs ?? null) !== null;
   const expiry = ops.delete(key, { prefix: plan.node?.isDirectory === true });
   const failure = hasTtl ? [ops.txn({ failure: [expiry] })] : [];
+  // A write that was applied must not fail. The read of its previous value has been counted.
+  const admitsResponse = (): boolean => true;
   const run = (success: Op[]): Promise<TxnResult> =>
-    client.kv.runTxn({ compare: plan.guards, success, failure }, options);
+    client.kv.runTxn({ compare: plan.guards, success, failure }, { ...options, admitsResponse });
   const success = [ops.get(key), ...plan.writes];
   return action === "compareAndDelete" ? removeAs(action, success, run) : run(success);
 }

@@ -2,32 +2,42 @@
 
 import { posix } from "node:path";
 import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";
-import { errorReply, jsonReply, notFound, redirect } from "../../wire/http1/reply.ts";
-import type { HttpMount } from "../../edge/http/routes.ts";
+import { jsonReply, methodNotAllowed, notFound, redirect } from "../../wire/http1/reply.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HttpHeaders, HttpReply } from "../../platform/http.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Metrics } from "../../platform/metrics.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import { HttpError, KeyError } from "./errors.ts";
-import { Exchange, type ExchangeParts } from "./exchange.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { KeyError } from "./errors.ts";
 import { Expirer } from "./expirer.ts";
 import { Follower } from "./follower.ts";
 import { History } from "./history.ts";
 import { errorJson, eventJson, jsonLine, listingJson } from "./json.ts";
-import { type KeyRequest, parseKeyRequest, unescape } from "./key-request.ts";
+import { type KeyRequest, parseForms, parseKeyRequest, unescape } from "./key-request.ts";
 import { RESERVED_PREFIX } from "./layout.ts";
 import { Logins } from "./logins.ts";
 import { type ClusterRequest, leaderStats, machines, members, selfStats } from "./members.ts";
-import { hasCode } from "./snapshot.ts";
+import { type Access, hasCode } from "./snapshot.ts";
 import { Stats } from "./stats.ts";
 import { Store } from "./store.ts";
-import { serveWatch } from "./watch.ts";
+import { checkRead, serveWatch } from "./watch.ts";
+import {
+  type Answer,
+  type Exchange,
+  type ExchangeHandler,
+  HttpError,
+  SMALL_BODY_BYTES,
+} from "../../edge/http/exchange.ts";
 
 /** `X-Raft-Index` comes from a status call, which is made at most this often. */
 const STATUS_INTERVAL_MS = 1000;
 /** An error of the background work is logged at most this often. */
 const WARN_INTERVAL_MS = 10_000;
+/** Go's limit on a form. The cluster's `--max-request-bytes` limits the value further. */
+const FORM_BYTES_MAX = 10 * 1024 * 1024;
+const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(;|$)/i;
+/** A response of the cluster is held as bytes, as nodes, and as the text that is being sent. */
+const RESPONSE_COPIES = 3;
 const RIGHTS_REMEDY = `give v2-proxy a --user that may read and write ${RESERVED_PREFIX}`;
 const RIGHTS_ERRORS = ["PermissionDenied", "UserEmpty", "AuthFailed", "InvalidAuthToken"];
 const AUTH_REMEDY = "v2 callers log in as v3 users; manage them with skeinctl user, role and auth";
@@ -35,13 +45,12 @@ const AUTH_REMEDY = "v2 callers log in as v3 users; manage them with skeinctl us
 export interface V2ApiOptions {
   /** Makes the calls of v2 callers, with their tokens. Must not log in by itself. */
   readonly callers: Client;
-  /** Follows the tree and deletes expired nodes. May read and write the reserved prefix. */
+  /** Follows the tree and deletes expired nodes. Has `serviceLimits`, and the rights for that. */
   readonly service: Client;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  /** For requests in flight. */
-  readonly memory: MemoryAccount;
+  readonly memory: MemoryBudget;
   /**
    * Set by a proxy: the URLs that it reports as those of every member, so that clients keep using
    * it. If empty, the URL of each request.
@@ -49,11 +58,16 @@ export interface V2ApiOptions {
   readonly proxyUrls?: readonly string[];
 }
 
+/** Options of the `service` client. One removal can cause an event as large as the whole tree. */
+export function serviceLimits(memory: MemoryBudget): { readonly maxReceiveBytes: number } {
+  return { maxReceiveBytes: memory.capBytes("v2") / 2 };
+}
+
 /** Serves `/v2`. Any number of instances may serve the same cluster. */
 export class V2Api {
   readonly #options: V2ApiOptions;
   readonly #stopping = new AbortController();
-  readonly #parts: ExchangeParts;
+  readonly #logins: Logins;
   readonly #store: Store;
   readonly #history: History;
   readonly #follower: Follower;
@@ -68,12 +82,12 @@ export class V2Api {
     const { callers, service: client, clock, memory } = options;
     this.#options = options;
     this.#startMs = clock.wallMs();
-    this.#parts = { logins: new Logins(callers), memory, platform: callers.platform };
+    this.#logins = new Logins(callers);
     this.#store = new Store(clock);
     this.#stats = new Stats(options.metrics);
-    const history = new History(memory.capBytes / 4);
+    const history = new History(memory.capBytes("v2") / 4);
     this.#history = history;
-    const onError = (error: EtcdError): void => this.#warn(error);
+    const onError = (error: Error): void => this.#warn(error);
     const onExpired = (): void => void this.#stats.expireCount++;
     const expirer = new Expirer({ client, clock, onExpired, onError });
     const { signal } = this.#stopping;
@@ -82,10 +96,10 @@ export class V2Api {
   }
 
   /** Answers a request for `/v2` or a path below it. */
-  readonly handle: HttpMount["handle"] = (request, response, cors) => {
-    const exchange = new Exchange(this.#parts, request, response, cors);
-    void this.#serve(exchange);
-    return exchange;
+  readonly handle: ExchangeHandler = async (exchange) => {
+    const isKeys = exchange.request.target.startsWith("/v2/keys");
+    const reply = await this.#route(exchange).catch(isKeys ? keyErrorReply : httpErrorReply);
+    return reply && { ...reply, headers: this.#withId(reply.headers) };
   };
 
   /** Resolves with null if watches and TTLs work, or else with the reason. */
@@ -102,43 +116,31 @@ export class V2Api {
     this.#history.close();
   }
 
-  async #serve(exchange: Exchange): Promise<void> {
-    const isKeys = exchange.request.target.startsWith("/v2/keys");
-    let reply: HttpReply | null;
-    try {
-      reply = await this.#route(exchange, await exchange.body());
-    } catch (error) {
-      reply = isKeys ? keyErrorReply(error) : httpErrorReply(error);
-    }
-    if (reply !== null) exchange.send({ ...reply, headers: this.#withId(reply.headers) });
-    exchange.close();
-  }
-
-  /** Returns null if the response has been sent. */
-  async #route(exchange: Exchange, body: string): Promise<HttpReply | null> {
+  async #route(exchange: Exchange): Promise<Answer> {
     const { request: http } = exchange;
     const [, escaped, query = ""] = /^([^?]*)(?:\?(.*))?$/s.exec(http.target)!;
     const path = unescape(escaped!);
     const clean = posix.normalize(path);
     if (clean !== path) return redirectTo(clean, query, http.method);
     const allow = (...methods: string[]): HttpReply | null =>
-      methods.includes(http.method) ? null : methodNotAllowed(methods);
-    const ask = (work: (request: ClusterRequest) => Promise<HttpReply>): Promise<HttpReply> => {
+      methods.includes(http.method) ? null : methodNotAllowed(methods.join(","));
+    const ask = async (
+      work: (request: ClusterRequest) => Promise<HttpReply>,
+    ): Promise<HttpReply> => {
       const { proxyUrls = null } = this.#options;
       const own = [`${http.secure ? "https" : "http"}://${http.host}`];
       const clientUrls = proxyUrls?.length === 0 ? own : proxyUrls;
-      return exchange.asCaller((access) => work({ ...access, http, body, clientUrls }));
+      const body = (await exchange.body(SMALL_BODY_BYTES))?.toString("latin1");
+      if (body === undefined) throw new HttpError(413, "request body too large");
+      return this.#asCaller(exchange, (access) => work({ ...access, http, body, clientUrls }));
     };
     const [, area, rest = ""] = /^\/v2\/([^/]*)(\/.*)?$/s.exec(path) ?? [];
     if (area === "keys") {
-      const isForm = /^application\/x-www-form-urlencoded\s*(;|$)/i;
-      const hasForm =
-        http.method.startsWith("P") && isForm.test(http.headers.get("content-type") ?? "");
-      const forms = hasForm ? [body, query] : [query];
-      return (
-        allow("HEAD", "GET", "PUT", "POST", "DELETE") ??
-        this.#keys(exchange, parseKeyRequest(http.method, rest.replace(/\/$/, ""), forms))
-      );
+      const refusal = allow("HEAD", "GET", "PUT", "POST", "DELETE");
+      if (refusal !== null) return refusal;
+      const key = rest.replace(/\/$/, "");
+      const form = await this.#form(exchange, key, query);
+      return this.#keys(exchange, parseKeyRequest(http.method, key, form));
     }
     if (area === "members") {
       return allow("GET", "POST", "DELETE", "PUT") ?? ask((each) => members(each, rest.slice(1)));
@@ -151,7 +153,34 @@ export class V2Api {
     return notFound();
   }
 
-  async #keys(exchange: Exchange, request: KeyRequest): Promise<HttpReply | null> {
+  /** The parameters of a request. A large body is read only if the caller may read `key`. */
+  async #form(exchange: Exchange, key: string, query: string): Promise<Map<string, string>> {
+    const { method, headers } = exchange.request;
+    let body = await exchange.body(SMALL_BODY_BYTES);
+    if (body === null) {
+      await checkRead(this.#logins, exchange, key, { prefix: false, serializable: false });
+      body = await exchange.body(FORM_BYTES_MAX);
+      if (body === null) throw new KeyError("invalidForm", "http: POST too large");
+    }
+    const hasForm = method.startsWith("P") && FORM_TYPE.test(headers.get("content-type") ?? "");
+    const forms = [Buffer.from(query, "latin1")];
+    return exchange.run(parseForms(hasForm ? [body, ...forms] : forms));
+  }
+
+  /** Runs `work` with the caller's rights. Counts its largest response before that is received. */
+  #asCaller<T>(exchange: Exchange, work: (access: Access) => Promise<T>): Promise<T> {
+    let largestBytes = 0;
+    const admitsResponse = (bytes: number): boolean => {
+      const moreBytes = Math.max(bytes - largestBytes, 0);
+      largestBytes += moreBytes;
+      return exchange.tryCharge(RESPONSE_COPIES * moreBytes);
+    };
+    return this.#logins.run(exchange, ({ client, options }) =>
+      work({ client, options: { ...options, admitsResponse } }),
+    );
+  }
+
+  async #keys(exchange: Exchange, request: KeyRequest): Promise<Answer> {
     const { action } = request;
     // Without the follower, no event would arrive and a TTL might never end.
     if (request.wait || request.ttl !== null) {
@@ -174,24 +203,29 @@ export class V2Api {
     }
   }
 
-  async #get(exchange: Exchange, request: KeyRequest): Promise<HttpReply> {
+  async #get(exchange: Exchange, request: KeyRequest): Promise<Answer> {
     const charge = (bytes: number): void => exchange.charge(bytes);
-    const listing = await exchange.asCaller((access) => this.#store.get(access, request, charge));
-    const body = listingJson(listing, this.#options.clock.wallMs());
-    return { status: 200, headers: this.#headersOf(listing.header), body };
+    const listing = await this.#asCaller(exchange, (access) =>
+      this.#store.get(access, request, charge),
+    );
+    const pieces = listingJson(listing, this.#options.clock.wallMs());
+    return { status: 200, headers: this.#headersOf(listing.header), pieces };
   }
 
-  async #write(exchange: Exchange, request: KeyRequest): Promise<HttpReply> {
-    const { header, event } = await exchange.asCaller((each) => this.#store.write(each, request));
+  async #write(exchange: Exchange, request: KeyRequest): Promise<Answer> {
+    const { header, event } = await this.#asCaller(exchange, (each) =>
+      this.#store.write(each, request),
+    );
     const { action, node, previous } = event;
     const isBare = request.noValueOnSuccess && node !== null;
-    const body = isBare ? jsonLine({ action }) : eventJson(event, this.#options.clock.wallMs());
-    return { status: previous === null ? 201 : 200, headers: this.#headersOf(header), body };
+    const pieces = isBare ? [jsonLine({ action })] : eventJson(event, this.#options.clock.wallMs());
+    return { status: previous === null ? 201 : 200, headers: this.#headersOf(header), pieces };
   }
 
   async #watch(exchange: Exchange, request: KeyRequest): Promise<null> {
     const parts = {
       history: this.#history,
+      logins: this.#logins,
       headersOf: (header: ResponseHeader) => this.#withId(this.#headersOf(header)),
       wallMs: () => this.#options.clock.wallMs(),
       observe: (index: number) => this.#store.observe(index),
@@ -243,7 +277,7 @@ export class V2Api {
     );
   }
 
-  #warn(error: EtcdError): void {
+  #warn(error: Error): void {
     const { clock, logger } = this.#options;
     if (clock.monotonicMs() - this.#warnedMs < WARN_INTERVAL_MS) return;
     this.#warnedMs = clock.monotonicMs();
@@ -259,20 +293,24 @@ function redirectTo(path: string, query: string, method: string): HttpReply {
   return { ...redirect(location, method), status: 301, body: "" };
 }
 
-function methodNotAllowed(methods: readonly string[]): HttpReply {
-  const reply = errorReply(405, "Method Not Allowed");
-  return { ...reply, headers: [["Allow", methods.join(",")], ...reply.headers] };
-}
-
 function causeOf(error: EtcdError): string {
   return error.code === "DeadlineExceeded" ? "etcdserver: request timed out" : error.message;
 }
 
-function keyErrorReply(thrown: unknown): HttpReply {
-  const error = thrown instanceof EtcdError ? new KeyError("internal", causeOf(thrown)) : thrown;
-  if (!(error instanceof KeyError)) throw thrown;
-  const { status, headers, body } = jsonReply(error.status, errorJson(error));
-  return { status, headers: [...headers, ["X-Etcd-Index", String(error.index)]], body };
+function keyErrorOf(error: unknown): KeyError {
+  if (error instanceof KeyError) return error;
+  if (error instanceof EtcdError) return new KeyError("internal", causeOf(error));
+  if (!(error instanceof HttpError)) throw error;
+  return new KeyError(error.status < 500 ? "invalidForm" : "internal", error.message);
+}
+
+function keyErrorReply(thrown: unknown): Answer {
+  const error = keyErrorOf(thrown);
+  const headers: HttpHeaders = [
+    ["Content-Type", "application/json"],
+    ["X-Etcd-Index", String(error.index)],
+  ];
+  return { status: error.status, headers, pieces: errorJson(error) };
 }
 
 function httpErrorReply(error: unknown): HttpReply {

@@ -4,12 +4,13 @@
 import { EtcdError, ops, type ResponseHeader } from "../../client/index.ts";
 import type { HttpHeaders } from "../../platform/http.ts";
 import { KeyError } from "./errors.ts";
-import type { Exchange } from "./exchange.ts";
+import type { Exchange } from "../../edge/http/exchange.ts";
 import { bytesOf, type History, type Watcher } from "./history.ts";
 import { eventJson } from "./json.ts";
 import type { KeyRequest } from "./key-request.ts";
 import { isBelow, keyOf, type TreeEvent } from "./layout.ts";
 import { hasCode } from "./snapshot.ts";
+import type { Logins } from "./logins.ts";
 
 /** A stream that falls further behind is ended. It can hold the whole history twice. */
 const BACKLOG_MAX = 2000;
@@ -17,6 +18,7 @@ const BACKLOG_MAX = 2000;
 /** What a watch needs from its server. */
 export interface WatchParts {
   readonly history: History;
+  readonly logins: Logins;
   readonly headersOf: (header: ResponseHeader) => HttpHeaders;
   readonly wallMs: () => number;
   /** Called with the index of each event that is sent. */
@@ -24,7 +26,7 @@ export interface WatchParts {
 }
 
 /**
- * Resolves when the response has ended. As in etcd, a watch that cannot go on ends without an
+ * Resolves when the response is complete. As in etcd, a watch that cannot go on ends without an
  * event, and the client asks again. @throws KeyError, EtcdError before the response begins.
  */
 export async function serveWatch(
@@ -32,8 +34,12 @@ export async function serveWatch(
   exchange: Exchange,
   request: KeyRequest,
 ): Promise<void> {
+  const { logins } = parts;
   const { path, recursive, waitIndex, stream } = request;
-  const header = await checkRead(exchange, path, { prefix: recursive, serializable: false });
+  const header = await checkRead(logins, exchange, path, {
+    prefix: recursive,
+    serializable: false,
+  });
   const backlog = new Backlog(exchange, stream);
   const watcher: Watcher = {
     path,
@@ -44,14 +50,16 @@ export async function serveWatch(
     onEnd: () => backlog.end(),
   };
   for (const event of parts.history.watch(watcher)) backlog.push(event);
-  exchange.begin(parts.headersOf(header));
   try {
+    exchange.begin(200, parts.headersOf(header));
     do {
       const events = await backlog.take();
       if (events.length === 0) break;
-      await checkRead(exchange, path, { prefix: recursive, serializable: true });
+      await checkRead(logins, exchange, path, { prefix: recursive, serializable: true });
       for (const event of events) {
-        const shown = isBelow(path, event.path) ? await ancestorEvent(exchange, event) : event;
+        const shown = isBelow(path, event.path)
+          ? await ancestorEvent(logins, exchange, event)
+          : event;
         parts.observe(event.index);
         await exchange.write(eventJson(shown, parts.wallMs()));
         exchange.charge(-bytesOf(event));
@@ -61,7 +69,6 @@ export async function serveWatch(
     if (!(error instanceof KeyError || error instanceof EtcdError)) throw error;
   } finally {
     parts.history.remove(watcher);
-    exchange.response.end();
   }
 }
 
@@ -82,11 +89,7 @@ class Backlog {
 
   push(event: TreeEvent): void {
     if (this.#hasEnded) return;
-    try {
-      this.#exchange.charge(bytesOf(event));
-    } catch {
-      return this.end();
-    }
+    if (!this.#exchange.tryCharge(bytesOf(event))) return this.end();
     if (this.#events.push(event) >= BACKLOG_MAX || !this.#isStream) this.#hasEnded = true;
     this.#wake?.();
   }
@@ -106,19 +109,20 @@ class Backlog {
 }
 
 /** The cluster checks the right to the branch that does not run, and reads nothing. */
-async function checkRead(
+export async function checkRead(
+  logins: Logins,
   exchange: Exchange,
   path: string,
   how: { readonly prefix: boolean; readonly serializable: boolean },
 ): Promise<ResponseHeader> {
   const parts = { failure: [ops.get(keyOf(path), how)] };
-  return (await exchange.asCaller(({ client, options }) => client.kv.runTxn(parts, options)))
+  return (await logins.run(exchange, ({ client, options }) => client.kv.runTxn(parts, options)))
     .header;
 }
 
 /** A user who may not read a removed directory learns only that it was removed. */
-function ancestorEvent(exchange: Exchange, event: TreeEvent): Promise<TreeEvent> {
-  return exchange.asCaller(async ({ client, options }) => {
+function ancestorEvent(logins: Logins, exchange: Exchange, event: TreeEvent): Promise<TreeEvent> {
+  return logins.run(exchange, async ({ client, options }) => {
     try {
       await client.kv.range(keyOf(event.path), { ...options, serializable: true, countOnly: true });
       return event;

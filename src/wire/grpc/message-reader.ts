@@ -9,6 +9,8 @@ const FIRST_BUFFER_BYTES = 16_384;
 
 /** Gets the messages that a `MessageReader` finds. */
 export interface MessageHandler {
+  /** Called once with the length of each message. Return false to drop the rest of the bytes. */
+  onPrefix?(lengthBytes: number): boolean;
   /**
    * Called with each complete message, `bytes[start, end)`. It is valid only during the call,
    * unless it is all of `bytes`: then it was collected from pieces, and the handler may keep it.
@@ -81,6 +83,7 @@ export class MessageReader {
         const length = readLength(bytes, at + 1);
         const next = at + PREFIX_BYTES + length;
         if (length <= this.#maxBytes && next <= end) {
+          if (handler.onPrefix?.(length) === false) return;
           if (!handler.onMessage(bytes[at] as number, bytes, at + PREFIX_BYTES, next)) return;
           at = next;
           continue;
@@ -104,6 +107,10 @@ export class MessageReader {
     if (length > this.#maxBytes) {
       this.reset();
       handler.onTooLarge(length);
+      return end;
+    }
+    if (this.#body === null && handler.onPrefix?.(length) === false) {
+      this.reset();
       return end;
     }
     const take = Math.min(end - at, length - this.#bodyHave);

@@ -73,3 +73,6 @@ export function badBinaryOffset(value: string): number {
   }
   return value.length - 1;
 }
+
+/** The metadata in which a proxy names its client, as `host:port`. */
+export const FORWARDED_FOR = "skein-forwarded-for";

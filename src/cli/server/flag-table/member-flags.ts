@@ -53,6 +53,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Requests per second from one IP address; 0 is unlimited.",
   ],
   ["rate-limit-per-user", "uint", "0", "Requests per second of one user; 0 is unlimited."],
+  ["trusted-proxies", "sortedList", "", "IP addresses of proxies that may name their clients."],
   [
     "memory-limit",
     "size",

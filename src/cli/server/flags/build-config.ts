@@ -289,6 +289,7 @@ function requestSettings(settings: Settings) {
     auditLogRotation: auditRotation(settings),
     rateLimitPerAddress: settings.number("rate-limit-per-address"),
     rateLimitPerUser: settings.number("rate-limit-per-user"),
+    trustedProxies: settings.list("trusted-proxies"),
     warningApplyDurationMs: settings.number("warning-apply-duration"),
     warningUnaryRequestDurationMs: settings.number("warning-unary-request-duration") || 300,
     maxTxnOps: settings.number("max-txn-ops"),

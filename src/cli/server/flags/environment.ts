@@ -2,6 +2,7 @@ import { FLAGS, envName } from "../flag-table/flag-table.ts";
 import type { Note } from "./note.ts";
 import type { Value } from "./values.ts";
 import { parseValue } from "./values.ts";
+import { redactVariable } from "../../../base/secrets.ts";
 
 /** The environment variables of a process. */
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -54,7 +55,7 @@ export function readEnvironment(
       continue;
     }
     values.set(flag.name, parsed.value);
-    const fields = { "variable-name": variable, "variable-value": redact(variable, text) };
+    const fields = { "variable-name": variable, "variable-value": redactVariable(variable, text) };
     notes.push({ level: "info", message: "recognized and used environment variable", fields });
   }
   const shadowed = new Set([...onCommandLine].map(envName));
@@ -72,11 +73,6 @@ function unusedVariableNote(variable: string, text: string): Note {
     return { level: "warn", message: "cannot set special environment variable", fields };
   }
   const level = OTHER_VARIABLES.has(variable) ? "debug" : "warn";
-  const fields = { "environment-variable": `${variable}=${redact(variable, text)}` };
+  const fields = { "environment-variable": `${variable}=${redactVariable(variable, text)}` };
   return { level, message: "unrecognized environment variable", fields };
-}
-
-/** Hides ETCD_DISCOVERY_PASSWORD, and the ETCD_ROOT_PASSWORD of some container images. */
-function redact(variable: string, text: string): string {
-  return /PASSWORD|SECRET/.test(variable) ? "<redacted>" : text;
 }

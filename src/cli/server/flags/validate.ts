@@ -8,6 +8,7 @@ import { parseRetention } from "./retention.ts";
 import { checkRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
+import { canonicalIp } from "../../../base/address.ts";
 
 /** The flags that name URLs to listen on. */
 const LISTEN_FLAGS = [
@@ -38,8 +39,14 @@ export function validate(settings: Settings): string | null {
     checkFeatures(settings) ??
     checkTls(settings) ??
     checkFederation(settings) ??
+    checkProxies(settings) ??
     checkHttpApart(settings)
   );
+}
+
+function checkProxies(settings: Settings): string | null {
+  const invalid = settings.list("trusted-proxies").find((each) => canonicalIp(each) === null);
+  return invalid === undefined ? null : `--trusted-proxies: "${invalid}" is not an IP address`;
 }
 
 function checkFallback(settings: Settings): string | null {

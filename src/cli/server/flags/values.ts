@@ -84,7 +84,7 @@ function splitList(text: string): readonly string[] {
 }
 
 /** Bytes, with an optional decimal (`M`, `MB`) or binary (`Mi`, `MiB`) unit. */
-function parseSize(text: string): Parsed<number> {
+export function parseSize(text: string): Parsed<number> {
   const match = /^(\d+(?:\.\d+)?)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase());
   if (match === null) return { error: "expected a size such as 512MiB, 2GB or 1073741824" };
   const [, amount, unit, binary] = match;

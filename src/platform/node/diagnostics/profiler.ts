@@ -43,14 +43,16 @@ export class Profiler {
 
   readonly handle: HttpHandler = (request, response) => {
     const abort = new AbortController();
-    this.#answer(new URL(request.target, "http://localhost"), abort).then(
+    this.answer(request.target, abort.signal).then(
       (reply) => response.send(reply),
       (error: unknown) => response.send(textReply(500, String(error))),
     );
     return { onBody() {}, onEnd() {}, onWritable() {}, onAbort: () => abort.abort() };
   };
 
-  async #answer({ pathname, searchParams }: URL, abort: AbortController): Promise<HttpReply> {
+  /** The reply to a request for `target`. `signal` ends a CPU profile early. */
+  async answer(target: string, signal: AbortSignal): Promise<HttpReply> {
+    const { pathname, searchParams } = new URL(target, "http://localhost");
     const name = pathname.slice("/debug/pprof/".length);
     if (name === "heap") return this.#heapProfile();
     if (name !== "profile") return textReply(name === "" ? 200 : 404, INDEX);
@@ -58,9 +60,10 @@ export class Profiler {
     const seconds = Number(searchParams.get("seconds"));
     if (seconds > CPU_SECONDS_MAX)
       return textReply(400, `seconds must be at most ${CPU_SECONDS_MAX}`);
-    this.#cpu = abort;
+    this.#cpu = new AbortController();
+    const ended = AbortSignal.any([signal, this.#cpu.signal]);
     try {
-      return await this.#cpuProfile(seconds > 0 ? seconds : CPU_SECONDS_DEFAULT, abort.signal);
+      return await this.#cpuProfile(seconds > 0 ? seconds : CPU_SECONDS_DEFAULT, ended);
     } finally {
       this.#cpu = null;
     }

@@ -1,0 +1,21 @@
+// Keeps secrets out of logs and error messages.
+
+const REDACTED = "<redacted>";
+/** A command may contain a credential, and the name of a user may be followed by its password. */
+const SECRET_NAME = /PASS|PWD|SECRET|CREDENTIAL|COMMAND|CMD|KEY|TOKEN|USER|HEADERS/;
+/** Settings that only sound secret, and whose values etcd logs too. */
+const PUBLIC_NAME = /_FILE$|_TTL$|_CLUSTER_TOKEN$|_PER_USER$/;
+/** A password that is not escaped may contain an `@`, or a `/` that does not follow a port. */
+const URL_USER = /:\/\/(?:[^\s"/]{1,512}|[^\s"/:[]{0,512}:(?!\d*[/,])[^\s"]{1,512})@/g;
+
+/** The value of an environment variable, known or misspelt, as a log may show it. */
+export function redactVariable(name: string, value: string): string {
+  const upper = name.toUpperCase();
+  const isSecret = SECRET_NAME.test(upper) && !PUBLIC_NAME.test(upper);
+  return isSecret || value.includes("PRIVATE KEY") ? REDACTED : redactUrls(value);
+}
+
+/** `text` without the users and passwords of its URLs. JSON stays valid. */
+export function redactUrls(text: string): string {
+  return text.includes("@") ? text.replace(URL_USER, `://${REDACTED}@`) : text;
+}

@@ -1,0 +1,36 @@
+import type { RangeOptions, RangeResult } from "../../client/index.ts";
+
+/** The size that a page should have. One that is twice as large is not received. */
+const PAGE_BYTES = 1024 * 1024;
+
+/** Reads the pages of a range, with as many keys as make a page small, whatever their values. */
+export class Pager {
+  readonly #keysMax: number;
+  #keys: number;
+
+  constructor(keysMax: number) {
+    this.#keysMax = this.#keys = keysMax;
+  }
+
+  /** Calls `range` with `options` and a limit; again with a lower one if the page is too large. */
+  async read(
+    options: RangeOptions,
+    range: (options: RangeOptions) => Promise<RangeResult>,
+  ): Promise<RangeResult> {
+    for (;;) {
+      const limit = this.#keys;
+      let isTooLarge = false;
+      const admitsResponse = (bytes: number): boolean => {
+        const fitting = Math.floor((limit * PAGE_BYTES) / bytes);
+        this.#keys = Math.min(Math.max(fitting, 1), this.#keysMax);
+        isTooLarge = limit > 1 && bytes > 2 * PAGE_BYTES;
+        return !isTooLarge && (options.admitsResponse?.(bytes) ?? true);
+      };
+      try {
+        return await range({ ...options, limit, admitsResponse });
+      } catch (error) {
+        if (!isTooLarge) throw error;
+      }
+    }
+  }
+}
