@@ -2,6 +2,7 @@
 
 import type { Clock } from "../clock.ts";
 import type { MemoryAccount } from "./memory-budget.ts";
+import { hostOf } from "../../base/address.ts";
 
 /** A claim up to this size is never refused, so that a new caller can always log in and write. */
 export const SMALL_CLAIM_BYTES = 64 * 1024;
@@ -16,6 +17,11 @@ const SLACK_FRACTION = 1 / 16;
 
 /** Whose memory a claim is: a user and its address, or an address and its connection. */
 export type Claimant = readonly [group: string, owner: string];
+
+/** The claimant of a caller that is known only by its `host:port`. */
+export function connectionOf(address: string): Claimant {
+  return [hostOf(address), address];
+}
 
 interface Total {
   readonly key: string;

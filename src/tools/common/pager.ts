@@ -1,4 +1,4 @@
-import type { RangeOptions, RangeResult } from "../../client/index.ts";
+import type { CallOptions, RangeOptions, RangeResult } from "../../client/index.ts";
 
 /** The size that a page should have. One that is twice as large is not received. */
 const PAGE_BYTES = 1024 * 1024;
@@ -14,8 +14,8 @@ export class Pager {
 
   /** Calls `range` with `options` and a limit; again with a lower one if the page is too large. */
   async read(
-    options: RangeOptions,
-    range: (options: RangeOptions) => Promise<RangeResult>,
+    options: RangeOptions & CallOptions,
+    range: (options: RangeOptions & CallOptions) => Promise<RangeResult>,
   ): Promise<RangeResult> {
     for (;;) {
       const limit = this.#keys;

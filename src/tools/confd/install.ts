@@ -170,7 +170,8 @@ export async function runCommand(setting: string, command: string, logger: Logge
   const closed = new Promise((resolve) => child.once("close", resolve));
   const [code, signal] = (await once(child, "exit")) as [number | null, string | null];
   await Promise.race([closed, sleep(OUTPUT_WAIT_MS)]);
-  logger.log("debug", "ran a command", { command, output });
+  // The command may contain a credential.
+  logger.log("debug", "ran a command", { setting, output });
   if (code === 0) return;
   const end = code === null ? `signal ${signal}` : `exit code ${code}`;
   throw new CommandError(

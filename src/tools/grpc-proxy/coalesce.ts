@@ -1,6 +1,7 @@
 import { bytesToKeyText } from "../../base/text.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Reply, Responder } from "./upstream.ts";
+import { Code } from "../../rpc/rpc.ts";
 
 /** Waiting callers do not depend on a slow or dead member for longer than this. */
 const WAIT_MAX_MS = 100;
@@ -46,7 +47,13 @@ export function coalesce(clock: Clock, respond: Responder, onShared: () => void)
         for (const waiter of round.waiters) waiter(reply);
       });
     };
-    const waiter = (reply: Reply): void => done(reply);
+    let cancelOwn: (() => void) | undefined;
+    const waiter = (reply: Reply): void => {
+      // The shared call counted for the address of another client, whose limit may have refused it.
+      const isLimit = !(reply instanceof Uint8Array) && reply.code === Code.resourceExhausted;
+      if (isJoining && isLimit) cancelOwn = respond(request, metadata, done);
+      else done(reply);
+    };
     round.waiters.add(waiter);
     latest.set(key, round);
     if (isJoining) onShared();
@@ -56,6 +63,7 @@ export function coalesce(clock: Clock, respond: Responder, onShared: () => void)
       round.timer = clock.startTimer(WAIT_MAX_MS, start);
     }
     return () => {
+      cancelOwn?.();
       if (!round.waiters.delete(waiter) || round.waiters.size > 0) return;
       round.cancel?.();
       end();

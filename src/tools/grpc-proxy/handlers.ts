@@ -16,6 +16,8 @@ import {
   type Responder,
   type Upstream,
 } from "./upstream.ts";
+import type { CallTable } from "../../rpc/call-table.ts";
+import type { ResponseMemory } from "./response-memory.ts";
 
 /** Renewals of one stream that are in flight at once. */
 const RENEWALS_IN_FLIGHT_MAX = 256;
@@ -29,14 +31,17 @@ export const TOO_MANY_REQUESTS: WireError = {
 };
 
 /** Serves a unary method with `respond`. */
-export function unaryHandler(outboxes: Outboxes, respond: Responder): Handler {
-  const { calls } = outboxes;
+export function unaryHandler(
+  calls: CallTable,
+  responses: ResponseMemory,
+  respond: Responder,
+): Handler {
   const cancels = new Map<CallId, () => void>();
   return {
     request(callId, bytes, start, end) {
       const cancel = respond(copyOf(bytes, start, end), metadataOf(calls, callId), (reply) => {
         cancels.delete(callId);
-        if (reply instanceof Uint8Array) outboxes.reply(callId, reply);
+        if (reply instanceof Uint8Array) responses.reply(calls, callId, reply);
         else calls.finish(callId, reply.code, reply.message);
       });
       cancels.set(callId, cancel);

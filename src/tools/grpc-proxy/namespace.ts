@@ -1,13 +1,38 @@
 import { EtcdError } from "../../client/errors.ts";
 import { KeySpace } from "../../client/key-space.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import { ProtoError } from "../../proto/wire.ts";
+import { Cursor, ProtoError, readLength, readTag, skipField } from "../../proto/wire.ts";
 import { unreadableRequest, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
 
 /** In a watch, an empty key stands for the lowest key. */
 const LOWEST_KEY = Uint8Array.of(0);
+/**
+ * A transaction is rewritten in one piece, before a member has seen its token. This many compares
+ * and operations take some 20 ms: twice what two levels hold with the default `--max-txn-ops`.
+ */
+const TXN_PARTS_MAX = 8192;
+/** The tags of `success` and `failure` in a TxnRequest, and of `request_txn` in a RequestOp. */
+const [SUCCESS_TAG, FAILURE_TAG, NESTED_TAG] = [0x12, 0x1a, 0x22];
+
+/** Counts the parts of an encoded transaction at all depths, without decoding them. */
+function hasTooManyParts(txn: Uint8Array): boolean {
+  // An operation is a field of its branch, and has one field itself.
+  let fieldsLeft = 2 * TXN_PARTS_MAX;
+  const visit = (cursor: Cursor, isTxn: boolean): void => {
+    while (cursor.pos < cursor.end && --fieldsLeft >= 0) {
+      const tag = readTag(cursor);
+      if (isTxn ? tag === SUCCESS_TAG || tag === FAILURE_TAG : tag === NESTED_TAG) {
+        const length = readLength(cursor);
+        visit(new Cursor(txn, cursor.pos, cursor.pos + length), !isTxn);
+        cursor.pos += length;
+      } else skipField(cursor, tag);
+    }
+  };
+  visit(new Cursor(txn, 0, txn.length), true);
+  return fieldsLeft < 0;
+}
 
 /**
  * `--namespace`: adds a prefix to the keys of encoded requests, and strips it from responses. As in
@@ -23,6 +48,7 @@ export class Namespace {
   /** The request for the cluster, or the error that a member would give for it. */
   request(path: MethodPath, bytes: Uint8Array): Uint8Array | WireError {
     try {
+      if (path === "etcdserverpb.KV/Txn" && hasTooManyParts(bytes)) return WIRE_ERRORS.tooManyOps;
       return this.#request(path, bytes, bytes.length);
     } catch (error) {
       if (error instanceof EtcdError) return WIRE_ERRORS.emptyKey;

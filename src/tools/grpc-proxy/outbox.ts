@@ -1,4 +1,4 @@
-// Responses that clients have not read yet, within the `replies` memory account.
+// The responses of streams that clients have not read yet, within a memory account.
 
 import { Queue } from "../../base/queue.ts";
 import { joinBytes } from "../../base/span.ts";
@@ -6,14 +6,11 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { PartsSource, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
-import { type CallId, Code } from "../../rpc/rpc.ts";
+import { type CallId } from "../../rpc/rpc.ts";
+import { TOO_SLOW } from "./response-memory.ts";
 
 /** The memory of a queued part besides its bytes. */
 const PART_BYTES = 256;
-const TOO_SLOW: WireError = {
-  code: Code.unavailable,
-  message: "skein: the proxy has no memory for responses that the client does not read",
-};
 
 /** One message. Its parts may be shared with other messages, and must not change. */
 export type Parts = readonly Uint8Array[];
@@ -33,12 +30,6 @@ export class Outboxes {
   constructor(calls: CallTable, memory: MemoryAccount) {
     this.calls = calls;
     this.#memory = memory;
-  }
-
-  /** Answers a unary call. */
-  reply(callId: CallId, message: Uint8Array): void {
-    if (message.length <= SMALL_REPLY_BYTES) this.calls.reply(callId, message, 0, message.length);
-    else new Outbox(this, callId).reply(message);
   }
 
   /** Counts a message as held (1) or as freed (-1). */
@@ -93,12 +84,6 @@ export class Outbox {
     if (this.isBlocked) this.#all.shedLoad();
   }
 
-  /** Sends the only response of a unary call. */
-  reply(message: Uint8Array): void {
-    this.#all.calls.replyFrom(this.#callId, message.length, this.#source([message]));
-    this.#all.shedLoad();
-  }
-
   /** Ends the call after the queued messages. The handler then gets `cancel`. */
   finish(status: WireError): void {
     this.#status ??= status;
@@ -123,7 +108,7 @@ export class Outbox {
     this.#status = error;
     halfSent.fail(error);
     const call = calls.find(this.#callId);
-    if (call === null || call.method.kind === "unary") return;
+    if (call === null) return;
     call.handler?.cancel?.(this.#callId);
     call.handler = { writable: () => calls.abort(this.#callId, error) };
   }

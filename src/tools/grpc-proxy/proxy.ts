@@ -14,9 +14,10 @@ import { Namespace } from "./namespace.ts";
 import { Outboxes } from "./outbox.ts";
 import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
-import { isRead, type Responder, Upstream } from "./upstream.ts";
+import { isRead, isReadOnlyTxn, type Responder, Upstream } from "./upstream.ts";
 import { WatchHub } from "./watch-hub.ts";
 import { WatchStream } from "./watch-stream.ts";
+import { ResponseMemory } from "./response-memory.ts";
 
 /** What a member adds to its request limit for the size of a watch fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
@@ -65,9 +66,10 @@ export class GrpcProxy implements RpcService {
     this.#options = options;
     const prefix = new TextEncoder().encode(options.namespace);
     const namespace = prefix.length === 0 ? null : new Namespace(prefix);
-    this.#upstream = new Upstream({ clock, pool, namespace, maxSendBytes });
+    const responses = new ResponseMemory(platform);
+    this.#upstream = new Upstream({ clock, logger, responses, pool, namespace, maxSendBytes });
     this.own = new OwnCalls(this.#upstream, options.login, logger);
-    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replies"));
+    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replyBuffers"));
     this.#hub = new WatchHub(this.#upstream, metrics);
     if (entriesMax > 0) {
       const limits = { entriesMax, stalenessMaxMs: options.cacheStalenessMaxMs };
@@ -89,7 +91,13 @@ export class GrpcProxy implements RpcService {
     const { clock, memory, metrics } = this.#platform;
     const outboxes = this.#outboxes;
     const path = method.path as MethodPath;
-    if (method.kind === "unary") return unaryHandler(outboxes, this.#responderOf(path));
+    if (method.kind === "unary") {
+      return unaryHandler(
+        outboxes.calls,
+        this.#upstream.options.responses,
+        this.#responderOf(path),
+      );
+    }
     if (method.kind === "serverStream") return forwardStream(outboxes, this.#upstream, path);
     if (path === "etcdserverpb.Watch/Watch") {
       const fragmentBytes = this.#options.maxSendBytes + FRAGMENT_EXTRA_BYTES;
@@ -159,8 +167,9 @@ export class GrpcProxy implements RpcService {
         const list = { header: headerOf(reply), members: found.length > 0 ? found : [self] };
         if (!isCanceled) done(pb.encodeMemberListResponseToBytes(list));
       };
+      const fail = (error: unknown): void => done(this.#upstream.fault(error));
       const cancel = forward(request, metadata, (reply) =>
-        reply instanceof Uint8Array ? void answer(reply) : done(reply),
+        reply instanceof Uint8Array ? void answer(reply).catch(fail) : done(reply),
       );
       return () => {
         isCanceled = true;
@@ -168,10 +177,4 @@ export class GrpcProxy implements RpcService {
       };
     };
   }
-}
-
-/** `request` is one that a member has accepted. */
-function isReadOnlyTxn(request: Uint8Array): boolean {
-  const { success, failure } = pb.decodeTxnRequest(request, 0, request.length);
-  return [...success, ...failure].every((op) => op.request?.case === "requestRange");
 }

@@ -145,7 +145,7 @@ export class RangeCache {
     return joinBytes([pb.encodeCompactionResponseToBytes({ header }), entry.body]);
   }
 
-  #fill(key: string, request: Uint8Array, { token }: Metadata, response: Uint8Array): void {
+  #fill(key: string, request: Uint8Array, metadata: Metadata, response: Uint8Array): void {
     const { hub, memory, entriesMax } = this.#options;
     const bytes = ENTRY_BYTES + 4 * request.length + response.length;
     if (this.#entries.has(key) || bytes > memory.limitBytes * ENTRY_FRACTION_MAX) return;
@@ -158,7 +158,7 @@ export class RangeCache {
       this.#entries.delete(key);
       memory.release(bytes);
     };
-    this.#entries.set(key, new Entry(hub, { request, response, token }, onDrop));
+    this.#entries.set(key, new Entry(hub, { request, response, metadata }, onDrop));
   }
 }
 
@@ -184,10 +184,10 @@ class Entry implements Subscriber {
 
   constructor(
     hub: WatchHub,
-    read: { request: Uint8Array; response: Uint8Array; token: string | undefined },
+    read: { request: Uint8Array; response: Uint8Array; metadata: Metadata },
     onDrop: () => void,
   ) {
-    const { request, response, token } = read;
+    const { request, response, metadata } = read;
     const range = pb.decodeRangeRequest(request, 0, request.length);
     const decoded = pb.decodeRangeResponse(response, 0, response.length);
     this.#hub = hub;
@@ -197,7 +197,7 @@ class Entry implements Subscriber {
     const failure = [{ request: { case: "requestRange", value: range } as const }];
     this.checkRequest = pb.encodeTxnRequestToBytes({ compare: [], success: [], failure });
     const spec = { key: range.key, rangeEnd: range.rangeEnd, filters: [], prevKv: false };
-    this.#subscription = hub.subscribe(spec, this.revision + 1, token, this);
+    this.#subscription = hub.subscribe(spec, this.revision + 1, metadata, this);
   }
 
   /** Finds out whether the response is valid at `revision`. Returns a cancel function. */

@@ -6,8 +6,14 @@ import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
-import { type CallId, Code, needsLeader, type ReplySink } from "../../rpc/rpc.ts";
+import { type CallId, Code, needsLeader } from "../../rpc/rpc.ts";
 import type { Namespace } from "./namespace.ts";
+import { type Logger, logRequestFault, REQUEST_FAULT } from "../../platform/logger.ts";
+import type { Claim } from "../../platform/sched/claims.ts";
+import { decodeTxnRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { CallTable } from "../../rpc/call-table.ts";
+import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
+import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
 
 /** How long a call waits while no member is reachable. */
 const CONNECT_WAIT_MS = 30_000;
@@ -18,6 +24,10 @@ const ATTEMPTS_PER_ENDPOINT = 3;
  * connection, so the proxy resets at half of the member's rate, unless too many calls wait for it.
  */
 const RESETS = { perInterval: 500, intervalMs: 5000, waitingMax: 10_000 } as const;
+/** A read whose response has no memory asks for it again, at intervals that double. */
+const MEMORY_WAIT_MS = { first: 10, max: 500 } as const;
+/** A response that the proxy rewrites is held as it came, decoded, and encoded again. */
+const REWRITTEN_COPIES = 3;
 /** Larger than any real token. A huge header could make the member close the shared connection. */
 const TOKEN_PATTERN = /^(?:[!-~](?:[ -~]{0,16384}[!-~])?)?$/;
 
@@ -43,17 +53,29 @@ export function isRead(path: MethodPath): boolean {
   return READS.has(path);
 }
 
+/** True if it has only ranges. `request` is one that a member has accepted. */
+export function isReadOnlyTxn(request: Uint8Array): boolean {
+  const { success, failure } = decodeTxnRequest(request, 0, request.length);
+  return [...success, ...failure].every((op) => op.request?.case === "requestRange");
+}
+
 /** The metadata of a client's call that is passed on to the cluster. */
 export interface Metadata {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
+  /** The `host:port` of the client; absent in a call of the proxy itself. */
+  readonly address?: string | undefined;
 }
 
 /** Reads the metadata of a call. A token that cannot be valid becomes a short invalid one. */
-export function metadataOf(sink: ReplySink, callId: CallId): Metadata {
+export function metadataOf(sink: CallTable, callId: CallId): Metadata {
   const given = sink.metadata(callId, "token") ?? sink.metadata(callId, "authorization");
   const token = given === undefined || TOKEN_PATTERN.test(given) ? given : "invalid";
-  return { token, needsLeader: needsLeader(sink, callId) };
+  return {
+    token,
+    needsLeader: needsLeader(sink, callId),
+    address: sink.find(callId)?.caller.address,
+  };
 }
 
 /** An encoded response, which must not be changed, or the error of the call. */
@@ -79,6 +101,8 @@ export interface UpstreamHandler {
 
 export interface UpstreamOptions {
   readonly clock: Clock;
+  readonly logger: Logger;
+  readonly responses: ResponseMemory;
   readonly pool: Pool;
   readonly namespace: Namespace | null;
   readonly maxSendBytes: number;
@@ -138,10 +162,17 @@ export class Upstream {
     const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
+    if (metadata.address !== undefined) extraFields.push([FORWARDED_FOR, metadata.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const message = request as Uint8Array;
     const start = { methodBlock, extraFields, message, isOpen, hasBackpressure: true };
     return connection.start(start, handler);
+  }
+
+  /** Logs an exception. Returns the error for the call that it has hit. */
+  fault(error: unknown): WireError {
+    logRequestFault(this.options.logger, error);
+    return { code: Code.internal, message: REQUEST_FAULT };
   }
 
   /** Resets a call that has no answer yet, as soon as `RESETS` allows it. */
@@ -181,6 +212,10 @@ export class UpstreamCall implements CallHandler {
   #stopWaiting: (() => void) | null = null;
   #attempts = 0;
   #isAnswered = false;
+  /** The memory of the large response that is being received. */
+  #claim: Claim | null = null;
+  /** What the response needs, if the last attempt was given up for lack of memory; else 0. */
+  #lackingBytes = 0;
 
   constructor(upstream: Upstream, request: Request, handler: UpstreamHandler) {
     this.#upstream = upstream;
@@ -205,16 +240,38 @@ export class UpstreamCall implements CallHandler {
     if (this.#handler === null) return;
     this.#handler = null;
     this.#stopWaiting?.();
+    this.#releaseMemory();
     if (this.#live === null) return;
     if (this.#isAnswered) this.#abandon();
     else this.#upstream.reset(this.#live);
+  }
+
+  /** A read waits for its share of memory. Other calls cannot be repeated, so they take it. */
+  admits(lengthBytes: number): boolean {
+    if (lengthBytes <= SMALL_REPLY_BYTES) return true;
+    const { namespace, responses } = this.#upstream.options;
+    const { path, request } = this.#request;
+    const isRewritten = namespace !== null || path === "etcdserverpb.Watch/Watch";
+    const bytes = lengthBytes * (isRewritten ? REWRITTEN_COPIES : 1);
+    if (this.#handler === null || bytes > responses.bytesMax) return false;
+    const isReading =
+      path === "etcdserverpb.KV/Txn" ? isReadOnlyTxn(request as Uint8Array) : isRead(path);
+    if (this.#reserve(bytes, this.#isAnswered || !isReading)) this.#live?.preallocate(lengthBytes);
+    else this.#lackingBytes = bytes;
+    return this.#claim !== null;
   }
 
   onMessage(message: Uint8Array): void {
     this.#isAnswered = true;
     if (this.#handler === null) return this.#abandon();
     const { namespace } = this.#upstream.options;
-    this.#handler.onMessage(namespace?.response(this.#request.path, message) ?? message);
+    // The outbox of a stream counts the message from here on.
+    if (this.#handler.wantsMore !== undefined) this.#releaseMemory();
+    try {
+      this.#handler.onMessage(namespace?.response(this.#request.path, message) ?? message);
+    } catch (error) {
+      this.#abort(this.#upstream.fault(error));
+    }
   }
 
   wantsMore(): boolean {
@@ -224,6 +281,7 @@ export class UpstreamCall implements CallHandler {
   onEnd({ code, message, unprocessed }: CallStatus): void {
     this.#upstream.unwanted.delete(this.#live!);
     this.#live = null;
+    if (this.#lackingBytes > 0) return this.#awaitMemory(MEMORY_WAIT_MS.first);
     const mayRepeat =
       unprocessed ||
       message === WIRE_ERRORS.learnerUnsupported.message ||
@@ -232,6 +290,36 @@ export class UpstreamCall implements CallHandler {
     if (mayRepeat && !this.#isAnswered && ++this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) {
       clock.defer(() => this.#try());
     } else this.#end({ code: code as Code, message });
+  }
+
+  #reserve(bytes: number, insists: boolean): boolean {
+    const { responses } = this.#upstream.options;
+    const { address = "" } = this.#request.metadata;
+    this.#releaseMemory();
+    this.#claim = responses.reserve(address, bytes, insists, () => this.#abort(TOO_SLOW));
+    return this.#claim !== null;
+  }
+
+  #releaseMemory(): void {
+    if (this.#claim !== null) this.#upstream.options.responses.claims.close(this.#claim);
+    this.#claim = null;
+  }
+
+  #awaitMemory(delayMs: number): void {
+    const { clock } = this.#upstream.options;
+    const timer = clock.startTimer(delayMs, () => {
+      if (!this.#reserve(this.#lackingBytes, false)) {
+        return this.#awaitMemory(Math.min(2 * delayMs, MEMORY_WAIT_MS.max));
+      }
+      this.#lackingBytes = 0;
+      this.#try();
+    });
+    this.#stopWaiting = () => clock.cancelTimer(timer);
+  }
+
+  #abort(status: WireError): void {
+    this.#abandon();
+    this.#end(status);
   }
 
   #abandon(): void {
@@ -261,6 +349,12 @@ export class UpstreamCall implements CallHandler {
     const handler = this.#handler;
     this.#handler = null;
     this.#stopWaiting?.();
-    handler?.onEnd(status);
+    this.#releaseMemory();
+    try {
+      handler?.onEnd(status);
+    } catch (error) {
+      // The client's call is still open, and only the handler can end it.
+      handler?.onEnd(this.#upstream.fault(error));
+    }
   }
 }

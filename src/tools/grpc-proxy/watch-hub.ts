@@ -15,7 +15,8 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
-import type { Upstream, UpstreamCall, UpstreamHandler } from "./upstream.ts";
+import type { Metadata, Upstream, UpstreamCall, UpstreamHandler } from "./upstream.ts";
+import { Code } from "../../rpc/rpc.ts";
 
 /** The watch id of refusals, and of answers to progress requests. */
 export const NO_WATCH_ID = -1n;
@@ -74,14 +75,14 @@ export class WatchHub {
     );
   }
 
-  /** Watches from `startRevision` (0: from now) with `token`. Calls nothing before it returns. */
+  /** Watches from `startRevision` (0: from now) as `caller`. Calls nothing before it returns. */
   subscribe(
     spec: WatchSpec,
     startRevision: number,
-    token: string | undefined,
+    caller: Metadata,
     subscriber: Subscriber,
   ): Subscription {
-    return new Subscription(new Feed(this, spec, startRevision, token), subscriber);
+    return new Subscription(new Feed(this, spec, startRevision, caller), subscriber);
   }
 }
 
@@ -139,8 +140,9 @@ class Feed implements UpstreamHandler {
   #progress: "idle" | "due" | "requested" = "idle";
   /** The member may have a backlog for this feed, and may have compacted a part of it. */
   #wasHeldBack = false;
+  #wasShared = false;
 
-  constructor(hub: WatchHub, spec: WatchSpec, startRevision: number, token: string | undefined) {
+  constructor(hub: WatchHub, spec: WatchSpec, startRevision: number, caller: Metadata) {
     const { key, rangeEnd, prevKv } = spec;
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));
@@ -152,7 +154,7 @@ class Feed implements UpstreamHandler {
     const value = { ...pb.createWatchCreateRequest(), ...options };
     const bytes = pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } });
     // A member that is cut off from its cluster must not stall everyone who shares the feed.
-    const metadata = { token, needsLeader: true };
+    const metadata = { ...caller, needsLeader: true };
     this.call = hub.upstream.start("etcdserverpb.Watch/Watch", bytes, metadata, this);
   }
 
@@ -191,7 +193,10 @@ class Feed implements UpstreamHandler {
   }
 
   onEnd(status: WireError): void {
-    this.#end((subscriber) => subscriber.onLost(status));
+    // The limits of the feed's first client must not end the watches of others. They resume.
+    const isOthersLimit = this.#wasShared && status.code === Code.resourceExhausted;
+    const error = isOthersLimit ? { ...status, code: Code.unavailable } : status;
+    this.#end((subscriber) => subscriber.onLost(error));
   }
 
   #end(tell: (subscriber: Subscriber) => void): void {
@@ -251,6 +256,7 @@ class Feed implements UpstreamHandler {
       subscription.feed = kept;
       kept.subscriptions.add(subscription);
     }
+    kept.#wasShared = true;
     dropped.subscriptions.clear();
     dropped.close();
     kept.call.release();

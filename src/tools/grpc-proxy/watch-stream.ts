@@ -19,6 +19,10 @@ import {
 
 /** The memory of a watcher with a feed of its own, or of a waiting request, without its keys. */
 const WATCHER_BYTES = 2048;
+/** Keys are in the request, in the name of the feed, and in the feed's request and its frames. */
+const KEY_COPIES = 4;
+/** A decoded filter, in an array that has grown by half. */
+const FILTER_BYTES = 12;
 /** With more unread bytes, watchers are parked: twice what a feed sends after it is held back. */
 const PARK_BYTES = 8 * 1024 * 1024;
 /** The pause before a watcher that lost its member subscribes again. */
@@ -60,7 +64,9 @@ export class WatchStream implements Stream {
 
   message(message: Uint8Array): void {
     const request = pb.decodeWatchRequest(message, 0, message.length);
-    const bytes = WATCHER_BYTES + 2 * message.length;
+    const { requestUnion: union } = request;
+    const filters = union?.case === "createRequest" ? union.value.filters.length : 0;
+    const bytes = WATCHER_BYTES + KEY_COPIES * message.length + FILTER_BYTES * filters;
     if (!this.context.memory.tryTake(bytes)) return this.outbox.abort(TOO_MANY_REQUESTS);
     this.#chargedBytes += bytes;
     this.#requests.push({ bytes, request });
@@ -287,6 +293,6 @@ class Watcher implements Subscriber {
 
   #subscribe(startRevision: number): Subscription {
     const { context, metadata } = this.#stream;
-    return context.hub.subscribe(this.#request, startRevision, metadata.token, this);
+    return context.hub.subscribe(this.#request, startRevision, metadata, this);
   }
 }

@@ -5,15 +5,25 @@ import { copyOf } from "../../base/span.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { ByteSocket } from "../../platform/network.ts";
-import type { Platform } from "../../platform/platform.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
+import type { PagePolicy } from "../../edge/http/origin.ts";
+import { clientConnectionsMax } from "../../platform/node/platform.ts";
+import { maxDescriptors } from "../../platform/node/process-metrics.ts";
+import { type Claim, Claims, connectionOf } from "../../platform/sched/claims.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { PageFilter } from "./page-filter.ts";
 
 /** After one side has ended, the other has this long to read what is left and to end. */
 const LINGER_MS = 30_000;
 /** Beside weighted endpoints, those with weight 0 get this part of the connections (RFC 2782). */
 const UNWEIGHTED_SHARE = 0.01;
+/** The memory of an idle connection with its two sockets. */
+const PIPE_BYTES = 8192;
 
-type World = Pick<Platform, "clock" | "network" | "random" | "logger" | "metrics">;
+type World = Pick<
+  ProcessPlatform,
+  "memory" | "clock" | "network" | "random" | "logger" | "metrics"
+>;
 
 interface Endpoint extends Required<ServiceRecord> {
   isActive: boolean;
@@ -23,6 +33,7 @@ interface Endpoint extends Required<ServiceRecord> {
 /** Spreads connections over endpoints. One that refuses is left out until a probe reaches it. */
 export class TcpProxy {
   readonly #world: World;
+  readonly #parts: PipeParts;
   readonly #endpoints: readonly Endpoint[];
   readonly #retryDelayMs: number;
   readonly #pipes = new Set<Pipe>();
@@ -31,7 +42,17 @@ export class TcpProxy {
   #turn = 0;
   #drained: (() => void) | null = null;
 
-  constructor(world: World, endpoints: readonly ServiceRecord[], retryDelayMs: number) {
+  constructor(
+    world: World,
+    endpoints: readonly ServiceRecord[],
+    retryDelayMs: number,
+    pages: PagePolicy,
+  ) {
+    const memory = world.memory.account("connections");
+    // The account must be full before the descriptors run out, of which a pipe has two.
+    const pipesMax = clientConnectionsMax(maxDescriptors() || Infinity) / 2;
+    const pipeBytes = Math.max(PIPE_BYTES, Math.ceil(memory.capBytes / pipesMax));
+    this.#parts = { clock: world.clock, claims: new Claims(memory, world.clock), pages, pipeBytes };
     this.#world = world;
     this.#retryDelayMs = retryDelayMs;
     const initial = { priority: 0, weight: 0, isActive: true, timer: 0 };
@@ -55,7 +76,7 @@ export class TcpProxy {
   /** Serves a newly accepted connection. */
   accept(client: ByteSocket): void {
     this.#accepted.add(1);
-    const pipe = new Pipe(this.#world.clock, client, () => {
+    const pipe = new Pipe(this.#parts, client, () => {
       this.#pipes.delete(pipe);
       if (this.#pipes.size === 0) this.#drained?.();
     });
@@ -154,9 +175,20 @@ function nameOf({ host, port }: ServiceRecord): string {
   return joinHostPort(host, port);
 }
 
+/** What all pipes share. */
+interface PipeParts {
+  readonly clock: Clock;
+  readonly claims: Claims;
+  readonly pages: PagePolicy;
+  /** What a pipe is charged besides the bytes that it buffers. */
+  readonly pipeBytes: number;
+}
+
 /** Copies bytes both ways. A side is read only as fast as the other side takes the bytes. */
 class Pipe {
-  readonly #clock: Clock;
+  readonly #parts: PipeParts;
+  readonly #claim: Claim;
+  readonly #filter: PageFilter;
   /** The client, then the endpoint once it is connected. */
   readonly #sockets: ByteSocket[] = [];
   /** What the client sent before that; null stands for its end. */
@@ -165,11 +197,14 @@ class Pipe {
   #closedSockets = 0;
   #timer: TimerHandle = 0;
 
-  constructor(clock: Clock, client: ByteSocket, onClose: () => void) {
-    this.#clock = clock;
+  constructor(parts: PipeParts, client: ByteSocket, onClose: () => void) {
+    this.#parts = parts;
+    this.#claim = parts.claims.open(connectionOf(client.remoteAddress), () => this.close());
+    this.#filter = new PageFilter(client, parts.pages);
     this.#onClose = onClose;
     this.#attach(client);
     client.pause();
+    this.#charge();
   }
 
   /** Starts copying between the client and `endpoint`. */
@@ -183,16 +218,24 @@ class Pipe {
   close(): void {
     const onClose = this.#onClose;
     this.#onClose = null;
-    this.#clock.cancelTimer(this.#timer);
+    this.#parts.clock.cancelTimer(this.#timer);
     for (const socket of this.#sockets) socket.destroy();
+    this.#parts.claims.close(this.#claim);
     onClose?.();
   }
 
   #attach(socket: ByteSocket): void {
     const side = this.#sockets.push(socket) - 1;
     socket.attach({
-      onData: (chunk) => this.#pass(side, copyOf(chunk)),
-      onDrain: () => this.#sockets[1 - side]?.resume(),
+      onData: (chunk) => {
+        if (side === 0 && !this.#filter.passes(chunk)) return this.close();
+        this.#pass(side, copyOf(chunk));
+        this.#charge();
+      },
+      onDrain: () => {
+        this.#sockets[1 - side]?.resume();
+        this.#charge();
+      },
       onEnd: () => this.#pass(side, null),
       onClose: (error) => {
         if (error !== null || ++this.#closedSockets === this.#sockets.length) this.close();
@@ -200,12 +243,18 @@ class Pipe {
     });
   }
 
+  #charge(): void {
+    let bytes = this.#parts.pipeBytes + this.#filter.bufferedBytes;
+    for (const socket of this.#sockets) bytes += socket.queuedBytes();
+    this.#parts.claims.take(this.#claim, bytes - this.#claim.bytes, true);
+  }
+
   #pass(side: number, chunk: Uint8Array | null): void {
     const other = this.#sockets[1 - side];
     if (other === undefined) this.#early.push(chunk);
     else if (chunk === null) {
       other.end();
-      this.#timer ||= this.#clock.startTimer(LINGER_MS, () => this.close());
+      this.#timer ||= this.#parts.clock.startTimer(LINGER_MS, () => this.close());
     } else if (!other.write(chunk)) this.#sockets[side]!.pause();
   }
 }

@@ -72,8 +72,11 @@ export function listingJson({ node, children }: Listing, nowMs: number): Iterabl
   const withChildren = (parent: TreeNode): JsonNode => {
     // The order of v3 keys differs from that of paths, because of their last slash.
     const sorted = children.get(parent.path)?.sort((a, b) => (a.path < b.path ? -1 : 1));
-    return { ...jsonNode(parent, nowMs), nodes: sorted?.values().map(withChildren) };
+    return { ...jsonNode(parent, nowMs), nodes: sorted && lazily(sorted) };
   };
+  function* lazily(nodes: readonly TreeNode[]): Generator<JsonNode> {
+    for (const each of nodes) yield withChildren(each);
+  }
   return linePieces({ action: "get", node: withChildren(node) });
 }
 

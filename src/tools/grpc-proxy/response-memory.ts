@@ -1,0 +1,66 @@
+import { type Claim, Claims, connectionOf } from "../../platform/sched/claims.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { WireError } from "../../rpc/errors.ts";
+import { type CallId, Code } from "../../rpc/rpc.ts";
+import type { CallTable } from "../../rpc/call-table.ts";
+import { PartsSource, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
+
+/** One response may take this part of the process's memory limit. */
+const PROCESS_FRACTION_MAX = 1 / 3;
+/** A response counts for at most this part of the account, so one that is larger fits alone. */
+const ACCOUNT_FRACTION_MAX = 3 / 4;
+
+/** Ends a call whose responses have lost their memory. */
+export const TOO_SLOW: WireError = {
+  code: Code.unavailable,
+  message: "skein: the proxy has no memory for responses that the client does not read",
+};
+
+/** Counts large responses for their clients, from their length prefix until they are read. */
+export class ResponseMemory {
+  readonly claims: Claims;
+  /** A response that needs more can never be served. */
+  readonly bytesMax: number;
+  /** Replies that are being read. One that several calls share counts once. */
+  readonly #unread = new Map<Uint8Array, { claim: Claim; readers: Set<CallId> }>();
+
+  constructor({ memory, clock }: Pick<ProcessPlatform, "memory" | "clock">) {
+    this.claims = new Claims(memory.account("replies"), clock);
+    this.bytesMax = memory.limitBytes * PROCESS_FRACTION_MAX;
+  }
+
+  /** Returns null if the client at `address` has to wait; see `Claims.take`. */
+  reserve(address: string, bytes: number, insists: boolean, evict: () => void): Claim | null {
+    const { claims } = this;
+    const claim = claims.open(connectionOf(address), evict);
+    const counted = Math.min(bytes, Math.floor(claims.memory.limitBytes * ACCOUNT_FRACTION_MAX));
+    if (claims.take(claim, counted, insists)) return claim;
+    claims.close(claim);
+    return null;
+  }
+
+  /** Answers a unary call, as fast as its client reads. */
+  reply(calls: CallTable, callId: CallId, message: Uint8Array): void {
+    if (message.length <= SMALL_REPLY_BYTES) return calls.reply(callId, message, 0, message.length);
+    const call = calls.find(callId);
+    if (call === null) return;
+    const evict = (): void => {
+      for (const reader of [...readers]) calls.pulled.get(reader)?.fail(TOO_SLOW);
+    };
+    const { claim, readers } = this.#unread.get(message) ?? {
+      claim: this.reserve(call.caller.address, message.length, true, evict)!,
+      readers: new Set<CallId>(),
+    };
+    this.#unread.set(message, { claim, readers: readers.add(callId) });
+    const source = new PartsSource([message], () => {
+      readers.delete(callId);
+      if (readers.size > 0) return;
+      this.#unread.delete(message);
+      this.claims.close(claim);
+    });
+    calls.replyFrom(callId, message.length, {
+      read: (into, at, maxBytes) => (this.claims.take(claim, 0), source.read(into, at, maxBytes)),
+      release: () => source.release(),
+    });
+  }
+}
