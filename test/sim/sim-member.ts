@@ -282,7 +282,8 @@ export class SimMember implements MemberRun {
     this.#onFatal = onFatal;
     const guarded = run === undefined ? platform : guardedPlatform(platform, onFatal);
     const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
-    const dispatcher = new Dispatcher(shared);
+    // Without a logger, an exception of a handler fails the simulation.
+    const dispatcher = new Dispatcher({ clock: shared.clock, memory: shared.memory });
     this.dispatcher = dispatcher;
     this.platform = shared;
     const peerPort = new PeerPort(shared);
