@@ -2,7 +2,6 @@ import { ClientPort } from "../edge/client-port.ts";
 import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
-import type { HealthSource } from "../edge/http/health-source.ts";
 import { consoleMount } from "../edge/http/console.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
@@ -27,6 +26,7 @@ import type { ReplicaHost } from "./replica-host.ts";
 import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
 import { StartGate } from "../edge/http/start-gate.ts";
+import { NO_CALL } from "../rpc/rpc.ts";
 
 const REPAIRING: Refusal = {
   name: "REPAIRING",
@@ -69,7 +69,7 @@ export class FrontEnds {
       handle: (path, request, response, cors) =>
         (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
     };
-    const handlers = httpHandlers(config, platform, host, healthSource(host, dispatcher), {
+    const handlers = httpHandlers(config, platform, host, dispatcher, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
       startGate: this.#startGate,
@@ -201,12 +201,14 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  source: HealthSource,
+  dispatcher: Dispatcher,
   clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars" | "startGate">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
+  const source = healthSource(host, dispatcher);
   const options = {
     source,
+    onFault: (error: unknown) => dispatcher.fault(NO_CALL, error),
     metrics,
     health: new Health(source, metrics),
     versions: () => host.versions(),

@@ -16,11 +16,10 @@ export interface Logger {
   with(fields: LogFields): Logger;
 }
 
-/** What a client is told after `logRequestFault`. */
-export const REQUEST_FAULT = "skein: internal error; the log of the server has the details";
-
 /** Logs an unexpected exception that has failed one request, while the process serves on. */
 export function logRequestFault(logger: Logger, error: unknown): void {
-  const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  logger.log("error", "a bug of Skein failed a request", { error: text });
+  logger.log("error", "failed to handle a request", {
+    error: error instanceof Error ? error.stack : String(error),
+    remedy: "This is a bug in Skein. Please report it with this log entry.",
+  });
 }

@@ -11,10 +11,11 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
-import { logRequestFault, REQUEST_FAULT } from "../../platform/logger.ts";
-import { ANONYMOUS, type Claim, Claims } from "../../platform/sched/claims.ts";
+import { logRequestFault } from "../../platform/logger.ts";
+import { type Claim, Claims } from "../../platform/sched/claims.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 
 /** Estimated memory of a request in flight, without its target, body and result. */
 const REQUEST_BYTES = 8192;
@@ -110,7 +111,7 @@ export class Exchange implements HttpListener {
     this.#response = response;
     this.#headers = headers;
     this.#host = hostOf(request.remoteAddress);
-    this.#claim = claims.open([ANONYMOUS, this.#host], () => {
+    this.#claim = claims.open(world.memory.clients.partyOf(request.remoteAddress), () => {
       this.#stop(503, NO_MEMORY);
       this.#eviction.abort(this.signal.reason);
     });
@@ -137,7 +138,8 @@ export class Exchange implements HttpListener {
       else if ("pieces" in answer) await this.#stream(answer);
       else this.#send(answer);
     } catch (error) {
-      const failure = error instanceof HttpError ? error : new HttpError(500, REQUEST_FAULT);
+      const failure =
+        error instanceof HttpError ? error : new HttpError(500, WIRE_ERRORS.handlerFault.message);
       if (failure !== error) logRequestFault(this.#world.logger, error);
       if (this.#hasBegun) this.#response.abort();
       else this.#send(errorReply(failure.status, failure.message));
@@ -148,7 +150,9 @@ export class Exchange implements HttpListener {
 
   /** Counts the memory of the request for a user that the cluster has authenticated. */
   identify(user: string): void {
-    this.#claims.move(this.#claim, [user, this.#host]);
+    const address = this.request.remoteAddress;
+    this.#claim.party = { user, address };
+    this.#world.memory.clients.identify(address, user);
   }
 
   /** Counts memory until the response ends, or returns it if `bytes` is negative. */

@@ -1,5 +1,4 @@
 import type {
-  HttpHandler,
   HttpHeaders,
   HttpListener,
   HttpReply,
@@ -20,6 +19,7 @@ import {
   redirect,
 } from "../../wire/http1/reply.ts";
 import type { StartGate } from "./start-gate.ts";
+import { containFaults } from "./faults.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 export const METRICS_CONTENT_TYPE =
@@ -80,6 +80,8 @@ export interface HttpRoutesOptions {
   readonly mounts?: readonly HttpMount[];
   /** Holds `/version`: clients take its answer to mean that the member is ready, as etcd is. */
   readonly startGate?: StartGate;
+  /** Gets the exceptions of handlers; see `containFaults`. Without it they are thrown. */
+  readonly onFault?: (error: unknown) => void;
   /** Runs the work for any other path. Default: at once. */
   readonly schedule?: (path: string, work: () => void) => void;
 }
@@ -99,7 +101,17 @@ export class HttpRoutes {
   }
 
   /** Answers a request, now or later. */
-  readonly handle: HttpHandler = (request, response) => {
+  readonly handle = containFaults(
+    (request, response) => this.#handle(request, response),
+    (error) => this.#fault(error),
+  );
+
+  #fault(error: unknown): void {
+    if (this.#options.onFault === undefined) throw error;
+    this.#options.onFault(error);
+  }
+
+  #handle(request: HttpRequest, response: HttpResponse): HttpListener | null {
     const { metricsOnly = false, gateway, schedule, startGate } = this.#options;
     const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
     const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
@@ -124,13 +136,19 @@ export class HttpRoutes {
     if (mount !== undefined) return mount.handle(request, response, cors);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
-    if (path === "/version" && startGate?.isOpen === false) {
-      return startGate.hold(() => this.#route(request, path, respond));
-    }
-    if (schedule === undefined) this.#route(request, path, respond);
-    else schedule(path, () => this.#route(request, path, respond));
+    const route = (): void => {
+      try {
+        this.#route(request, path, respond);
+      } catch (error) {
+        this.#fault(error);
+        response.abort();
+      }
+    };
+    if (path === "/version" && startGate?.isOpen === false) return startGate.hold(route);
+    if (schedule === undefined) route();
+    else schedule(path, route);
     return null;
-  };
+  }
 
   readonly #isAuthEnabled = (): boolean => this.#options.gateway?.isAuthEnabled() === true;
 

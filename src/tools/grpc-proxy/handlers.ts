@@ -130,7 +130,9 @@ export class KeepAliveStream implements Stream {
 
   message(bytes: Uint8Array): void {
     const { id } = pb.decodeLeaseKeepAliveRequest(bytes, 0, bytes.length);
-    if (!this.#memory.tryTake(WAITING_RENEWAL_BYTES)) return this.#outbox.abort(TOO_MANY_REQUESTS);
+    if (!this.#memory.tryTakeFor(this.#callId, WAITING_RENEWAL_BYTES)) {
+      return this.#outbox.abort(TOO_MANY_REQUESTS);
+    }
     this.#waiting.push(id);
     this.#advance();
   }
@@ -146,7 +148,7 @@ export class KeepAliveStream implements Stream {
 
   close(): void {
     this.#outbox.close();
-    this.#memory.release(this.#waiting.size * WAITING_RENEWAL_BYTES);
+    this.#memory.releaseFor(this.#callId, this.#waiting.size * WAITING_RENEWAL_BYTES);
     this.#waiting.clear();
     while (this.#inFlight.size > 0) this.#inFlight.shift()!.cancel();
   }
@@ -159,7 +161,7 @@ export class KeepAliveStream implements Stream {
       else return outbox.finish(reply);
     }
     while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !outbox.isBlocked) {
-      this.#memory.release(WAITING_RENEWAL_BYTES);
+      this.#memory.releaseFor(this.#callId, WAITING_RENEWAL_BYTES);
       const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
       const renewal: Renewal = {
         reply: null,

@@ -3,7 +3,7 @@
 import type { Pool } from "../../client/transport/pool.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { Handler, RpcService } from "../../rpc/call.ts";
+import type { Call, Handler, RpcService } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath, RpcMethod } from "../../rpc/methods.ts";
@@ -14,7 +14,7 @@ import { Namespace } from "./namespace.ts";
 import { Outboxes } from "./outbox.ts";
 import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
-import { isRead, isReadOnlyTxn, type Responder, Upstream } from "./upstream.ts";
+import { isRead, isReadOnlyTxn, metadataOf, type Responder, Upstream } from "./upstream.ts";
 import { WatchHub } from "./watch-hub.ts";
 import { WatchStream } from "./watch-stream.ts";
 import { ResponseMemory } from "./response-memory.ts";
@@ -23,6 +23,8 @@ import { ResponseMemory } from "./response-memory.ts";
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
 /** Attempts per endpoint to find a member that is not behind. */
 const ORDERING_ATTEMPTS_PER_ENDPOINT = 5;
+/** Logins that are remembered. The calls of an older token count as those without a user. */
+const TOKENS_MAX = 8192;
 const NO_GREATER_REVISION: WireError = {
   code: Code.unknown,
   message:
@@ -56,6 +58,8 @@ export class GrpcProxy implements RpcService {
   readonly #outboxes: Outboxes;
   readonly #hub: WatchHub;
   readonly #cache: RangeCache | null = null;
+  /** The users of the tokens that members have issued through this proxy, oldest first. */
+  readonly #users = new Map<string, string>();
   /** The highest revision that a read has returned, with `ordersReads`. */
   #readRevision = 0;
 
@@ -77,6 +81,19 @@ export class GrpcProxy implements RpcService {
       this.#cache = new RangeCache({ hub: this.#hub, metrics, memory: account, ...limits });
     }
     this.handlers = dispatcher.methods.map((method) => this.#handlerOf(method));
+  }
+
+  userOf(token: string | undefined): string | null {
+    return this.#users.get(token ?? "") ?? null;
+  }
+
+  /** Refuses nothing. It names the user for fair shares; members decide about access. */
+  admit(call: Call): null {
+    const user = this.userOf(metadataOf(this.#outboxes.calls, call.id).token);
+    if (user === null) return null;
+    call.caller = { ...call.caller, user };
+    this.#platform.memory.clients.identify(call.caller.address, user);
+    return null;
   }
 
   /** Ends the calls that a graceful shutdown cannot wait for, so that their clients move on. */
@@ -125,6 +142,7 @@ export class GrpcProxy implements RpcService {
     if (path === "etcdserverpb.KV/Range") {
       return this.#ordered(this.#cache?.respond ?? forward, () => true);
     }
+    if (path === "etcdserverpb.Auth/Authenticate") return this.#notingUsers(forward);
     if (isRead(path)) return forward;
     const write: Responder = (request, metadata, done) =>
       forward(request, metadata, (reply) => {
@@ -132,6 +150,19 @@ export class GrpcProxy implements RpcService {
         done(reply);
       });
     return path === "etcdserverpb.KV/Txn" ? this.#ordered(write, isReadOnlyTxn) : write;
+  }
+
+  #notingUsers(login: Responder): Responder {
+    const users = this.#users;
+    return (request, metadata, done) =>
+      login(request, metadata, (reply) => {
+        if (!(reply instanceof Uint8Array)) return done(reply);
+        const { name } = pb.decodeAuthenticateRequest(request, 0, request.length);
+        const { token } = pb.decodeAuthenticateResponse(reply, 0, reply.length);
+        if (token !== "") users.set(token, name);
+        if (users.size > TOKENS_MAX) users.delete(users.keys().next().value!);
+        done(reply);
+      });
   }
 
   /** With `ordersReads`, repeats a read whose revision is below that of an earlier reply. */

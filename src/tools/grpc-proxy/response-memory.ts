@@ -1,9 +1,10 @@
-import { type Claim, Claims, connectionOf } from "../../platform/sched/claims.ts";
+import { type Claim, Claims } from "../../platform/sched/claims.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import { PartsSource, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
+import type { Party } from "../../platform/sched/fair-share.ts";
 
 /** One response may take this part of the process's memory limit. */
 const PROCESS_FRACTION_MAX = 1 / 3;
@@ -29,10 +30,10 @@ export class ResponseMemory {
     this.bytesMax = memory.limitBytes * PROCESS_FRACTION_MAX;
   }
 
-  /** Returns null if the client at `address` has to wait; see `Claims.take`. */
-  reserve(address: string, bytes: number, insists: boolean, evict: () => void): Claim | null {
+  /** Returns null if the client has to wait; see `Claims.take`. */
+  reserve(party: Party, bytes: number, insists: boolean, evict: () => void): Claim | null {
     const { claims } = this;
-    const claim = claims.open(connectionOf(address), evict);
+    const claim = claims.open(party, evict);
     const counted = Math.min(bytes, Math.floor(claims.memory.limitBytes * ACCOUNT_FRACTION_MAX));
     if (claims.take(claim, counted, insists)) return claim;
     claims.close(claim);
@@ -48,7 +49,7 @@ export class ResponseMemory {
       for (const reader of [...readers]) calls.pulled.get(reader)?.fail(TOO_SLOW);
     };
     const { claim, readers } = this.#unread.get(message) ?? {
-      claim: this.reserve(call.caller.address, message.length, true, evict)!,
+      claim: this.reserve(call.caller, message.length, true, evict)!,
       readers: new Set<CallId>(),
     };
     this.#unread.set(message, { claim, readers: readers.add(callId) });

@@ -8,12 +8,14 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code, needsLeader } from "../../rpc/rpc.ts";
 import type { Namespace } from "./namespace.ts";
-import { type Logger, logRequestFault, REQUEST_FAULT } from "../../platform/logger.ts";
+import { type Logger, logRequestFault } from "../../platform/logger.ts";
 import type { Claim } from "../../platform/sched/claims.ts";
 import { decodeTxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
+import type { Party } from "../../platform/sched/fair-share.ts";
+import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
 
 /** How long a call waits while no member is reachable. */
 const CONNECT_WAIT_MS = 30_000;
@@ -63,8 +65,8 @@ export function isReadOnlyTxn(request: Uint8Array): boolean {
 export interface Metadata {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
-  /** The `host:port` of the client; absent in a call of the proxy itself. */
-  readonly address?: string | undefined;
+  /** Absent in a call of the proxy itself. */
+  readonly caller?: Party | undefined;
 }
 
 /** Reads the metadata of a call. A token that cannot be valid becomes a short invalid one. */
@@ -74,7 +76,7 @@ export function metadataOf(sink: CallTable, callId: CallId): Metadata {
   return {
     token,
     needsLeader: needsLeader(sink, callId),
-    address: sink.find(callId)?.caller.address,
+    caller: sink.find(callId)?.caller,
   };
 }
 
@@ -162,7 +164,7 @@ export class Upstream {
     const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
-    if (metadata.address !== undefined) extraFields.push([FORWARDED_FOR, metadata.address]);
+    if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const message = request as Uint8Array;
     const start = { methodBlock, extraFields, message, isOpen, hasBackpressure: true };
@@ -172,7 +174,7 @@ export class Upstream {
   /** Logs an exception. Returns the error for the call that it has hit. */
   fault(error: unknown): WireError {
     logRequestFault(this.options.logger, error);
-    return { code: Code.internal, message: REQUEST_FAULT };
+    return WIRE_ERRORS.handlerFault;
   }
 
   /** Resets a call that has no answer yet, as soon as `RESETS` allows it. */
@@ -294,9 +296,9 @@ export class UpstreamCall implements CallHandler {
 
   #reserve(bytes: number, insists: boolean): boolean {
     const { responses } = this.#upstream.options;
-    const { address = "" } = this.#request.metadata;
+    const { caller = { user: null, address: "" } } = this.#request.metadata;
     this.#releaseMemory();
-    this.#claim = responses.reserve(address, bytes, insists, () => this.#abort(TOO_SLOW));
+    this.#claim = responses.reserve(caller, bytes, insists, () => this.#abort(TOO_SLOW));
     return this.#claim !== null;
   }
 

@@ -67,7 +67,9 @@ export class WatchStream implements Stream {
     const { requestUnion: union } = request;
     const filters = union?.case === "createRequest" ? union.value.filters.length : 0;
     const bytes = WATCHER_BYTES + KEY_COPIES * message.length + FILTER_BYTES * filters;
-    if (!this.context.memory.tryTake(bytes)) return this.outbox.abort(TOO_MANY_REQUESTS);
+    if (!this.context.memory.tryTakeFor(this.#callId, bytes)) {
+      return this.outbox.abort(TOO_MANY_REQUESTS);
+    }
     this.#chargedBytes += bytes;
     this.#requests.push({ bytes, request });
     this.#advance();
@@ -165,7 +167,7 @@ export class WatchStream implements Stream {
 
   #release(bytes: number): void {
     this.#chargedBytes -= bytes;
-    this.context.memory.release(bytes);
+    this.context.memory.releaseFor(this.#callId, bytes);
   }
 }
 

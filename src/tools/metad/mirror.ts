@@ -83,9 +83,11 @@ export class Mirror {
         }
       } catch (error) {
         if (signal.aborted) return;
-        if (!(error instanceof EtcdError)) throw error;
-        if (error.code === "Compacted") continue;
-        const refusal = `cannot follow ${prefix}: ${error.message}; check --user and its roles`;
+        if (error instanceof EtcdError && error.code === "Compacted") continue;
+        // The next read passes over a change that has hit a bug.
+        const remedy =
+          error instanceof EtcdError ? "check --user and its roles" : "report this bug";
+        const refusal = `cannot follow ${prefix}: ${(error as Error).message}; ${remedy}`;
         if (this.#refusals.get(prefix) !== refusal) logger.log("warn", refusal);
         this.#refusals.set(prefix, refusal);
         await pause(client.platform, REFUSED_PAUSE_MS, signal);

@@ -7,22 +7,21 @@ import type { Counter } from "../../platform/metrics.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
 import type { PagePolicy } from "../../edge/http/origin.ts";
-import { clientConnectionsMax } from "../../platform/node/platform.ts";
-import { maxDescriptors } from "../../platform/node/process-metrics.ts";
-import { type Claim, Claims, connectionOf } from "../../platform/sched/claims.ts";
+import { type Claim, Claims } from "../../platform/sched/claims.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { PageFilter } from "./page-filter.ts";
+import type { ClientConnection, ClientTable } from "../../platform/sched/client-table.ts";
 
 /** After one side has ended, the other has this long to read what is left and to end. */
 const LINGER_MS = 30_000;
 /** Beside weighted endpoints, those with weight 0 get this part of the connections (RFC 2782). */
 const UNWEIGHTED_SHARE = 0.01;
-/** The memory of an idle connection with its two sockets. */
-const PIPE_BYTES = 8192;
+/** Two sockets, and a reserve for connections that are about to replace others. */
+const DESCRIPTORS_PER_PIPE = 2.25;
 
 type World = Pick<
   ProcessPlatform,
-  "memory" | "clock" | "network" | "random" | "logger" | "metrics"
+  "clientConnectionsMax" | "memory" | "clock" | "network" | "random" | "logger" | "metrics"
 >;
 
 interface Endpoint extends Required<ServiceRecord> {
@@ -48,11 +47,16 @@ export class TcpProxy {
     retryDelayMs: number,
     pages: PagePolicy,
   ) {
-    const memory = world.memory.account("connections");
-    // The account must be full before the descriptors run out, of which a pipe has two.
-    const pipesMax = clientConnectionsMax(maxDescriptors() || Infinity) / 2;
-    const pipeBytes = Math.max(PIPE_BYTES, Math.ceil(memory.capBytes / pipesMax));
-    this.#parts = { clock: world.clock, claims: new Claims(memory, world.clock), pages, pipeBytes };
+    const { clock, memory, clientConnectionsMax = Infinity } = world;
+    const { clients } = memory;
+    const pipesMax = Math.floor(clientConnectionsMax / DESCRIPTORS_PER_PIPE);
+    clients.connectionsMax = Math.min(clients.connectionsMax, pipesMax);
+    this.#parts = {
+      clock,
+      clients,
+      pages,
+      claims: new Claims(memory.account("connections"), clock),
+    };
     this.#world = world;
     this.#retryDelayMs = retryDelayMs;
     const initial = { priority: 0, weight: 0, isActive: true, timer: 0 };
@@ -81,7 +85,8 @@ export class TcpProxy {
       if (this.#pipes.size === 0) this.#drained?.();
     });
     this.#pipes.add(pipe);
-    this.#connect(pipe, this.#endpoints);
+    if (this.#parts.clients.add(pipe, this.#world.clock)) this.#connect(pipe, this.#endpoints);
+    else pipe.close();
   }
 
   /** Dials all endpoints. Resolves with true as soon as one accepts. */
@@ -180,12 +185,15 @@ interface PipeParts {
   readonly clock: Clock;
   readonly claims: Claims;
   readonly pages: PagePolicy;
-  /** What a pipe is charged besides the bytes that it buffers. */
-  readonly pipeBytes: number;
+  readonly clients: ClientTable;
 }
 
 /** Copies bytes both ways. A side is read only as fast as the other side takes the bytes. */
-class Pipe {
+class Pipe implements ClientConnection {
+  readonly remoteAddress: string;
+  user = null;
+  lastInput: number;
+  inputs = 0;
   readonly #parts: PipeParts;
   readonly #claim: Claim;
   readonly #filter: PageFilter;
@@ -199,12 +207,15 @@ class Pipe {
 
   constructor(parts: PipeParts, client: ByteSocket, onClose: () => void) {
     this.#parts = parts;
-    this.#claim = parts.claims.open(connectionOf(client.remoteAddress), () => this.close());
+    this.remoteAddress = client.remoteAddress;
+    this.lastInput = ++parts.clients.inputs;
+    this.#claim = parts.claims.open({ user: null, address: client.remoteAddress }, () =>
+      this.close(),
+    );
     this.#filter = new PageFilter(client, parts.pages);
     this.#onClose = onClose;
     this.#attach(client);
     client.pause();
-    this.#charge();
   }
 
   /** Starts copying between the client and `endpoint`. */
@@ -221,7 +232,12 @@ class Pipe {
     this.#parts.clock.cancelTimer(this.#timer);
     for (const socket of this.#sockets) socket.destroy();
     this.#parts.claims.close(this.#claim);
+    this.#parts.clients.remove(this);
     onClose?.();
+  }
+
+  evict(): void {
+    this.close();
   }
 
   #attach(socket: ByteSocket): void {
@@ -229,6 +245,8 @@ class Pipe {
     socket.attach({
       onData: (chunk) => {
         if (side === 0 && !this.#filter.passes(chunk)) return this.close();
+        this.lastInput = ++this.#parts.clients.inputs;
+        if (side === 0) this.inputs++;
         this.#pass(side, copyOf(chunk));
         this.#charge();
       },
@@ -244,7 +262,7 @@ class Pipe {
   }
 
   #charge(): void {
-    let bytes = this.#parts.pipeBytes + this.#filter.bufferedBytes;
+    let bytes = this.#filter.bufferedBytes;
     for (const socket of this.#sockets) bytes += socket.queuedBytes();
     this.#parts.claims.take(this.#claim, bytes - this.#claim.bytes, true);
   }

@@ -58,7 +58,7 @@ export class Fixture {
   }
 
   /** Starts the member in `dir`. Call `fill` next. */
-  static async start(dir: string): Promise<Fixture> {
+  static async start(dir: string, flags: readonly string[] = []): Promise<Fixture> {
     const [port, metricsPort] = await freePorts(2);
     const member = await ServerProcess.start(path.join(dir, "data"), port!, [
       `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
@@ -66,6 +66,7 @@ export class Fixture {
       `--audit-log=${path.join(dir, "audit.log")}`,
       "--audit-log-max-size=10MiB",
       "--auth-token-ttl=86400",
+      ...flags,
     ]);
     return new Fixture(dir, member, await Wire.connect(member.endpoint));
   }

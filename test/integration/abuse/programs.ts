@@ -1,6 +1,11 @@
 // The programs that the abuse suite attacks. Their listeners are discovered, not listed.
+import assert from "node:assert/strict";
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
-import type { Fixture } from "./fixture.ts";
+import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
+import { until } from "../../compat/v2/servers.ts";
+import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient } from "./fixture.ts";
+import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
+import { startTool } from "./tools.ts";
 
 /** A program that runs beside the fixture's member, or that member itself. */
 export interface Running {
@@ -13,7 +18,51 @@ export interface Running {
 /** Starts each program with a memory limit of MEMORY_LIMIT_MIB, and with all of its listeners. */
 export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Running>>> = {
   member: async ({ member }) => ({ pid: member.pid }),
+  async "member-with-v2"(fixture) {
+    await fillV2(fixture);
+    return { pid: fixture.member.pid, probe: () => probeV2(fixture.member.port) };
+  },
+  ...Object.fromEntries(SUBCOMMANDS.map(({ name }) => [name, runTool.bind(null, name)])),
 };
+
+/** The legitimate clients of the subcommands that serve more than their metrics. */
+const PROBES: Readonly<Record<string, (port: number) => Promise<void>>> = {
+  gateway: serveNewClient,
+  "grpc-proxy": serveNewClient,
+  metad: probeMetad,
+  "v2-proxy": probeV2,
+};
+
+async function scrape(port: number): Promise<void> {
+  const response = await fetch(`http://127.0.0.1:${port}/metrics`, {
+    headers: { connection: "close" },
+  });
+  assert.equal(response.status, 200, await response.text());
+}
+
+async function runTool(name: string, fixture: Fixture): Promise<Running> {
+  if (name === "v2-proxy") await fillV2(fixture);
+  if (name === "metad") await fillMetad(fixture);
+  const cluster = { endpoint: fixture.member.endpoint, dir: fixture.dir };
+  const { program, port } = await startTool(name, cluster, [
+    `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
+  ]);
+  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port);
+  const stop = async (): Promise<void> => {
+    program.kill("SIGKILL");
+    await program.exited;
+    assert.doesNotMatch(program.stderr, /"level":"fatal"|failed to handle a request/);
+  };
+  // metad answers 503 until it has loaded its data.
+  if (name === "metad")
+    await until(() =>
+      probe().then(
+        () => true,
+        () => false,
+      ),
+    );
+  return { pid: program.child.pid!, probe, stop };
+}
 
 const TCP_LISTEN = "0A";
 

@@ -8,6 +8,7 @@ import { Attacker } from "./attacker.ts";
 import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";
 import { Fixture, MEMORY_LIMIT_MIB } from "./fixture.ts";
 import { listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
+import { HTTP_ATTACKS } from "./http-attacks.ts";
 
 /** CI sends this many attacks of each list to the member, and to one other program. */
 const CI_ATTACKS = 2;
@@ -35,7 +36,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   for (const name of option("--program")?.split(",") ?? [member!, ...sample(others, 1)]) {
     await withProgram(name, async (fixture, program) => {
       const auditBytes = fixture.anonymousAuditBytes();
-      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS]) {
+      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS]) {
         const all = await scenariosOf(name, attacks, fixture, program);
         const selected = all.filter((scenario) => only.test(scenario.name));
         for (const scenario of sample(selected, CI_ATTACKS)) {
@@ -59,7 +60,7 @@ function evenlySpaced<T>(all: T[], count: number, seed: number): T[] {
 
 function withProgram(name: string, use: (fixture: Fixture, program: Running) => Promise<void>) {
   return withTempDir(async (dir) => {
-    const fixture = await Fixture.start(dir);
+    const fixture = await Fixture.start(dir, name === "member-with-v2" ? ["--enable-v2"] : []);
     let program: Running | undefined;
     try {
       await fixture.fill();
@@ -67,8 +68,7 @@ function withProgram(name: string, use: (fixture: Fixture, program: Running) => 
       await use(fixture, program);
     } finally {
       if (fixture.member.ending !== null) console.log(fixture.member.log.slice(-4000));
-      await program?.stop?.();
-      await fixture.stop();
+      await Promise.all([program?.stop?.(), fixture.stop()]);
     }
   });
 }

@@ -15,6 +15,7 @@ import { DnsServer } from "../dns-server.ts";
 import { spawnServer } from "../program.ts";
 import { freePorts } from "../server-process.ts";
 import { startProxy, until } from "./start-proxy.ts";
+import { withResources } from "../../../src/platform/sched/resources.ts";
 
 /** A server that sends `name`, and then echoes. */
 async function backend(t: TestContext, name: string, port: number): Promise<net.Server> {
@@ -87,7 +88,10 @@ test("the lowest priority value that is up gets the connections, by weight", asy
     { host, port: a, priority: 1, weight: 3 },
     { host, port: b, priority: 1, weight: 1 },
   ];
-  const proxy = new TcpProxy(platform, endpoints, 60_000);
+  const proxy = new TcpProxy(withResources(platform), endpoints, 60_000, {
+    origins: [],
+    hosts: [],
+  });
   t.after(() => proxy.close());
   await new Promise<void>((resolve) => {
     platform.network.listen(

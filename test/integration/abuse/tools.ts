@@ -1,0 +1,48 @@
+// The programs beside the core, as the abuse suite and the tests of their defences start them.
+import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import path from "node:path";
+import { type Program, spawnServer } from "../program.ts";
+import { freePort } from "../server-process.ts";
+
+/** The flag of the main listener, the other arguments, and the last log line of the start. */
+const TOOLS: Readonly<Record<string, readonly [listen: string, args: string, ready: RegExp]>> = {
+  backup: ["metrics-addr", "--to=DIR/backup --user=root:pw", /serving metrics/],
+  confd: ["metrics-addr", "--backend=etcdv3 --confdir=DIR --user=root:pw", /serving metrics/],
+  gateway: ["listen-addr", "start --metrics-addr=ANY", /ready to proxy/],
+  "grpc-proxy": ["listen-addr", "start --metrics-addr=ANY", /started gRPC proxy/],
+  metad: [
+    "listen",
+    "--listen-manage=ANY --metrics-addr=ANY --prefix=/m --user=root:pw",
+    /serving metadata/,
+  ],
+  "v2-proxy": ["listen-addr", "--metrics-addr=ANY --user=root:pw", /serving the v2 API/],
+};
+
+/** A running subcommand. */
+export interface Tool {
+  readonly program: Program;
+  /** Of its main listener. */
+  readonly port: number;
+}
+
+/** Starts a subcommand with all of its listeners. */
+export async function startTool(
+  name: string,
+  cluster: { readonly endpoint: string; readonly dir: string },
+  flags: readonly string[] = [],
+  env: Readonly<Record<string, string>> = {},
+): Promise<Tool> {
+  assert.ok(name in TOOLS, `add the subcommand ${name} to TOOLS`);
+  const [listen, args, ready] = TOOLS[name]!;
+  const port = await freePort();
+  mkdirSync(path.join(cluster.dir, "conf.d"), { recursive: true });
+  const words = args
+    .replaceAll("ANY", "127.0.0.1:0")
+    .split(" ")
+    .map((word) => word.replace("DIR", cluster.dir));
+  const addresses = [`--${listen}=127.0.0.1:${port}`, `--endpoints=${cluster.endpoint}`];
+  const program = spawnServer([name, ...words, ...addresses, ...flags], env);
+  await program.saw(ready);
+  return { program, port };
+}
