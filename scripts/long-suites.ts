@@ -165,6 +165,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "the web console in Chromium against three members; --only REGEX, --screenshots DIR",
     inCi: false,
   },
+  rebinding: {
+    module: "test/integration/programs/rebinding-suite.ts",
+    what: "Chromium with a rebound host name against every listener of every program",
+    inCi: false,
+  },
   handover: {
     module: "test/compat/handover/suite.ts",
     what: "one data directory that etcd and Skein use in turn, stopped or killed",

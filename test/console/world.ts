@@ -35,7 +35,8 @@ export async function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
   }
 }
 
-function launchChromium(): Promise<Browser> {
+/** Starts Chromium, in which every name below `.example` leads to this machine. */
+export function launchChromium(): Promise<Browser> {
   const executablePath = (process.env["PATH"] ?? "")
     .split(path.delimiter)
     .flatMap((folder) =>

@@ -166,6 +166,8 @@ export class KeepAliveStream implements Stream {
       const renewal: Renewal = {
         reply: null,
         cancel: this.#renew(request, this.#metadata, (reply) => {
+          // A second answer is the fault that the first one has caused.
+          if (renewal.reply !== null) return outbox.finish(reply as WireError);
           renewal.reply = reply;
           this.#advance();
         }),

@@ -3,6 +3,8 @@
 import { stringify } from "yaml";
 import { PIECE_CHARACTERS, piecesOf, quoted } from "../common/pieces.ts";
 
+/** A call of the library has a high fixed cost, which this many entries share. */
+const YAML_BATCH_ENTRIES = 16;
 const NOT_PRINTABLE_IN_YAML = /[\u007f-\u009f\u2028\u2029\ufffe\uffff]/g;
 
 /** A response body. Maps keep their order, and can hold any name. */
@@ -63,7 +65,7 @@ function* json(document: Document, margin: string): Generator<string> {
   yield (separator && margin) + (Array.isArray(document) ? "]" : "}");
 }
 
-/** The library writes one entry at a time. A long text is quoted as in JSON, which YAML accepts. */
+/** The library writes a few entries at a time. A long text is quoted as in JSON, which YAML accepts. */
 function* yaml(document: Document, indent: string): Generator<string> {
   // `compat` quotes strings such as `no`, which older parsers read as booleans.
   const whole = (part: Document): string =>
@@ -74,18 +76,26 @@ function* yaml(document: Document, indent: string): Generator<string> {
     return yield "\n";
   }
   if (!hasEntries(document)) return yield whole(document);
+  const batch = new Map<string, Document>();
   for (const [name, each] of document) {
-    if (isLong(name)) {
+    const isShort = !isLong(name) && !isLong(each) && !hasEntries(each);
+    if (batch.size >= (isShort ? YAML_BATCH_ENTRIES : 1)) {
+      yield whole(batch);
+      batch.clear();
+    }
+    if (isShort) batch.set(name, each);
+    else if (isLong(name)) {
       yield `${indent}? `;
       yield* quoted(name, NOT_PRINTABLE_IN_YAML);
       yield `\n${indent}: `;
       yield* json(each, "");
       yield "\n";
-    } else if (isLong(each) || hasEntries(each)) {
+    } else {
       yield whole(new Map([[name, 0]])).replace(/ 0\n$/, "\n");
       yield* yaml(each, `${indent}  `);
-    } else yield whole(new Map([[name, each]]));
+    }
   }
+  if (batch.size > 0) yield whole(batch);
 }
 
 function isLong(document: Document): boolean {

@@ -83,7 +83,11 @@ function byPriority(a: Pattern, b: Pattern): number {
 
 /** The patterns that still apply below the child `name` of a node at `depth`. */
 function matching(patterns: readonly Pattern[], name: string, depth: number): readonly Pattern[] {
-  return patterns.filter(({ path }) => depth >= path.length || ["*", name].includes(path[depth]!));
+  // A pattern that has ended covers all below, so those of lower priority never decide.
+  const count = patterns.findIndex(({ path }) => depth >= path.length) + 1 || patterns.length;
+  return patterns
+    .slice(0, count)
+    .filter(({ path }) => depth >= path.length || ["*", name].includes(path[depth]!));
 }
 
 function visible(

@@ -53,15 +53,13 @@ export class Follower {
     const { client, signal, onError } = this.#options;
     while (!signal.aborted) {
       try {
-        await this.#watch(await this.#scan());
+        await this.#watch(await this.#scan()).catch((error: unknown) => this.#skipLarge(error));
       } catch (thrown) {
         const error = thrown as Error;
         if (error instanceof WatchCompactedError) this.#compactRevision = error.compactRevision;
         if (signal.aborted || hasCode(error, "Compacted")) continue;
-        // A revision that is too large to receive, or that hits a bug, would fail again. The history
-        // begins anew after it, and the next scan brings the expirer up to date.
-        const wouldRecur = !(error instanceof EtcdError) || TOO_LARGE.test(error.message);
-        if (wouldRecur) this.#next = Infinity;
+        // A revision that hits a bug would hit it again.
+        if (!(error instanceof EtcdError)) this.#next = Infinity;
         this.#error = error;
         this.#settled.resolve();
         onError(error);
@@ -69,6 +67,16 @@ export class Follower {
       }
     }
     this.#options.expirer.clear();
+  }
+
+  /**
+   * Passes over events that are too large to receive. The history begins anew after them, and the
+   * next scan brings the expirer up to date. @throws any other `error`.
+   */
+  #skipLarge(error: unknown): void {
+    if (!(error instanceof EtcdError && TOO_LARGE.test(error.message))) throw error;
+    this.#next = Infinity;
+    this.#options.onError(error);
   }
 
   /** Gives the expirer all nodes. Returns the revision of that state. */

@@ -104,13 +104,13 @@ export class MessageReader {
       this.#prefix[this.#prefixHave++] = bytes[at++] as number;
     }
     const length = readLength(this.#prefix, 1);
+    if (this.#body === null && handler.onPrefix?.(length) === false) {
+      this.reset();
+      return end;
+    }
     if (length > this.#maxBytes) {
       this.reset();
       handler.onTooLarge(length);
-      return end;
-    }
-    if (this.#body === null && handler.onPrefix?.(length) === false) {
-      this.reset();
       return end;
     }
     const take = Math.min(end - at, length - this.#bodyHave);

@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { parse } from "yaml";
+import { PIECE_CHARACTERS } from "../common/pieces.ts";
+import { type Document, render } from "./format.ts";
+
+test("a document in pieces is the same document, and a long text has short pieces", () => {
+  const long = `x${"😀".repeat(PIECE_CHARACTERS)}\x01\n`;
+  const short = ["", "no", "1", "a: b", "a\nb", " a\nb\n\n", "#", "\x01", "k".repeat(1100)];
+  const text = fc.constantFrom(long, ...short);
+  const mapOf = (value: fc.Arbitrary<Document>) =>
+    fc.array(fc.tuple(text, value), { maxLength: 4 }).map((entries) => new Map(entries));
+  const isSame = (document: Document): void => {
+    for (const format of ["application/json", "application/yaml"] as const) {
+      const pieces = [...render(document, format)];
+      assert.ok(pieces.every((each) => each.isWellFormed() && each.length < long.length));
+      assert.deepEqual(parse(pieces.join(""), { mapAsMap: true }), document);
+    }
+  };
+  fc.assert(fc.property(mapOf(fc.oneof(text, mapOf(text))), isSame), { numRuns: 60 });
+});

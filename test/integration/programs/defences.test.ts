@@ -1,0 +1,194 @@
+// What holds on every listener of every program.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import http2 from "node:http2";
+import net from "node:net";
+import { test } from "node:test";
+import { isClientStreaming, METHODS } from "../../../src/rpc/methods.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
+import { Wire } from "../../compat/differential/wire.ts";
+import { until } from "../../compat/v2/servers.ts";
+import { costlyRequest, field } from "../abuse/requests.ts";
+import type { Tool } from "../abuse/tools.ts";
+import { grpcMessage } from "../fairness/raw-peer.ts";
+import { withTempDir } from "../program.ts";
+import { type AllPrograms, ask, DATA_REQUESTS, withAllPrograms } from "./all-programs.ts";
+
+const COMMON = { "accept-language": "*", "accept-encoding": "gzip", connection: "keep-alive" };
+/** The second has replaced its user agent, which Firefox allows. */
+const BROWSERS = [{ "user-agent": "Mozilla/5.0" }, { ...COMMON, "user-agent": "curl/8" }];
+const OTHER_CLIENTS = [
+  {},
+  { ...COMMON, "user-agent": "node", "sec-fetch-mode": "cors" },
+  { "user-agent": "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4" },
+];
+const V2_FAULTS = [
+  ["tools/v2/store Store get", "GET /v2/keys"],
+  ["tools/v2/store Store write", "PUT /v2/keys/k"],
+  ["tools/v2/history History watch", "GET /v2/keys/k?wait=true&waitIndex=1"],
+  ["tools/v2/store Store observe", "GET /v2/keys/k?wait=true&waitIndex=1"],
+  ["tools/v2/logins Logins run", "GET /v2/members"],
+  ["tools/v2/stats Stats json", "GET /v2/stats/store"],
+] as const;
+const SCRAPE = "base/metrics/registry MetricsRegistry expose";
+/** A method that throws, and a request that reaches it; besides `/metrics` of every listener. */
+const HTTP_FAULTS: Readonly<Record<string, readonly (readonly [string, string])[]>> = {
+  member: [
+    ...V2_FAULTS,
+    ["edge/gateway/call GatewayCall onBody", "POST /v3/maintenance/status {}"],
+  ],
+  "v2-proxy": [...V2_FAULTS, ["tools/v2/v2-api V2Api problem", "GET /health"]],
+  metad: [
+    ["tools/metad/rules Access read", "GET /self"],
+    ["tools/metad/rules Access read", "GET /v1/data"],
+    ["tools/metad/metad Metad problem", "GET /health"],
+  ],
+  gateway: [["tools/tcp-proxy/tcp-proxy TcpProxy canConnect", "GET /health"]],
+  "grpc-proxy": [["tools/grpc-proxy/own-calls OwnCalls health", "GET /health"]],
+};
+
+let faults = 0;
+
+/** Runs `request` while the method `point` throws once. */
+async function withFault<T>(
+  { program }: Tool,
+  point: string,
+  request: () => Promise<T>,
+): Promise<T> {
+  const line = `${point} #${++faults}#`;
+  program.child.stdin!.write(`${line}\n`);
+  await program.saw(new RegExp(`armed ${line}`));
+  return request();
+}
+
+const isServed = ({ status }: { status: number }): boolean => status >= 200 && status < 300;
+
+async function refusesPages({ listeners }: AllPrograms): Promise<void> {
+  const unserved = new Set(DATA_REQUESTS);
+  for (const [name, port] of listeners) {
+    for (const line of DATA_REQUESTS) {
+      if (!isServed(await ask(port, line))) continue;
+      unserved.delete(line);
+      for (const headers of [...BROWSERS, ...OTHER_CLIENTS]) {
+        const answer = await ask(port, line, { headers: { ...headers, host: "evil.example" } });
+        const what = `${name}: ${line} ${JSON.stringify(headers)}`;
+        if (OTHER_CLIENTS.includes(headers)) assert.ok(isServed(answer), what);
+        // The gateway itself must refuse, by closing: its member may be on another machine.
+        else assert.equal(answer.status, name === "gateway" ? 0 : 403, what);
+      }
+    }
+  }
+  assert.deepEqual([...unserved], []);
+}
+
+async function containsHttpFaults({ listeners, tools }: AllPrograms): Promise<void> {
+  const untried = new Set(Object.values(HTTP_FAULTS).flat());
+  for (const [name, port] of listeners) {
+    // The member answers there.
+    if (port === tools["gateway"]!.port) continue;
+    const scrape = [SCRAPE, name === "grpc-proxy" ? "GET /proxy/metrics" : "GET /metrics"] as const;
+    for (const fault of [scrape, ...(HTTP_FAULTS[name] ?? [])]) {
+      const [point, line] = fault;
+      if (!isServed(await ask(port, line))) continue;
+      untried.delete(fault);
+      const { status } = await withFault(tools[name]!, point, () => ask(port, line));
+      assert.ok(status === 500 || status === 0, `${name}: ${line}: ${status}`);
+      await tools[name]!.program.saw(new RegExp(`injected ${point}`));
+      assert.ok(isServed(await ask(port, line)), `${name}: ${line}, afterwards`);
+    }
+  }
+  assert.deepEqual([...untried], []);
+}
+
+async function containsProxyFaults(proxy: Tool): Promise<void> {
+  const wire = await Wire.connect(`127.0.0.1:${proxy.port}`);
+  const check = async (point: string, { path, request, kind }: (typeof METHODS)[number]) => {
+    const call = () =>
+      wire.call(`/${path}`, costlyRequest(request), { firstOnly: kind !== "unary" });
+    const { code } = await withFault(proxy, `tools/grpc-proxy/${point}`, call);
+    assert.equal(code, Code.internal, `${point}: ${path}`);
+    return call;
+  };
+  try {
+    for (const method of METHODS) {
+      const isForwarded = !isClientStreaming(method) || method.path.startsWith("etcdserverpb.");
+      if (isForwarded) await check("upstream Upstream start", method);
+    }
+    for (const [point, name] of [
+      ["response-memory ResponseMemory reply", "Range"],
+      ["response-memory ResponseMemory reply", "MemberList"],
+      ["outbox Outbox push", "Snapshot"],
+      ["outbox Outbox push", "LeaseKeepAlive"],
+      ["outbox Outbox push", "Watch"],
+    ] as const) {
+      const again = await check(
+        point,
+        METHODS.find((each) => each.name === name)!,
+      );
+      assert.equal((await again()).code, Code.ok);
+    }
+  } finally {
+    wire.close();
+  }
+}
+
+/** Each client puts a key that has its own address as name, and tries to claim another address. */
+async function namesClients({ tools }: AllPrograms, auditLog: string): Promise<void> {
+  const forged = { "skein-forwarded-for": "10.0.0.1:1" };
+  for (const [at, name] of ["member", "v2-proxy", "member", "grpc-proxy"].entries()) {
+    const [{ port }, localAddress] = [tools[name]!, `127.0.0.${at + 2}`];
+    const key = `from-${localAddress}`;
+    if (at < 2) await ask(port, `PUT /v2/keys/${key}`, { localAddress, headers: forged });
+    else {
+      const createConnection = () => net.connect({ host: "127.0.0.1", port, localAddress });
+      const session = http2.connect("http://localhost", { createConnection });
+      const head = {
+        ":method": "POST",
+        ":path": "/etcdserverpb.KV/Put",
+        "content-type": "application/grpc",
+        ...forged,
+      };
+      await once(
+        session
+          .request(head)
+          .end(grpcMessage(field(1, Buffer.from(key))))
+          .resume(),
+        "end",
+      );
+      session.destroy();
+    }
+    const record = () =>
+      readFileSync(auditLog, "utf8")
+        .split("\n")
+        .slice(0, -1)
+        .find((line) => line.includes(key));
+    await until(async () => record() !== undefined);
+    assert.ok(record()!.includes(`"address":"${localAddress}:`), `${name}: ${record()}`);
+  }
+}
+
+test("all programs", { timeout: 300_000 }, (t) =>
+  withTempDir((dir) => {
+    const flags = {
+      member: ["--trusted-proxies=127.0.0.1", `--audit-log=${dir}/audit`],
+      gateway: ["--trusted-ca-file=ca.pem"],
+      "grpc-proxy": ["--tls-min-version=TLS1.3"],
+    };
+    return withAllPrograms(flags, async (all) => {
+      await t.test("a rebound page is refused, and no other client", () => refusesPages(all));
+      await t.test("an exception fails one HTTP request", () => containsHttpFaults(all));
+      await t.test("an exception fails one call of the gRPC proxy", () =>
+        containsProxyFaults(all.tools["grpc-proxy"]!),
+      );
+      await t.test("v2 and proxied clients have their own address", () =>
+        namesClients(all, `${dir}/audit`),
+      );
+      await t.test("a TLS flag without effect is a warning", () => {
+        for (const name of ["gateway", "grpc-proxy"]) {
+          assert.match(all.tools[name]!.program.stderr, /a TLS flag has no effect/);
+        }
+      });
+    });
+  }),
+);
