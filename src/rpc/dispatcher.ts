@@ -1,6 +1,6 @@
 /** Connects the front ends of a process to the service of its current replica. */
 import { assert } from "../base/assert.ts";
-import { copyOf } from "../base/span.ts";
+import { type ByteSpan, copyOf } from "../base/span.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { Logger } from "../platform/logger.ts";
 import type { Party } from "../platform/sched/fair-share.ts";
@@ -47,14 +47,14 @@ export class Dispatcher {
   readonly slowCalls: SlowCall[] = [];
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
-  readonly #refusalSources: (() => readonly Refusal[])[] = [];
   readonly #logger: Logger | undefined;
+  readonly #refusalSources: (() => readonly Refusal[])[] = [];
   #service: RpcService | null = null;
   #isClosed = false;
 
   constructor({ clock, memory, logger, methods = METHODS }: DispatcherOptions) {
     this.methods = methods;
-    this.calls = new CallTable(clock);
+    this.calls = new CallTable(clock, (callId, error) => this.fault(callId, error));
     this.#logger = logger;
     memory.reclaimWith(new CallShares(clock, this.calls));
     this.#memory = memory.account("waitingCalls");
@@ -69,20 +69,6 @@ export class Dispatcher {
   /** The attached service, if any. */
   get service(): RpcService | null {
     return this.#service;
-  }
-
-  /**
-   * Why this member refuses reads or writes now, in the order in which a call meets the reasons.
-   * Every health signal reads this list. It allocates, so do not call it for each request.
-   */
-  refusals(): readonly Refusal[] {
-    const ofService = this.#service === null ? [STARTING] : (this.#service.refusals?.() ?? []);
-    return [...this.#refusalSources.flatMap((source) => source()), ...ofService];
-  }
-
-  /** Registers the reasons of a component that refuses calls before they reach the service. */
-  addRefusals(source: () => readonly Refusal[]): void {
-    this.#refusalSources.push(source);
   }
 
   /** The client to which a request with this token counts before it is authenticated. */
@@ -117,6 +103,20 @@ export class Dispatcher {
       if (this.calls.find(callId) !== null) throw next;
       this.fault(callId, next);
     }
+  }
+
+  /**
+   * Why this member refuses reads or writes now, in the order in which a call meets the reasons.
+   * Every health signal reads this list. It allocates, so do not call it for each request.
+   */
+  refusals(): readonly Refusal[] {
+    const ofService = this.#service === null ? [STARTING] : (this.#service.refusals?.() ?? []);
+    return [...this.#refusalSources.flatMap((source) => source()), ...ofService];
+  }
+
+  /** Registers the reasons of a component that refuses calls before they reach the service. */
+  addRefusals(source: () => readonly Refusal[]): void {
+    this.#refusalSources.push(source);
   }
 
   /** Registers an interceptor. It outlives services. */
@@ -177,6 +177,11 @@ export class Dispatcher {
     } catch (error) {
       this.#caught(callId, error);
     }
+  }
+
+  /** For a handler that keeps nothing of a unary call: dispatches it again after `wait`. */
+  repeat(call: Call, { bytes, start, end }: ByteSpan, wait: Wait): void {
+    this.#delay(call, copyOf(bytes, start, end), wait);
   }
 
   /** Dispatches a client-streaming or bidirectional call. */
@@ -257,7 +262,7 @@ export class Dispatcher {
       calls.select(
         (call) =>
           call.handler !== null &&
-          call.handler !== this.#waiting &&
+          (call.handler !== this.#waiting || isInProcess) &&
           (call.frontEnd!.isInProcess ?? false) === isInProcess,
       );
     // In-process calls end last. Otherwise their errors would become those of the clients' calls.
@@ -285,9 +290,11 @@ export class Dispatcher {
   ): WireError | Wait | null {
     const { interceptors } = this.calls;
     let refusal = service.admit?.(call, bytes, start, end) ?? null;
+    if (call.isAdmitted) return refusal;
     for (let i = 0; refusal === null && i < interceptors.length; i++) {
       refusal = interceptors[i]!.admit?.(call, bytes, start, end) ?? null;
     }
+    call.isAdmitted = refusal === null;
     return refusal;
   }
 

@@ -2,6 +2,7 @@ import { AssertionError } from "../base/assert.ts";
 import { DiskError } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
 import { WalError } from "../storage/wal/types.ts";
+import { WriteGate } from "./auth/write-gate.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
@@ -96,6 +97,7 @@ export interface ServiceOptions {
   readonly clusterId: bigint;
   readonly memberId: bigint;
   readonly maxTxnOps: number;
+  readonly maxTxnRepeatedKeys: number;
   readonly maxRequestBytes: number;
   readonly electionTimeoutMs: number;
   readonly quota: Quota;
@@ -165,6 +167,7 @@ export interface ServiceExtension extends ApplyExtension {
 interface Context extends ServiceOptions {
   readonly sink: ReplySink;
   readonly access: AccessControl;
+  readonly gate: WriteGate;
   readonly header: HeaderWriter;
   readonly reads: PendingReads;
   /** For keys and leases. In a federation these also wait for the primary cluster. */
@@ -290,7 +293,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { data, sink, access, federation } = this.#context;
+    const { data, sink, access, gate, federation } = this.#context;
     const unseeded = federation?.active?.admit(call) ?? null;
     if (unseeded !== null) return unseeded;
     if (this.cluster.isRestricted) {
@@ -301,15 +304,11 @@ export class Service implements RpcService {
     }
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return access.admit(call, bytes, start, end);
+    return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
   }
 
-  refusals(): readonly Refusal[] {
-    return [
-      ...(this.#context.federation?.active?.refusals() ?? NO_REFUSALS),
-      ...(this.extension?.monitor.refusals() ?? NO_REFUSALS),
-      ...this.noSpace.refusals(),
-    ];
+  get isAuthEnabled(): boolean {
+    return this.#context.access.isEnabled;
   }
 
   userOf(token: string | undefined, tlsIdentity: string | null): string | null {
@@ -319,6 +318,14 @@ export class Service implements RpcService {
   /** Handlers call into Raft and storage, whose state is in doubt after these errors. */
   isFatal(error: unknown): boolean {
     return [AssertionError, DiskError, BoltError, WalError].some((kind) => error instanceof kind);
+  }
+
+  refusals(): readonly Refusal[] {
+    return [
+      ...(this.#context.federation?.active?.refusals() ?? NO_REFUSALS),
+      ...(this.extension?.monitor.refusals() ?? NO_REFUSALS),
+      ...this.noSpace.refusals(),
+    ];
   }
 
   /** The applied state has everything that this cluster committed before a ReadIndex round. */
@@ -434,9 +441,12 @@ export class Service implements RpcService {
 function newContext(options: ServiceOptions, service: RpcService): Context {
   const { clock, consensus, dispatcher, clusterId, memberId } = options;
   const { sink } = dispatcher;
-  const reads = new PendingReads(consensus, clock);
+  const reads = new PendingReads(consensus, clock, dispatcher.calls.fault);
   const federated = federatedConsensus(consensus, options.federation);
-  const data = { consensus: federated, reads: new PendingReads(federated, clock) };
+  const data = {
+    consensus: federated,
+    reads: new PendingReads(federated, clock, dispatcher.calls.fault),
+  };
   const access = new AccessControl({ ...options, reads });
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);
@@ -454,6 +464,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   return {
     ...options,
     access,
+    gate: new WriteGate({ ...options, ...data, access }),
     sink,
     reads,
     data,

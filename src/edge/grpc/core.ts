@@ -124,16 +124,6 @@ export class ServerCore {
     return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
   }
 
-  /** Reports the state in which even the first call of a new connection is refused. */
-  #refusals(): readonly Refusal[] {
-    const isFull = this.liveCalls >= this.limits.maxCalls;
-    if (!isFull && !this.overMemory({ memoryUsedBytes: 0 })) return NO_REFUSALS;
-    const message = isFull
-      ? "this member has too many open calls; close idle streams, or use another member"
-      : "open calls hold all of this member's memory; close idle streams, or raise --memory-limit";
-    return [{ name: "OVERLOADED", message, refusesReads: true, refusesSerializableReads: true }];
-  }
-
   /** After `overMemory`: true if `party` gets `bytes` all the same, from a much heavier client. */
   reclaim(connection: CallConnection, party: Party, bytes: number, lane: Lane = "normal"): boolean {
     const excess = (usedBytes: number, capBytes: number): number =>
@@ -143,6 +133,17 @@ export class ServerCore {
     const reserve = connection.memoryUsedBytes > MODEST_CONNECTION_BYTES ? 1 : RESERVE_FACTOR;
     const { usedBytes, capBytes } = this.memory;
     return this.#share.reclaim(party, bytes, excess(usedBytes, capBytes * reserve));
+  }
+
+  /** Reports the state in which even the first call of a new connection is refused. */
+  #refusals(): readonly Refusal[] {
+    const isFull = this.liveCalls >= this.limits.maxCalls;
+    const hasMemory = !this.overMemory({ memoryUsedBytes: 0 }) || this.#share.canReclaim();
+    if (!isFull && hasMemory) return NO_REFUSALS;
+    const message = isFull
+      ? "this member has too many open calls; close idle streams, or use another member"
+      : "open calls hold all of this member's memory; close idle streams, or raise --memory-limit";
+    return [{ name: "OVERLOADED", message, refusesReads: true, refusesSerializableReads: true }];
   }
 
   /** True if the connection or the whole account is above half its limit. */
