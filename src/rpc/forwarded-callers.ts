@@ -1,7 +1,8 @@
-import { canonicalIp, hostName } from "../base/address.ts";
+import { hostName } from "../base/address.ts";
 import { FORWARDED_FOR } from "../wire/grpc/metadata.ts";
 import type { Interceptor } from "./call.ts";
 import type { ReplySink } from "./rpc.ts";
+import { canonicalIp } from "../base/ip.ts";
 
 /** An IPv6 address with a zone and a port is shorter. */
 const ADDRESS_CHARACTERS_MAX = 80;

@@ -31,6 +31,7 @@ test("by default, only local pages reach a local member without authentication",
   }
   assert.equal(verdict(`${EVIL}:2379`, { host: "evil.example:2379" }), "refused", "DNS rebinding");
   assert.equal(verdict(EVIL, { remoteAddress: "172.17.0.1:50000" }), "refused", "a container");
+  assert.equal(verdict(EVIL, { ...REMOTE, host: "a.localhost:23790" }), "refused", "a gateway");
 });
 
 test("otherwise any page may call, as in etcd, but without cookies", () => {

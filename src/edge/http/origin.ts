@@ -19,6 +19,9 @@ export interface PagePolicy {
 /** Health, version and metrics. They hold no data, so every page may request them. */
 const EXEMPT_TARGET = /^(\/proxy)?\/(health|version|metrics|(livez|readyz)(\/\w+)?)(\?|$)/;
 
+/** Further names by which a browser reaches its own machine, where a gateway may forward. */
+const LOCAL_ALIAS = /(^|\.)localhost\.?$|^0\.0\.0\.0$|^::$/;
+
 /** The check against web pages, for every path of every HTTP listener for clients. */
 export function judgePage(
   request: HttpRequest,
@@ -81,7 +84,8 @@ export function judgeOrigin(
   const isOwn = origin === `http://${host}`;
   if (allowed.includes("*")) return isOwn ? "trusted" : "anonymous";
   // Listening on loopback is such a member's only protection, and a browser would bypass it.
-  const isLocal = isLocalClient(request) || isLoopbackHost(host);
+  const isLocal =
+    isLocalClient(request) || isLoopbackHost(host) || LOCAL_ALIAS.test(hostName(host));
   const isLocalPage = isLoopbackHost(origin.replace(/^https?:\/\//, ""));
   if (isLocal && !isLocalPage && !isAuthEnabled()) return "refused";
   if (isOwn) return "trusted";

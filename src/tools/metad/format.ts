@@ -65,7 +65,7 @@ function* json(document: Document, margin: string): Generator<string> {
   yield (separator && margin) + (Array.isArray(document) ? "]" : "}");
 }
 
-/** The library writes a few entries at a time. A long text is quoted as in JSON, which YAML accepts. */
+/** The library writes a few entries at a time. A long text is quoted as in JSON. */
 function* yaml(document: Document, indent: string): Generator<string> {
   // `compat` quotes strings such as `no`, which older parsers read as booleans.
   const whole = (part: Document): string =>

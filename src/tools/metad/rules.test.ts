@@ -14,7 +14,7 @@ function readable(...rules: string[]): string[] {
     rules.map((rule) => ({ path: rule.slice(1), mode: rule[0] === "+" ? 1 : 0 })),
   );
   const keys = KEYS.filter((key) => access.read(tree, parsePath(key)) !== undefined);
-  const listing = render(access.read(tree, []) ?? "", "text/plain");
+  const listing = [...render(access.read(tree, []) ?? "", "text/plain")].join("");
   assert.equal(listing, keys.map((key) => `${key}\t\n`).join(""));
   return keys;
 }

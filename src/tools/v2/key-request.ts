@@ -65,7 +65,10 @@ function* unescapeInPlace(bytes: Buffer, plus: number): Sliced<string> {
       at += byte === PERCENT ? 3 : 1;
     }
   };
-  while (at + SLICE_BYTES < bytes.length) yield void decodeUpTo(at + SLICE_BYTES);
+  while (at + SLICE_BYTES < bytes.length) {
+    decodeUpTo(at + SLICE_BYTES);
+    yield;
+  }
   decodeUpTo(bytes.length);
   return bytes.toString("latin1", 0, length);
 }

@@ -51,7 +51,7 @@ test("a member with the v2 API and little memory", { timeout: 300_000 }, (t) =>
     await t.test("lists large values, and passes over a removal that is too large", async () => {
       const value = "\x01é".repeat(100_000);
       for (let at = 0; at < 30; at++) {
-        const line = `PUT /large/${at < 8 ? "few" : "more"}/${at}?noValueOnSuccess=1 value=${value}`;
+        const line = `PUT /large/${at < 8 ? "few" : "more"}/${at} value=${value}`;
         assert.equal((await send(url, line)).status, 201);
       }
       const { node } = await send(url, "GET /large/few");

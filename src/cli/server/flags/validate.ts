@@ -8,7 +8,7 @@ import { parseRetention } from "./retention.ts";
 import { checkRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
-import { canonicalIp } from "../../../base/address.ts";
+import { canonicalIp } from "../../../base/ip.ts";
 
 /** The flags that name URLs to listen on. */
 const LISTEN_FLAGS = [
