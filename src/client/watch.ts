@@ -24,6 +24,8 @@ const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted
 /** WatchCreateRequest.FilterType. */
 const FILTERS = { put: 0, delete: 1 } as const;
 const TYPE_DELETE = 1;
+/** The memory of a decoded event, without its keys and values. */
+const EVENT_BYTES = 512;
 /** The watch id in a response to a progress request, which is for all watches of the call. */
 const ALL_WATCHES = -1n;
 /** Some cancel reasons contain a gRPC status, in this form. */
@@ -51,6 +53,8 @@ export interface WatchOptions extends KeySelector {
   readonly progressIntervalMs?: number;
   /** Yield an empty batch as soon as the server has created the watch. */
   readonly createdNotify?: boolean;
+  /** Ends the watch with `ResourceExhausted` if one batch needs more memory, in bytes. */
+  readonly maxBatchBytes?: number;
   /** Ends the watch with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
 }
@@ -149,6 +153,7 @@ export class Watches {
             this.#rpc.stream(METHODS.watch, request, call),
             progress,
             progressNotify,
+            options.maxBatchBytes,
           )) {
             for (const { kv, prevKv: before } of batch.events) {
               space.strip([kv]);
@@ -273,8 +278,10 @@ async function* batches(
   call: StreamCall,
   progress: WatchProgress,
   allReports: boolean,
+  maxBytes = Infinity,
 ): AsyncGenerator<WatchBatch, void, undefined> {
   let events: WatchEvent[] = [];
+  let batchBytes = 0;
   for await (const bytes of call) {
     const response = decodeWatchResponse(bytes, 0, bytes.length);
     if (response.canceled) throw canceledError(response);
@@ -285,6 +292,13 @@ async function* batches(
       progress.isAnnounced = true;
       continue;
     }
+    batchBytes += bytes.length + EVENT_BYTES * response.events.length;
+    if (batchBytes > maxBytes) {
+      throw new EtcdError(
+        GrpcCode.resourceExhausted,
+        `a batch is larger than max (${maxBytes} bytes)`,
+      );
+    }
     for (const event of response.events) events.push(watchEvent(event));
     if (response.fragment) continue;
     const reached = events.at(-1)?.kv.modRevision ?? header.revision;
@@ -292,6 +306,7 @@ async function* batches(
     const isRequested = response.watchId === ALL_WATCHES;
     progress.reached(reached, isRequested);
     events = [];
+    batchBytes = 0;
     if (batch.events.length > 0 || isRequested || allReports) yield batch;
   }
 }

@@ -36,7 +36,7 @@ export async function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
 }
 
 /** Starts Chromium, in which every name below `.example` leads to this machine. */
-export function launchChromium(): Promise<Browser> {
+export function launchChromium(...flags: string[]): Promise<Browser> {
   const executablePath = (process.env["PATH"] ?? "")
     .split(path.delimiter)
     .flatMap((folder) =>
@@ -51,6 +51,7 @@ export function launchChromium(): Promise<Browser> {
     chromiumSandbox: process.getuid?.() !== 0,
     args: [
       "--disable-background-networking",
+      ...flags,
       "--disable-gpu",
       "--no-proxy-server",
       "--host-resolver-rules=MAP *.example 127.0.0.1",

@@ -5,7 +5,7 @@ import { localClient } from "../../member/local-client.ts";
 import { type Member, startMember } from "../../member/member.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { serviceLimits, V2Api } from "../../tools/v2/v2-api.ts";
+import { V2Api } from "../../tools/v2/v2-api.ts";
 import { type Exchange, type ExchangeHandler, Exchanges } from "../../edge/http/exchange.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 
@@ -32,7 +32,7 @@ export async function startMemberWithV2(config: MemberConfig, platform: Platform
   const callers = localClient(member, { maxSendBytes: config.maxRequestBytes + OVERHEAD_BYTES });
   // Like lease expiry, the expiry of v2 nodes runs as root. No caller's request uses this client.
   const { memory } = member;
-  const service = localClient({ connect: () => member.connect("root") }, serviceLimits(memory));
+  const service = localClient({ connect: () => member.connect("root") });
   api = new V2Api({ callers, service, clock, logger, metrics, memory });
   for (const exchange of held) exchange.wake();
   const close = member.close.bind(member);

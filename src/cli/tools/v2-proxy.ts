@@ -3,7 +3,7 @@
 import { type Client, EtcdError } from "../../client/index.ts";
 import { errorReply, jsonReply } from "../../wire/http1/reply.ts";
 import type { HttpReply } from "../../platform/http.ts";
-import { serviceLimits, V2Api } from "../../tools/v2/v2-api.ts";
+import { V2Api } from "../../tools/v2/v2-api.ts";
 import { flag, type ToolCommand } from "./command.ts";
 import { CLIENT_FLAGS, clientOptions, connect } from "./connect.ts";
 import {
@@ -41,8 +41,7 @@ export const COMMAND: ToolCommand = {
     runTool(flags, async (context) => {
       const { clock, logger, metrics, memory } = context.platform;
       const { auth, ...connection } = clientOptions(flags);
-      const limited = { ...connection, ...serviceLimits(memory) };
-      const service = connect(context, auth === undefined ? limited : { ...limited, auth });
+      const service = connect(context, auth === undefined ? connection : { ...connection, auth });
       const api = new V2Api({
         clock,
         logger,

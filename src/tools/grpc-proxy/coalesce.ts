@@ -1,6 +1,6 @@
 import { bytesToKeyText } from "../../base/text.ts";
-import type { Clock, TimerHandle } from "../../platform/clock.ts";
-import type { Reply, Responder } from "./upstream.ts";
+import type { TimerHandle } from "../../platform/clock.ts";
+import type { Reply, Responder, Upstream } from "./upstream.ts";
 import { Code } from "../../rpc/rpc.ts";
 
 /** Waiting callers do not depend on a slow or dead member for longer than this. */
@@ -23,7 +23,8 @@ interface Round {
  * Invariant: a caller shares only a call that has its own token and that starts after its request.
  * So it gets a reply that it could have got alone.
  */
-export function coalesce(clock: Clock, respond: Responder, onShared: () => void): Responder {
+export function coalesce(upstream: Upstream, respond: Responder, onShared: () => void): Responder {
+  const { clock } = upstream.options;
   const latest = new Map<string, Round>();
   return (request, metadata, done) => {
     // A token has no line break, and the length tells an empty token from none.
@@ -42,10 +43,17 @@ export function coalesce(clock: Clock, respond: Responder, onShared: () => void)
     const start = (): void => {
       if (round.cancel !== null || round.waiters.size === 0) return;
       clock.cancelTimer(round.timer);
-      round.cancel = respond(request, metadata, (reply) => {
+      const answer = (reply: Reply): void => {
         end();
         for (const waiter of round.waiters) waiter(reply);
-      });
+      };
+      try {
+        round.cancel = respond(request, metadata, answer);
+      } catch (error) {
+        // Otherwise later callers would join a round that never ends.
+        round.cancel = () => {};
+        clock.defer(() => answer(upstream.fault(error)));
+      }
     };
     let cancelOwn: (() => void) | undefined;
     const waiter = (reply: Reply): void => {

@@ -105,7 +105,7 @@ export class GrpcProxy implements RpcService {
   }
 
   #handlerOf(method: RpcMethod): Handler | null {
-    const { clock, memory, metrics } = this.#platform;
+    const { memory, metrics } = this.#platform;
     const outboxes = this.#outboxes;
     const path = method.path as MethodPath;
     if (method.kind === "unary") {
@@ -131,7 +131,7 @@ export class GrpcProxy implements RpcService {
       name: "skein_grpc_proxy_renewals_coalesced_total",
       help: "Lease renewals that shared the call of another renewal.",
     });
-    const renew = coalesce(clock, this.#upstream.responder(path), () => merged.add(1));
+    const renew = coalesce(this.#upstream, this.#upstream.responder(path), () => merged.add(1));
     const account = memory.account("keepAlives");
     return streamHandler((callId) => new KeepAliveStream(outboxes, callId, renew, account));
   }

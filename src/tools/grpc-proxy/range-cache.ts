@@ -64,7 +64,7 @@ export class RangeCache {
     const { hub, metrics } = options;
     this.#forward = hub.upstream.responder("etcdserverpb.KV/Range");
     this.#txn = hub.upstream.responder("etcdserverpb.KV/Txn");
-    this.#read = coalesce(hub.clock, this.#lookUp, () => this.#hits.add(1));
+    this.#read = coalesce(hub.upstream, this.#lookUp, () => this.#hits.add(1));
     const named = (name: string, help: string) => ({ name: `etcd_grpc_proxy_${name}`, help });
     this.#hits = metrics.counter(named("cache_hits_total", "Ranges that no member had to read."));
     this.#misses = metrics.counter(named("cache_misses_total", "Cacheable ranges sent on."));

@@ -17,7 +17,7 @@ const REPLAY_REVISIONS = 10_000;
 const RETRY_MS = 250;
 /** Time limit of one page of the scan. */
 const PAGE_TIMEOUT_MS = 10_000;
-const TOO_LARGE = /received message larger than max/;
+const TOO_LARGE = /larger than max/;
 const NO_PATHS: ReadonlySet<string> = new Set();
 
 export interface FollowerOptions {
@@ -25,6 +25,8 @@ export interface FollowerOptions {
   readonly client: Client;
   readonly history: History;
   readonly expirer: Expirer;
+  /** One removal can cause a batch of events that is as large as the whole tree. */
+  readonly maxBatchBytes: number;
   readonly signal: AbortSignal;
   readonly onError: (error: Error) => void;
 }
@@ -91,7 +93,7 @@ export class Follower {
   }
 
   async #watch(scanned: number): Promise<void> {
-    const { client, history, signal } = this.#options;
+    const { client, history, signal, maxBatchBytes } = this.#options;
     // The events of the compacted revision itself have no previous values.
     const wanted = this.#next || scanned - REPLAY_REVISIONS;
     const startRevision = Math.min(Math.max(wanted, this.#compactRevision + 1), scanned + 1);
@@ -99,7 +101,7 @@ export class Follower {
     this.#next = startRevision;
     const options = { prefix: true, prevKv: true, createdNotify: true, startRevision, signal };
     await this.#checkAvailable(startRevision);
-    for await (const batch of client.watch(RESERVED_PREFIX, options)) {
+    for await (const batch of client.watch(RESERVED_PREFIX, { ...options, maxBatchBytes })) {
       this.#error = null;
       this.#settled.resolve();
       for (const [index, events] of Map.groupBy(batch.events, ({ kv }) => kv.modRevision)) {

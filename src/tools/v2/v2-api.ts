@@ -45,7 +45,7 @@ const AUTH_REMEDY = "v2 callers log in as v3 users; manage them with skeinctl us
 export interface V2ApiOptions {
   /** Makes the calls of v2 callers, with their tokens. Must not log in by itself. */
   readonly callers: Client;
-  /** Follows the tree and deletes expired nodes. Has `serviceLimits`, and the rights for that. */
+  /** Follows the tree and deletes expired nodes. May read and write the reserved prefix. */
   readonly service: Client;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -56,11 +56,6 @@ export interface V2ApiOptions {
    * it. If empty, the URL of each request.
    */
   readonly proxyUrls?: readonly string[];
-}
-
-/** Options of the `service` client. One removal can cause an event as large as the whole tree. */
-export function serviceLimits(memory: MemoryBudget): { readonly maxReceiveBytes: number } {
-  return { maxReceiveBytes: memory.capBytes("v2") / 2 };
 }
 
 /** Serves `/v2`. Any number of instances may serve the same cluster. */
@@ -91,7 +86,8 @@ export class V2Api {
     const onExpired = (): void => void this.#stats.expireCount++;
     const expirer = new Expirer({ client, clock, onExpired, onError });
     const { signal } = this.#stopping;
-    this.#follower = new Follower({ client, history, expirer, signal, onError });
+    const maxBatchBytes = memory.capBytes("v2") / 2;
+    this.#follower = new Follower({ client, history, expirer, maxBatchBytes, signal, onError });
     this.#refreshStatus();
   }
 

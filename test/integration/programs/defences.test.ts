@@ -118,9 +118,9 @@ async function containsProxyFaults(proxy: Tool): Promise<void> {
     for (const [point, name] of [
       ["response-memory ResponseMemory reply", "Range"],
       ["response-memory ResponseMemory reply", "MemberList"],
-      ["outbox Outbox push", "Snapshot"],
       ["outbox Outbox push", "LeaseKeepAlive"],
       ["outbox Outbox push", "Watch"],
+      ["outbox Outbox push", "Snapshot"],
     ] as const) {
       const again = await check(
         point,

@@ -11,7 +11,8 @@ export function run(): Promise<LongResult> {
   return withAllPrograms(
     { metad: ["--host-whitelist=good.example"] },
     async ({ listeners, tools, client }) => {
-      await using browser = await launchChromium();
+      // Older and other browsers lack this protection.
+      await using browser = await launchChromium("--disable-features=LocalNetworkAccessChecks");
       const page = await browser.newPage();
       /** The requests that succeed for a page from `origin`. */
       const served = async (origin: string): Promise<string[]> => {
