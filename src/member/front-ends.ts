@@ -2,7 +2,6 @@ import { ClientPort } from "../edge/client-port.ts";
 import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
-import type { HealthSource } from "../edge/http/health-source.ts";
 import { consoleMount } from "../edge/http/console.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
@@ -26,6 +25,8 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
+import { StartGate } from "../edge/http/start-gate.ts";
+import { NO_CALL } from "../rpc/rpc.ts";
 
 const REPAIRING: Refusal = {
   name: "REPAIRING",
@@ -48,6 +49,7 @@ export class FrontEnds {
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
   #refusesGrpc = false;
+  readonly #startGate = new StartGate();
   readonly #mounts: HttpMount[];
   #gateway: gatewayModule.Gateway | undefined;
   #profiler: Profiler | undefined;
@@ -67,9 +69,10 @@ export class FrontEnds {
       handle: (path, request, response, cors) =>
         (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
     };
-    const handlers = httpHandlers(config, platform, host, healthSource(host, dispatcher), {
+    const handlers = httpHandlers(config, platform, host, dispatcher, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
+      startGate: this.#startGate,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
     });
     const isSplit = config.listenClientHttpUrls.length > 0;
@@ -115,6 +118,11 @@ export class FrontEnds {
     const { clock, scheduler, memory } = this.#platform;
     const { dispatcher, counters, limits } = this.#grpc.core;
     return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });
+  }
+
+  /** Answers the HTTP requests that have waited for the member to be ready. */
+  serve(): void {
+    this.#startGate.open();
   }
 
   /** While `isRefused`, closes new HTTP/2 connections to the client port. */
@@ -193,12 +201,14 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  source: HealthSource,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
+  dispatcher: Dispatcher,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars" | "startGate">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
+  const source = healthSource(host, dispatcher);
   const options = {
     source,
+    onFault: (error: unknown) => dispatcher.fault(NO_CALL, error),
     metrics,
     health: new Health(source, metrics),
     versions: () => host.versions(),

@@ -10,7 +10,7 @@ import { flag, type ToolCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { clientOptions, connect } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
-import { LOG_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
+import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-tool.ts";
 
 /** Shorter intervals would keep the process, the target or a member busy all the time. */
 const INTERVAL_MIN_MS = 10;
@@ -32,7 +32,7 @@ export const COMMAND: ToolCommand = {
     ...BACKUP_KEY_FLAGS,
     ...CLIENT_FLAGS,
     METRICS_FLAG,
-    ...LOG_FLAGS,
+    ...PROCESS_FLAGS,
   ],
   required: ["to"],
   argCount: 0,

@@ -30,7 +30,7 @@ const ACCOUNTS = {
   http: { max: 128, min: 16 },
   /** JSON request bodies, and stream messages that are being converted. */
   gateway: { max: 192, min: 16 },
-  /** Requests of the v2 API: bodies, listings and events that are not sent yet. */
+  /** Requests of the v2 API and of tools: bodies, listings and events that are not sent yet. */
   v2: { max: 256, min: 16 },
   /** Streams without a login while authentication is enabled, such as health watches: 16,384. */
   anonymousStreams: { max: 16, min: 4 },

@@ -1,6 +1,7 @@
 import { bytesToKeyText } from "../../base/text.ts";
-import type { Clock, TimerHandle } from "../../platform/clock.ts";
-import type { Reply, Responder } from "./upstream.ts";
+import type { TimerHandle } from "../../platform/clock.ts";
+import type { Reply, Responder, Upstream } from "./upstream.ts";
+import { Code } from "../../rpc/rpc.ts";
 
 /** Waiting callers do not depend on a slow or dead member for longer than this. */
 const WAIT_MAX_MS = 100;
@@ -22,7 +23,8 @@ interface Round {
  * Invariant: a caller shares only a call that has its own token and that starts after its request.
  * So it gets a reply that it could have got alone.
  */
-export function coalesce(clock: Clock, respond: Responder, onShared: () => void): Responder {
+export function coalesce(upstream: Upstream, respond: Responder, onShared: () => void): Responder {
+  const { clock } = upstream.options;
   const latest = new Map<string, Round>();
   return (request, metadata, done) => {
     // A token has no line break, and the length tells an empty token from none.
@@ -41,12 +43,25 @@ export function coalesce(clock: Clock, respond: Responder, onShared: () => void)
     const start = (): void => {
       if (round.cancel !== null || round.waiters.size === 0) return;
       clock.cancelTimer(round.timer);
-      round.cancel = respond(request, metadata, (reply) => {
+      const answer = (reply: Reply): void => {
         end();
         for (const waiter of round.waiters) waiter(reply);
-      });
+      };
+      try {
+        round.cancel = respond(request, metadata, answer);
+      } catch (error) {
+        // Otherwise later callers would join a round that never ends.
+        round.cancel = () => {};
+        clock.defer(() => answer(upstream.fault(error)));
+      }
     };
-    const waiter = (reply: Reply): void => done(reply);
+    let cancelOwn: (() => void) | undefined;
+    const waiter = (reply: Reply): void => {
+      // The shared call counted for the address of another client, whose limit may have refused it.
+      const isLimit = !(reply instanceof Uint8Array) && reply.code === Code.resourceExhausted;
+      if (isJoining && isLimit) cancelOwn = respond(request, metadata, done);
+      else done(reply);
+    };
     round.waiters.add(waiter);
     latest.set(key, round);
     if (isJoining) onShared();
@@ -56,6 +71,7 @@ export function coalesce(clock: Clock, respond: Responder, onShared: () => void)
       round.timer = clock.startTimer(WAIT_MAX_MS, start);
     }
     return () => {
+      cancelOwn?.();
       if (!round.waiters.delete(waiter) || round.waiters.size > 0) return;
       round.cancel?.();
       end();

@@ -144,7 +144,11 @@ export class FederationWorld {
     member.process.setRate(host.rate);
     const limits = grpcLimits({ maxRequestBytes: 1_572_864 });
     const grpc = new GrpcServer({ ...platform, dispatcher, gzip: new NodeGzip(), limits });
-    const port = new ClientPort({ clock: platform.clock, http2: (socket) => grpc.accept(socket) });
+    const port = new ClientPort({
+      memory: platform.memory,
+      clock: platform.clock,
+      http2: (socket) => grpc.accept(socket),
+    });
     member.listen(httpUrl(host.name, CLIENT_PORT).address, port);
   }
 
