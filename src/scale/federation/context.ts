@@ -1,3 +1,4 @@
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Site } from "../../proto/gen/federationpb.ts";
 import type { MemberConfig } from "../../replica/config.ts";
@@ -15,6 +16,8 @@ export interface Context {
   readonly config: MemberConfig;
   readonly replica: Replica;
   readonly state: FederatedState;
+  /** The primary admits no more requests while its queue fills this account. */
+  readonly memory: MemoryAccount;
   /** The time limit of a client's request, in ms. */
   readonly timeoutMs: number;
   /** Monotonic ms. */

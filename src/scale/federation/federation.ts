@@ -303,6 +303,7 @@ export class Federation implements ReplicaFederation {
       config,
       replica,
       state,
+      memory: platform.memory.account("federation"),
       isStandby: () => this.isStandby,
       timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
       now: () => platform.clock.monotonicMs(),
@@ -393,6 +394,7 @@ export class Federation implements ReplicaFederation {
     if (this.#hasAsked) this.#takeover.update();
     this.#installer.update();
     this.#admin.update();
+    this.#context.memory.set(this.router.queue.bytes + this.#follower.inFlightBytes);
   };
 
   readonly #tick = (): void => {

@@ -71,6 +71,11 @@ export class Follower {
     this.#remote = new Remote(context.platform, context.config.federation.credentials, []);
   }
 
+  /** What is proposed and not yet applied. */
+  get inFlightBytes(): number {
+    return this.#session?.inFlightBytes ?? 0;
+  }
+
   update(): void {
     const { state, replica, now } = this.#context;
     const { group } = replica;

@@ -10,8 +10,6 @@ import { callPeer, type Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { CallError, type Remote } from "./remote.ts";
 
-/** The primary admits no more requests while this much waits for the synchronous standby. */
-export const QUEUE_BYTES_MAX = 16 * 1024 * 1024;
 /** A gRPC message may be 512 KiB larger than the largest request, which may come on top. */
 const BATCH_BYTES = 256 * 1024;
 /** Enough to fill a long link, as each takes all requests that have come since the last. */
@@ -59,8 +57,8 @@ export class Outbox {
 
   /** True if a request may enter this cluster's log now. */
   get isOpen(): boolean {
-    const { mayServe, state } = this.#context;
-    return state.queue.bytes < QUEUE_BYTES_MAX && mayServe() && this.#refusals.writeError === null;
+    const { mayServe, state, memory } = this.#context;
+    return state.queue.bytes < memory.capBytes && mayServe() && this.#refusals.writeError === null;
   }
 
   /** See `Consensus.propose`. */
