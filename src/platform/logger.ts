@@ -15,3 +15,11 @@ export interface Logger {
   /** A logger that adds `fields` to every line. */
   with(fields: LogFields): Logger;
 }
+
+/** Logs an unexpected exception that has failed one request, while the process serves on. */
+export function logRequestFault(logger: Logger, error: unknown): void {
+  logger.log("error", "failed to handle a request", {
+    error: error instanceof Error ? error.stack : String(error),
+    remedy: "This is a bug in Skein. Please report it with this log entry.",
+  });
+}

@@ -183,6 +183,8 @@ export interface MemberConfig {
   readonly compactHashCheckTimeMs: number;
   /** `auto` leaves differing hashes to the alarm beside etcd's checks or members; `on` does not. */
   readonly selfRepair: "auto" | "on" | "off";
+  /** If the data is missing, replaces this member's id in its running cluster. */
+  readonly rejoin: boolean;
   /** The pause between two rounds of comparing hashes and verifying files. */
   readonly selfRepairIntervalMs: number;
   /** Acknowledges writes that a power loss can take back. For tests only. */
@@ -198,6 +200,8 @@ export interface MemberConfig {
   readonly rateLimitPerAddress: number;
   /** Requests per second of one authenticated user; 0 is unlimited. */
   readonly rateLimitPerUser: number;
+  /** The IP addresses of proxies whose calls count for the client that they name. */
+  readonly trustedProxies: readonly string[];
   /** Where the master keys come from; both are empty without encryption at rest. */
   readonly encryptionKey: { readonly file: string; readonly command: string };
   /** The path of the audit log; empty for none. */
@@ -335,6 +339,7 @@ const DEFAULT_BEHAVIOUR = {
   memoryLimitBytes: 0,
   rateLimitPerAddress: 0,
   rateLimitPerUser: 0,
+  trustedProxies: [],
   encryptionKey: { file: "", command: "" },
   auditLog: "",
   auditLogRotation: {
@@ -354,6 +359,7 @@ const DEFAULT_BEHAVIOUR = {
   corruptCheckTimeMs: 0,
   compactHashCheckTimeMs: 60_000,
   selfRepair: "auto",
+  rejoin: false,
   selfRepairIntervalMs: 300_000,
   unsafeNoFsync: false,
   maxTxnOps: 128,

@@ -14,7 +14,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import type { ToolCommand } from "./command.ts";
 import { completeFlags, CONFD_FLAGS, rewriteArgs } from "./confd-flags.ts";
-import { clientOptions, connect } from "./connect.ts";
+import { clientOptions, connect, warnOfPlainEndpoints } from "./connect.ts";
 import { serveMetrics } from "./listen.ts";
 import { runTool, type ToolContext } from "./run-tool.ts";
 
@@ -31,7 +31,7 @@ export const COMMAND: ToolCommand = {
   rewriteArgs,
   async run({ flags }) {
     const unknown = await completeFlags(flags).catch(toToolError);
-    return runTool(flags, (context) => {
+    const main = (context: ToolContext): Promise<number> => {
       const { logger } = context.platform;
       const file = flags.text("config-file");
       if (unknown.length > 0) logger.log("warn", "ignoring unknown settings", { file, unknown });
@@ -39,7 +39,9 @@ export const COMMAND: ToolCommand = {
         logger.log("warn", "the configuration file does not exist", { file });
       }
       return start(context, flags).catch(toToolError);
-    });
+    };
+    // etcdctl's endpoints and password are not meant for a metadata server.
+    return runTool(flags, main, flags.text("backend") === "metad" ? {} : process.env);
   },
 };
 
@@ -89,6 +91,7 @@ async function openBackend(context: ToolContext, flags: FlagSet): Promise<Backen
   const fallback = name === "metad" && !flags.changed("endpoints") ? ["127.0.0.1:80"] : undefined;
   const endpoints = (await fromDns(context, flags)) ?? fallback ?? flags.list("endpoints");
   if (name === "etcdv3") return new V3Backend(connect(context, { ...options, endpoints }));
+  if (options.tls !== undefined) warnOfPlainEndpoints(context, endpoints);
   return httpBackend(name === "metad" ? METAD_API : V2_API, endpoints, options);
 }
 

@@ -12,12 +12,15 @@ export type OriginVerdict = "trusted" | "anonymous" | "refused";
 export interface PagePolicy {
   /** `--cors`; empty if it is not set. */
   readonly origins: readonly string[];
-  /** `--host-whitelist`: the names by which a browser on this machine may reach the listener. */
+  /** The host names that a browser on this machine may use, or `*`. */
   readonly hosts: readonly string[];
 }
 
 /** Health, version and metrics. They hold no data, so every page may request them. */
 const EXEMPT_TARGET = /^(\/proxy)?\/(health|version|metrics|(livez|readyz)(\/\w+)?)(\?|$)/;
+
+/** Further names by which a browser reaches its own machine, where a gateway may forward. */
+const LOCAL_ALIAS = /(^|\.)localhost\.?$|^0\.0\.0\.0$|^::$/;
 
 /** The check against web pages, for every path of every HTTP listener for clients. */
 export function judgePage(
@@ -42,7 +45,7 @@ export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolic
   if (request.headers.get("origin") === `https://${request.host}`) return false;
   const origin = request.headers.get("origin") ?? `http://${request.host}`;
   if (origins.includes("*") || origins.includes(origin)) return false;
-  return !hosts.some((each) => each.toLowerCase() === name);
+  return !hosts.some((each) => each === "*" || each.toLowerCase() === name);
 }
 
 /** True for a request of a browser, whatever headers its page has set. */
@@ -81,7 +84,8 @@ export function judgeOrigin(
   const isOwn = origin === `http://${host}`;
   if (allowed.includes("*")) return isOwn ? "trusted" : "anonymous";
   // Listening on loopback is such a member's only protection, and a browser would bypass it.
-  const isLocal = isLocalClient(request) || isLoopbackHost(host);
+  const isLocal =
+    isLocalClient(request) || isLoopbackHost(host) || LOCAL_ALIAS.test(hostName(host));
   const isLocalPage = isLoopbackHost(origin.replace(/^https?:\/\//, ""));
   if (isLocal && !isLocalPage && !isAuthEnabled()) return "refused";
   if (isOwn) return "trusted";

@@ -30,7 +30,7 @@ const ACCOUNTS = {
   http: { max: 128, min: 16 },
   /** JSON request bodies, and stream messages that are being converted. */
   gateway: { max: 192, min: 16 },
-  /** Requests of the v2 API: bodies, listings and events that are not sent yet. */
+  /** Requests of the v2 API and of tools: bodies, listings and events that are not sent yet. */
   v2: { max: 256, min: 16 },
   /** Streams without a login while authentication is enabled, such as health watches: 16,384. */
   anonymousStreams: { max: 16, min: 4 },
@@ -62,6 +62,8 @@ const ACCOUNTS = {
   raftLog: { max: 32, min: 2 },
   /** The logs and the unanswered requests of the Raft groups of shards. */
   multiRaft: { max: 96, min: 24 },
+  /** Requests that wait for the synchronous standby, and copies on their way to a standby's log. */
+  federation: { max: 16, min: 8 },
   /** Messages queued for other members; see `peerQueueBytesMax`. */
   peerQueues: { max: 64, min: 16 },
   /** WAL records that are not durable yet: a tenth of a second of writing. */

@@ -1,6 +1,9 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
+import { assert } from "../../base/assert.ts";
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
+import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
   BODY_BYTES_FIELD,
   type ReceivedSnapshot,
@@ -27,6 +30,7 @@ import {
 import { readJoining } from "../bootstrap/joining.ts";
 import { verifyingSnapshot } from "../snapshot/verify-snapshot.ts";
 import { DamageError } from "../start-error.ts";
+import { saveHistory } from "../storage/history-file.ts";
 import { reasonOf, setDatabaseAside } from "./damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { Marks } from "./marks.ts";
@@ -64,8 +68,8 @@ export function* replaceDatabase(context: RepairContext): Steps<void> {
       const { majority } = yield* findMajority(context, contacts, ({ id }) => id === log.memberId);
       // The leader comes first, because it retains the entries that follow its snapshot.
       const donors = majority
-        .filter(({ witness }) => witness !== null)
-        .sort((a, b) => Number(b.witness!.isLeader) - Number(a.witness!.isLeader));
+        .filter(({ reporter }) => reporter !== null)
+        .sort((a, b) => Number(b.reporter!.isLeader) - Number(a.reporter!.isLeader));
       const { member: donor } = donors[Math.floor(attempt / 2) % donors.length]!;
       const fields = { "remote-peer-id": donor.id.toString(16) };
       platform.logger.log("info", "fetching a database from a healthy member", fields);
@@ -93,7 +97,12 @@ function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog
   const choice = { appliedIndex: snapshot.index, snapshotEntries, choose: () => snapshot };
   const opened = yield* routine.sliced(openingWal(options, choice));
   const { hardState, lastEntryIndex, wal } = opened;
-  if (hardState === null || hardState.commit > lastEntryIndex) {
+  // A log that has never seen a leader may come from a restore, after this id has run and voted.
+  if (
+    hardState === null ||
+    hardState.term === BOOTSTRAP_TERM ||
+    hardState.commit > lastEntryIndex
+  ) {
     yield* routine.wait((done) => wal.close(done));
     throw lost;
   }
@@ -186,8 +195,11 @@ function receive(
       const receiver = new SnapshotReceiver({
         ...{ disk, dir: `${config.dataDir}/member/snap`, serial: random.uint32(), connection },
         bodyBytes: Number(headers.get(BODY_BYTES_FIELD) ?? 0),
-        onDone: (result) =>
-          done({ result, reply: (status) => reply({ status, headers: [], body: "" }) }),
+        onDone: (got) => {
+          const history = headers.get(HISTORY_FIELD);
+          const result = typeof got === "string" ? got : { ...got, history };
+          done({ result, reply: (status) => reply({ status, headers: [], body: "" }) });
+        },
       });
       connection.onClose = () => receiver.abort();
       return receiver;
@@ -238,16 +250,18 @@ function* checking(
 function* install(
   context: RepairContext,
   log: OwnLog,
-  { message, path }: ReceivedSnapshot,
+  { message, path, history = "" }: ReceivedSnapshot,
 ): Steps<void> {
   const { platform, config, routine } = context;
   const { disk } = platform;
   const { wal, hardState, entries } = log;
   const { data, metadata } = message.snapshot!;
   const marks = new Marks(disk, config.dataDir);
+  assert(metadata.index >= hardState.commit, "repair: the new database lacks committed entries");
   // After a crash from here on, the start must not rebuild a database under a half-written record.
   if (!marks.has("needs-repair")) marks.set("needs-repair", "database\na repair was cut off\n");
   setDatabaseAside(disk, config.dataDir);
+  saveHistory({ disk, dataDir: config.dataDir }, history, "received");
   const files = new SnapDirectory(disk, `${config.dataDir}/member/snap`);
   disk.renameSync(path, files.databasePath(metadata.index));
   const error = yield* routine.wait((done) => files.save({ ...metadata, data }, done));

@@ -17,6 +17,7 @@ const REPLAY_REVISIONS = 10_000;
 const RETRY_MS = 250;
 /** Time limit of one page of the scan. */
 const PAGE_TIMEOUT_MS = 10_000;
+const TOO_LARGE = /larger than max/;
 const NO_PATHS: ReadonlySet<string> = new Set();
 
 export interface FollowerOptions {
@@ -24,18 +25,20 @@ export interface FollowerOptions {
   readonly client: Client;
   readonly history: History;
   readonly expirer: Expirer;
+  /** One removal can cause a batch of events that is as large as the whole tree. */
+  readonly maxBatchBytes: number;
   readonly signal: AbortSignal;
-  readonly onError: (error: EtcdError) => void;
+  readonly onError: (error: Error) => void;
 }
 
 /** Runs until `signal` aborts. After a compaction or an error, it scans the tree again. */
 export class Follower {
   readonly #options: FollowerOptions;
-  /** The next revision that the history needs; 0 before the first scan. */
+  /** The next revision that the history needs; 0 before the first scan; Infinity to skip ahead. */
   #next = 0;
   #compactRevision = 0;
   #settled = Promise.withResolvers<void>();
-  #error: EtcdError | null = null;
+  #error: Error | null = null;
 
   constructor(options: FollowerOptions) {
     this.#options = options;
@@ -43,7 +46,7 @@ export class Follower {
   }
 
   /** Resolves with null if the follower works, or else with the error that stops it. */
-  async problem(): Promise<EtcdError | null> {
+  async problem(): Promise<Error | null> {
     await this.#settled.promise;
     return this.#error;
   }
@@ -52,11 +55,13 @@ export class Follower {
     const { client, signal, onError } = this.#options;
     while (!signal.aborted) {
       try {
-        await this.#watch(await this.#scan());
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
+        await this.#watch(await this.#scan()).catch((error: unknown) => this.#skipLarge(error));
+      } catch (thrown) {
+        const error = thrown as Error;
         if (error instanceof WatchCompactedError) this.#compactRevision = error.compactRevision;
         if (signal.aborted || hasCode(error, "Compacted")) continue;
+        // A revision that hits a bug would hit it again.
+        if (!(error instanceof EtcdError)) this.#next = Infinity;
         this.#error = error;
         this.#settled.resolve();
         onError(error);
@@ -64,6 +69,16 @@ export class Follower {
       }
     }
     this.#options.expirer.clear();
+  }
+
+  /**
+   * Passes over events that are too large to receive. The history begins anew after them, and the
+   * next scan brings the expirer up to date. @throws any other `error`.
+   */
+  #skipLarge(error: unknown): void {
+    if (!(error instanceof EtcdError && TOO_LARGE.test(error.message))) throw error;
+    this.#next = Infinity;
+    this.#options.onError(error);
   }
 
   /** Gives the expirer all nodes. Returns the revision of that state. */
@@ -78,7 +93,7 @@ export class Follower {
   }
 
   async #watch(scanned: number): Promise<void> {
-    const { client, history, signal } = this.#options;
+    const { client, history, signal, maxBatchBytes } = this.#options;
     // The events of the compacted revision itself have no previous values.
     const wanted = this.#next || scanned - REPLAY_REVISIONS;
     const startRevision = Math.min(Math.max(wanted, this.#compactRevision + 1), scanned + 1);
@@ -86,7 +101,7 @@ export class Follower {
     this.#next = startRevision;
     const options = { prefix: true, prevKv: true, createdNotify: true, startRevision, signal };
     await this.#checkAvailable(startRevision);
-    for await (const batch of client.watch(RESERVED_PREFIX, options)) {
+    for await (const batch of client.watch(RESERVED_PREFIX, { ...options, maxBatchBytes })) {
       this.#error = null;
       this.#settled.resolve();
       for (const [index, events] of Map.groupBy(batch.events, ({ kv }) => kv.modRevision)) {

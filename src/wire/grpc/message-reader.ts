@@ -9,6 +9,8 @@ const FIRST_BUFFER_BYTES = 16_384;
 
 /** Gets the messages that a `MessageReader` finds. */
 export interface MessageHandler {
+  /** Called once with the length of each message. Return false to drop the rest of the bytes. */
+  onPrefix?(lengthBytes: number): boolean;
   /**
    * Called with each complete message, `bytes[start, end)`. It is valid only during the call,
    * unless it is all of `bytes`: then it was collected from pieces, and the handler may keep it.
@@ -81,6 +83,7 @@ export class MessageReader {
         const length = readLength(bytes, at + 1);
         const next = at + PREFIX_BYTES + length;
         if (length <= this.#maxBytes && next <= end) {
+          if (handler.onPrefix?.(length) === false) return;
           if (!handler.onMessage(bytes[at] as number, bytes, at + PREFIX_BYTES, next)) return;
           at = next;
           continue;
@@ -101,6 +104,10 @@ export class MessageReader {
       this.#prefix[this.#prefixHave++] = bytes[at++] as number;
     }
     const length = readLength(this.#prefix, 1);
+    if (this.#body === null && handler.onPrefix?.(length) === false) {
+      this.reset();
+      return end;
+    }
     if (length > this.#maxBytes) {
       this.reset();
       handler.onTooLarge(length);

@@ -263,6 +263,7 @@ function storageSettings(settings: Settings) {
     corruptCheckTimeMs: settings.number("corrupt-check-time"),
     compactHashCheckTimeMs: settings.number("compact-hash-check-time"),
     selfRepair: selfRepairMode(settings),
+    rejoin: settings.bool("rejoin"),
     selfRepairIntervalMs: Math.max(settings.number("self-repair-interval") || 300_000, 100),
     unsafeNoFsync: settings.bool("unsafe-no-fsync"),
   };
@@ -289,6 +290,7 @@ function requestSettings(settings: Settings) {
     auditLogRotation: auditRotation(settings),
     rateLimitPerAddress: settings.number("rate-limit-per-address"),
     rateLimitPerUser: settings.number("rate-limit-per-user"),
+    trustedProxies: settings.list("trusted-proxies"),
     warningApplyDurationMs: settings.number("warning-apply-duration"),
     warningUnaryRequestDurationMs: settings.number("warning-unary-request-duration") || 300,
     maxTxnOps: settings.number("max-txn-ops"),
