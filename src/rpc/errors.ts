@@ -69,12 +69,12 @@ export const WIRE_ERRORS = {
     Code.resourceExhausted,
     "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",
   ),
-  // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
   tooMuchWork: failure(
     Code.invalidArgument,
     "skein: the transaction reads the same keys so often that it would hold up all writes; " +
       "split it, or raise --max-txn-repeated-keys",
   ),
+  // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
   replyTooLarge: failure(
     Code.resourceExhausted,
     "skein: the reply of this transaction is too large, ask for fewer keys; its writes are done",

@@ -1,7 +1,3 @@
-import { AssertionError } from "../base/assert.ts";
-import { DiskError } from "../platform/disk.ts";
-import { BoltError } from "../storage/bolt/pages/error.ts";
-import { WalError } from "../storage/wal/types.ts";
 import { WriteGate } from "./auth/write-gate.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
@@ -73,6 +69,8 @@ import type { TokenProvider } from "./auth/authenticator.ts";
 import type { Authorizer } from "../state/kv/authorizer.ts";
 import type { Metrics } from "../platform/metrics.ts";
 import { SettingsService, type SettingsServiceOptions } from "./settings/settings-service.ts";
+
+const BUILT_IN_ERRORS = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError];
 
 export interface ServiceOptions {
   readonly dispatcher: Dispatcher;
@@ -315,9 +313,12 @@ export class Service implements RpcService {
     return this.#context.access.authenticator.userOf(token, tlsIdentity);
   }
 
-  /** Handlers call into Raft and storage, whose state is in doubt after these errors. */
+  /**
+   * Handlers call into Raft and storage. Those report broken invariants and damage with error
+   * classes of their own, all of which must reach the code that stops or repairs the member.
+   */
   isFatal(error: unknown): boolean {
-    return [AssertionError, DiskError, BoltError, WalError].some((kind) => error instanceof kind);
+    return error instanceof Error && !BUILT_IN_ERRORS.some((kind) => error.constructor === kind);
   }
 
   refusals(): readonly Refusal[] {

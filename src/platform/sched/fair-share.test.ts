@@ -61,7 +61,7 @@ test("whatever others take, a light user keeps its part and a new connection get
   );
 });
 
-test("a flood of connections replaces its own, not those of users, other hosts or busy clients", () => {
+test("a flood of connections spares users, other hosts and busy clients", () => {
   const [clock, table] = [new VirtualClock(), new ClientTable(50)];
   const evicted: string[] = [];
   const connect = (remoteAddress: string, inputs = 1): void => {

@@ -9,6 +9,8 @@ export interface Attack {
   readonly name: string;
   /** The attack is sent to the listeners that serve this: gRPC, or a path. Default: to all. */
   readonly needs?: "gRPC" | `/${string}`;
+  /** It opens thousands of connections, which takes too long for CI. */
+  readonly isSlow?: boolean;
   /** Resolves when the attack has been sent. What it holds stays held. */
   run(attacker: Attacker): Promise<unknown>;
 }
@@ -20,9 +22,11 @@ const GATEWAY = "/v3/openapi.json";
 const methodOf = (path: MethodPath): RpcMethod => METHODS[methodIdOf(path)]!;
 const times = <T>(count: number, each: T): T[] => Array.from({ length: count }, () => each);
 const grpc = (name: string, run: Attack["run"]): Attack => ({ name, needs: "gRPC", run });
+const slow = (name: string, run: Attack["run"]): Attack => ({ ...grpc(name, run), isSlow: true });
 const json = (name: string, run: Attack["run"]): Attack => ({ name, needs: GATEWAY, run });
 const flood = (name: string, count: number, bytes: string | Uint8Array): Attack => ({
   name,
+  isSlow: count === CONNECTIONS,
   run: (attacker) => attacker.flood(count, Buffer.from(bytes)),
 });
 
@@ -57,11 +61,11 @@ export const AIMED_ATTACKS: readonly Attack[] = [
   ),
   flood("unread metrics", 200, `${GET}\r\n`.repeat(200)),
   json("incomplete bodies", (a) => a.flood(600, a.post(TXN.paths[0]!, '{"'.padEnd(60_000), 9))),
-  grpc("streams without a request", (a) => a.hold(RANGE, 3000, 30, null)),
-  grpc("idle health watches", (a) =>
+  slow("streams without a request", (a) => a.hold(RANGE, 3000, 30, null)),
+  slow("idle health watches", (a) =>
     a.hold(methodOf("grpc.health.v1.Health/Watch"), 2500, 60, Buffer.of()),
   ),
-  grpc("input on all connections", (a) => a.hold(TXN, 7000, 8, repeat(4000, field(1)))),
+  slow("input on all connections", (a) => a.hold(TXN, 7000, 8, repeat(4000, field(1)))),
   grpc("password guesses", (a) => a.hold(LOGIN, 100, 30, GUESS)),
   grpc("nested compares", (a) => a.call(TXN, 20, times(2, nested(COMPARE)))),
   grpc("nested ranges", (a) => a.call(TXN, 20, times(2, nested(rangeOp(LIST))))),

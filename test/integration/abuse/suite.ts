@@ -37,7 +37,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     await withProgram(name, async (fixture, program) => {
       const auditBytes = fixture.anonymousAuditBytes();
       for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS]) {
-        const all = await scenariosOf(name, attacks, fixture, program);
+        const affordable = attacks.filter(({ isSlow }) => size === "full" || isSlow !== true);
+        const all = await scenariosOf(name, affordable, fixture, program);
         const selected = all.filter((scenario) => only.test(scenario.name));
         for (const scenario of sample(selected, CI_ATTACKS)) {
           result[(await withstands(scenario, fixture, program, holdMs)) ? "passed" : "failed"] += 1;

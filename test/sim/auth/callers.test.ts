@@ -1,11 +1,13 @@
 /** What callers without a login, or with read access only, can make a cluster do. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AssertionError } from "../../../src/base/assert.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { AnonymousStreams } from "../../../src/rpc/anonymous-streams.ts";
 import { AuditLog } from "../../../src/rpc/audit/audit-log.ts";
 import { METHODS } from "../../../src/rpc/methods.ts";
 import { auditRig, parseLines } from "../../../src/rpc/testing/audit-rig.ts";
+import { DamagedStoreError } from "../../../src/state/mvcc/store/restore.ts";
 import { costlyRequest, field, repeat } from "../../integration/abuse/requests.ts";
 import { putBytes } from "../cluster/world.ts";
 import { AuthWorld, DENIED, EMPTY, NO_USER, rangeBytes, received, User } from "./world.ts";
@@ -179,5 +181,10 @@ test("an exception in a later step of a read is reported for that call", (t) => 
     }
     mock.restore();
   }
+  const errors = [new RangeError(""), new AssertionError(""), new DamagedStoreError("")];
+  assert.deepEqual(
+    errors.map((error) => replica.service.isFatal(error)),
+    [false, true, true],
+  );
   world.root.must("Txn", LONG_READ);
 });
