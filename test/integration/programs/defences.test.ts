@@ -14,6 +14,7 @@ import type { Tool } from "../abuse/tools.ts";
 import { grpcMessage } from "../fairness/raw-peer.ts";
 import { withTempDir } from "../program.ts";
 import { type AllPrograms, ask, DATA_REQUESTS, withAllPrograms } from "./all-programs.ts";
+import { Client, type Op, ops } from "../../../src/client/index.ts";
 
 const COMMON = { "accept-language": "*", "accept-encoding": "gzip", connection: "keep-alive" };
 /** The second has replaced its user agent, which Firefox allows. */
@@ -168,12 +169,24 @@ async function namesClients({ tools }: AllPrograms, auditLog: string): Promise<v
   }
 }
 
+/** The proxy has memory for one of these replies at a time. */
+async function boundsProxiedCalls({ port }: Tool): Promise<void> {
+  using client = new Client({ endpoints: `127.0.0.1:${port}` });
+  await client.kv.put("large", new Uint8Array(1_400_000));
+  const replies = await Promise.all(Array.from({ length: 6 }, () => client.kv.range("large")));
+  for (const { kvs } of replies) assert.equal(kvs[0]!.value.length, 1_400_000);
+  const times = (count: number, op: Op) => ({ success: Array<Op>(count).fill(op) });
+  await assert.rejects(client.kv.runTxn(times(20, ops.get("large"))), /no memory for a response/);
+  const nested = times(21, ops.txn(times(21, ops.txn(times(21, ops.get("none"))))));
+  await assert.rejects(client.kv.runTxn(nested), /too many operations/);
+}
+
 test("all programs", { timeout: 300_000 }, (t) =>
   withTempDir((dir) => {
     const flags = {
       member: ["--trusted-proxies=127.0.0.1", `--audit-log=${dir}/audit`],
       gateway: ["--trusted-ca-file=ca.pem"],
-      "grpc-proxy": ["--tls-min-version=TLS1.3"],
+      "grpc-proxy": ["--tls-min-version=TLS1.3", "--memory-limit=128MiB", "--namespace=n/"],
     };
     return withAllPrograms(flags, async (all) => {
       await t.test("a rebound page is refused, and no other client", () => refusesPages(all));
@@ -183,6 +196,9 @@ test("all programs", { timeout: 300_000 }, (t) =>
       );
       await t.test("v2 and proxied clients have their own address", () =>
         namesClients(all, `${dir}/audit`),
+      );
+      await t.test("large reads wait in the gRPC proxy; excessive calls are refused", () =>
+        boundsProxiedCalls(all.tools["grpc-proxy"]!),
       );
       await t.test("a TLS flag without effect is a warning", () => {
         for (const name of ["gateway", "grpc-proxy"]) {
