@@ -1,6 +1,6 @@
 /** Damages one of three server processes under load, and waits for it to repair itself. */
 import assert from "node:assert/strict";
-import { existsSync, rmSync, statSync } from "node:fs";
+import { existsSync, renameSync, rmSync, statSync } from "node:fs";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Maker, type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
@@ -97,6 +97,10 @@ class Rig {
     return `longest wait of a client ${waitMs.toFixed(0)} ms`;
   }
 
+  async stopLoad(): Promise<void> {
+    await this.#load!.stop();
+  }
+
   async verify(): Promise<void> {
     await this.#load!.stop();
     await agree(this.cluster.members, await this.#load!.verify(this.#firstRevision));
@@ -179,6 +183,33 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
       }
       assert.equal(ids.size, 3);
       return note;
+    },
+  },
+  "a wiped majority, and then its directories back": {
+    run: async (rig) => {
+      const { cluster } = rig;
+      const [kept, ...wiped] = cluster.members as [Process, Process, Process];
+      await rig.stopLoad();
+      for (const member of cluster.members) await cluster.end(member, "SIGTERM");
+      for (const member of wiped) {
+        renameSync(member.dataDir, `${member.dataDir}.right`);
+        cluster.launch(member);
+      }
+      await until("write", () => ask(wiped[0], CALL_MS, ({ kv }) => kv.put("other", "history")));
+      cluster.launch(kept);
+      await until("alarm", async () => {
+        const { alarms } = await ask(wiped[0], CALL_MS, (client) => client.maintenance.alarmList());
+        return alarms.length > 0;
+      });
+      assert.equal(await until("read", () => markedAt(kept)), MARKED.value);
+      for (const member of wiped) await cluster.end(member, "SIGKILL");
+      for (const member of wiped) {
+        rmSync(member.dataDir, { recursive: true });
+        renameSync(`${member.dataDir}.right`, member.dataDir);
+        cluster.launch(member);
+      }
+      await rig.whole();
+      return "the last member has kept its keys";
     },
   },
   "beside etcd, a diverged value raises the alarm": {

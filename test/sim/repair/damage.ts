@@ -1,31 +1,18 @@
 // Damages the files of a simulated member.
 
 import type { Prng } from "../../../src/base/prng.ts";
-import type { Disk } from "../../../src/platform/disk.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { HEADER_BYTES } from "../../../src/storage/encryption/header.ts";
 import { listSegments } from "../../../src/storage/wal/segments.ts";
+import { contentOf, DATABASE, DIRECTORIES, WAL } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 
-export const DATABASE = "data/member/snap/db";
-const WAL = "data/member/wal";
-export const DIRECTORIES = { dataDir: "data", walDir: WAL } as const;
 /** The two meta pages. Their damage is the subject of the suite `flip`. */
 const META_BYTES = 2 * 4096;
 
 /** A key that no client reads, so that its value can be made wrong on one member. */
 export const CANARY = { key: "z", value: "canary-0123456789" } as const;
-
-/** The bytes of a file; none if it is missing. */
-export function contentOf(disk: Disk, path: string): Buffer {
-  if (!disk.existsSync(path)) return Buffer.alloc(0);
-  const file = disk.openSync(path, {});
-  const bytes = Buffer.alloc(disk.sizeSync(file));
-  disk.readSync(file, bytes, 0);
-  disk.closeSync(file);
-  return bytes;
-}
 
 /** Flips a bit in one of the bytes from `start` on that are not zero; false if there is none. */
 function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boolean {
@@ -60,6 +47,7 @@ export function deleteDatabase({ machine: { disk } }: RepairHost): void {
 export function deleteLog(host: RepairHost, isAll: boolean): void {
   const { disk } = host.machine;
   host.lostIds.add(host.id);
+  host.setAside.clear();
   if (isAll) host.flags = { ...host.flags, rejoin: true };
   disk.removeTreeSync(isAll ? "data/member" : WAL);
   disk.syncDirSync(isAll ? "data" : "data/member");

@@ -6,9 +6,11 @@ import { Marks } from "../../../src/replica/repair/marks.ts";
 import { RecheckError, StartError } from "../../../src/replica/start-error.ts";
 import type { Victim } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
+import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { readWal, validSnapshots, WalError } from "../../../src/storage/wal/wal.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Tally } from "../seeds/tally.ts";
+import { contentOf, DIRECTORIES, WAL } from "./files.ts";
 
 /** A supervisor starts a member this long after its process has exited. */
 const RESTART_MS = 1000;
@@ -35,6 +37,8 @@ export class RepairHost implements Victim<object> {
   isDamaged = false;
   /** The ids whose log was lost. None of them may run again. */
   readonly lostIds = new Set<bigint>();
+  /** The contents of the files that repairs have set aside, by path. None may change. */
+  readonly setAside = new Map<string, Uint8Array>();
   /** Called when the member runs again after a repair. */
   onRepaired = (): void => {};
   /** Called when a repair begins. */
@@ -137,7 +141,8 @@ export class RepairHost implements Victim<object> {
   }
 
   /** Call when the member gets another directory. */
-  forgetPromises(): void {
+  forgetDirectory(): void {
+    this.setAside.clear();
     this.#promises = null;
     this.#wasRepaired = false;
   }
@@ -155,7 +160,7 @@ export class RepairHost implements Victim<object> {
   slowDisk(): void {}
 
   #readPromises(): Promises | null {
-    const place = { disk: this.disk, dir: "data/member/wal" };
+    const place = { disk: this.disk, dir: WAL };
     try {
       const start = validSnapshots(place).at(-1);
       if (start === undefined) return null;
@@ -177,12 +182,24 @@ export class RepairHost implements Victim<object> {
     this.#promises = null;
     this.#lastId = memberId;
     this.isDamaged = false;
+    this.#checkSetAside();
     this.onOpen();
     if (this.#wasRepaired) {
       tally.count(isSame ? "database replaced" : "rejoined");
       this.onRepaired();
     }
     this.isRepairing = this.#wasRepaired = false;
+  }
+
+  #checkSetAside(): void {
+    const { disk } = this.machine;
+    for (const [path, bytes] of this.setAside) {
+      if (contentOf(disk, path).equals(bytes)) continue;
+      this.#options.problems.push(`${this.name} has overwritten ${path}`);
+    }
+    for (const path of listMember(disk, DIRECTORIES).files) {
+      if (path.includes("/damaged/")) this.setAside.set(path, contentOf(disk, path));
+    }
   }
 
   /** A member that keeps its id must keep its term, its vote and what it has acknowledged. */

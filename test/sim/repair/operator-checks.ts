@@ -4,10 +4,8 @@
 import { newSpan } from "../../../src/base/span.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import type { Replica } from "../../../src/replica/replica.ts";
-import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { peerUrl } from "../cluster/world.ts";
 import { type RepairCluster, replicaOf } from "./cluster.ts";
-import { contentOf, DIRECTORIES } from "./damage.ts";
 import type { RepairHost } from "./host.ts";
 import type { Operator } from "./operator.ts";
 
@@ -68,7 +66,7 @@ export class OperatorChecks {
   #opened(host: RepairHost): void {
     const { machines, problems } = this.#cluster;
     const volume = this.#operator.volumeOf(host);
-    const { origin, mayRepair, setAside } = volume;
+    const { origin, mayRepair } = volume;
     const { start } = replicaOf(host)!;
     if (origin === "older" || (origin !== "used" && !mayRepair)) this.hasGoneBack = true;
     const running = machines.map(replicaOf);
@@ -82,16 +80,10 @@ export class OperatorChecks {
     volume.origin = "used";
     // A torn tail is damage.
     volume.mayRepair ||= start.repaired;
-    const { disk } = host.machine;
-    for (const [path, bytes] of setAside) {
-      if (!contentOf(disk, path).equals(bytes)) problems.push(`${host.name} has lost ${path}`);
-    }
-    for (const path of listMember(disk, DIRECTORIES).files) {
-      if (!path.includes("/damaged/") || setAside.has(path)) continue;
-      setAside.set(path, contentOf(disk, path));
-      // The copy that is set aside keeps these keys.
-      if (path.endsWith("/db")) volume.keys = [];
-    }
+    const databases = [...host.setAside.keys()].filter((path) => path.endsWith("/db")).length;
+    // The database that was set aside keeps these keys.
+    if (databases > volume.databasesAside) volume.keys = [];
+    volume.databasesAside = databases;
   }
 
   #look(): void {

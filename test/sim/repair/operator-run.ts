@@ -9,7 +9,8 @@ import { probe } from "../probe.ts";
 import type { Plan } from "../seeds/plan.ts";
 import { Violation } from "../seeds/violation.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
-import { DATABASE, deleteDatabase, DIRECTORIES } from "./damage.ts";
+import { deleteDatabase } from "./damage.ts";
+import { DATABASE, DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { keysOf, OperatorChecks } from "./operator-checks.ts";
 import { Operator, type Volume } from "./operator.ts";
@@ -171,9 +172,7 @@ export class OperatorSimulation {
     }
     disk.removeTreeSync(DIRECTORIES.walDir);
     disk.syncDirSync("data/member");
-    for (const path of volume.setAside.keys()) {
-      if (path.startsWith(DIRECTORIES.walDir)) volume.setAside.delete(path);
-    }
+    host.setAside.clear();
   }
 
   /** Beside a healthy majority, --rejoin on a new directory always makes the member a voter. */

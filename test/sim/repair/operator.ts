@@ -10,7 +10,7 @@ import { restore } from "../../../src/storage/restore/restore.ts";
 import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
 import { peerUrl } from "../cluster/world.ts";
 import type { RepairCluster } from "./cluster.ts";
-import { contentOf, DATABASE, DIRECTORIES } from "./damage.ts";
+import { contentOf, DATABASE, DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 
 /** A data directory, and what the checks know about it. */
@@ -23,8 +23,8 @@ export interface Volume {
   keys: string[];
   /** True if its files were damaged, or a repair was requested on it. */
   mayRepair: boolean;
-  /** The contents of the files that repairs have set aside, by path. */
-  readonly setAside: Map<string, Uint8Array>;
+  /** How many databases its repairs have set aside. */
+  databasesAside: number;
 }
 
 /** Each method that changes a directory stops the member first, and does not start it again. */
@@ -45,7 +45,7 @@ export class Operator {
   /** Gives `host` another directory, by default an empty one. Returns the one that it had. */
   mount(host: RepairHost, volume = this.#newVolume("empty")): Volume {
     host.crash("kill");
-    host.forgetPromises();
+    host.forgetDirectory();
     host.flags = {};
     const { disk } = host.machine;
     const old = this.volumeOf(host);
@@ -66,14 +66,14 @@ export class Operator {
   /** Copies the directory at one moment, as a snapshot of a volume does. */
   copy(host: RepairHost): Volume {
     const { disk } = host.machine;
-    const { keys, mayRepair, origin } = this.volumeOf(host);
+    const { keys, mayRepair, origin, databasesAside } = this.volumeOf(host);
     const copy = this.#newVolume(origin === "used" ? "older" : origin);
     const { dirs, files } = listMember(disk, DIRECTORIES);
     const inCopy = (path: string): string => path.replace("data", copy.path);
     for (const dir of dirs) makeDurableDirectory(disk, inCopy(dir));
     for (const file of files) writeFile(disk, inCopy(file), contentOf(disk, file));
     for (const dir of dirs) disk.syncDirSync(inCopy(dir));
-    return { ...copy, keys: [...keys], mayRepair };
+    return { ...copy, keys: [...keys], mayRepair, databasesAside };
   }
 
   /** The database of a member, for `restore`. */
@@ -107,7 +107,7 @@ export class Operator {
 
   #newVolume(origin: Volume["origin"]): Volume {
     const path = `volume-${(this.#volumes += 1)}`;
-    return { path, origin, keys: [], mayRepair: false, setAside: new Map() };
+    return { path, origin, keys: [], mayRepair: false, databasesAside: 0 };
   }
 }
 
