@@ -2,6 +2,7 @@ import type { LogFile } from "../platform/log-file.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
+import { AnonymousStreams } from "../rpc/anonymous-streams.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { SlowCalls } from "../rpc/slow-calls.ts";
 
@@ -15,16 +16,25 @@ export async function installInterceptors(
   platform: ProcessPlatform,
   dispatcher: Dispatcher,
 ): Promise<() => Promise<void>> {
+  if (config.trustedProxies.length > 0) {
+    const { forwardedCallers } = await import("../rpc/forwarded-callers.ts");
+    dispatcher.intercept(forwardedCallers(dispatcher.sink, config.trustedProxies));
+  }
   const slowMs = config.warningUnaryRequestDurationMs;
   dispatcher.intercept(new SlowCalls(platform, slowMs, dispatcher.slowCalls));
   if (config.rateLimitPerAddress > 0 || config.rateLimitPerUser > 0) {
     const { RateLimiter } = await import("../rpc/rate-limiter.ts");
     dispatcher.intercept(new RateLimiter(config, platform));
   }
+  dispatcher.intercept(new AnonymousStreams(platform.memory.account("anonymousStreams")));
   const parts: { close(): Promise<void> }[] = [];
   if (config.auditLog !== "") {
     const { AuditLog } = await import("../rpc/audit/audit-log.ts");
-    const audit = new AuditLog(platform, openAuditFile(config, platform));
+    const audit = new AuditLog(platform, openAuditFile(config, platform), {
+      fileBytes: config.auditLogRotation.maxSizeBytes,
+      // A member that is still opening its storage must assume so.
+      isAuthEnabled: () => dispatcher.service?.isAuthEnabled ?? true,
+    });
     dispatcher.intercept(audit);
     parts.push(audit);
   }

@@ -183,6 +183,8 @@ export interface MemberConfig {
   readonly compactHashCheckTimeMs: number;
   /** `auto` leaves differing hashes to the alarm beside etcd's checks or members; `on` does not. */
   readonly selfRepair: "auto" | "on" | "off";
+  /** If the data is missing, replaces this member's id in its running cluster. */
+  readonly rejoin: boolean;
   /** The pause between two rounds of comparing hashes and verifying files. */
   readonly selfRepairIntervalMs: number;
   /** Acknowledges writes that a power loss can take back. For tests only. */
@@ -190,12 +192,16 @@ export interface MemberConfig {
 
   /** Operations in one branch of a transaction. */
   readonly maxTxnOps: number;
+  /** Keys that a transaction with writes may visit again, by estimate; 0 is unlimited. */
+  readonly maxTxnRepeatedKeys: number;
   /** Largest proposal; a gRPC message may have 512 KiB more, as in etcd. */
   readonly maxRequestBytes: number;
   /** Requests per second from one IP address; 0 is unlimited. */
   readonly rateLimitPerAddress: number;
   /** Requests per second of one authenticated user; 0 is unlimited. */
   readonly rateLimitPerUser: number;
+  /** The IP addresses of proxies whose calls count for the client that they name. */
+  readonly trustedProxies: readonly string[];
   /** Where the master keys come from; both are empty without encryption at rest. */
   readonly encryptionKey: { readonly file: string; readonly command: string };
   /** The path of the audit log; empty for none. */
@@ -333,6 +339,7 @@ const DEFAULT_BEHAVIOUR = {
   memoryLimitBytes: 0,
   rateLimitPerAddress: 0,
   rateLimitPerUser: 0,
+  trustedProxies: [],
   encryptionKey: { file: "", command: "" },
   auditLog: "",
   auditLogRotation: {
@@ -352,9 +359,12 @@ const DEFAULT_BEHAVIOUR = {
   corruptCheckTimeMs: 0,
   compactHashCheckTimeMs: 60_000,
   selfRepair: "auto",
+  rejoin: false,
   selfRepairIntervalMs: 300_000,
   unsafeNoFsync: false,
   maxTxnOps: 128,
+  // About one second of apply.
+  maxTxnRepeatedKeys: 2_000_000,
   maxRequestBytes: 1_572_864,
   maxConcurrentStreams: 4_294_967_295,
   grpcKeepaliveMinTimeMs: 5000,

@@ -3,7 +3,7 @@ import type { Clock } from "../platform/clock.ts";
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
-import type { WireError } from "./errors.ts";
+import { WIRE_ERRORS, type WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { PulledMessage, tapHead } from "./pulled-message.ts";
 import {
@@ -15,6 +15,7 @@ import {
   type FrontEnd,
   NO_CALL,
   type ReplySink,
+  rethrow,
   sendEach,
 } from "./rpc.ts";
 
@@ -22,7 +23,7 @@ import {
 const SLOT_COUNT = 2 ** 20;
 
 const NO_CALLER = anonymousCaller("");
-const DEADLINE_EXCEEDED = "context deadline exceeded";
+const DEADLINE_EXCEEDED = { code: Code.deadlineExceeded, message: "context deadline exceeded" };
 
 /** A small index that is unique among live calls. Front ends may index their own state by it. */
 export function slotOf(callId: CallId): number {
@@ -39,13 +40,15 @@ export class CallTable implements ReplySink {
   readonly interceptors: Interceptor[] = [];
   /** Messages that front ends are still pulling. A message can outlive its call. */
   readonly pulled = new Map<CallId, PulledMessage>();
+  readonly fault: ReplySink["fault"];
   readonly #calls: Call[] = [];
   readonly #free: Call[] = [];
   readonly #deadlines: Deadlines;
   #size = 0;
 
-  constructor(clock: Clock) {
-    this.#deadlines = new Deadlines(clock, (call) => this.#expire(call));
+  constructor(clock: Clock, fault: ReplySink["fault"] = rethrow) {
+    this.fault = fault;
+    this.#deadlines = new Deadlines(clock, (call) => this.#drop(call, DEADLINE_EXCEEDED));
   }
 
   /** Number of calls in flight. */
@@ -101,6 +104,12 @@ export class CallTable implements ReplySink {
     const handler = this.find(callId)?.handler;
     this.finish(callId, code, message);
     handler?.cancel?.(callId);
+  }
+
+  /** Like `abort`, for a call whose memory is needed at once: unsent output is dropped. */
+  evict(callId: CallId, error: WireError = WIRE_ERRORS.evicted): void {
+    const call = this.find(callId);
+    if (call !== null) this.#drop(call, error);
   }
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -210,11 +219,12 @@ export class CallTable implements ReplySink {
     return message;
   }
 
-  #expire(call: Call): void {
+  /** Like `abort`, but also drops unsent output. */
+  #drop(call: Call, { code, message }: WireError): void {
     const { id, handler } = call;
-    const frontEnd = this.#end(call, Code.deadlineExceeded, DEADLINE_EXCEEDED);
-    if (frontEnd.abort === undefined) frontEnd.finish(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
-    else frontEnd.abort(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
+    const frontEnd = this.#end(call, code, message);
+    if (frontEnd.abort === undefined) frontEnd.finish(id, code, message);
+    else frontEnd.abort(id, code, message);
     handler?.cancel?.(id);
   }
 
@@ -225,6 +235,7 @@ export class CallTable implements ReplySink {
     const frontEnd = call.frontEnd!;
     this.#deadlines.remove(call);
     call.deadlineMs = 0;
+    call.isAdmitted = call.hasReadIndex = false;
     call.frontEnd = null;
     call.handler = null;
     call.caller = NO_CALLER;

@@ -1,3 +1,4 @@
+import { WriteGate } from "./auth/write-gate.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
@@ -69,6 +70,8 @@ import type { Authorizer } from "../state/kv/authorizer.ts";
 import type { Metrics } from "../platform/metrics.ts";
 import { SettingsService, type SettingsServiceOptions } from "./settings/settings-service.ts";
 
+const BUILT_IN_ERRORS = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError];
+
 export interface ServiceOptions {
   readonly dispatcher: Dispatcher;
   readonly clock: Clock;
@@ -92,6 +95,7 @@ export interface ServiceOptions {
   readonly clusterId: bigint;
   readonly memberId: bigint;
   readonly maxTxnOps: number;
+  readonly maxTxnRepeatedKeys: number;
   readonly maxRequestBytes: number;
   readonly electionTimeoutMs: number;
   readonly quota: Quota;
@@ -161,6 +165,7 @@ export interface ServiceExtension extends ApplyExtension {
 interface Context extends ServiceOptions {
   readonly sink: ReplySink;
   readonly access: AccessControl;
+  readonly gate: WriteGate;
   readonly header: HeaderWriter;
   readonly reads: PendingReads;
   /** For keys and leases. In a federation these also wait for the primary cluster. */
@@ -286,7 +291,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { data, sink, access, federation } = this.#context;
+    const { data, sink, access, gate, federation } = this.#context;
     const unseeded = federation?.active?.admit(call) ?? null;
     if (unseeded !== null) return unseeded;
     if (this.cluster.isRestricted) {
@@ -297,7 +302,23 @@ export class Service implements RpcService {
     }
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return access.admit(call, bytes, start, end);
+    return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
+  }
+
+  get isAuthEnabled(): boolean {
+    return this.#context.access.isEnabled;
+  }
+
+  userOf(token: string | undefined, tlsIdentity: string | null): string | null {
+    return this.#context.access.authenticator.userOf(token, tlsIdentity);
+  }
+
+  /**
+   * Handlers call into Raft and storage. Those report broken invariants and damage with error
+   * classes of their own, all of which must reach the code that stops or repairs the member.
+   */
+  isFatal(error: unknown): boolean {
+    return error instanceof Error && !BUILT_IN_ERRORS.some((kind) => error.constructor === kind);
   }
 
   refusals(): readonly Refusal[] {
@@ -421,9 +442,12 @@ export class Service implements RpcService {
 function newContext(options: ServiceOptions, service: RpcService): Context {
   const { clock, consensus, dispatcher, clusterId, memberId } = options;
   const { sink } = dispatcher;
-  const reads = new PendingReads(consensus, clock);
+  const reads = new PendingReads(consensus, clock, dispatcher.calls.fault);
   const federated = federatedConsensus(consensus, options.federation);
-  const data = { consensus: federated, reads: new PendingReads(federated, clock) };
+  const data = {
+    consensus: federated,
+    reads: new PendingReads(federated, clock, dispatcher.calls.fault),
+  };
   const access = new AccessControl({ ...options, reads });
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);
@@ -441,6 +465,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   return {
     ...options,
     access,
+    gate: new WriteGate({ ...options, ...data, access }),
     sink,
     reads,
     data,

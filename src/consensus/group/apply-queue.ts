@@ -1,7 +1,9 @@
+import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
 import type { StateMachine } from "../state-machine.ts";
+import type { TermHistory } from "./term-history.ts";
 
 /** Retry interval while the state machine is blocked, in ms. */
 const BLOCKED_RETRY_MS = 1;
@@ -14,6 +16,7 @@ export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
+  readonly history?: TermHistory | undefined;
   /** The last entry that the state has at the start. */
   readonly applied: { readonly index: number; readonly term: number };
   /** Called from the scheduler when apply can continue. */
@@ -100,8 +103,10 @@ export class ApplyQueue implements Task {
 
   /** True when all of `work` is applied, and it is off the queue. */
   #applySlice({ entries, responses }: Message): boolean {
+    assert(entries[this.#done]!.index === this.index + 1, "apply: an entry is out of order");
     const count = this.#options.stateMachine.apply(entries, this.#done);
     if (count === 0) return false;
+    for (let at = 0; at < count; at += 1) this.#options.history?.add(entries[this.#done + at]!);
     this.#done += count;
     const { index, term } = entries[this.#done - 1]!;
     this.index = index;

@@ -2,8 +2,6 @@
 export interface GrpcLimits {
   /** Largest request message after decompression, bytes: etcd's max-request-bytes + 512 KiB. */
   readonly maxMessageBytes: number;
-  /** The maximum number of open connections. */
-  readonly maxConnections: number;
   /** The maximum number of calls in flight, over all connections. */
   readonly maxCalls: number;
   /** SETTINGS_MAX_CONCURRENT_STREAMS; undefined: not sent to clients. */
@@ -33,8 +31,6 @@ const MESSAGE_OVERHEAD_BYTES = 524_288;
 /** The limits of etcd 3.7.1 where it has them; the reasons for the others are beside them. */
 export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
   maxMessageBytes: MAX_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES,
-  // About 12 KiB each when idle, 240 MiB in all; more than etcd's tests of scale use.
-  maxConnections: 20_000,
   // Calls are numbered with 20 bits; a record with its reader takes about 400 bytes.
   maxCalls: 1_000_000,
   maxConcurrentStreams: undefined,
@@ -85,6 +81,12 @@ export const RESERVE_FACTOR = 1.25;
  * reaches this multiple of the cap, the connections with the most are closed until the rest fits.
  */
 export const UNREAD_FACTOR = 1.5;
+
+/**
+ * The part of the process's memory limit for input that waits to be parsed. Every connection can
+ * add one read before it is paused. Above this, heavy clients lose the connections that send more.
+ */
+export const UNPARSED_FRACTION = 1 / 8;
 
 /**
  * Bytes of input between two clock reads: 400 of the smallest requests, about 2 ms. Larger requests

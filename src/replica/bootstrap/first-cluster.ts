@@ -5,9 +5,7 @@ import { firstClusterError } from "./own-urls.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 import { srvCluster } from "./srv-cluster.ts";
 
-/**
- * Whether a member without a WAL needs `fetchCluster`. Otherwise its flags were checked already.
- */
+/** Whether a member without a WAL needs `fetchCluster`, for discovery or for DNS. */
 export function needsLookup(config: MemberConfig): boolean {
   if (config.discoverySrv !== "" || config.discoverCluster !== undefined) return true;
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);

@@ -1,6 +1,7 @@
 /**
  * Applies the permission rules to calls. There are three moments for that: `admit` for rules that
  * depend only on the method, `check` when a handler reads, and apply for what goes through the log.
+ * `WriteGate` anticipates the refusals of apply.
  */
 import type { Sliced } from "../../base/sliced.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -63,7 +64,12 @@ export class AccessControl {
   /** Resolves the user of a new call and enforces the method's rule. @throws ProtoError */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { access } = call.method;
-    if (!this.isEnabled || access === "none") return null;
+    if (!this.isEnabled) return null;
+    if (access === "none") {
+      // The stream needs no user, but it counts against the share of its user if it has one.
+      if (call.method.isLongLived) this.authenticator.identify(call.id);
+      return null;
+    }
     const wait = this.authenticator.authenticate(call);
     if (wait !== null) return wait;
     switch (access) {
@@ -136,9 +142,10 @@ export class AccessControl {
     return account.isRoot ? null : account.read;
   }
 
-  /** The identity for the header of the call's log entry, or the error for a bad token. */
+  /** The identity for the header of the call's log entry, or the error if it has no user. */
   proposerOf(callId: CallId): AuthInfo | WireError {
     const info = this.authenticator.identify(callId);
+    if (info === ANONYMOUS && this.isEnabled) return this.refuse("userEmpty")!;
     return typeof info === "string" ? this.refuse(info)! : info;
   }
 

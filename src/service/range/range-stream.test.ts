@@ -91,11 +91,11 @@ const ALL = { key: Buffer.from("k"), rangeEnd: Buffer.from("l"), keysOnly: true 
 const ONE = { key: Buffer.from("k10"), keysOnly: true };
 const NUMBERS = Array.from({ length: KEYS }, (_, i) => 10 + i);
 
-test("keys without their values have no leases", () => {
-  assert.deepEqual(stream(ONE), [["k10", 0]]);
+test("keys without their values keep their leases", () => {
+  assert.deepEqual(stream(ONE), [["k10", 10]]);
   assert.deepEqual(
     stream(ALL),
-    NUMBERS.map((number) => [`k${number}`, 0]),
+    NUMBERS.map((number) => [`k${number}`, number]),
   );
 });
 

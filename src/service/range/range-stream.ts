@@ -9,7 +9,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 import {
   CursorFeed,
@@ -106,7 +106,7 @@ export class RangeStream implements Task {
   /** Schedules the next chunk. */
   start(): void {
     const { scheduler, sink, callId } = this.#options;
-    scheduler.add(this, "background", sink.caller(callId).address);
+    scheduler.add(this, "background", ownerOf(sink.caller(callId)));
   }
 
   /** The reader has taken the last chunk. */
@@ -122,6 +122,10 @@ export class RangeStream implements Task {
 
   cancel(): void {
     this.#end();
+  }
+
+  onError(error: unknown): void {
+    this.#options.sink.fault(this.#options.callId, error);
   }
 
   step(): boolean {
@@ -263,7 +267,7 @@ export class RangeStream implements Task {
     this.#ended = true;
     const { view, memory, request, onEnd } = this.#options;
     view.close();
-    memory.release(rangeStreamBytes(request));
+    memory.releaseFor(this.#options.callId, rangeStreamBytes(request));
     onEnd();
   }
 }

@@ -16,6 +16,8 @@ import {
   type Responder,
   type Upstream,
 } from "./upstream.ts";
+import type { CallTable } from "../../rpc/call-table.ts";
+import type { ResponseMemory } from "./response-memory.ts";
 
 /** Renewals of one stream that are in flight at once. */
 const RENEWALS_IN_FLIGHT_MAX = 256;
@@ -29,14 +31,17 @@ export const TOO_MANY_REQUESTS: WireError = {
 };
 
 /** Serves a unary method with `respond`. */
-export function unaryHandler(outboxes: Outboxes, respond: Responder): Handler {
-  const { calls } = outboxes;
+export function unaryHandler(
+  calls: CallTable,
+  responses: ResponseMemory,
+  respond: Responder,
+): Handler {
   const cancels = new Map<CallId, () => void>();
   return {
     request(callId, bytes, start, end) {
       const cancel = respond(copyOf(bytes, start, end), metadataOf(calls, callId), (reply) => {
         cancels.delete(callId);
-        if (reply instanceof Uint8Array) outboxes.reply(callId, reply);
+        if (reply instanceof Uint8Array) responses.reply(calls, callId, reply);
         else calls.finish(callId, reply.code, reply.message);
       });
       cancels.set(callId, cancel);
@@ -125,7 +130,9 @@ export class KeepAliveStream implements Stream {
 
   message(bytes: Uint8Array): void {
     const { id } = pb.decodeLeaseKeepAliveRequest(bytes, 0, bytes.length);
-    if (!this.#memory.tryTake(WAITING_RENEWAL_BYTES)) return this.#outbox.abort(TOO_MANY_REQUESTS);
+    if (!this.#memory.tryTakeFor(this.#callId, WAITING_RENEWAL_BYTES)) {
+      return this.#outbox.abort(TOO_MANY_REQUESTS);
+    }
     this.#waiting.push(id);
     this.#advance();
   }
@@ -141,7 +148,7 @@ export class KeepAliveStream implements Stream {
 
   close(): void {
     this.#outbox.close();
-    this.#memory.release(this.#waiting.size * WAITING_RENEWAL_BYTES);
+    this.#memory.releaseFor(this.#callId, this.#waiting.size * WAITING_RENEWAL_BYTES);
     this.#waiting.clear();
     while (this.#inFlight.size > 0) this.#inFlight.shift()!.cancel();
   }
@@ -154,11 +161,13 @@ export class KeepAliveStream implements Stream {
       else return outbox.finish(reply);
     }
     while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !outbox.isBlocked) {
-      this.#memory.release(WAITING_RENEWAL_BYTES);
+      this.#memory.releaseFor(this.#callId, WAITING_RENEWAL_BYTES);
       const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
       const renewal: Renewal = {
         reply: null,
         cancel: this.#renew(request, this.#metadata, (reply) => {
+          // A second answer is the fault that the first one has caused.
+          if (renewal.reply !== null) return outbox.finish(reply as WireError);
           renewal.reply = reply;
           this.#advance();
         }),

@@ -3,7 +3,7 @@
 import type { Pool } from "../../client/transport/pool.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { Handler, RpcService } from "../../rpc/call.ts";
+import type { Call, Handler, RpcService } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath, RpcMethod } from "../../rpc/methods.ts";
@@ -14,14 +14,17 @@ import { Namespace } from "./namespace.ts";
 import { Outboxes } from "./outbox.ts";
 import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
-import { isRead, type Responder, Upstream } from "./upstream.ts";
+import { isRead, isReadOnlyTxn, metadataOf, type Responder, Upstream } from "./upstream.ts";
 import { WatchHub } from "./watch-hub.ts";
 import { WatchStream } from "./watch-stream.ts";
+import { ResponseMemory } from "./response-memory.ts";
 
 /** What a member adds to its request limit for the size of a watch fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
 /** Attempts per endpoint to find a member that is not behind. */
 const ORDERING_ATTEMPTS_PER_ENDPOINT = 5;
+/** Logins that are remembered. The calls of an older token count as those without a user. */
+const TOKENS_MAX = 8192;
 const NO_GREATER_REVISION: WireError = {
   code: Code.unknown,
   message:
@@ -55,6 +58,8 @@ export class GrpcProxy implements RpcService {
   readonly #outboxes: Outboxes;
   readonly #hub: WatchHub;
   readonly #cache: RangeCache | null = null;
+  /** The users of the tokens that members have issued through this proxy, oldest first. */
+  readonly #users = new Map<string, string>();
   /** The highest revision that a read has returned, with `ordersReads`. */
   #readRevision = 0;
 
@@ -65,9 +70,10 @@ export class GrpcProxy implements RpcService {
     this.#options = options;
     const prefix = new TextEncoder().encode(options.namespace);
     const namespace = prefix.length === 0 ? null : new Namespace(prefix);
-    this.#upstream = new Upstream({ clock, pool, namespace, maxSendBytes });
+    const responses = new ResponseMemory(platform);
+    this.#upstream = new Upstream({ clock, logger, responses, pool, namespace, maxSendBytes });
     this.own = new OwnCalls(this.#upstream, options.login, logger);
-    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replies"));
+    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replyBuffers"));
     this.#hub = new WatchHub(this.#upstream, metrics);
     if (entriesMax > 0) {
       const limits = { entriesMax, stalenessMaxMs: options.cacheStalenessMaxMs };
@@ -75,6 +81,19 @@ export class GrpcProxy implements RpcService {
       this.#cache = new RangeCache({ hub: this.#hub, metrics, memory: account, ...limits });
     }
     this.handlers = dispatcher.methods.map((method) => this.#handlerOf(method));
+  }
+
+  userOf(token: string | undefined): string | null {
+    return this.#users.get(token ?? "") ?? null;
+  }
+
+  /** Refuses nothing. It names the user for fair shares; members decide about access. */
+  admit(call: Call): null {
+    const user = this.userOf(metadataOf(this.#outboxes.calls, call.id).token);
+    if (user === null) return null;
+    call.caller = { ...call.caller, user };
+    this.#platform.memory.clients.identify(call.caller.address, user);
+    return null;
   }
 
   /** Ends the calls that a graceful shutdown cannot wait for, so that their clients move on. */
@@ -86,10 +105,16 @@ export class GrpcProxy implements RpcService {
   }
 
   #handlerOf(method: RpcMethod): Handler | null {
-    const { clock, memory, metrics } = this.#platform;
+    const { memory, metrics } = this.#platform;
     const outboxes = this.#outboxes;
     const path = method.path as MethodPath;
-    if (method.kind === "unary") return unaryHandler(outboxes, this.#responderOf(path));
+    if (method.kind === "unary") {
+      return unaryHandler(
+        outboxes.calls,
+        this.#upstream.options.responses,
+        this.#responderOf(path),
+      );
+    }
     if (method.kind === "serverStream") return forwardStream(outboxes, this.#upstream, path);
     if (path === "etcdserverpb.Watch/Watch") {
       const fragmentBytes = this.#options.maxSendBytes + FRAGMENT_EXTRA_BYTES;
@@ -106,7 +131,7 @@ export class GrpcProxy implements RpcService {
       name: "skein_grpc_proxy_renewals_coalesced_total",
       help: "Lease renewals that shared the call of another renewal.",
     });
-    const renew = coalesce(clock, this.#upstream.responder(path), () => merged.add(1));
+    const renew = coalesce(this.#upstream, this.#upstream.responder(path), () => merged.add(1));
     const account = memory.account("keepAlives");
     return streamHandler((callId) => new KeepAliveStream(outboxes, callId, renew, account));
   }
@@ -117,6 +142,7 @@ export class GrpcProxy implements RpcService {
     if (path === "etcdserverpb.KV/Range") {
       return this.#ordered(this.#cache?.respond ?? forward, () => true);
     }
+    if (path === "etcdserverpb.Auth/Authenticate") return this.#notingUsers(forward);
     if (isRead(path)) return forward;
     const write: Responder = (request, metadata, done) =>
       forward(request, metadata, (reply) => {
@@ -124,6 +150,19 @@ export class GrpcProxy implements RpcService {
         done(reply);
       });
     return path === "etcdserverpb.KV/Txn" ? this.#ordered(write, isReadOnlyTxn) : write;
+  }
+
+  #notingUsers(login: Responder): Responder {
+    const users = this.#users;
+    return (request, metadata, done) =>
+      login(request, metadata, (reply) => {
+        if (!(reply instanceof Uint8Array)) return done(reply);
+        const { name } = pb.decodeAuthenticateRequest(request, 0, request.length);
+        const { token } = pb.decodeAuthenticateResponse(reply, 0, reply.length);
+        if (token !== "") users.set(token, name);
+        if (users.size > TOKENS_MAX) users.delete(users.keys().next().value!);
+        done(reply);
+      });
   }
 
   /** With `ordersReads`, repeats a read whose revision is below that of an earlier reply. */
@@ -159,8 +198,9 @@ export class GrpcProxy implements RpcService {
         const list = { header: headerOf(reply), members: found.length > 0 ? found : [self] };
         if (!isCanceled) done(pb.encodeMemberListResponseToBytes(list));
       };
+      const fail = (error: unknown): void => done(this.#upstream.fault(error));
       const cancel = forward(request, metadata, (reply) =>
-        reply instanceof Uint8Array ? void answer(reply) : done(reply),
+        reply instanceof Uint8Array ? void answer(reply).catch(fail) : done(reply),
       );
       return () => {
         isCanceled = true;
@@ -168,10 +208,4 @@ export class GrpcProxy implements RpcService {
       };
     };
   }
-}
-
-/** `request` is one that a member has accepted. */
-function isReadOnlyTxn(request: Uint8Array): boolean {
-  const { success, failure } = pb.decodeTxnRequest(request, 0, request.length);
-  return [...success, ...failure].every((op) => op.request?.case === "requestRange");
 }

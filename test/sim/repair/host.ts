@@ -6,9 +6,11 @@ import { Marks } from "../../../src/replica/repair/marks.ts";
 import { RecheckError, StartError } from "../../../src/replica/start-error.ts";
 import type { Victim } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
+import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { readWal, validSnapshots, WalError } from "../../../src/storage/wal/wal.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Tally } from "../seeds/tally.ts";
+import { contentOf, DIRECTORIES, WAL } from "./files.ts";
 
 /** A supervisor starts a member this long after its process has exited. */
 const RESTART_MS = 1000;
@@ -35,17 +37,24 @@ export class RepairHost implements Victim<object> {
   isDamaged = false;
   /** The ids whose log was lost. None of them may run again. */
   readonly lostIds = new Set<bigint>();
+  /** The contents of the files that repairs have set aside, by path. None may change. */
+  readonly setAside = new Map<string, Uint8Array>();
   /** Called when the member runs again after a repair. */
   onRepaired = (): void => {};
   /** Called when a repair begins. */
   onRepair = (): void => {};
+  onStart = (): void => {};
+  /** Called when a run has opened and checked its replica. */
+  onOpen = (): void => {};
+  isRepairing = false;
+  /** Whether a running member may stop with a remedy for the operator. */
+  mayStop = false;
   /** The flags of its next processes, beside those of the world. */
   flags: Partial<MemberConfig> = {};
   /** Why the last process has exited; null once a later process serves. */
   exit: Error | null = null;
   readonly #options: HostOptions;
   #promises: Promises | null = null;
-  #isRepairing = false;
   #wasRepaired = false;
   /** Counts crashes, each of which cancels a restart by the supervisor. */
   #crashes = 0;
@@ -68,8 +77,8 @@ export class RepairHost implements Victim<object> {
     return this.machine.isStalled;
   }
 
-  get dataDir(): string {
-    return this.flags.dataDir ?? "data";
+  get isServing(): boolean {
+    return this.machine.member?.host.isServing === true;
   }
 
   /** The files as the member sees them. */
@@ -78,7 +87,7 @@ export class RepairHost implements Victim<object> {
   }
 
   get marks(): Marks {
-    return new Marks(this.disk, this.dataDir);
+    return new Marks(this.disk, "data");
   }
 
   /** The id under which the member has run last. */
@@ -87,18 +96,19 @@ export class RepairHost implements Victim<object> {
   }
 
   crash(mode: CrashMode): void {
-    if (this.#isRepairing && mode === "power") this.#options.tally.count("repair cut off");
-    this.#isRepairing = false;
+    if (this.isRepairing && mode === "power") this.#options.tally.count("repair cut off");
+    this.isRepairing = false;
     this.#crashes += 1;
     this.#options.world.kill(this.machine, mode);
   }
 
   start(): void {
     if (this.running !== null) return;
+    this.onStart();
     const events = {
       onRepair: () => {
         this.#promises ??= this.#readPromises();
-        this.#isRepairing = this.#wasRepaired = true;
+        this.isRepairing = this.#wasRepaired = true;
         this.onRepair();
       },
       onOpen: () => this.#opened(),
@@ -111,6 +121,7 @@ export class RepairHost implements Victim<object> {
   /** To be called when a fatal fault stops the member. */
   failed(error: Error): void {
     const { problems, tally } = this.#options;
+    if (this.mayStop && error instanceof StartError) return;
     if (!this.machine.run!.wantsRestart) problems.push(`${this.name} ended: ${error.stack}`);
     tally.count(error instanceof RecheckError ? "segment scrubbed" : "found while running");
   }
@@ -120,13 +131,20 @@ export class RepairHost implements Victim<object> {
     if (!(error instanceof StartError) && damagedPart(error) === null) {
       problems.push(`${this.name} exited without a remedy: ${error.stack}`);
     }
-    if (this.#isRepairing) tally.count("repair refused");
-    this.#isRepairing = this.#wasRepaired = false;
+    if (this.isRepairing) tally.count("repair refused");
+    this.isRepairing = this.#wasRepaired = false;
     this.exit = error;
     const crashes = this.#crashes;
     world.clock.startTimer(RESTART_MS, () => {
       if (this.#crashes === crashes) this.start();
     });
+  }
+
+  /** Call when the member gets another directory. */
+  forgetDirectory(): void {
+    this.setAside.clear();
+    this.#promises = null;
+    this.#wasRepaired = false;
   }
 
   stall(): void {
@@ -142,7 +160,7 @@ export class RepairHost implements Victim<object> {
   slowDisk(): void {}
 
   #readPromises(): Promises | null {
-    const place = { disk: this.disk, dir: `${this.dataDir}/member/wal` };
+    const place = { disk: this.disk, dir: WAL };
     try {
       const start = validSnapshots(place).at(-1);
       if (start === undefined) return null;
@@ -164,11 +182,24 @@ export class RepairHost implements Victim<object> {
     this.#promises = null;
     this.#lastId = memberId;
     this.isDamaged = false;
+    this.#checkSetAside();
+    this.onOpen();
     if (this.#wasRepaired) {
       tally.count(isSame ? "database replaced" : "rejoined");
       this.onRepaired();
     }
-    this.#isRepairing = this.#wasRepaired = false;
+    this.isRepairing = this.#wasRepaired = false;
+  }
+
+  #checkSetAside(): void {
+    const { disk } = this.machine;
+    for (const [path, bytes] of this.setAside) {
+      if (contentOf(disk, path).equals(bytes)) continue;
+      this.#options.problems.push(`${this.name} has overwritten ${path}`);
+    }
+    for (const path of listMember(disk, DIRECTORIES).files) {
+      if (path.includes("/damaged/")) this.setAside.set(path, contentOf(disk, path));
+    }
   }
 
   /** A member that keeps its id must keep its term, its vote and what it has acknowledged. */

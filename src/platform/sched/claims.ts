@@ -1,0 +1,99 @@
+// Fair shares of a memory account whose holders are not calls of the dispatcher.
+
+import type { Clock } from "../clock.ts";
+import { FairShare, heaviestFirst, type Holding, type Party } from "./fair-share.ts";
+import type { MemoryAccount } from "./memory-budget.ts";
+
+/** A claim up to this size is never refused, so that a new caller can always log in and write. */
+const SMALL_CLAIM_BYTES = 64 * 1024;
+/** A larger claim that has made no progress for this long gives way to any other connection. */
+const STALLED_MS = 2000;
+/** Forced eviction frees this part of the account more than it must, so that it runs rarely. */
+const SLACK_FRACTION = 1 / 16;
+
+/** The memory of one request, response or connection. Its holder may change only `party`. */
+export interface Claim {
+  party: Party;
+  bytes: number;
+  /** The time of the last progress, in monotonic ms. */
+  activeMs: number;
+  readonly onEvicted: () => void;
+}
+
+/** When the account is full, the heaviest client loses; see `FairShare`. */
+export class Claims {
+  readonly memory: MemoryAccount;
+  readonly #clock: Clock;
+  readonly #open = new Set<Claim>();
+  readonly #share: FairShare;
+
+  constructor(memory: MemoryAccount, clock: Clock) {
+    this.memory = memory;
+    this.#clock = clock;
+    this.#share = new FairShare(clock, () => this.#holdings(null));
+  }
+
+  /** Opens an empty claim. If it loses its memory, it is closed, and `onEvicted` must free that. */
+  open(party: Party, onEvicted: () => void): Claim {
+    const claim = { party, bytes: 0, activeMs: 0, onEvicted };
+    this.#open.add(claim);
+    return claim;
+  }
+
+  /**
+   * Adds `bytes`, which may be 0 or negative, and records progress. Returns false if the claim is
+   * closed, or if its client has had its share. With `insists`, other claims lose instead.
+   */
+  take(claim: Claim, bytes: number, insists = false): boolean {
+    claim.activeMs = this.#clock.monotonicMs();
+    if (this.#open.has(claim) && bytes > 0 && this.#excessBytes + bytes > 0) {
+      if (insists || claim.bytes + bytes <= SMALL_CLAIM_BYTES) this.#evictHeaviest(claim, bytes);
+      else if (!this.#reclaim(claim, bytes)) return false;
+    }
+    if (!this.#open.has(claim)) return false;
+    claim.bytes += bytes;
+    this.memory.take(bytes);
+    return true;
+  }
+
+  /** Returns the memory of a claim. Idempotent. */
+  close(claim: Claim): void {
+    if (this.#open.delete(claim)) this.memory.release(claim.bytes);
+  }
+
+  get #excessBytes(): number {
+    return this.memory.usedBytes - this.memory.limitBytes;
+  }
+
+  #reclaim(claim: Claim, bytes: number): boolean {
+    if (claim.bytes + bytes > this.memory.limitBytes) return false;
+    for (const each of this.#open) {
+      const isStalled =
+        each.bytes > SMALL_CLAIM_BYTES && claim.activeMs - each.activeMs > STALLED_MS;
+      if (!isStalled || each.party.address === claim.party.address) continue;
+      this.#evict(each);
+      if (this.#excessBytes + bytes <= 0) return true;
+    }
+    return this.#share.reclaim(claim.party, bytes, this.#excessBytes);
+  }
+
+  #evictHeaviest(spared: Claim, bytes: number): void {
+    const slackBytes = this.memory.limitBytes * SLACK_FRACTION;
+    for (const loser of heaviestFirst(this.#holdings(spared))) {
+      loser.evict();
+      if (this.#excessBytes + bytes + slackBytes <= 0) return;
+    }
+  }
+
+  #holdings(spared: Claim | null): Holding[] {
+    return [...this.#open]
+      .filter((claim) => claim !== spared && claim.bytes > 0)
+      .map((claim) => ({ ...claim.party, amount: claim.bytes, evict: () => this.#evict(claim) }));
+  }
+
+  #evict(claim: Claim): void {
+    if (!this.#open.has(claim)) return;
+    this.close(claim);
+    claim.onEvicted();
+  }
+}

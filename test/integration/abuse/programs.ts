@@ -1,0 +1,92 @@
+// The programs that the abuse suite attacks. Their listeners are discovered, not listed.
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
+import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
+import { until } from "../../compat/v2/servers.ts";
+import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient } from "./fixture.ts";
+import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
+import { startTool } from "./tools.ts";
+
+/** A program that runs beside the fixture's member, or that member itself. */
+export interface Running {
+  readonly pid: number;
+  /** Uses the program as a legitimate client does. Rejects if the client is not served. */
+  probe?(): Promise<void>;
+  stop?(): Promise<void>;
+}
+
+/** Starts each program with a memory limit of MEMORY_LIMIT_MIB, and with all of its listeners. */
+export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Running>>> = {
+  member: async ({ member }) => ({ pid: member.pid }),
+  async "member-with-v2"(fixture) {
+    await fillV2(fixture);
+    return { pid: fixture.member.pid, probe: () => probeV2(fixture.member.port) };
+  },
+  ...Object.fromEntries(SUBCOMMANDS.map(({ name }) => [name, runTool.bind(null, name)])),
+};
+
+/** The legitimate clients of the subcommands that serve more than their metrics. */
+const PROBES: Readonly<Record<string, (port: number) => Promise<void>>> = {
+  gateway: serveNewClient,
+  "grpc-proxy": serveNewClient,
+  metad: probeMetad,
+  "v2-proxy": probeV2,
+};
+
+async function scrape(port: number): Promise<void> {
+  const response = await fetch(`http://127.0.0.1:${port}/metrics`, {
+    headers: { connection: "close" },
+  });
+  assert.equal(response.status, 200, await response.text());
+}
+
+async function runTool(name: string, fixture: Fixture): Promise<Running> {
+  if (name === "v2-proxy") await fillV2(fixture);
+  if (name === "metad") await fillMetad(fixture);
+  const cluster = { endpoint: fixture.member.endpoint, dir: fixture.dir };
+  const { program, port } = await startTool(name, cluster, [
+    `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
+  ]);
+  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port);
+  const stop = async (): Promise<void> => {
+    program.kill("SIGKILL");
+    await program.exited;
+    assert.doesNotMatch(program.stderr, /"level":"fatal"|failed to handle a request/);
+  };
+  // metad answers 503 until it has loaded its data.
+  if (name === "metad")
+    await until(() =>
+      probe().then(
+        () => true,
+        () => false,
+      ),
+    );
+  return { pid: program.child.pid!, probe, stop };
+}
+
+const TCP_LISTEN = "0A";
+
+/** The TCP ports on which a process listens, in the order in which it has opened them. */
+export function listeningPorts(pid: number): number[] {
+  const ports = new Map<string, number>();
+  for (const line of readFileSync(`/proc/${pid}/net/tcp`, "latin1").split("\n")) {
+    const [, local, , state, , , , , , inode] = line.trim().split(/\s+/);
+    if (state === TCP_LISTEN) ports.set(`socket:[${inode}]`, Number.parseInt(local!.slice(-4), 16));
+  }
+  return readdirSync(`/proc/${pid}/fd`).flatMap((descriptor) => {
+    try {
+      return ports.get(readlinkSync(`/proc/${pid}/fd/${descriptor}`)) ?? [];
+    } catch {
+      // The process has closed the descriptor meanwhile.
+      return [];
+    }
+  });
+}
+
+/** The peak resident memory since the last call. @throws Error if the process has exited. */
+export function peakMib(pid: number): number {
+  const peak = /^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"));
+  if (peak === null) throw new Error(`process ${pid} has exited`);
+  writeFileSync(`/proc/${pid}/clear_refs`, "5");
+  return Math.round(Number(peak[1]) / 1024);
+}
