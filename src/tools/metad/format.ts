@@ -1,10 +1,13 @@
 // Responses as text, JSON or YAML.
 
-import { stringify } from "yaml";
 import { PIECE_CHARACTERS, piecesOf, quoted } from "../common/pieces.ts";
 
-/** A call of the library has a high fixed cost, which this many entries share. */
-const YAML_BATCH_ENTRIES = 16;
+/** A text that needs no quotes in YAML: words, a path, a URL, an IP address or a version. */
+const PLAIN_IN_YAML = /^([a-z/]|\d+\.\d+\.\d)([ :]?[\w/.,=@+-])*$/i;
+/** Of those, the ones that some parsers read as a boolean, null or a number. */
+const TYPED_IN_YAML = /^(y|n|yes|no|on|off|true|false|null|e[-+]?\d+)$/i;
+/** A YAML key without a `?` has at most 1,024 characters, and an escape takes six. */
+const SIMPLE_KEY_CHARACTERS_MAX = 170;
 const NOT_PRINTABLE_IN_YAML = /[\u007f-\u009f\u2028\u2029\ufffe\uffff]/g;
 
 /** A response body. Maps keep their order, and can hold any name. */
@@ -65,43 +68,36 @@ function* json(document: Document, margin: string): Generator<string> {
   yield (separator && margin) + (Array.isArray(document) ? "]" : "}");
 }
 
-/** The library writes a few entries at a time. A long text is quoted as in JSON. */
+/**
+ * Writes block style from the current column on; further lines begin with `indent`. The `yaml`
+ * package cannot stream, and makes kilobytes of garbage for each value.
+ */
 function* yaml(document: Document, indent: string): Generator<string> {
-  // `compat` quotes strings such as `no`, which older parsers read as booleans.
-  const whole = (part: Document): string =>
-    stringify(part, { compat: "yaml-1.1", lineWidth: 0 }).replace(/(?<=^|\n)(?=[^\n])/g, indent);
-  if (isLong(document)) {
-    yield indent;
-    yield* quoted(document as string, NOT_PRINTABLE_IN_YAML);
+  if (!hasEntries(document)) {
+    yield* typeof document === "string" ? yamlText(document) : json(document, "");
     return yield "\n";
   }
-  if (!hasEntries(document)) return yield whole(document);
-  const batch = new Map<string, Document>();
-  for (const [name, each] of document) {
-    const isShort = !isLong(name) && !isLong(each) && !hasEntries(each);
-    if (batch.size >= (isShort ? YAML_BATCH_ENTRIES : 1)) {
-      yield whole(batch);
-      batch.clear();
+  const inner = `${indent}  `;
+  let margin = "";
+  for (const [name, each] of document.entries()) {
+    if (typeof name === "number") yield `${margin}- `;
+    else {
+      const isSimple = name.length <= SIMPLE_KEY_CHARACTERS_MAX;
+      yield isSimple ? margin : `${margin}? `;
+      yield* yamlText(name);
+      yield (isSimple ? ":" : `\n${indent}:`) + (hasEntries(each) ? `\n${inner}` : " ");
     }
-    if (isShort) batch.set(name, each);
-    else if (isLong(name)) {
-      yield `${indent}? `;
-      yield* quoted(name, NOT_PRINTABLE_IN_YAML);
-      yield `\n${indent}: `;
-      yield* json(each, "");
-      yield "\n";
-    } else {
-      yield whole(new Map([[name, 0]])).replace(/ 0\n$/, "\n");
-      yield* yaml(each, `${indent}  `);
-    }
+    yield* yaml(each, inner);
+    margin = indent;
   }
-  if (batch.size > 0) yield whole(batch);
 }
 
-function isLong(document: Document): boolean {
-  return typeof document === "string" && document.length > PIECE_CHARACTERS;
+function yamlText(text: string): Iterable<string> {
+  const isPlain =
+    text.length <= PIECE_CHARACTERS && PLAIN_IN_YAML.test(text) && !TYPED_IN_YAML.test(text);
+  return isPlain ? [text] : quoted(text, NOT_PRINTABLE_IN_YAML);
 }
 
-function hasEntries(document: Document): document is ReadonlyMap<string, Document> {
-  return document instanceof Map && document.size > 0;
+function hasEntries(document: Document): document is Exclude<Document, string | number> {
+  return typeof document === "object" && document.keys().next().done !== true;
 }
