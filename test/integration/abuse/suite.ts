@@ -37,7 +37,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     await withProgram(name, async (fixture, program) => {
       const auditBytes = fixture.anonymousAuditBytes();
       for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS]) {
-        const all = await scenariosOf(name, attacks, fixture, program);
+        const affordable = attacks.filter(({ isSlow }) => size === "full" || isSlow !== true);
+        const all = await scenariosOf(name, affordable, fixture, program);
         const selected = all.filter((scenario) => only.test(scenario.name));
         for (const scenario of sample(selected, CI_ATTACKS)) {
           result[(await withstands(scenario, fixture, program, holdMs)) ? "passed" : "failed"] += 1;
@@ -113,7 +114,7 @@ async function withstands(
   program: Running,
   holdMs: number,
 ): Promise<boolean> {
-  const startMs = performance.now();
+  let servedMs = Number.NaN;
   const problems: unknown[] = [];
   const over = new AbortController();
   const pulses = (async () => {
@@ -122,8 +123,10 @@ async function withstands(
   try {
     await attack.run(attacker);
     await sleep(holdMs);
+    const startMs = performance.now();
     await fixture.serveNewClients();
     await program.probe?.();
+    servedMs = Math.round(performance.now() - startMs);
   } catch (error) {
     problems.push(error);
   }
@@ -132,7 +135,7 @@ async function withstands(
   await pulses;
   const peak = Math.max(...[...new Set([fixture.member.pid, program.pid])].map(peakMib));
   if (peak >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
-  const figures = `${peak} MiB, ${Math.round(performance.now() - startMs)} ms`;
+  const figures = `${peak} MiB, new clients served in ${servedMs} ms`;
   console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
   for (const problem of problems) console.log(`     ${String(problem).split("\n")[0]}`);
   return problems.length === 0;
