@@ -69,6 +69,7 @@ export class ClientTable {
   #holdings(): Holding[] {
     const byAge = [...this.#connections].sort((a, b) => a.lastInput - b.lastInput);
     const unused = byAge.slice(0, byAge.length / 2).filter(({ inputs }) => inputs < IN_USE_INPUTS);
+    unused.sort((a, b) => a.inputs - b.inputs);
     return [...new Set([...unused, ...byAge])].map((connection) => ({
       user: connection.user,
       address: connection.remoteAddress,

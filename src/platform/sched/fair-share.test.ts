@@ -74,7 +74,8 @@ test("a flood of connections spares users, other hosts and busy clients", () => 
   table.identify("a:user", "ann");
   connect("b:other");
   connect("a:busy", 10);
-  const flood = Array.from({ length: 547 }, (_, port) => `a:${port}`);
+  connect("a:one request", 2);
+  const flood = Array.from({ length: 546 }, (_, port) => `a:${port}`);
   for (const address of flood) connect(address);
   assert.deepEqual(evicted, flood.slice(0, 500));
 });
