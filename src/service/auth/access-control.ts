@@ -149,6 +149,13 @@ export class AccessControl {
     return typeof info === "string" ? this.refuse(info)! : info;
   }
 
+  /** True for a user that may write no key. */
+  isReadOnly({ username }: AuthInfo): boolean {
+    if (!this.isEnabled) return false;
+    const account = this.#options.authStore.account(username);
+    return account === null || (!account.isRoot && account.write.ranges.length === 0);
+  }
+
   /** The identity with which the member revokes expired leases. */
   root(): AuthInfo {
     const { isEnabled, revision } = this.#options.authStore;

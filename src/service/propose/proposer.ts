@@ -1,3 +1,4 @@
+import { Queue } from "../../base/queue.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
@@ -29,6 +30,11 @@ export function proposalTimeoutMs(electionTimeoutMs: number): number {
 const LATE_RESULT_MS = 60_000;
 /** Small internal proposals that may exceed the proposal limits: a few MiB. */
 const URGENT_PROPOSALS_MAX = 10_000;
+/**
+ * Entries in flight for one read-only user, such as lease grants. At five members together they are
+ * half of the apply backlog at which all writes are refused.
+ */
+export const READER_PROPOSALS_MAX = 500;
 /**
  * Re-encoding blocks the event loop, so a Txn of very many fields must be plain if it is larger
  * than this times `--max-txn-ops`.
@@ -94,7 +100,7 @@ export interface ProposerOptions {
   readonly waitingBytesMax: number;
   readonly electionTimeoutMs: number;
   readonly sink: ReplySink;
-  readonly access: Pick<AccessControl, "proposerOf" | "root">;
+  readonly access: Pick<AccessControl, "proposerOf" | "isReadOnly" | "root">;
   /** Proposes a change of membership. */
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
@@ -126,6 +132,8 @@ export class Proposer {
   readonly #internal = new Map<number, InternalProposal>();
   /** By request id, oldest first. */
   readonly #lateHandlers = new Map<number, LateHandler>();
+  /** The latest request ids of each read-only user, oldest first. */
+  readonly #ofReaders = new Map<string, Queue<number>>();
   /** When `expire` last saw a leader, monotonic ms. */
   #ledMs = Number.NEGATIVE_INFINITY;
   /** Proposals that failed, for metrics. */
@@ -160,6 +168,9 @@ export class Proposer {
     if (data.length > maxRequestBytes) {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
+    }
+    if (access.isReadOnly(user) && !this.#admitsReader(user, requestId)) {
+      return this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);
     }
     this.#cursor.reset(data, 0, data.length);
     const isPlain = readPlainRequest(this.#cursor);
@@ -277,6 +288,15 @@ export class Proposer {
     });
     this.#expireLateHandlers(Number.POSITIVE_INFINITY);
     this.#expireInternal(Number.POSITIVE_INFINITY, "stopped");
+  }
+
+  #admitsReader({ username }: AuthInfo, requestId: number): boolean {
+    const ids = this.#ofReaders.get(username) ?? new Queue<number>();
+    this.#ofReaders.set(username, ids);
+    while (ids.size > 0 && this.#table.peek(ids.peek()!) === NOBODY) ids.shift();
+    if (ids.size >= READER_PROPOSALS_MAX) return false;
+    ids.push(requestId);
+    return true;
   }
 
   #proposeInternal(

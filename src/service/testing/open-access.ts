@@ -8,6 +8,7 @@ export const OPEN_ACCESS = {
   check: () => null,
   checkGet: () => null,
   proposerOf: () => ANONYMOUS,
+  isReadOnly: () => false,
   root: () => ANONYMOUS,
   refuse: (error) => error && WIRE_ERRORS[error],
 } satisfies Partial<AccessControl>;

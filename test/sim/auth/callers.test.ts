@@ -7,6 +7,7 @@ import { AnonymousStreams } from "../../../src/rpc/anonymous-streams.ts";
 import { AuditLog } from "../../../src/rpc/audit/audit-log.ts";
 import { METHODS } from "../../../src/rpc/methods.ts";
 import { auditRig, parseLines } from "../../../src/rpc/testing/audit-rig.ts";
+import { READER_PROPOSALS_MAX } from "../../../src/service/propose/proposer.ts";
 import { DamagedStoreError } from "../../../src/state/mvcc/store/restore.ts";
 import { costlyRequest, field, repeat } from "../../integration/abuse/requests.ts";
 import { putBytes } from "../cluster/world.ts";
@@ -53,6 +54,16 @@ test("no call without a user enters the log, and no denied call of a user", () =
   const permitted = ["LeaseGrant", "LeaseRevoke", "Alarm", "AuthStatus"];
   permitted.push("Lock", "Campaign", "Proclaim", "Resign");
   assert.deepEqual(loggedMethods(world, reader).sort(), permitted.sort());
+});
+
+test("a read-only user has few entries in flight, and a writer has no such limit", () => {
+  const world = new AuthWorld(9, 1);
+  const refusals = (user: User): number =>
+    Array.from({ length: READER_PROPOSALS_MAX + 7 }, () => user.start("LeaseGrant")).filter(
+      (call) => world.settle(call) !== "ok",
+    ).length;
+  const reader = readerOf(world);
+  assert.deepEqual([reader, reader, world.newUser("ann")].map(refusals), [7, 7, 0]);
 });
 
 for (const shards of [0, 2]) {
@@ -107,7 +118,7 @@ test("a nested read is checked against the state that it reads", () => {
 test("only repeated work of a transaction with writes is bounded", () => {
   const world = new AuthWorld(5, 1, { maxTxnRepeatedKeys: 100 });
   const { root } = world;
-  const digits = [..."0123456789"];
+  const digits = "0123456789".split("");
   const puts = (prefix: string): Buffer[] =>
     Array.from({ length: 50 }, (_, at) => field(2, field(2, putBytes(`${prefix}/${at}`, "v"))));
   for (const digit of digits) root.must("Txn", Buffer.concat(puts(`a/${digit}`)));
