@@ -15,10 +15,10 @@ import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import {
   openingReplica,
   type Replica,
-  type ReplicaEvents,
   type ReplicaOptions,
   type ReplicaTuning,
 } from "../replica/replica.ts";
+import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type * as federation from "../scale/federation/federation.ts";

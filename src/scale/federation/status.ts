@@ -7,6 +7,7 @@ import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { wantedStandby } from "./shared.ts";
+import { REVISION_BUMP } from "./state.ts";
 import type { WitnessLease } from "./witness/witness-lease.ts";
 
 const { FederationRole: Role, SynchronousState } = pb;
@@ -103,7 +104,11 @@ function clusterOf(
     return { ...standby, connected: true, lagMs: links.lag.ms, lagRevisions: links.lag.revisions };
   const report = duties.reports.get(id);
   const silentMs = Math.round(now() - (report?.atMs ?? startedMs));
-  if (report === undefined) return { ...standby, lagMs: silentMs };
+  if (report === undefined) {
+    const lagRevisions = replica.store.currentRevision - state.epoch!.revision;
+    // For all that this member knows, the standby has nothing of this epoch.
+    return { ...standby, lagMs: silentMs, lagRevisions: lagRevisions % REVISION_BUMP };
+  }
   const connected = silentMs <= SILENT_MS;
   const lagRevisions = connected
     ? report.lagRevisions
