@@ -18,12 +18,7 @@ import {
   type ReportedCluster,
 } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
-import {
-  type DnsPlatform,
-  needsResolving,
-  type Resolved,
-  resolveUrls,
-} from "./resolved-urls.ts";
+import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 
 /** etcd's request timeouts. */
 const MEMBERS_MS = 10_000;

@@ -134,7 +134,8 @@ export const CONFIG_FILES: Reader<string> = {
     );
   },
   reasonFor(ours, theirs, text) {
- if (/\s(?:0b\+1|-0\.|-\.0)/u.test(text)) return "Go reads 0b+1 as a number, and -0. as a negative one";
+    if (/\s(?:0b\+1|-0\.|-\.0)/u.test(text))
+      return "Go reads 0b+1 as a number, and -0. as a negative one";
     if (theirs.error === "invalid peer-transport-security")
       return "this block may be empty, like all others";
     if (theirs.error?.includes("found a tab character")) return "tabs may indent inside brackets";
