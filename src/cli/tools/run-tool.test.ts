@@ -5,10 +5,10 @@ import { applyVariables, CLIENT_FLAGS } from "./client-flags.ts";
 import type { ToolCommand } from "./command.ts";
 import { clientOptions } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
-import { runTool } from "./run-tool.ts";
+import { PROCESS_FLAGS, runTool } from "./run-tool.ts";
 
 function parsed(...args: string[]): FlagSet {
-  const flags = new FlagSet([...CLIENT_FLAGS, METRICS_FLAG]);
+  const flags = new FlagSet([...CLIENT_FLAGS, METRICS_FLAG, ...PROCESS_FLAGS]);
   flags.parse(args);
   return flags;
 }

@@ -82,6 +82,9 @@ export async function runTool(
     stopping.abort();
   });
   const platform = openPlatform(flags, logger);
+  // This timer also keeps the event loop alive.
+  const tick = (): void => void (timer = platform.clock.startTimer(TICK_MS, tick));
+  let timer = platform.clock.startTimer(TICK_MS, tick);
   const list = (name: string) => (hasFlag(flags, name) ? flags.list(name) : []);
   const steps: (() => void | Promise<void>)[] = [];
   try {
@@ -105,6 +108,7 @@ export async function runTool(
   } finally {
     stopping.abort();
     for (const step of steps) await step();
+    platform.clock.cancelTimer(timer);
     await logger.close();
     endBySignal?.();
   }
@@ -114,15 +118,13 @@ function hasFlag(flags: FlagSet, name: string): boolean {
   return flags.specs.some((spec) => spec.name === name);
 }
 
-/** A platform within `--memory-limit`. Its timer keeps the event loop alive. */
+/** A platform within `--memory-limit`. */
 function openPlatform(flags: FlagSet, logger: NodeLogger): ProcessPlatform {
   const limit = parseSize(flags.text("memory-limit"));
   if ("error" in limit) throw new UsageError(`--memory-limit: ${limit.error}`);
   const node = nodePlatform(logger);
   const platform = withResources(node, limit.value);
   startCollections(node.clock, platform.memory.limitBytes, () => platform.memory.usedBytes);
-  const tick = (): void => void node.clock.startTimer(TICK_MS, tick);
-  tick();
   return platform;
 }
 

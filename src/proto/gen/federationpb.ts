@@ -41,6 +41,7 @@ import {
   readInt,
   readInt32,
   readInt64,
+  readLength,
   readString,
   readTag,
   readUint,
@@ -891,6 +892,7 @@ export interface Shared {
   generation: number;
   timelines: Timeline[];
   digest: number;
+  removed: number[];
 }
 
 export function createShared(): Shared {
@@ -912,6 +914,7 @@ export function createShared(): Shared {
     generation: 0,
     timelines: [],
     digest: 0,
+    removed: [],
   };
 }
 
@@ -1004,6 +1007,17 @@ export function mergeShared(m: Shared, c: Cursor): void {
       case 136:
         m.digest = readUint32(c);
         break;
+      case 144:
+        m.removed.push(readUint(c));
+        break;
+      case 146: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.removed.push(readUint(c));
+        c.end = outer;
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1062,6 +1076,11 @@ export function sizeShared(m: Shared): number {
   }
   if (m.digest !== 0) {
     n += 2 + varintSize(m.digest);
+  }
+  if (m.removed.length !== 0) {
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    n += 2 + delimitedSize(packed);
   }
   return n;
 }
@@ -1142,6 +1161,14 @@ export function encodeShared(m: Shared, into: Uint8Array, start: number): number
     into[at++] = 136;
     into[at++] = 1;
     at = writeVarint(m.digest, into, at);
+  }
+  if (m.removed.length !== 0) {
+    into[at++] = 146;
+    into[at++] = 1;
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.removed) at = writeVarint(v, into, at);
   }
   return finish(into, at);
 }

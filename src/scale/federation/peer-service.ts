@@ -44,6 +44,11 @@ export class PeerService {
 
   /** No request is answered before the sender's history has been compared with this cluster's. */
   handle(message: pb.Request, reply: Reply): void {
+    const { shared, epoch } = this.#context.state;
+    // A standby that was removed and then promoted, as for a drill, is a cluster of its own.
+    if (shared?.removed.includes(message.primary) && message.epoch >= epoch!.number) {
+      return reply("the sender's primary was removed from this federation");
+    }
     this.#options.fencing.check(message.claim, (isChecked) => {
       if (isChecked) this.#answer(message, reply);
       else reply("this cluster has no quorum");

@@ -6,6 +6,8 @@ import { beginHistory, epochOf } from "./history.ts";
 
 /** Epochs that the record remembers. */
 const EPOCHS_MAX = 32;
+/** Removed sites that the record remembers. Few of them run on for long. */
+const REMOVED_MAX = 32;
 
 /** The site with this id or name. */
 export function findSite({ sites }: Shared, key: number | string): Site | undefined {
@@ -60,6 +62,13 @@ export function join(shared: Shared, site: Site): void {
   if (site.id !== primary && findSite(shared, site.name)?.id === primary) return;
   const others = shared.sites.filter(({ id, name }) => id !== site.id && name !== site.name);
   shared.sites = [...others, site].sort((a, b) => (a.name < b.name ? -1 : 1));
+  shared.removed = shared.removed.filter((id) => id !== site.id);
+}
+
+/** Removes the site of this name. `removalProblem` must be null. */
+export function remove(shared: Shared, name: string): void {
+  shared.removed = [...shared.removed, findSite(shared, name)!.id].slice(-REMOVED_MAX);
+  shared.sites = shared.sites.filter((site) => site.name !== name);
 }
 
 /** Why the site cannot be removed, or null. */

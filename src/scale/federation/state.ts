@@ -272,7 +272,7 @@ export class FederatedState implements EntryRouter {
         break;
       case "remove":
         if (rules.removalProblem(shared, change.value.name) !== null) return;
-        shared.sites = shared.sites.filter(({ name }) => name !== change.value.name);
+        rules.remove(shared, change.value.name);
         break;
       case "configure":
         rules.configure(shared, change.value);

@@ -56,6 +56,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       const { code, messages } = await wire.call(`/${path}`, request);
       await sleep(PAUSE_MS);
       assert.ok(!cluster.members.some(isDead), "a member died");
+      assert.doesNotMatch(skein.log, /failed to handle a request/u);
       passed += 1;
       if (code !== 0) continue;
       accepted += 1;

@@ -275,3 +275,24 @@ test("a primary that promotes itself takes its standby along without a seed", ()
   world.until("the event", () => serves(west, "STANDBY", 2) && events.length > 0);
   assert.deepEqual(events, [`a=1@${revision}`]);
 });
+
+test("a removed standby that is promoted deposes no primary without a rejoin", () => {
+  const { world, calls, east, west, e, w } = started();
+  const north = world.add("north", 1, east);
+  world.start(north.hosts);
+  world.until("a second standby", () => serves(north, "STANDBY"));
+  world.cut(north.hosts);
+  assert.ok(calls.federation(e, "Remove", pb.encodeClusterNameToBytes({ name: "north" })).ok);
+  for (let epoch = 2; epoch <= 3; epoch += 1)
+    assert.ok(calls.promote(north.hosts[0]!, { force: true }).ok);
+  world.clock.runFor(10_000);
+  world.network.reset(e.name, north.hosts[0]!.name);
+  world.network.heal();
+  world.clock.runFor(10_000);
+  assert.ok(serves(east, "PRIMARY", 1) && serves(west, "STANDBY", 1), world.describe());
+  assert.ok(calls.switchover(w).ok);
+  assert.ok(
+    calls.federation(w, "Rejoin", pb.encodeRejoinRequestToBytes({ endpoints: [...north.urls] })).ok,
+  );
+  world.until("the new primary", () => serves(west, "STANDBY", 3));
+});

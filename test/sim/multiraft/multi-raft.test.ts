@@ -260,6 +260,6 @@ for (const wiped of [[1n], [3n], [2n, 3n]]) {
     const stopped = failures.map(
       (text) => /^node (\d) lacks its earlier .* new id/u.exec(text)?.[1],
     );
-    assert.deepEqual(stopped.sort(), wiped.map(String));
+    assert.deepEqual(stopped.map(String).sort(), wiped.map(String));
   });
 }
