@@ -22,7 +22,8 @@ import {
   pemBlocks,
   usableCertificates,
 } from "../x509/pem.ts";
-import { chainError, readSentChain } from "../x509/verify.ts";
+import { readSentChain } from "../x509/sent-chain.ts";
+import { chainError } from "../x509/verify.ts";
 import type { Target, TlsOptions } from "./platform.ts";
 
 /** A certificate, key or CA cannot be used. The message names the file or option. */
@@ -121,7 +122,8 @@ function defaultBundles(): readonly string[] {
     return [...rootCertificates, existsSync(extra) ? readFileSync(extra, "utf8") : ""];
   }
   const system = getCACertificates("system");
-  return [...system, ...getCACertificates(system.length > 0 ? "extra" : "default")];
+  const isChosen = Boolean(process.env["SSL_CERT_FILE"] || process.env["SSL_CERT_DIR"]);
+  return [...system, ...getCACertificates(system.length > 0 || isChosen ? "extra" : "default")];
 }
 
 /** The default CAs that can matter for `sent`. Parsing all of them would delay each connection. */
@@ -135,7 +137,7 @@ function defaultRoots(sent: readonly Certificate[]): Certificate[] {
 
 function serverError(socket: Tls.TLSSocket, name: string, given?: Certificate[]): string | null {
   try {
-    const sent = readSentChain(socket.getPeerX509Certificate());
+    const sent = readSentChain(socket);
     const roots = given ?? defaultRoots(sent);
     const error = chainError(sent, { roots, usage: "serverAuth", nowMs: Date.now() });
     return error ?? hostError(sent[0]!.altNames, name);

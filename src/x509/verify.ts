@@ -3,8 +3,7 @@
 // used.
 // Invariant: a chain that Go rejects for the same roots, usage and time is rejected.
 
-import type { X509Certificate } from "node:crypto";
-import { type Certificate, readCertificate } from "./certificate.ts";
+import type { Certificate } from "./certificate.ts";
 import { countNames, forbiddenName } from "./names.ts";
 import { hasValidPolicies } from "./policies.ts";
 
@@ -30,16 +29,6 @@ const CANDIDATES_MAX = 100;
 const COMPARISONS_MAX = 50_000;
 
 const UNKNOWN_AUTHORITY = "certificate signed by unknown authority";
-
-/**
- * The certificates that the remote side sent, leaf first. Pass the result of the first call of
- * `getPeerX509Certificate`: older Nodes consume the chain. @throws Error if Go would not parse one.
- */
-export function readSentChain(leaf: X509Certificate | undefined): Certificate[] {
-  const sent = [];
-  for (let each = leaf; each; each = each.issuerCertificate) sent.push(readCertificate(each));
-  return sent;
-}
 
 /**
  * Why `sent[0]` is not trusted, in Go's words, or null. The other certificates may serve as

@@ -3,6 +3,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { noteFailure } from "../../../scripts/time-outs.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
+import { forEtcd36 } from "./programs/etcd-3-6.ts";
 import { Laboratory } from "./laboratory.ts";
 import { type Setup, TOKEN_KINDS } from "./members/start.ts";
 import { Pair, printDifference } from "./pair.ts";
@@ -18,8 +19,6 @@ const LANES = 4;
 const CLUSTER_LANES = 2;
 /** The run stops after this many failures. */
 const FAILURES_MAX = 5;
-/** etcd 3.6 has no RangeStream, and its Status names another version. */
-const ONLY_WITH_3_7: ReadonlySet<string> = new Set(["RangeStream", "Status"]);
 
 interface Tally {
   passed: number;
@@ -118,9 +117,8 @@ async function runBlock(work: Work, first: number, last: number): Promise<void> 
   try {
     // Runs at least one, however long the servers took to start.
     for (let number = first; number <= last && (number === first || !isOver()); number += 1) {
-      const program = programs[number]!().filter(
-        ({ call }) => work.setup.series === "3.7" || !ONLY_WITH_3_7.has(call),
-      );
+      const generated = programs[number]!();
+      const program = work.setup.series === "3.6" ? forEtcd36(generated) : generated;
       const { difference, etcdDied, steps } = await pair.run(program);
       tally.steps += steps;
       if (difference === null && !etcdDied) {

@@ -12,6 +12,7 @@ import { pemText } from "../../../x509/pem.ts";
 import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
+import { HANDSHAKE_BYTES_MAX } from "./metered-input.ts";
 import { TestAuthority } from "../testing/authority.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
 
@@ -105,6 +106,19 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     assert.match(await rig.nextWarning(), /incompatible key usage/);
   });
 
+  test(`${maxVersion}: a handshake's size is limited, but not the data behind it`, async (t) => {
+    const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
+    const padded = (share: number): Pair => {
+      const copies = (share * HANDSHAKE_BYTES_MAX) / leaf.certificate.rawData.byteLength;
+      return { key: good.key, cert: good.cert + leaf.cert.repeat(copies) };
+    };
+    assert.equal(await echoes(connect(rig, padded(1))), false);
+    assert.match(await rig.nextWarning(), /handshake is larger/);
+    const data = randomBytes(8 * HANDSHAKE_BYTES_MAX);
+    const echoed = await connect(rig, padded(0.7)).end(data).toArray();
+    assert.ok(Buffer.concat(echoed).equals(data));
+  });
+
   test(`${maxVersion}: a saved session does not bypass a new CRL or CA`, async (t) => {
     const files = { crlFile: file(await ca.revoke()), trustedCaFile: file(ca.own.cert) };
     const rig = await TlsRig.open(t, { ...MUTUAL, ...files, maxVersion });
@@ -148,6 +162,40 @@ test("certificates that etcd accepts are accepted", async (t) => {
     const rig = await TlsRig.open(t, { ...MUTUAL, ...config }, { checksRemoteAddress: true });
     assert.ok(await echoes(connect(rig, pair)), rig.warnings.join());
   }
+});
+
+test("a server names its CAs, but sends only the certificates of its own file", async (t) => {
+  const rig = await TlsRig.open(t, {
+    ...MUTUAL,
+    maxVersion: "TLS1.2",
+    trustedCaFile: file(ca.own.cert + intermediate.own.cert),
+  });
+  const raw = net.connect(rig.port, "127.0.0.1");
+  let received = "";
+  const socket = new Duplex({
+    read: () => {},
+    write: (chunk: Buffer, _, done) => void raw.write(chunk, done),
+  });
+  raw.on("data", (chunk: Buffer) => {
+    received += chunk.toString("latin1");
+    socket.push(chunk);
+  });
+  const client = connect(rig, { ...good, socket });
+  assert.ok(await echoes(client));
+  assert.match(received, /intermediate/);
+  assert.equal(client.getPeerX509Certificate()!.issuerCertificate, undefined);
+});
+
+test("on an older Node, chains are read without the call that leaks them", async (t) => {
+  const pretend = (value: string) => Object.defineProperty(process.versions, "node", { value });
+  const real = process.versions.node;
+  t.after(() => pretend(real));
+  pretend("24.12.0");
+  const leaking = t.mock.method(tls.TLSSocket.prototype, "getPeerX509Certificate");
+  const rig = await TlsRig.open(t, MUTUAL);
+  assert.ok(await echoes(connect(rig, { ...chained, cert: chained.cert + ca.own.cert })));
+  assert.equal(await echoes(connect(rig, { ...stranger, cert: stranger.cert + good.cert })), false);
+  assert.equal(leaking.mock.callCount(), 0);
 });
 
 test("a DNS SAN must match the remote address, and a wildcard one dialled label", async (t) => {

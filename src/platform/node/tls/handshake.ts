@@ -7,7 +7,8 @@ import { connect, TLSSocket } from "node:tls";
 import { withoutZone } from "../../../base/ip.ts";
 import type { Certificate } from "../../../x509/certificate.ts";
 import { hostError, ipText } from "../../../x509/names.ts";
-import { chainError, readSentChain, type Trust } from "../../../x509/verify.ts";
+import { readSentChain } from "../../../x509/sent-chain.ts";
+import { chainError, type Trust } from "../../../x509/verify.ts";
 import type { Clock, TimerHandle } from "../../clock.ts";
 import type { LogFields } from "../../logger.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
@@ -15,6 +16,7 @@ import type { TlsEndpointOptions } from "../../tls.ts";
 import type { NodeSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
 import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
+import { meterHandshake } from "./metered-input.ts";
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
@@ -87,6 +89,7 @@ export class Handshake {
   serve(use: TlsUse): void {
     if (this.#raw.stream.destroyed) return this.fail(EOF);
     const { serverContext, requiresClientCert } = this.#context.credentials;
+    const helloBytes = this.#raw.stream.readableLength;
     const stream = new TLSSocket(this.#raw.stream, {
       ...STREAM_OPTIONS,
       isServer: true,
@@ -104,6 +107,7 @@ export class Handshake {
           wrong === null ? this.#establish(stream) : this.fail(wrong),
         );
     });
+    if (requiresClientCert) meterHandshake(stream, helloBytes, (reason) => this.fail(reason));
   }
 
   /** Runs the client's side. */
@@ -163,7 +167,7 @@ export class Handshake {
     const { clock, credentials, options } = this.#context;
     if (stream.destroyed) return EOF;
     try {
-      const sent = readSentChain(stream.getPeerX509Certificate());
+      const sent = readSentChain(stream);
       this.#certificate = sent[0];
       if (this.#certificate === undefined) return NO_CERTIFICATE;
       return (
