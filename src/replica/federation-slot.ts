@@ -1,3 +1,4 @@
+import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { Disk } from "../platform/disk.ts";
 import { FEDERATION } from "../proto/features.ts";
 import type { FederationHooks } from "../service/federation.ts";
@@ -11,21 +12,19 @@ import type { StartState } from "./storage/open-log.ts";
 
 /** Where the database has a federation's state. A restore keeps it, but disables the feature. */
 export const FEDERATION_RECORD: Place = { bucket: "cluster", key: "skein/federation/record" };
-/** The term of a new or restored data directory, before its first election. */
-const BOOTSTRAP_TERM = 1;
 
 /**
- * True at the first start of a member whose flags or restored data suggest a federation. Such a
- * member lets the other clusters call before it serves, because it may have lost its state.
+ * True for data that was restored from a federation, and at the first start of a member whose flags
+ * suggest one. Such a member looks for other clusters before it serves, as it may have lost state.
  */
 export function mayBeRemembered(
   { federation }: MemberConfig,
   { start, backend }: { readonly start: StartState; readonly backend: BackendReader },
 ): boolean {
-  if (start.hardState.term > BOOTSTRAP_TERM) return false;
   const { name, advertiseUrls, credentials } = federation;
   const hasFlags = [name, ...advertiseUrls, credentials.user, credentials.certFile].some(Boolean);
-  return hasFlags || readEntry(backend, FEDERATION_RECORD) !== null;
+  const isFirstStart = start.hardState.term <= BOOTSTRAP_TERM;
+  return (hasFlags && isFirstStart) || readEntry(backend, FEDERATION_RECORD) !== null;
 }
 
 /** The part of a replica that `scale/federation` implements. */

@@ -796,6 +796,7 @@ export interface Fence {
   reason: string;
   lineage: number;
   urls: string[];
+  isRejoining: boolean;
 }
 
 export function createFence(): Fence {
@@ -803,6 +804,7 @@ export function createFence(): Fence {
     reason: "",
     lineage: 0,
     urls: [],
+    isRejoining: false,
   };
 }
 
@@ -830,6 +832,9 @@ export function mergeFence(m: Fence, c: Cursor): void {
       case 26:
         m.urls.push(readString(c));
         break;
+      case 32:
+        m.isRejoining = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -847,6 +852,9 @@ export function sizeFence(m: Fence): number {
   for (const v of m.urls) {
     n += 1 + delimitedSize(textSize(v));
   }
+  if (m.isRejoining) {
+    n += 1 + 1;
+  }
   return n;
 }
 
@@ -863,6 +871,10 @@ export function encodeFence(m: Fence, into: Uint8Array, start: number): number {
   for (const v of m.urls) {
     into[at++] = 26;
     at = writeText(v, into, at);
+  }
+  if (m.isRejoining) {
+    into[at++] = 32;
+    into[at++] = m.isRejoining ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -2846,6 +2858,7 @@ export interface View {
   refusal: Reason | undefined;
   isDiskShort: boolean;
   generation: number;
+  sites: Site[];
 }
 
 export function createView(): View {
@@ -2866,6 +2879,7 @@ export function createView(): View {
     refusal: undefined,
     isDiskShort: false,
     generation: 0,
+    sites: [],
   };
 }
 
@@ -2944,6 +2958,14 @@ export function mergeView(m: View, c: Cursor): void {
       case 128:
         m.generation = readUint(c);
         break;
+      case 138: {
+        const outer = enter(c, readUint(c));
+        const value = createSite();
+        m.sites.push(value);
+        mergeSite(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2999,6 +3021,9 @@ export function sizeView(m: View): number {
   }
   if (m.generation !== 0) {
     n += 2 + varintSize(m.generation);
+  }
+  for (const v of m.sites) {
+    n += 2 + delimitedSize(sizeSite(v));
   }
   return n;
 }
@@ -3072,6 +3097,12 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 128;
     into[at++] = 1;
     at = writeVarint(m.generation, into, at);
+  }
+  for (const v of m.sites) {
+    into[at++] = 138;
+    into[at++] = 1;
+    at = writeVarint(sizeSite(v), into, at);
+    at = encodeSite(v, into, at);
   }
   return finish(into, at);
 }

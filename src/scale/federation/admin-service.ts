@@ -226,7 +226,9 @@ export class AdminService {
       const outlook = this.#outlook(plan);
       const answer = (): void => {
         const { header } = this.#options.status();
-        reply(pb.encodePromoteResponseToBytes({ ...outlook, header }));
+        // The promotion has also applied the writes that were queued.
+        const { revision } = dryRun ? outlook : this.#context.state.epoch!;
+        reply(pb.encodePromoteResponseToBytes({ ...outlook, header, revision }));
       };
       if (dryRun) return answer();
       takeover.carryOut(plan, (failure) => {
@@ -279,10 +281,7 @@ export class AdminService {
     if (urls.length > 0) propose({ case: "hints", value: { id: 0, name: "", urls } });
     links.seek(SETTLE_MS);
     this.#until(
-      () =>
-        !state.isPrimary &&
-        links.primary !== undefined &&
-        (state.shared !== undefined || !state.stored!.fence),
+      () => !state.isPrimary && links.primary !== undefined && !state.awaitsRejoin,
       SETTLE_MS,
       (isFound) => {
         if (isFound) this.#replyStatus(reply);

@@ -1,5 +1,6 @@
 // The composition root: builds a member's part of a federation, and connects it to the replica.
 
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import { FEDERATION } from "../../proto/features.ts";
 import * as fed from "../../proto/gen/federationpb.ts";
@@ -237,8 +238,8 @@ export class Federation implements ReplicaFederation {
     const nowMs = this.#context.now();
     this.#caughtUpMs ??= nowMs;
     this.#links.refresh();
-    const { replica } = this.#context;
-    const listens = !this.#isEnabled && !readLeft(replica.storage.backend, replica.start.clusterId);
+    const listens =
+      !this.#isEnabled && this.#context.replica.start.hardState.term <= BOOTSTRAP_TERM;
     if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
     this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
   }
@@ -428,7 +429,8 @@ export class Federation implements ReplicaFederation {
   }
 
   #problem(): string {
-    const parts = [this.#links, this.#follower, this.#lease, this.#takeover];
+    const login = { problem: this.#links.loginProblem };
+    const parts = [this.#links, login, this.#follower, this.#lease, this.#takeover];
     const all = this.router.stored === null ? [this.#enrolment] : parts;
     return all
       .map(({ problem }) => problem.text)

@@ -1,5 +1,5 @@
 /** Stops a cluster that hears from a participant that remembers more than it does. */
-import type { Claim, Fence } from "../../proto/gen/federationpb.ts";
+import { type Claim, createFence, type Fence } from "../../proto/gen/federationpb.ts";
 import type { Context } from "./context.ts";
 import { contains, isInEpoch, pointOf } from "./history.ts";
 import { hasLeftLineage } from "./records.ts";
@@ -122,23 +122,24 @@ export class Fencing {
       const reason =
         `there were two promotions to epoch ${point!.epoch}, and ${name} knows the other one. ` +
         "Run skeinctl federation promote --force at the cluster whose data you want to keep";
-      return { reason, lineage: 0, urls: [] };
+      return { ...createFence(), reason };
     }
     if (contains(shared, point!) && !wasRefused) return null;
     const reason =
       `this cluster lacks changes that ${name} remembers, so it was rolled back or forced. ` +
       "Start it on its latest data directories, or run skeinctl federation promote at the " +
       `standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
-    return { reason, lineage: 0, urls: [] };
+    return { ...createFence(), reason };
   }
 
   /** The claim is of another lineage. It counts if it expects one of its clusters in this place. */
   #lostState({ lineage, name, addressee }: Claim): Fence | null {
-    const { state, replica, ownSite } = this.#context;
+    const { state, config, replica, ownSite } = this.#context;
     const servesOwnData = state.stored === null ? !this.#wantsPrimary() : state.isPrimary;
     if (addressee === undefined || !servesOwnData) return null;
-    // A mistake in --standby-of must not stop an unrelated cluster.
-    if (!addressee.isAdvertised && addressee.name !== ownSite().name) return null;
+    // A mistake in a URL must not stop an unrelated cluster.
+    const isKnownByAddress = addressee.isAdvertised && config.federation.name === "";
+    if (!isKnownByAddress && addressee.name !== ownSite().name) return null;
     if (hasLeftLineage(replica.storage.backend, lineage)) return null;
     const follow =
       state.shared === undefined
@@ -149,6 +150,6 @@ export class Fencing {
       "lost: the cluster was wiped, restored or started on a wrong directory. Start it on the " +
       "right data directories; or run skeinctl federation promote at a standby, unless one has " +
       `taken over, and then ${follow}. ${OVERRIDE}`;
-    return { reason, lineage, urls: addressee.otherUrls };
+    return { reason, lineage, urls: addressee.otherUrls, isRejoining: false };
   }
 }

@@ -79,9 +79,8 @@ export class Follower {
   update(): void {
     const { state, replica, now } = this.#context;
     const { group } = replica;
-    const { stored } = state;
     // A cluster that has lost its state may be on a wrong directory, which a seed would hide.
-    const mayFollow = stored !== null && (stored.shared !== undefined || !stored.fence);
+    const mayFollow = state.stored !== null && !state.awaitsRejoin;
     const isDue = group.isLeader && mayFollow && !state.isPrimary && !state.isBlocked;
     const session = this.#session;
     if (session !== null && (!isDue || this.#isOutdated(session))) this.#end(session, "", 0);

@@ -7,6 +7,7 @@ import { type Context, Problem } from "./context.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isSameEpoch } from "./history.ts";
 import { CallError, Remote } from "./remote.ts";
+import { readStored } from "./records.ts";
 import { nameOf } from "./shared.ts";
 
 const PEER_PATH = "/skeinpb.Federation/Peer";
@@ -18,6 +19,8 @@ const SEEK_MS = 3000;
 const HELLO_TIMEOUT_MS = 2500;
 /** The key of the link to the URLs that an operator gave. */
 const HINTS = 0;
+/** A URL that means another cluster on each machine, as the default advertised one does. */
+const LOCAL_URL = /^unixs?:|\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):/u;
 
 /** Where a request goes, and what it says about the sender. */
 interface Target {
@@ -56,6 +59,10 @@ export interface Link {
   failures: number;
   /** From this time on, the cluster counts as asked. An answer or a failure brings it forward. */
   askedMs: number;
+  /** The cluster that the link is for has answered on it, since this member's start. */
+  wasReached: boolean;
+  /** Some cluster answers at its URLs, and refuses this member's credentials. */
+  refusesLogin: boolean;
 }
 
 /** How far a standby is behind. */
@@ -69,6 +76,7 @@ export class Links {
   /** When this standby last had all that the primary had; −Infinity if not since its start. */
   completeMs = Number.NEGATIVE_INFINITY;
   readonly problem: Problem;
+  readonly loginProblem: Problem;
   readonly #context: Context;
   readonly #fencing: Fencing;
   readonly #links = new Map<number, Link>();
@@ -80,11 +88,15 @@ export class Links {
   #foundMs: number;
   #seekUntilMs = 0;
   readonly #startedMs: number;
+  /** The record in a restored snapshot. Its users may refuse the hello of the other clusters. */
+  #restored: pb.Shared | undefined;
 
   constructor(context: Context, fencing: Fencing) {
     this.#fencing = fencing;
     this.#context = context;
+    this.#restored = readStored(context.replica.storage.backend)?.shared;
     this.problem = new Problem(context, "cannot reach the primary");
+    this.loginProblem = new Problem(context, "cannot log in to another cluster");
     this.#foundMs = this.#startedMs = context.now();
   }
 
@@ -162,7 +174,10 @@ export class Links {
   refresh(): void {
     const { state, config, platform, now } = this.#context;
     const { stored, shared } = state;
-    const others = shared?.sites.filter(({ id }) => id !== stored!.id) ?? [];
+    if (stored !== null) this.#restored = undefined;
+    const sites = (shared ?? this.#restored)?.sites ?? [];
+    const ownId = stored?.id ?? this.#siteAtOwnAddress(sites)?.id;
+    const others = ownId === undefined ? [] : sites.filter(({ id }) => id !== ownId);
     const wanted = new Map<number, readonly string[]>(others.map(({ id, urls }) => [id, urls]));
     const hints = [...(stored?.hints ?? []), ...config.federation.standbyOf, ...this.#referred];
     const isSeeking = !state.isPrimary || now() < this.#seekUntilMs;
@@ -179,12 +194,36 @@ export class Links {
       if (!this.#links.has(id)) {
         const remote = new Remote(platform, config.federation.credentials, urls);
         const askedMs = now() + HELLO_TIMEOUT_MS;
-        const initial = { view: null, error: "", dueMs: 0, isBusy: false, askedMs };
+        const initial = {
+          view: null,
+          error: "",
+          dueMs: 0,
+          isBusy: false,
+          askedMs,
+          wasReached: false,
+          refusesLogin: false,
+        };
         this.#links.set(id, { remote, failures: 0, ...initial });
       }
       this.#links.get(id)!.remote.urls = urls;
     }
-    this.problem.set(state.isPrimary || this.primary ? "" : this.errors());
+    this.problem.set(stored === null || state.isPrimary || this.primary ? "" : this.errors());
+    const closed = [...this.#links.values()].find(({ refusesLogin }) => refusesLogin);
+    const risk = "if that cluster was restored, it may serve beside this one";
+    this.loginProblem.set(state.isPrimary && closed ? `${closed.error}; ${risk}` : "");
+  }
+
+  #siteAtOwnAddress(sites: readonly pb.Site[]): pb.Site | undefined {
+    const { ownSite } = this.#context;
+    return sites.find(({ urls }) => urls.some((url) => ownSite().urls.includes(url)));
+  }
+
+  /** The claim in an answer. For a restored cluster, it says what the sender's hello would. */
+  #claimIn({ claim, sites }: pb.View): pb.Claim | undefined {
+    if (claim === undefined || claim.lineage !== this.#restored?.lineage) return claim;
+    const own = this.#siteAtOwnAddress(sites);
+    const otherUrls = sites.flatMap((each) => (each === own ? [] : each.urls));
+    return { ...claim, addressee: own && { name: own.name, isAdvertised: true, otherUrls } };
   }
 
   /** Why each other cluster is not the primary to follow. */
@@ -222,14 +261,15 @@ export class Links {
   }
 
   /** Names the cluster that should be at a link's URLs. */
-  #claimFor(id: number): pb.Claim | undefined {
+  #claimFor(id: number, { remote, wasReached }: Link): pb.Claim | undefined {
     const { shared, epoch } = this.#context.state;
     const claim = claimOf(this.#context);
     // A federation that began in the place of an older one must not fence that one in turn.
     if (claim === undefined || (this.#fencing.fence?.lineage ?? 0) !== 0) return claim;
     const site = id === HINTS ? epoch!.primary : id;
     const otherUrls = shared!.sites.flatMap((each) => (each.id === site ? [] : each.urls));
-    const addressee = { name: nameOf(shared!, site), isAdvertised: id !== HINTS, otherUrls };
+    const isAdvertised = id !== HINTS && (wasReached || !LOCAL_URL.test(remote.url));
+    const addressee = { name: nameOf(shared!, site), isAdvertised, otherUrls };
     return { ...claim, addressee };
   }
 
@@ -239,7 +279,7 @@ export class Links {
     const { url } = remote;
     const atMs = now();
     link.isBusy = true;
-    const target = { remote, timeoutMs: HELLO_TIMEOUT_MS, claim: this.#claimFor(id) };
+    const target = { remote, timeoutMs: HELLO_TIMEOUT_MS, claim: this.#claimFor(id, link) };
     callPeer(this.#context, target, { case: "hello", value: true }, (result) => {
       link.isBusy = false;
       const view = result instanceof CallError ? viewOf(result) : (result.view ?? null);
@@ -254,7 +294,9 @@ export class Links {
       link.dueMs = now() + (hasOther ? 0 : HELLO_INTERVAL_MS);
       const failure = view === null && result instanceof CallError ? explain(result) : reason;
       link.error = failure === null ? "" : `${url}: ${failure}`;
-      this.#fencing.check(view?.claim, () => {});
+      link.wasReached ||= view?.site === id;
+      link.refusesLogin = result instanceof CallError && isLoginRefusal(result.message);
+      if (view !== null) this.#fencing.check(this.#claimIn(view), () => {});
       if (id === HINTS && view !== null && objection !== null) this.#referred = view.primaryUrls;
       const isUseless = link.failures > 0 || (id === HINTS && objection !== null);
       if (isUseless && remote.url === url) remote.rotate();
@@ -287,11 +329,16 @@ function viewOf({ message }: CallError): pb.View | null {
   return { ...pb.createView(), isFree: true, hasLeader: true };
 }
 
+function isLoginRefusal(message: string): boolean {
+  const refusals = [WIRE_ERRORS.userEmpty, WIRE_ERRORS.permissionDenied, WIRE_ERRORS.authFailed];
+  return refusals.some((refusal) => message.endsWith(refusal.message));
+}
+
 /** The error of a call to another cluster, with a remedy if there is an obvious one. */
 export function explain({ code, message }: CallError): string {
-  if (code === GrpcCode.unimplemented) return "runs etcd or an older Skein; upgrade it";
-  const refusals = [WIRE_ERRORS.userEmpty, WIRE_ERRORS.permissionDenied, WIRE_ERRORS.authFailed];
-  if (!refusals.some((refusal) => message.endsWith(refusal.message))) return message;
+  if (code === GrpcCode.unimplemented)
+    return "runs etcd or an older Skein; upgrade it. It must have no shards";
+  if (!isLoginRefusal(message)) return message;
   return (
     `${message}; give this member the credentials of a user with the root role, and after a ` +
     "change of the password update its --federation-password-file"

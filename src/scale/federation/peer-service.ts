@@ -107,6 +107,7 @@ export class PeerService {
     return {
       claim: claimOf(this.#context),
       isFenced,
+      sites: shared?.sites ?? [],
       generation: shared?.generation ?? 0,
       problem: problem(),
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,

@@ -19,9 +19,11 @@ const STALLED_MS = 2000;
 
 /** What an unseeded standby answers. It has no users yet, so it would serve anybody. */
 const ALLOWED_UNSEEDED = /^grpc\.health|\/(?:Status|MemberList|Peer|Authenticate)$/u;
-/** What a fenced cluster answers too, so that an operator can save its data and end the fence. */
-const ALLOWED_FENCED =
-  /Federation\/(?:Promote|Rejoin|Divergence)$|Maintenance\/Snapshot$|\.Cluster\//u;
+/** What a fenced cluster answers too, so that an operator can end the fence. */
+const ALLOWED_FENCED = /Federation\/(?:Promote|Rejoin|Divergence)$|\.Cluster\//u;
+const REJOINING =
+  "this cluster waits for a seed from the primary; to go on with its own data instead, run " +
+  "skeinctl federation promote --force here";
 
 const INSTALLING: WireError = {
   code: Code.unavailable,
@@ -104,7 +106,10 @@ export class Refusals {
     if (this.#context.state.isBlocked && path === "skeinpb.Changes/Snapshot") return INSTALLING;
     const reason = this.#withoutData();
     if (reason === null || ALLOWED_UNSEEDED.test(path)) return null;
-    return reason.name === "FENCED" && ALLOWED_FENCED.test(path) ? null : errorOf(reason);
+    // The chunks of a seed are in the database, and this cluster's users have no right to them.
+    const savesOwnData = path.endsWith("Maintenance/Snapshot") && !this.#context.state.stored?.seed;
+    const isAllowed = reason.name === "FENCED" && (savesOwnData || ALLOWED_FENCED.test(path));
+    return isAllowed ? null : errorOf(reason);
   }
 
   #reason(): Refusal | null {
@@ -114,7 +119,8 @@ export class Refusals {
 
   #withoutData(): Refusal | null {
     const { fence } = this.#sources.fencing;
-    if (fence !== undefined) return refusingAll("FENCED", fence.reason);
+    if (fence !== undefined)
+      return refusingAll("FENCED", fence.isRejoining ? REJOINING : fence.reason);
     if (this.#context.state.shared !== undefined || !this.#context.isStandby()) return null;
     return refusingAll("UNSEEDED", "this standby has no data yet; see skeinctl federation status");
   }

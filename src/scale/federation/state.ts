@@ -105,6 +105,11 @@ export class FederatedState implements EntryRouter {
     return this.shared?.ended === false && this.epoch!.primary === this.stored!.id;
   }
 
+  /** True if this cluster has lost its state, and the operator has not told it to follow. */
+  get awaitsRejoin(): boolean {
+    return this.shared === undefined && this.stored?.fence?.isRejoining === false;
+  }
+
   /** Everything up to this sequence number is applied. */
   get appliedSequence(): number {
     const { first } = this.queue;
@@ -139,7 +144,7 @@ export class FederatedState implements EntryRouter {
     const { stored, isPrimary } = this;
     // The standbys accept every control entry of the primary, even one that has no effect there.
     if (isPrimary) yield* this.#accept({ ...position, data }, run);
-    if (change.case === "init") return this.#init(position, change.value);
+    if (change.case === "init") return yield* this.#init(position, change.value);
     if (stored === null || epoch !== (this.epoch?.number ?? 0)) return;
     if (change.case === "begin") yield* this.#begin(position, change.value, run);
     else if (change.case === "hints") this.#rejoin(change.value.urls);
@@ -157,7 +162,9 @@ export class FederatedState implements EntryRouter {
   #rejoin(urls: string[]): void {
     const stored = this.stored!;
     stored.hints = urls;
-    if (stored.shared === undefined) stored.fence = undefined;
+    if (stored.shared !== undefined || stored.fence === undefined) return;
+    // If no seed ever comes, the fence's remedies are the only way to this cluster's own data.
+    stored.fence = this.#host.hasData() ? { ...stored.fence, isRejoining: true } : undefined;
   }
 
   /** Ends the fence, as the operator has chosen a history. */
@@ -167,11 +174,14 @@ export class FederatedState implements EntryRouter {
     this.stored!.fence = undefined;
   }
 
-  #init(start: Position, { site, lineage, ttlMinSeconds, epochId, fence }: pb.Init): void {
+  *#init(start: Position, { site, lineage, ttlMinSeconds, epochId, fence }: pb.Init): Sliced<void> {
     const isOverride = lineage !== 0 && this.shared === undefined && this.stored?.id === site?.id;
     if (site === undefined || (this.stored !== null && !isOverride)) return;
     if (lineage === 0 && fence === undefined && this.#host.hasData()) return;
-    if (isOverride) this.#liftFence();
+    if (isOverride) {
+      yield* this.#dropSeed();
+      this.#liftFence();
+    }
     this.stored = { ...pb.createStored(), id: site.id, name: site.name, fence };
     if (lineage === 0) return;
     const epoch = {

@@ -296,3 +296,58 @@ test("a removed standby that is promoted deposes no primary without a rejoin", (
   );
   world.until("the new primary", () => serves(west, "STANDBY", 3));
 });
+
+test("a restored primary that refuses the others' login finds them by itself", () => {
+  let password = "root";
+  const credentials = {
+    ...DEFAULT_FEDERATION.credentials,
+    user: "root",
+    readPassword: () => password,
+  };
+  const config = { federation: { ...DEFAULT_FEDERATION, credentials } };
+  const { world, calls, east, west, e, w } = started({ config, prepare: enableAuth });
+  world.clock.runFor(500);
+  const copy = copyOf(world, east);
+  logIn(calls, w, "root");
+  password = "new";
+  const change = etcd.encodeAuthUserChangePasswordRequestToBytes({
+    name: "root",
+    password,
+    hashedPassword: "",
+  });
+  assert.ok(calls.call(w, "Auth/UserChangePassword", change).ok);
+  restoreFrom(world, east, copy);
+  world.cut(west.hosts);
+  world.start(east.hosts);
+  world.clock.runFor(5000);
+  world.kill(east.hosts);
+  world.network.heal();
+  world.start(east.hosts);
+  world.until("the fence", () => statusOf(e)!.fenced, 2000);
+});
+
+test("a cluster whose rejoin finds no primary can still save and keep its data", () => {
+  const { world, calls, east, west, e } = started();
+  world.clock.runFor(500);
+  restoreFrom(world, east, copyOf(world, east));
+  world.start(east.hosts);
+  world.until("the fence", () => stateOf(e)?.stored?.fence !== undefined);
+  assert.match(errorOf(calls.federation(e, "Rejoin", NO_BYTES)), /waits for a primary/u);
+  world.kill(west.hosts);
+  assert.deepEqual(calls.call(e, "Maintenance/Snapshot", NO_BYTES), {
+    ok: false,
+    code: 0,
+    text: "",
+  });
+  assert.ok(calls.promote(e, { force: true }).ok);
+  assert.equal(calls.get(e, "seeded"), "1");
+});
+
+test("a cluster with another --federation-name is not fenced at the old one's address", () => {
+  const { world, calls, east, e } = started();
+  wipe(world, east);
+  east.config = { federation: { ...east.config.federation!, name: "unrelated" } };
+  world.start(east.hosts);
+  world.clock.runFor(5000);
+  calls.put(e, "a", "1");
+});

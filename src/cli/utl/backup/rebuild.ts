@@ -1,5 +1,6 @@
 // Makes a database file from one backup: its snapshot, and then its changes up to a goal.
 
+import { REVISION_BUMP } from "../../../scale/federation/state.ts";
 import { type Backup, changesFiles, snapshotFiles } from "../../../tools/backup/catalog.ts";
 import {
   decodeBatches,
@@ -150,9 +151,11 @@ class ChangeReader {
   #apply(entry: StoredBatch["entries"][number]): void {
     const { store } = this.#replay;
     const { revision } = this.#work.goal;
-    const before = store.currentRevision;
+    const first = store.currentRevision;
     this.#replay.apply(entry);
     if (store.currentRevision <= revision) return;
+    // A promotion applies the queued writes before it bumps the revision.
+    const before = first + ((store.currentRevision - first) % REVISION_BUMP);
     throw new BackupError(
       `this cluster never had revision ${revision}: a promotion went from revision ${before} to ` +
         `${store.currentRevision}. For the state before it, use --to-revision ${before}`,
