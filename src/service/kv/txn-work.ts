@@ -26,6 +26,8 @@ interface Scan {
   /** The number of keys after which it only counts the rest. */
   readonly keysMax: number;
   readonly readsValues: boolean;
+  /** Set if it reads the stored entries of only those keys that have a lease. */
+  readonly readsLeases?: boolean;
   readonly factor: number;
   /** 0 for the newest. */
   readonly revision: number;
@@ -114,17 +116,22 @@ export class TxnWork {
     return work;
   }
 
-  *#measure({ range, keysMax, readsValues, factor, revision }: Scan): Sliced<number> {
+  *#measure({ range, keysMax, readsValues, readsLeases, factor, revision }: Scan): Sliced<number> {
     const store = this.#store;
     const isPast = revision > 0 && store.checkRevision(revision) === null;
     const measure = store.newMeasure();
-    measure.open(keyRangeOf(range), isPast ? revision : store.currentRevision, keysMax);
+    measure.open(
+      keyRangeOf(range),
+      isPast ? revision : store.currentRevision,
+      keysMax,
+      readsLeases,
+    );
     let entries = 0;
     for (; !measure.step(MEASURED_ENTRIES); entries += MEASURED_ENTRIES) {
       if (this.#counter.isDue()) yield;
     }
     if (this.#counter.isDue()) yield;
-    const values = readsValues ? measure.framedBytes / BYTES_PER_KEY : 0;
+    const values = (readsValues ? measure.framedBytes : measure.leasedBytes) / BYTES_PER_KEY;
     return Math.max(entries, factor * (measure.kvs + values));
   }
 
@@ -155,6 +162,7 @@ function scanOfRange(range: pb.RangeRequest): Scan {
     range,
     keysMax: range.countOnly ? 0 : readMax,
     readsValues: !(isPlain && range.keysOnly),
+    readsLeases: isPlain && range.keysOnly,
     factor: isPlain ? 1 : SORT_FACTOR,
     revision: range.revision,
   };

@@ -175,3 +175,30 @@ for (const [name, fields] of KINDS.slice(2)) {
     assert.ok(mostBytes < 4 * MIB, `${mostBytes} bytes in one time slice`);
   });
 }
+
+test("keys only: leases of every size are returned, and large values are read in steps", () => {
+  const { sendRequest, store } = newRig();
+  const leases = Array.from({ length: 600 }, (_, at) =>
+    at < 300 ? 0n : BigInt.asIntN(64, 1n << BigInt(at % 65)),
+  );
+  for (const [at, lease] of leases.entries()) {
+    store.begin();
+    store.put(newSpan(Buffer.from(`m${1000 + at}`)), newSpan(Buffer.alloc(20_000, 0xff)), lease);
+    store.end();
+  }
+  const range = { key: Buffer.from("m"), rangeEnd: Buffer.from("n"), keysOnly: true };
+  const { totalBytes, source } = sendRequest(1, range);
+  const bytes = new Uint8Array(totalBytes);
+  let reads = 0;
+  for (let to = 0; to < totalBytes; reads++) {
+    const count = source.read(bytes, to, totalBytes - to);
+    assert.ok(count >= 0, "the source has what was promised");
+    to += count;
+  }
+  source.release();
+  assert.deepEqual(
+    decodeRangeResponse(bytes, 0, totalBytes).kvs.map(({ lease }) => lease),
+    leases,
+  );
+  assert.ok(reads > 10, `${reads} reads`);
+});

@@ -18,6 +18,7 @@ export class IndexMeasure implements RangeMeasure {
   kvs = 0;
   framedBytes = 0;
   framedKeysBytes = 0;
+  leasedBytes = 0;
   isCompacted = false;
   readonly #space: KeySpace;
   readonly #bounds = new RangeBounds();
@@ -43,6 +44,7 @@ export class IndexMeasure implements RangeMeasure {
     this.kvs = 0;
     this.framedBytes = 0;
     this.framedKeysBytes = 0;
+    this.leasedBytes = 0;
     this.isCompacted = false;
     this.#isDone = this.#bounds.isEmpty;
   }
@@ -138,6 +140,7 @@ export class IndexMeasure implements RangeMeasure {
     if (!this.#keysOnly) return 1;
     const lease = this.#lease;
     if (!readLeaseField(this.#space, state, lease)) this.isCompacted = true;
+    if (state.hasLease) this.leasedBytes += state.sizeBytes;
     const bare = bareKeyValueBytes(
       index.keyBytesOf(record),
       state.createRevision,

@@ -292,6 +292,8 @@ export interface RangeMeasure {
   readonly framedBytes: number;
   /** The same for `copyFramedKeys`. Valid only if `keysOnly` was set, which reads the leases. */
   readonly framedKeysBytes: number;
+  /** The size of the stored entries that were read for their leases. */
+  readonly leasedBytes: number;
 }
 
 /**
