@@ -251,6 +251,7 @@ export class Service implements RpcService {
     this.leases = new LeaseCalls({
       ...replying,
       renewalCheck: this.extension?.leaseChecks,
+      memoryLimitBytes: memory.limitBytes,
       keepAliveMemory: memory.account("keepAlives"),
       keeper: federatedKeeper(options.leaseKeeper, options.federation),
     });

@@ -137,6 +137,7 @@ async function openPool(
       tls,
       keepalive: pingMs > 0 ? keepalive : null,
       connectTimeoutMs: flags.durationMs("dial-timeout"),
+      trustsPeer: true,
       maxReceiveBytes: Number(flags.number("max-recv-bytes")),
     });
     context.onStop(() => pool.close());

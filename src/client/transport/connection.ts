@@ -26,6 +26,8 @@ export interface ConnectionOptions {
   /** Time limit for connecting, including the server's first SETTINGS, ms. */
   readonly connectTimeoutMs: number;
   readonly maxReceiveBytes: number;
+  /** See `H2Options.trustsPeer`. */
+  readonly trustsPeer?: boolean;
   /** For tests; default 1. */
   readonly firstStreamId?: number;
 }
@@ -90,6 +92,7 @@ export class Connection implements H2Handler {
       "client",
       {
         nowMs: () => options.platform.monotonicMs(),
+        trustsPeer: options.trustsPeer,
         streamWindowBytes: STREAM_WINDOW_BYTES,
         connectionWindowBytes: CONNECTION_WINDOW_BYTES,
         ...(firstStreamId === undefined ? {} : { firstStreamId }),

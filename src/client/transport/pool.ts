@@ -22,6 +22,8 @@ export interface PoolOptions {
   readonly keepalive: Keepalive | null;
   readonly connectTimeoutMs: number;
   readonly maxReceiveBytes: number;
+  /** See `H2Options.trustsPeer`. */
+  readonly trustsPeer?: boolean;
 }
 
 /** One endpoint, with its connection or its reconnect timer. */
@@ -166,9 +168,9 @@ export class Pool {
   }
 
   #connect(slot: Slot): void {
-    const { platform, tls, keepalive, connectTimeoutMs, maxReceiveBytes } = this.#options;
+    const { platform } = this.#options;
     const connection: Connection = new Connection(
-      { platform, endpoint: slot.endpoint, tls, keepalive, connectTimeoutMs, maxReceiveBytes },
+      { ...this.#options, endpoint: slot.endpoint },
       {
         onReady: () => {
           if (slot.readyAtMs === null) this.guard?.add(connection);

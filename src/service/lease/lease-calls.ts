@@ -28,6 +28,7 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly renewalCheck?: RenewalCheck | undefined;
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
+  readonly memoryLimitBytes: number;
   readonly noSpace: NoSpaceAlarm;
   /** The account for large replies. */
   readonly memory: MemoryAccount;

@@ -16,12 +16,12 @@ import {
   type LeaseTimeToLiveRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
-import { type CallId, ownerOf } from "../../rpc/rpc.ts";
+import { type CallId, Code, ownerOf } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
@@ -32,6 +32,16 @@ const MS_PER_S = 1000;
 const TTL_UNKNOWN = -1;
 /** The TTL that etcd reports while there is no primary lessor: 2^63 ns. */
 const TTL_FOREVER_S = 9_223_372_036;
+/**
+ * Read-only users get leases while the quota and the memory limit have this much for each existing
+ * lease. A lease takes at most a sixteenth of it, in the database and in memory.
+ */
+export const LIMIT_BYTES_PER_LEASE = 2048;
+const TOO_MANY_LEASES: WireError = {
+  code: Code.resourceExhausted,
+  message:
+    "skein: too many leases exist to grant one to a read-only user; revoke some, or give the user write permission",
+};
 
 export interface LeaseServiceOptions extends RangeContext {
   readonly alarms: Alarms;
@@ -41,6 +51,7 @@ export interface LeaseServiceOptions extends RangeContext {
   readonly reads: PendingReads;
   readonly access: AccessControl;
   readonly quota: Quota;
+  readonly memoryLimitBytes: number;
   readonly noSpace: NoSpaceAlarm;
   readonly lists: LeaseLists;
   readonly keeper: LeaseKeeper;
@@ -60,7 +71,9 @@ export class LeaseService {
 
   grant(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLeaseGrantRequest(bytes, start, end);
-    const { quota, noSpace, proposer } = this.#options;
+    const { quota, noSpace, proposer, sink } = this.#options;
+    const refusal = this.#checkGrantee(callId);
+    if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     if (!quota.admits(LEASE_GRANT_BYTES)) {
       noSpace.refuse((error) => this.#fail(callId, error));
       return;
@@ -71,6 +84,18 @@ export class LeaseService {
     }
     const own = encodeLeaseGrantRequestToBytes({ ttl: request.ttl, id: proposer.newLeaseId() });
     proposer.propose(RequestField.leaseGrant, own, { start: 0, end: own.length }, callId);
+  }
+
+  /** Keeps read-only users from filling the quota or memory. Leases have no owner, so all count. */
+  #checkGrantee(callId: CallId): WireError | null {
+    const { access, lessor, quota, memoryLimitBytes } = this.#options;
+    const user = access.proposerOf(callId);
+    if ("code" in user) return user;
+    if (!access.isReadOnly(user)) return null;
+    if (!quota.admits(LEASE_GRANT_BYTES)) return WIRE_ERRORS.noSpace;
+    const quotaBytes = quota.configuredBytes < 0 ? Infinity : quota.configuredBytes;
+    const leasesMax = Math.min(quotaBytes, memoryLimitBytes) / LIMIT_BYTES_PER_LEASE;
+    return lessor.size < leasesMax ? null : TOO_MANY_LEASES;
   }
 
   /**

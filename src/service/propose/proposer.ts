@@ -36,6 +36,11 @@ const URGENT_PROPOSALS_MAX = 10_000;
  */
 export const READER_PROPOSALS_MAX = 500;
 /**
+ * An entry of a read-only user above `bytes` is refused while this part of the queue's memory is in
+ * use. So such entries of five members together do not fill the leader's queue.
+ */
+const LARGE_READER_ENTRY = { bytes: 1024, queueFraction: 1 / 32 } as const;
+/**
  * Re-encoding blocks the event loop, so a Txn of very many fields must be plain if it is larger
  * than this times `--max-txn-ops`.
  */
@@ -169,7 +174,7 @@ export class Proposer {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
     }
-    if (access.isReadOnly(user) && !this.#admitsReader(user, requestId)) {
+    if (access.isReadOnly(user) && !this.#admitsReader(user, requestId, range.end - range.start)) {
       return this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);
     }
     this.#cursor.reset(data, 0, data.length);
@@ -290,7 +295,10 @@ export class Proposer {
     this.#expireInternal(Number.POSITIVE_INFINITY, "stopped");
   }
 
-  #admitsReader({ username }: AuthInfo, requestId: number): boolean {
+  #admitsReader({ username }: AuthInfo, requestId: number, bytes: number): boolean {
+    const usedFraction = (this.#table.waitingBytes - bytes) / this.#options.waitingBytesMax;
+    const isLarge = bytes > LARGE_READER_ENTRY.bytes;
+    if (isLarge && usedFraction > LARGE_READER_ENTRY.queueFraction) return false;
     const ids = this.#ofReaders.get(username) ?? new Queue<number>();
     this.#ofReaders.set(username, ids);
     while (ids.size > 0 && this.#table.peek(ids.peek()!) === NOBODY) ids.shift();

@@ -12,15 +12,19 @@ import { Outbox, type Outboxes } from "./outbox.ts";
 import {
   type Metadata,
   metadataOf,
+  PROXY,
   type Reply,
   type Responder,
   type Upstream,
 } from "./upstream.ts";
+import { clientOf } from "./pacing.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import type { ResponseMemory } from "./response-memory.ts";
 
 /** Renewals of one stream that are in flight at once. */
 const RENEWALS_IN_FLIGHT_MAX = 256;
+/** While a client has this many in flight, some 2 MB, each of its streams renews one at a time. */
+export const CLIENT_RENEWALS_MAX = 1024;
 /** The memory of a renewal that waits behind those. */
 const WAITING_RENEWAL_BYTES = 48;
 
@@ -106,6 +110,15 @@ interface Renewal {
   cancel: () => void;
 }
 
+/** What all LeaseKeepAlive calls share. */
+export interface KeepAliveContext {
+  readonly outboxes: Outboxes;
+  readonly renew: Responder;
+  readonly memory: MemoryAccount;
+  /** The number of renewals in flight, by client. */
+  readonly counts: Map<string, number>;
+}
+
 /** One LeaseKeepAlive call. As on a member, responses are in order, and an error ends the call. */
 export class KeepAliveStream implements Stream {
   readonly #outboxes: Outboxes;
@@ -113,18 +126,22 @@ export class KeepAliveStream implements Stream {
   readonly #renew: Responder;
   readonly #memory: MemoryAccount;
   readonly #metadata: Metadata;
+  readonly #counts: Map<string, number>;
+  readonly #client: string;
   readonly #outbox: Outbox;
   readonly #waiting = new Queue<bigint>();
   readonly #inFlight = new Queue<Renewal>();
   #isHalfClosed = false;
   #isHeld = false;
 
-  constructor(outboxes: Outboxes, callId: CallId, renew: Responder, memory: MemoryAccount) {
+  constructor({ outboxes, renew, memory, counts }: KeepAliveContext, callId: CallId) {
     this.#outboxes = outboxes;
     this.#callId = callId;
     this.#renew = renew;
     this.#memory = memory;
     this.#metadata = metadataOf(outboxes.calls, callId);
+    this.#counts = counts;
+    this.#client = clientOf(this.#metadata.caller ?? PROXY);
     this.#outbox = new Outbox(outboxes, callId);
   }
 
@@ -150,17 +167,26 @@ export class KeepAliveStream implements Stream {
     this.#outbox.close();
     this.#memory.releaseFor(this.#callId, this.#waiting.size * WAITING_RENEWAL_BYTES);
     this.#waiting.clear();
+    this.#count(-this.#inFlight.size);
     while (this.#inFlight.size > 0) this.#inFlight.shift()!.cancel();
+  }
+
+  #count(change: number): void {
+    const count = (this.#counts.get(this.#client) ?? 0) + change;
+    if (count === 0) this.#counts.delete(this.#client);
+    else this.#counts.set(this.#client, count);
   }
 
   #advance(): void {
     const [inFlight, waiting, outbox] = [this.#inFlight, this.#waiting, this.#outbox];
     while (inFlight.peek()?.reply) {
       const reply = inFlight.shift()!.reply!;
+      this.#count(-1);
       if (reply instanceof Uint8Array) outbox.push([reply]);
       else return outbox.finish(reply);
     }
     while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !outbox.isBlocked) {
+      if (inFlight.size > 0 && this.#counts.get(this.#client)! >= CLIENT_RENEWALS_MAX) break;
       this.#memory.releaseFor(this.#callId, WAITING_RENEWAL_BYTES);
       const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
       const renewal: Renewal = {
@@ -173,6 +199,7 @@ export class KeepAliveStream implements Stream {
         }),
       };
       inFlight.push(renewal);
+      this.#count(1);
     }
     if (this.#isHeld !== waiting.size > 0) {
       this.#isHeld = !this.#isHeld;

@@ -132,8 +132,8 @@ export class GrpcProxy implements RpcService {
       help: "Lease renewals that shared the call of another renewal.",
     });
     const renew = coalesce(this.#upstream, this.#upstream.responder(path), () => merged.add(1));
-    const account = memory.account("keepAlives");
-    return streamHandler((callId) => new KeepAliveStream(outboxes, callId, renew, account));
+    const context = { outboxes, renew, memory: memory.account("keepAlives"), counts: new Map() };
+    return streamHandler((callId) => new KeepAliveStream(context, callId));
   }
 
   #responderOf(path: MethodPath): Responder {

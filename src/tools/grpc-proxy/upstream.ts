@@ -16,22 +16,33 @@ import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
+import { CallSlots, type PacedCall, Resets } from "./pacing.ts";
 
 /** How long a call waits while no member is reachable. */
 const CONNECT_WAIT_MS = 30_000;
 /** Concurrent calls share the round robin, so a retry may reach the same member again. */
 const ATTEMPTS_PER_ENDPOINT = 3;
-/**
- * A member closes a connection that resets too many unanswered calls. All clients share that
- * connection, so the proxy resets at half of the member's rate, unless too many calls wait for it.
- */
-const RESETS = { perInterval: 500, intervalMs: 5000, waitingMax: 10_000 } as const;
 /** A read whose response has no memory asks for it again, at intervals that double. */
 const MEMORY_WAIT_MS = { first: 10, max: 500 } as const;
 /** A response that the proxy rewrites is held as it came, decoded, and encoded again. */
 const REWRITTEN_COPIES = 3;
 /** Larger than any real token. A huge header could make the member close the shared connection. */
 const TOKEN_PATTERN = /^(?:[!-~](?:[ -~]{0,16384}[!-~])?)?$/;
+
+/** The caller of the proxy's own calls. */
+export const PROXY: Party = { user: null, address: "" };
+const TOO_MANY_CANCELED: WireError = {
+  code: Code.resourceExhausted,
+  message: "skein: the proxy is still ending calls that this client has cancelled; try again later",
+};
+
+/** Methods whose first response can take long. They have their own slots, to delay no others. */
+const BLOCKING: ReadonlySet<MethodPath> = new Set<MethodPath>([
+  "etcdserverpb.Auth/Authenticate",
+  "v3electionpb.Election/Campaign",
+  "v3electionpb.Election/Observe",
+  "v3lockpb.Lock/Lock",
+]);
 
 /** Methods that change nothing, so that they may be repeated when the outcome is unknown. */
 const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
@@ -113,13 +124,16 @@ export interface UpstreamOptions {
 /** Starts calls on the connections to the cluster. Requests and responses have clients' keys. */
 export class Upstream {
   readonly options: UpstreamOptions;
-  /** Cancelled calls that wait for their reset, oldest first. */
-  readonly unwanted = new Set<LiveCall>();
+  readonly resets: Resets;
+  readonly slots: CallSlots;
+  readonly blockingSlots: CallSlots;
   readonly #blocks = new Map<string, Uint8Array>();
-  #resetsLeft: number = RESETS.perInterval;
 
   constructor(options: UpstreamOptions) {
     this.options = options;
+    this.resets = new Resets(options.clock);
+    this.slots = new CallSlots(options.clock);
+    this.blockingSlots = new CallSlots(options.clock);
   }
 
   /** Starts a call. Only a Watch call stays open for further requests. */
@@ -135,6 +149,9 @@ export class Upstream {
       const sizes = `${mapped.length} vs. ${maxSendBytes}`;
       const message = `trying to send message larger than max (${sizes})`;
       mapped = { code: Code.resourceExhausted, message };
+    }
+    if (BLOCKING.has(path) && this.resets.isOverloadedBy(metadata.caller ?? PROXY)) {
+      mapped = TOO_MANY_CANCELED;
     }
     return new UpstreamCall(this, { path, request: mapped, metadata }, handler);
   }
@@ -176,22 +193,6 @@ export class Upstream {
     logRequestFault(this.options.logger, error);
     return WIRE_ERRORS.handlerFault;
   }
-
-  /** Resets a call that has no answer yet, as soon as `RESETS` allows it. */
-  reset(live: LiveCall): void {
-    const mustWait = this.#resetsLeft <= 0 && this.unwanted.size < RESETS.waitingMax;
-    if (mustWait) return void this.unwanted.add(live);
-    if (this.#resetsLeft-- === RESETS.perInterval) {
-      this.options.clock.startTimer(RESETS.intervalMs, this.#refill);
-    }
-    this.unwanted.delete(live);
-    live.abandon();
-  }
-
-  readonly #refill = (): void => {
-    this.#resetsLeft = RESETS.perInterval;
-    for (const live of [...this.unwanted].slice(0, RESETS.perInterval)) this.reset(live);
-  };
 }
 
 interface Request {
@@ -206,7 +207,9 @@ interface Request {
  *
  * Invariant: a write is repeated only if the member certainly did not apply it.
  */
-export class UpstreamCall implements CallHandler {
+export class UpstreamCall implements CallHandler, PacedCall {
+  readonly caller: Party;
+  readonly #slots: CallSlots;
   readonly #upstream: Upstream;
   readonly #request: Request;
   #handler: UpstreamHandler | null;
@@ -220,6 +223,8 @@ export class UpstreamCall implements CallHandler {
   #lackingBytes = 0;
 
   constructor(upstream: Upstream, request: Request, handler: UpstreamHandler) {
+    this.caller = request.metadata.caller ?? PROXY;
+    this.#slots = BLOCKING.has(request.path) ? upstream.blockingSlots : upstream.slots;
     this.#upstream = upstream;
     this.#request = request;
     this.#handler = handler;
@@ -243,9 +248,22 @@ export class UpstreamCall implements CallHandler {
     this.#handler = null;
     this.#stopWaiting?.();
     this.#releaseMemory();
-    if (this.#live === null) return;
-    if (this.#isAnswered) this.#abandon();
-    else this.#upstream.reset(this.#live);
+    if (this.#live === null || this.#isAnswered) this.abandon();
+    else this.#upstream.resets.add(this);
+  }
+
+  begin(): void {
+    try {
+      this.#live = this.#upstream.attempt(this.#request, this);
+      if (this.#live === null) this.#awaitConnection();
+    } catch (error) {
+      this.#upstream.options.clock.defer(() => this.#abort(this.#upstream.fault(error)));
+    }
+  }
+
+  abandon(): void {
+    this.#live?.abandon();
+    this.#endAttempt();
   }
 
   /** A read waits for its share of memory. Other calls cannot be repeated, so they take it. */
@@ -264,8 +282,9 @@ export class UpstreamCall implements CallHandler {
   }
 
   onMessage(message: Uint8Array): void {
+    if (!this.#isAnswered) this.#slots.release(this);
     this.#isAnswered = true;
-    if (this.#handler === null) return this.#abandon();
+    if (this.#handler === null) return this.abandon();
     const { namespace } = this.#upstream.options;
     // The outbox of a stream counts the message from here on.
     if (this.#handler.wantsMore !== undefined) this.#releaseMemory();
@@ -281,8 +300,7 @@ export class UpstreamCall implements CallHandler {
   }
 
   onEnd({ code, message, unprocessed }: CallStatus): void {
-    this.#upstream.unwanted.delete(this.#live!);
-    this.#live = null;
+    this.#endAttempt();
     if (this.#lackingBytes > 0) return this.#awaitMemory(MEMORY_WAIT_MS.first);
     const mayRepeat =
       unprocessed ||
@@ -296,9 +314,8 @@ export class UpstreamCall implements CallHandler {
 
   #reserve(bytes: number, insists: boolean): boolean {
     const { responses } = this.#upstream.options;
-    const { caller = { user: null, address: "" } } = this.#request.metadata;
     this.#releaseMemory();
-    this.#claim = responses.reserve(caller, bytes, insists, () => this.#abort(TOO_SLOW));
+    this.#claim = responses.reserve(this.caller, bytes, insists, () => this.#abort(TOO_SLOW));
     return this.#claim !== null;
   }
 
@@ -320,21 +337,23 @@ export class UpstreamCall implements CallHandler {
   }
 
   #abort(status: WireError): void {
-    this.#abandon();
+    this.abandon();
     this.#end(status);
   }
 
-  #abandon(): void {
-    this.#upstream.unwanted.delete(this.#live!);
-    this.#live?.abandon();
+  #endAttempt(): void {
+    this.#slots.release(this);
+    this.#upstream.resets.delete(this);
     this.#live = null;
   }
 
   #try(): void {
     this.#stopWaiting?.();
-    if (this.#handler === null) return;
-    this.#live = this.#upstream.attempt(this.#request, this);
-    if (this.#live !== null) return;
+    if (this.#handler !== null) this.#slots.acquire(this);
+  }
+
+  #awaitConnection(): void {
+    this.#slots.release(this);
     const { clock, pool } = this.#upstream.options;
     const forget = pool.whenReady(() => this.#try());
     const timer = clock.startTimer(CONNECT_WAIT_MS, () => {

@@ -308,3 +308,15 @@ describe("the ping rule of grpc", () => {
     assert.equal(pinged(limits.IDLE_PING_INTERVAL_MS, false, false), "fine");
   });
 });
+
+test("a client that trusts its peer survives the late frames of any number of cancelled streams", () => {
+  const rig = newRig("client", { trustsPeer: true });
+  const { connection } = rig;
+  connection.receive(settings());
+  const block = requestBlock();
+  const ids = Array.from({ length: 45_000 }, () => connection.openStream(block, false));
+  for (const id of ids) connection.sendReset(id, ErrorCode.cancel);
+  for (const id of ids)
+    connection.receive(rawFrame(FrameType.headers, Flag.endHeaders, id, answer));
+  assert.notEqual(connection.openStream(block, false), 0);
+});

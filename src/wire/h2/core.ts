@@ -104,7 +104,7 @@ export class H2Core implements SenderOwner {
     this.handler = handler;
     this.config = fillIn(options);
     this.nextStreamId = options.firstStreamId ?? 1;
-    this.guard = new FloodGuard(this.config.nowMs);
+    this.guard = new FloodGuard(this.config.nowMs, options.trustsPeer);
     this.sender = new Sender(this, this.guard, this.config);
     this.ownStreamWindow = Math.max(this.config.streamWindowBytes, INITIAL_WINDOW_BYTES);
     this.#announcedWindow = this.config.streamWindowBytes;

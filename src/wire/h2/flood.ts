@@ -37,11 +37,13 @@ class TokenBucket {
  * take tokens. Time and real traffic refill the buckets.
  */
 export class FloodGuard {
+  readonly trustsPeer: boolean;
   readonly #control: TokenBucket;
   readonly #resets: TokenBucket;
   readonly #nowMs: () => number;
 
-  constructor(nowMs: () => number) {
+  constructor(nowMs: () => number, trustsPeer = false) {
+    this.trustsPeer = trustsPeer;
     const now = nowMs();
     this.#control = new TokenBucket(
       limits.CONTROL_FRAMES_BURST,
@@ -54,12 +56,12 @@ export class FloodGuard {
 
   /** To be called for a frame without content. False: there were too many. */
   control(cost: number): boolean {
-    return this.#control.spend(cost, this.#nowMs);
+    return this.trustsPeer || this.#control.spend(cost, this.#nowMs);
   }
 
   /** To be called when the peer causes a stream to be reset. False: there were too many. */
   reset(): boolean {
-    return this.#resets.spend(1, this.#nowMs);
+    return this.trustsPeer || this.#resets.spend(1, this.#nowMs);
   }
 
   /** To be called for a frame with content, in either direction. */

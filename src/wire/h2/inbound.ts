@@ -34,7 +34,8 @@ export class Inbound implements FrameSink {
     const core = this.#core;
     if (core.failed) return;
     this.#parser.receive(chunk);
-    if (!core.failed && core.sender.out.controlBytes > CONTROL_BACKLOG_MAX_BYTES) {
+    const hasBacklog = core.sender.out.controlBytes > CONTROL_BACKLOG_MAX_BYTES;
+    if (hasBacklog && !core.failed && !core.guard.trustsPeer) {
       core.fail(ErrorCode.enhanceYourCalm, "control frames are not being read");
     }
     if (core.failed) this.#assembly.release();

@@ -182,6 +182,11 @@ export interface H2Options {
   /** Client: the id of the first stream, odd; default 1. Ids only rise, up to 2^31. */
   readonly firstStreamId?: number;
   /**
+   * Turns off the guards against floods. A proxy needs this for its connection to a member, where
+   * its own clients can cause any number of resets and late frames. Default: false.
+   */
+  readonly trustsPeer?: boolean | undefined;
+  /**
    * Monotonic time in ms, for the budgets against floods, the ping rule and keepalive. Default:
    * always 0.
    */

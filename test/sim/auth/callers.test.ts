@@ -7,6 +7,7 @@ import { AnonymousStreams } from "../../../src/rpc/anonymous-streams.ts";
 import { AuditLog } from "../../../src/rpc/audit/audit-log.ts";
 import { METHODS } from "../../../src/rpc/methods.ts";
 import { auditRig, parseLines } from "../../../src/rpc/testing/audit-rig.ts";
+import { LIMIT_BYTES_PER_LEASE } from "../../../src/service/lease/lease-service.ts";
 import { READER_PROPOSALS_MAX } from "../../../src/service/propose/proposer.ts";
 import { DamagedStoreError } from "../../../src/state/mvcc/store/restore.ts";
 import { costlyRequest, field, repeat } from "../../integration/abuse/requests.ts";
@@ -64,6 +65,38 @@ test("a read-only user has few entries in flight, and a writer has no such limit
     ).length;
   const reader = readerOf(world);
   assert.deepEqual([reader, reader, world.newUser("ann")].map(refusals), [7, 7, 0]);
+});
+
+test("a read-only user cannot fill the queue of proposals with cancelled or padded calls", () => {
+  const world = new AuthWorld(10, 1);
+  const reader = readerOf(world);
+  const { dispatcher, platform } = world.first.member!;
+  const before = indexOf(world);
+  for (let i = 0; i < 2 * READER_PROPOSALS_MAX; i++) dispatcher.cancel(reader.start("Alarm").id);
+  assert.equal(world.root.put("a"), "ok");
+  assert.equal(indexOf(world), before + READER_PROPOSALS_MAX + 1);
+  const padding = field(99, Buffer.alloc(1_400_000));
+  const count = platform.memory.capBytes("proposals") / padding.length + 1;
+  const calls = Array.from({ length: count }, () => reader.start("Alarm", padding));
+  const small = reader.start("Alarm");
+  assert.equal(world.root.put("a"), "ok");
+  for (const call of [calls[0]!, small]) assert.equal(world.settle(call), "ok");
+});
+
+test("a read-only user's leases take a small part of the quota, and raise no alarm", () => {
+  const grant = pb.encodeLeaseGrantRequestToBytes({ ttl: 900_000_000, id: 0n });
+  const world = new AuthWorld(11, 1, { quotaBackendBytes: 200 * LIMIT_BYTES_PER_LEASE });
+  const reader = readerOf(world);
+  for (let i = 0; i < 200; i++) reader.must("LeaseGrant", grant);
+  assert.match(reader.call("LeaseGrant", grant), /too many leases/u);
+  assert.match(reader.call("Lock", field(1, Buffer.from("a"))), /too many leases/u);
+  world.newUser("ann").must("LeaseGrant", grant);
+
+  const full = new AuthWorld(12, 1, { quotaBackendBytes: 1 });
+  const late = readerOf(full);
+  const before = indexOf(full);
+  assert.match(late.call("LeaseGrant", grant), /space exceeded/u);
+  assert.equal(indexOf(full), before);
 });
 
 for (const shards of [0, 2]) {

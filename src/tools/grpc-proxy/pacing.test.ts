@@ -1,0 +1,98 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CallHandler, LiveCall } from "../../client/transport/live-call.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import type { Party } from "../../platform/sched/fair-share.ts";
+import { CallTable } from "../../rpc/call-table.ts";
+import { methodIdOf, type MethodPath, METHODS } from "../../rpc/methods.ts";
+import { anonymousCaller, Code, type FrontEnd } from "../../rpc/rpc.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { CLIENT_RENEWALS_MAX, KeepAliveStream } from "./handlers.ts";
+import { Outboxes } from "./outbox.ts";
+import { SLOT_HOLD_MS, SLOTS_MAX, WAITING_RESETS_MAX } from "./pacing.ts";
+import { Upstream, type UpstreamOptions } from "./upstream.ts";
+
+const HEAVY: Party = { user: null, address: "10.0.0.1:1" };
+const ROOT: Party = { user: "root", address: "10.0.0.1:2" };
+const EMPTY = new Uint8Array(0);
+const LOCK = "v3lockpb.Lock/Lock";
+
+/** An upstream whose member answers only when the test does. */
+function newRig() {
+  const clock = new VirtualClock();
+  const options: unknown = { clock, namespace: null, maxSendBytes: 1 };
+  const upstream = new Upstream(options as UpstreamOptions);
+  const open = new Map<CallHandler, Party | undefined>();
+  const codes: number[] = [];
+  upstream.attempt = ({ metadata }, handler) => {
+    open.set(handler, metadata.caller);
+    return { abandon: (): void => void open.delete(handler) } as LiveCall;
+  };
+  const handler = { onMessage() {}, onEnd: ({ code }: { code: number }) => codes.push(code) };
+  const start = (length: number, path: MethodPath, caller: Party) =>
+    Array.from({ length }, () =>
+      upstream.start(path, EMPTY, { token: undefined, needsLeader: false, caller }, handler),
+    );
+  const openOf = (caller: Party): number => [...open.values()].filter((it) => it === caller).length;
+  return { clock, codes, start, openOf };
+}
+
+test("calls of any method are bounded, and another user, host or connection is next", () => {
+  const others = [ROOT, { ...HEAVY, address: "10.0.0.2:1" }, { ...HEAVY, address: "10.0.0.1:3" }];
+  for (const { id, path } of METHODS) {
+    const { clock, start, openOf } = newRig();
+    const other = others[id % others.length]!;
+    const calls = start(SLOTS_MAX + 10, path as MethodPath, HEAVY);
+    start(1, path as MethodPath, other);
+    assert.equal(openOf(HEAVY), SLOTS_MAX);
+    calls[0]!.onMessage(EMPTY);
+    calls[1]!.onEnd({ code: Code.ok, message: "", unprocessed: false });
+    clock.runFor(1);
+    assert.deepEqual([openOf(HEAVY), openOf(other)], [SLOTS_MAX + 1, 1]);
+    calls.at(-1)!.cancel();
+    clock.runUntilIdle();
+    assert.equal(openOf(HEAVY), calls.length - 1, "a call that is cancelled early is not sent");
+  }
+});
+
+test("waiting locks delay no Unlock, and give their slots up", () => {
+  const { clock, start, openOf } = newRig();
+  start(2 * SLOTS_MAX, LOCK, ROOT);
+  start(1, "v3lockpb.Lock/Unlock", ROOT);
+  assert.equal(openOf(ROOT), SLOTS_MAX + 1);
+  clock.runFor(SLOT_HOLD_MS + 1);
+  assert.equal(openOf(ROOT), 2 * SLOTS_MAX + 1);
+});
+
+test("resets keep their rate however many wait, and only the client that caused them is refused", () => {
+  const { clock, codes, start, openOf } = newRig();
+  const count = WAITING_RESETS_MAX + 3000;
+  const calls = [...start(count, LOCK, HEAVY), ...start(1, LOCK, ROOT)];
+  clock.runUntilIdle();
+  for (const call of calls) call.cancel();
+  assert.equal(openOf(HEAVY), count - 500);
+  for (const caller of [HEAVY, ROOT]) start(1, LOCK, caller);
+  clock.runFor(5001);
+  assert.deepEqual([codes, openOf(ROOT)], [[Code.resourceExhausted], 1]);
+  clock.runUntilIdle();
+  assert.equal(openOf(HEAVY), 0);
+});
+
+test("the streams of one client share a bound on renewals, and each of them advances", () => {
+  const memory = new MemoryBudget(Infinity).account("keepAlives");
+  const calls = new CallTable(new VirtualClock());
+  const method = METHODS[methodIdOf("etcdserverpb.Lease/LeaseKeepAlive")]!;
+  const frontEnd: unknown = { metadata() {}, holdInput() {} };
+  let renewals = 0;
+  const renew = () => ((renewals += 1), () => {});
+  const context = { outboxes: new Outboxes(calls, memory), renew, memory, counts: new Map() };
+  const streams = Array.from({ length: CLIENT_RENEWALS_MAX / 256 + 3 }, (_, port) => {
+    const callId = calls.begin(frontEnd as FrontEnd, method, anonymousCaller(`10.0.0.1:${port}`));
+    const stream = new KeepAliveStream(context, callId);
+    for (let i = 0; i < 256; i++) stream.message(EMPTY);
+    return stream;
+  });
+  assert.equal(renewals, CLIENT_RENEWALS_MAX + 3);
+  for (const stream of streams) stream.close();
+  assert.equal(context.counts.size, 0);
+});
