@@ -55,13 +55,14 @@ test("calls of any method are bounded, and another user, host or connection is n
   }
 });
 
-test("waiting locks delay no Unlock, and give their slots up", () => {
+test("waiting locks and logins delay no Unlock, and the locks give their slots up", () => {
   const { clock, start, openOf } = newRig();
+  start(2 * SLOTS_MAX, "etcdserverpb.Auth/Authenticate", HEAVY);
   start(2 * SLOTS_MAX, LOCK, ROOT);
   start(1, "v3lockpb.Lock/Unlock", ROOT);
   assert.equal(openOf(ROOT), SLOTS_MAX + 1);
   clock.runFor(SLOT_HOLD_MS + 1);
-  assert.equal(openOf(ROOT), 2 * SLOTS_MAX + 1);
+  assert.deepEqual([openOf(ROOT), openOf(HEAVY)], [2 * SLOTS_MAX + 1, SLOTS_MAX]);
 });
 
 test("resets keep their rate however many wait, and only the client that caused them is refused", () => {

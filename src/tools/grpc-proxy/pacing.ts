@@ -10,6 +10,8 @@ import { RoundRobin } from "../../platform/sched/round-robin.ts";
 export const SLOTS_MAX = 512;
 /** A call that takes longer waits for something, such as a lock or a dead member. */
 export const SLOT_HOLD_MS = 500;
+/** Logins wait for the member's processors, so sending more of them sooner would not help. */
+export const LOGIN_HOLD_MS = 30_000;
 /** How often waiting calls look for slots that have been held for too long. */
 const SLOT_CHECK_MS = 50;
 /** A member closes a connection that resets unanswered calls at twice this rate. */
@@ -38,14 +40,16 @@ function namesOf({ caller }: PacedCall): string[] {
 /** Bounds the calls that have no response yet. While no slot is free, clients take turns. */
 export class CallSlots {
   readonly #clock: Clock;
+  readonly #holdMs: number;
   /** When each call got its slot, in monotonic ms, oldest first. */
   readonly #holders = new Map<PacedCall, number>();
   readonly #waiting = new RoundRobin<PacedCall>();
   #isAdvanceDue = false;
   #isCheckDue = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, holdMs = SLOT_HOLD_MS) {
     this.#clock = clock;
+    this.#holdMs = holdMs;
   }
 
   /** Begins the call, at once if a slot is free. */
@@ -77,7 +81,7 @@ export class CallSlots {
   }
 
   #check(): void {
-    const beforeMs = this.#clock.monotonicMs() - SLOT_HOLD_MS;
+    const beforeMs = this.#clock.monotonicMs() - this.#holdMs;
     for (const [call, sinceMs] of this.#holders) if (sinceMs <= beforeMs) this.release(call);
     this.#isCheckDue = this.#waiting.size > 0;
     if (this.#isCheckDue) this.#clock.startTimer(SLOT_CHECK_MS, () => this.#check());

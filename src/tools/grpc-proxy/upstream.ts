@@ -16,7 +16,7 @@ import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
-import { CallSlots, type PacedCall, Resets } from "./pacing.ts";
+import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
 
 /** How long a call waits while no member is reachable. */
 const CONNECT_WAIT_MS = 30_000;
@@ -36,9 +36,8 @@ const TOO_MANY_CANCELED: WireError = {
   message: "skein: the proxy is still ending calls that this client has cancelled; try again later",
 };
 
-/** Methods whose first response can take long. They have their own slots, to delay no others. */
+/** Methods whose first response waits for another client. */
 const BLOCKING: ReadonlySet<MethodPath> = new Set<MethodPath>([
-  "etcdserverpb.Auth/Authenticate",
   "v3electionpb.Election/Campaign",
   "v3electionpb.Election/Observe",
   "v3lockpb.Lock/Lock",
@@ -125,15 +124,23 @@ export interface UpstreamOptions {
 export class Upstream {
   readonly options: UpstreamOptions;
   readonly resets: Resets;
-  readonly slots: CallSlots;
-  readonly blockingSlots: CallSlots;
+  readonly #slots: Readonly<Record<"logins" | "blocking" | "others", CallSlots>>;
   readonly #blocks = new Map<string, Uint8Array>();
 
   constructor(options: UpstreamOptions) {
     this.options = options;
     this.resets = new Resets(options.clock);
-    this.slots = new CallSlots(options.clock);
-    this.blockingSlots = new CallSlots(options.clock);
+    this.#slots = {
+      logins: new CallSlots(options.clock, LOGIN_HOLD_MS),
+      blocking: new CallSlots(options.clock),
+      others: new CallSlots(options.clock),
+    };
+  }
+
+  /** Slow methods have slots of their own, so that they delay no others. */
+  slotsOf(path: MethodPath): CallSlots {
+    if (path === "etcdserverpb.Auth/Authenticate") return this.#slots.logins;
+    return BLOCKING.has(path) ? this.#slots.blocking : this.#slots.others;
   }
 
   /** Starts a call. Only a Watch call stays open for further requests. */
@@ -224,7 +231,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   constructor(upstream: Upstream, request: Request, handler: UpstreamHandler) {
     this.caller = request.metadata.caller ?? PROXY;
-    this.#slots = BLOCKING.has(request.path) ? upstream.blockingSlots : upstream.slots;
+    this.#slots = upstream.slotsOf(request.path);
     this.#upstream = upstream;
     this.#request = request;
     this.#handler = handler;
