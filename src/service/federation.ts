@@ -54,8 +54,8 @@ export function federatedConsensus(local: Consensus, seam?: FederationSeam): Con
 export function federatedKeeper(local: LeaseKeeper, seam?: FederationSeam): LeaseKeeper {
   const current = (): LeaseKeeper => seam?.active?.keeper ?? local;
   return {
-    renew: (id, done) => current().renew(id, done),
-    secondsLeft: (id, done) => current().secondsLeft(id, done),
+    renew: (id, done, owner) => current().renew(id, done, owner),
+    secondsLeft: (id, done, owner) => current().secondsLeft(id, done, owner),
   };
 }
 

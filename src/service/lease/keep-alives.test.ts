@@ -16,7 +16,7 @@ import type { Consensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
-import type { Code, ReplySink, CallId } from "../../rpc/rpc.ts";
+import { anonymousCaller, type Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
@@ -62,6 +62,7 @@ class Rig {
       status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
     };
     const sink = {
+      caller: () => anonymousCaller(""),
       send: (_: CallId, bytes: Uint8Array, start: number, end: number) => {
         const { header, id, ttl } = decodeLeaseKeepAliveResponse(bytes, start, end);
         said.push(`${id}:${ttl} at ${header?.revision}`);

@@ -12,10 +12,10 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import type { Consensus } from "../consensus.ts";
-import { Code, type CallId, type ReplySink } from "../../rpc/rpc.ts";
+import { Code, type CallId, type ReplySink, ownerOf } from "../../rpc/rpc.ts";
 import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
-import type { LeaseKeeper } from "./lease-keeper.ts";
+import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
 
@@ -278,7 +278,8 @@ export class KeepAlives implements Handler {
 
   /** Forwards the renewal to the leader. */
   #forwardToLeader(call: KeepAliveCall, high: number, low: number): void {
-    this.#options.keeper.renew(joinLeaseId(high, low), (result) => {
+    const { keeper, sink } = this.#options;
+    const done = (result: number | KeeperFailure): void => {
       if (!this.#isLive(call)) return;
       if (result === "again") this.#again(call, high, low);
       else if (result === "timeout" || result === "noLeader") this.#fail(call, result);
@@ -287,7 +288,8 @@ export class KeepAlives implements Handler {
         const revision = this.#options.store.currentRevision;
         if (this.#answer(call, { high, low }, ttl, revision)) this.#proceed(call);
       }
-    });
+    };
+    keeper.renew(joinLeaseId(high, low), done, ownerOf(sink.caller(call.callId)));
   }
 
   /**

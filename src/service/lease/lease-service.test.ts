@@ -10,7 +10,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import type { Consensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
-import type { ReplySink } from "../../rpc/rpc.ts";
+import { anonymousCaller, type ReplySink } from "../../rpc/rpc.ts";
 import { LeaseService, type LeaseServiceOptions } from "./lease-service.ts";
 
 test("a lagging member forwards one request for a lease that the leader has revoked", () => {
@@ -19,6 +19,7 @@ test("a lagging member forwards one request for a lease that the leader has revo
   lessor.grant(5n, 10, 0);
   const ttls: number[] = [];
   const sink: Partial<ReplySink> = {
+    caller: () => anonymousCaller(""),
     reply: (_callId, bytes, start, end) => {
       ttls.push(decodeLeaseTimeToLiveResponse(bytes, start, end).ttl);
     },

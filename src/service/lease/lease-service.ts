@@ -23,7 +23,7 @@ import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import { type CallId, Code, ownerOf } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
-import type { LeaseKeeper } from "./lease-keeper.ts";
+import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
@@ -158,7 +158,7 @@ export class LeaseService {
   }
 
   #timeToLive(callId: CallId, request: LeaseTimeToLiveRequest): void {
-    const { lessor, clock, keeper } = this.#options;
+    const { lessor, clock, keeper, sink } = this.#options;
     const { id } = request;
     const slot = lessor.find(id);
     if (slot === NO_SLOT) this.#answerUnknown(callId, id);
@@ -167,14 +167,15 @@ export class LeaseService {
       this.#answerTimeToLive(callId, request, slot, Math.trunc(leftS));
     } else {
       // This member has everything except the remaining time.
-      keeper.secondsLeft(id, (result) => {
+      const done = (result: number | KeeperFailure): void => {
         if (result === "timeout" || result === "noLeader") this.#fail(callId, result);
         // A lagging member may still have the lease.
         else if (result === "not found") this.#answerUnknown(callId, id);
         else if (result === "again") this.#timeToLive(callId, request);
         else if (lessor.find(id) === slot) this.#answerTimeToLive(callId, request, slot, result);
         else this.#timeToLive(callId, request);
-      });
+      };
+      keeper.secondsLeft(id, done, ownerOf(sink.caller(callId)));
     }
   }
 

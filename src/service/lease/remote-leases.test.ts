@@ -95,3 +95,15 @@ test("an unreachable leader URL delays only the first renewals", () => {
     assert.equal(answered, RENEWALS);
   }
 });
+
+test("a renewal does not wait behind the requests of another owner", () => {
+  const { leases, clock } = newRig(10);
+  for (let i = 0; i < RENEWALS; i += 1) {
+    leases.secondsLeft(1n, () => {}, "reader");
+    leases.renew(1n, () => {}, "reader");
+  }
+  const results: unknown[] = [];
+  leases.renew(2n, (result) => results.push(result), "root");
+  clock.runFor(25);
+  assert.deepEqual(results, ["not found"]);
+});

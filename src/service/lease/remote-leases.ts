@@ -1,4 +1,4 @@
-import { Queue } from "../../base/queue.ts";
+import { RoundRobin } from "../../platform/sched/round-robin.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { IdleConnections } from "../../consensus/transport/idle-connections.ts";
@@ -42,7 +42,7 @@ export class RemoteLeases implements LeaseKeeper {
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
   #inFlight = 0;
-  readonly #waiting = new Queue<() => void>();
+  readonly #waiting = new RoundRobin<() => void>();
 
   constructor(options: RemoteLeasesOptions) {
     this.#options = options;
@@ -54,18 +54,18 @@ export class RemoteLeases implements LeaseKeeper {
     this.#pool.clear();
   }
 
-  renew(id: bigint, done: (result: number | KeeperFailure) => void): void {
+  renew(id: bigint, done: (result: number | KeeperFailure) => void, owner = ""): void {
     const body = encodeLeaseKeepAliveRequestToBytes({ id });
-    this.#sendRequest("/leases", body, done, (bytes) => {
+    this.#sendRequest("/leases", owner, body, done, (bytes) => {
       const answer = decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
       return answer.id === id ? answer.ttl : null;
     });
   }
 
-  secondsLeft(id: bigint, done: (result: number | KeeperFailure) => void): void {
+  secondsLeft(id: bigint, done: (result: number | KeeperFailure) => void, owner = ""): void {
     const leaseTimeToLiveRequest = { id, keys: false };
     const body = encodeLeaseInternalRequestToBytes({ leaseTimeToLiveRequest });
-    this.#sendRequest("/leases/internal", body, done, (bytes) => {
+    this.#sendRequest("/leases/internal", owner, body, done, (bytes) => {
       const { leaseTimeToLiveResponse } = decodeLeaseInternalResponse(bytes, 0, bytes.length);
       return leaseTimeToLiveResponse?.id === id ? leaseTimeToLiveResponse.ttl : null;
     });
@@ -73,6 +73,7 @@ export class RemoteLeases implements LeaseKeeper {
 
   #sendRequest(
     path: string,
+    owner: string,
     body: Uint8Array,
     done: (result: number | KeeperFailure) => void,
     read: (bytes: Uint8Array) => number | null,
@@ -84,7 +85,7 @@ export class RemoteLeases implements LeaseKeeper {
       this.#inFlight -= 1;
       // Start queued requests before calling `done`, which may send another request and starve
       // them. This is a loop because a queued request can finish without being sent.
-      while (this.#inFlight < FORWARDED_MAX && this.#waiting.size > 0) this.#waiting.shift()!();
+      while (this.#inFlight < FORWARDED_MAX && this.#waiting.size > 0) this.#waiting.take()();
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
       if (result !== null) done(result);
       else if (answer?.status === 404) done("not found");
@@ -100,7 +101,7 @@ export class RemoteLeases implements LeaseKeeper {
         return;
       }
       if (this.#inFlight === FORWARDED_MAX) {
-        this.#waiting.push(attempt);
+        this.#waiting.add([owner, path], attempt);
         return;
       }
       const leaderId = leader();

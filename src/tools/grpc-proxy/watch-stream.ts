@@ -54,6 +54,7 @@ export class WatchStream implements Stream {
   #nextId = 0n;
   #chargedBytes = 0;
   #isInputHeld = false;
+  #isProgressDue = false;
 
   constructor(context: WatchContext, callId: CallId) {
     this.context = context;
@@ -155,9 +156,15 @@ export class WatchStream implements Stream {
     this.send({ header: watcher.header, watchId, canceled: true });
   }
 
+  /** Visits the watchers at most once per event-loop iteration. */
   #requestProgress(): void {
-    this.#awaitingProgress = new Set(this.#watchers.values());
-    for (const watcher of this.#awaitingProgress) watcher.requestProgress();
+    if (this.#isProgressDue) return;
+    this.#isProgressDue = true;
+    this.context.hub.clock.defer(() => {
+      this.#isProgressDue = false;
+      this.#awaitingProgress = new Set(this.#watchers.values());
+      for (const watcher of this.#awaitingProgress) watcher.requestProgress();
+    });
   }
 
   #autoId(): bigint {

@@ -9,6 +9,8 @@ const TYPED_IN_YAML = /^(y|n|yes|no|on|off|true|false|null|e[-+]?\d+)$/i;
 /** A YAML key without a `?` has at most 1,024 characters, and an escape takes six. */
 const SIMPLE_KEY_CHARACTERS_MAX = 170;
 const NOT_PRINTABLE_IN_YAML = /[\u007f-\u009f\u2028\u2029\ufffe\uffff]/g;
+/** Further types in an `Accept` header are ignored. Browsers send fewer than ten. */
+const ACCEPTED_TYPES_MAX = 64;
 
 /** A response body. Maps keep their order, and can hold any name. */
 export type Document = string | number | readonly Document[] | ReadonlyMap<string, Document>;
@@ -19,7 +21,7 @@ export type Format = "text/plain" | "application/json" | "application/yaml";
 /** The format that an `Accept` header prefers. A named type beats a wildcard of the same weight. */
 export function negotiate(accept = ""): Format {
   let best: { format: Format; weight: number } = { format: "text/plain", weight: 0 };
-  for (const entry of accept.toLowerCase().split(",")) {
+  for (const entry of accept.toLowerCase().split(",", ACCEPTED_TYPES_MAX)) {
     const type = entry.split(";")[0]!.trim();
     const quality = Number(/;\s*q=([\d.]+)/.exec(entry)?.[1] ?? 1);
     // Qualities have three decimals.

@@ -10,6 +10,7 @@ import { type Document, negotiate, render } from "./format.ts";
 import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
 import { parsePath, type Path } from "./tree.ts";
+import { type Measure, Turns } from "./turns.ts";
 import { type Query, type View, viewOf } from "./view.ts";
 import { addressOf, BODY_BYTES_MAX } from "./writes.ts";
 import type { Sliced } from "../../base/sliced.ts";
@@ -50,6 +51,7 @@ type Api = keyof typeof METHODS;
 export class Metad {
   readonly #options: MetadOptions;
   readonly #mirror: Mirror;
+  readonly #turns: Turns;
   readonly #waiters = new Set<Exchange>();
   readonly #requests: Labelled<Counter>;
   #requestCount = 0;
@@ -58,6 +60,7 @@ export class Metad {
   constructor(options: MetadOptions) {
     const { clock, logger, metrics } = options.platform;
     this.#options = options;
+    this.#turns = new Turns(clock);
     this.#mirror = new Mirror({ ...options, logger });
     this.#mirror.listeners.add(() => {
       if (this.#isCheckDue || this.#waiters.size === 0) return;
@@ -150,8 +153,10 @@ export class Metad {
     const since = Number(queryOf(request).get("prev_version"));
     // A waiting request keeps a hash, because views can be large.
     let known: string | undefined;
-    const look = async (): Promise<StreamedReply | View["mayHaveChanged"]> => {
-      const { view, version, bytes } = await exchange.step(() => this.#view(exchange, query));
+    const look = async (measure: Measure): Promise<StreamedReply | View["mayHaveChanged"]> => {
+      const { view, version, bytes } = await exchange.step(() =>
+        measure(() => this.#view(exchange, query)),
+      );
       // A higher version comes from another server, or from before a restore.
       const isOutdated = known === undefined && since > 0 && since !== version;
       const mayWait = waits && !isOutdated && !signal.aborted;
@@ -164,7 +169,7 @@ export class Metad {
     };
     try {
       for (;;) {
-        const seen = await look();
+        const seen = await this.#turns.run(query.address, look);
         if (typeof seen !== "function") return seen;
         this.#waiters.add(exchange);
         await exchange.until(() => signal.aborted || seen());
