@@ -40,7 +40,7 @@ export const LIMIT_BYTES_PER_LEASE = 2048;
 const TOO_MANY_LEASES: WireError = {
   code: Code.resourceExhausted,
   message:
-    "skein: too many leases exist to grant one to a read-only user; revoke some, or give the user write permission",
+    "skein: too many leases exist for a read-only user; revoke some, or grant write permission",
 };
 
 export interface LeaseServiceOptions extends RangeContext {

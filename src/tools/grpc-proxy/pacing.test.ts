@@ -65,7 +65,7 @@ test("waiting locks and logins delay no Unlock, and the locks give their slots u
   assert.deepEqual([openOf(ROOT), openOf(HEAVY)], [2 * SLOTS_MAX + 1, SLOTS_MAX]);
 });
 
-test("resets keep their rate however many wait, and only the client that caused them is refused", () => {
+test("resets keep their rate however many wait, and only their client is refused", () => {
   const { clock, codes, start, openOf } = newRig();
   const count = WAITING_RESETS_MAX + 3000;
   const calls = [...start(count, LOCK, HEAVY), ...start(1, LOCK, ROOT)];

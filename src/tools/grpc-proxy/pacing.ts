@@ -88,7 +88,7 @@ export class CallSlots {
   }
 }
 
-/** Resets cancelled calls that have no response yet, at the rate of `RESETS`. Clients take turns. */
+/** Resets cancelled calls without a response, at the rate of `RESETS`. Clients take turns. */
 export class Resets {
   readonly #clock: Clock;
   readonly #waiting = new RoundRobin<PacedCall>();

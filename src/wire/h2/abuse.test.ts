@@ -309,7 +309,7 @@ describe("the ping rule of grpc", () => {
   });
 });
 
-test("a client that trusts its peer survives the late frames of any number of cancelled streams", () => {
+test("a client that trusts its peer survives the late frames of many cancelled streams", () => {
   const rig = newRig("client", { trustsPeer: true });
   const { connection } = rig;
   connection.receive(settings());
