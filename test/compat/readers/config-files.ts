@@ -4,7 +4,7 @@ import { SETTINGS } from "../../../src/cli/server/flag-table/flag-table.ts";
 import { readConfigFile } from "../../../src/cli/server/flags/config-file.ts";
 import { defaultValue } from "../../../src/cli/server/flags/values.ts";
 import type { Choices } from "./choices.ts";
-import type { Reader } from "./comparison.ts";
+import type { Answer, Reader } from "./comparison.ts";
 import { asInGo, NUMBERS, roundingReason } from "./flags.ts";
 
 const COMPARED = (
@@ -139,6 +139,10 @@ export const CONFIG_FILES: Reader<string> = {
     if (theirs.error === "invalid peer-transport-security")
       return "this block may be empty, like all others";
     if (theirs.error?.includes("found a tab character")) return "tabs may indent inside brackets";
+    const withoutLists = (answer: Answer): string => JSON.stringify(answer).replace(/\[.*?\]/gu, "");
+    if (/ALLOWED-CN|-SECURITY/u.test(text) && text.includes("~") && withoutLists(ours) === withoutLists(theirs)) {
+      return "under two spellings of one key, Go fills an empty list item from the earlier list";
+    }
     return roundingReason(ours, theirs);
   },
 };
