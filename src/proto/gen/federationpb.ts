@@ -41,6 +41,7 @@ import {
   readInt,
   readInt32,
   readInt64,
+  readLength,
   readString,
   readTag,
   readUint,
@@ -795,6 +796,7 @@ export interface Fence {
   reason: string;
   lineage: number;
   urls: string[];
+  isRejoining: boolean;
 }
 
 export function createFence(): Fence {
@@ -802,6 +804,7 @@ export function createFence(): Fence {
     reason: "",
     lineage: 0,
     urls: [],
+    isRejoining: false,
   };
 }
 
@@ -829,6 +832,9 @@ export function mergeFence(m: Fence, c: Cursor): void {
       case 26:
         m.urls.push(readString(c));
         break;
+      case 32:
+        m.isRejoining = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -846,6 +852,9 @@ export function sizeFence(m: Fence): number {
   for (const v of m.urls) {
     n += 1 + delimitedSize(textSize(v));
   }
+  if (m.isRejoining) {
+    n += 1 + 1;
+  }
   return n;
 }
 
@@ -862,6 +871,10 @@ export function encodeFence(m: Fence, into: Uint8Array, start: number): number {
   for (const v of m.urls) {
     into[at++] = 26;
     at = writeText(v, into, at);
+  }
+  if (m.isRejoining) {
+    into[at++] = 32;
+    into[at++] = m.isRejoining ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -891,6 +904,7 @@ export interface Shared {
   generation: number;
   timelines: Timeline[];
   digest: number;
+  removed: number[];
 }
 
 export function createShared(): Shared {
@@ -912,6 +926,7 @@ export function createShared(): Shared {
     generation: 0,
     timelines: [],
     digest: 0,
+    removed: [],
   };
 }
 
@@ -1004,6 +1019,17 @@ export function mergeShared(m: Shared, c: Cursor): void {
       case 136:
         m.digest = readUint32(c);
         break;
+      case 144:
+        m.removed.push(readUint(c));
+        break;
+      case 146: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.removed.push(readUint(c));
+        c.end = outer;
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1062,6 +1088,11 @@ export function sizeShared(m: Shared): number {
   }
   if (m.digest !== 0) {
     n += 2 + varintSize(m.digest);
+  }
+  if (m.removed.length !== 0) {
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    n += 2 + delimitedSize(packed);
   }
   return n;
 }
@@ -1142,6 +1173,14 @@ export function encodeShared(m: Shared, into: Uint8Array, start: number): number
     into[at++] = 136;
     into[at++] = 1;
     at = writeVarint(m.digest, into, at);
+  }
+  if (m.removed.length !== 0) {
+    into[at++] = 146;
+    into[at++] = 1;
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.removed) at = writeVarint(v, into, at);
   }
   return finish(into, at);
 }
@@ -2819,6 +2858,7 @@ export interface View {
   refusal: Reason | undefined;
   isDiskShort: boolean;
   generation: number;
+  sites: Site[];
 }
 
 export function createView(): View {
@@ -2839,6 +2879,7 @@ export function createView(): View {
     refusal: undefined,
     isDiskShort: false,
     generation: 0,
+    sites: [],
   };
 }
 
@@ -2917,6 +2958,14 @@ export function mergeView(m: View, c: Cursor): void {
       case 128:
         m.generation = readUint(c);
         break;
+      case 138: {
+        const outer = enter(c, readUint(c));
+        const value = createSite();
+        m.sites.push(value);
+        mergeSite(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2972,6 +3021,9 @@ export function sizeView(m: View): number {
   }
   if (m.generation !== 0) {
     n += 2 + varintSize(m.generation);
+  }
+  for (const v of m.sites) {
+    n += 2 + delimitedSize(sizeSite(v));
   }
   return n;
 }
@@ -3045,6 +3097,12 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 128;
     into[at++] = 1;
     at = writeVarint(m.generation, into, at);
+  }
+  for (const v of m.sites) {
+    into[at++] = 138;
+    into[at++] = 1;
+    at = writeVarint(sizeSite(v), into, at);
+    at = encodeSite(v, into, at);
   }
   return finish(into, at);
 }
