@@ -139,8 +139,13 @@ export const CONFIG_FILES: Reader<string> = {
     if (theirs.error === "invalid peer-transport-security")
       return "this block may be empty, like all others";
     if (theirs.error?.includes("found a tab character")) return "tabs may indent inside brackets";
-    const withoutLists = (answer: Answer): string => JSON.stringify(answer).replace(/\[.*?\]/gu, "");
-    if (/ALLOWED-CN|-SECURITY/u.test(text) && text.includes("~") && withoutLists(ours) === withoutLists(theirs)) {
+    const withoutLists = (answer: Answer): string =>
+      JSON.stringify(answer).replace(/\[.*?\]/gu, "");
+    if (
+      /ALLOWED-CN|-SECURITY/u.test(text) &&
+      text.includes("~") &&
+      withoutLists(ours) === withoutLists(theirs)
+    ) {
       return "under two spellings of one key, Go fills an empty list item from the earlier list";
     }
     return roundingReason(ours, theirs);

@@ -64,14 +64,11 @@ export async function startSides(
   const oracle = { label: `etcd ${series}`, command: "env", prefix: [...FRUGAL, command] };
   const start = members === 1 ? startAlone : startCluster;
   const flags = [...COMMON, TOKEN_FLAGS[tokens]];
-  const [etcdFlags, skeinFlags] = shards === 0 ? [[], [`--max-cluster-version=${series}`]] : shardFlags(shards);
+  const [etcdFlags, skeinFlags] =
+    shards === 0 ? [[], [`--max-cluster-version=${series}`]] : shardFlags(shards);
   const starts = await Promise.allSettled([
     start(oracle, [...QUIET, ...flags, ...etcdFlags], members),
-    (isProxied ? startProxied : start)(
-      skein,
-      [...flags, ...skeinFlags],
-      members,
-    ),
+    (isProxied ? startProxied : start)(skein, [...flags, ...skeinFlags], members),
   ]);
   const sides = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   const [etcd, ours] = sides;
