@@ -139,8 +139,11 @@ export const CONFIG_FILES: Reader<string> = {
     if (theirs.error === "invalid peer-transport-security")
       return "this block may be empty, like all others";
     if (theirs.error?.includes("found a tab character")) return "tabs may indent inside brackets";
-    const withoutLists = (answer: Answer): string =>
-      JSON.stringify(answer).replace(/\[.*?\]/gu, "");
+    const withoutLists = ({ value }: Answer): string | undefined =>
+      JSON.stringify(
+        value,
+        COMPARED.filter((name) => !name.endsWith("allowed-cn")),
+      );
     if (
       /ALLOWED-CN|-SECURITY/u.test(text) &&
       text.includes("~") &&
