@@ -7,6 +7,7 @@ import type { Sliced } from "../base/sliced.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Versions } from "../edge/http/health-source.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
+import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import { loadModule } from "../platform/node/assets.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
@@ -254,7 +255,10 @@ export class ReplicaHost {
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });
     peerPort.attach(
-      (...request) => this.sharding?.servePeer(...request) ?? routes.serve(...request),
+      (exchange, connection) =>
+        refuseFork(exchange, transport) ??
+        this.sharding?.servePeer(exchange, connection) ??
+        routes.serve(exchange, connection),
     );
   }
 }

@@ -17,6 +17,8 @@ export interface Refusal {
   readonly refusesReads: boolean;
   /** True if even serializable reads are refused. */
   readonly refusesSerializableReads?: boolean;
+  /** True if it is why the member has no leader. `/health` then names it instead. */
+  readonly explainsNoLeader?: boolean;
 }
 
 /** The list of a component that refuses nothing. */

@@ -68,6 +68,9 @@ export function damaged(path: string, why: string): DamagedFileError {
   return new DamagedFileError(`${path} is damaged: ${why}`);
 }
 
+/** Another node has proof that this node has had state which its directory lacks. */
+export class StateLostError extends Error {}
+
 type Extension = "log" | "snap";
 
 /** A locked directory of numbered files. The first error of the disk ends all callbacks. */

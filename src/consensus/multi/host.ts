@@ -7,7 +7,7 @@ import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { NONE } from "../../raft/types.ts";
 import { type Context, Tags } from "./context.ts";
-import { damaged, Directory } from "./files.ts";
+import { damaged, Directory, StateLostError } from "./files.ts";
 import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
 import { Incarnations, UNKNOWN } from "./incarnations.ts";
 import { Links } from "./links.ts";
@@ -114,7 +114,9 @@ export class Host implements ReplicaEvents {
     const remedy =
       "Give it the directory that it had. If that is lost, start a node with a new id, and move " +
       "this node's replicas to it.";
-    this.#fail(new Error(`node ${id} lacks its earlier state in ${dir.path}: ${proof}. ${remedy}`));
+    this.#fail(
+      new StateLostError(`node ${id} lacks its earlier state in ${dir.path}: ${proof}. ${remedy}`),
+    );
   }
 
   stop(done: () => void): void {

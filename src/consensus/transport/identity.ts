@@ -19,7 +19,7 @@ const OLDEST_CLUSTER_VERSION = "3.0.0";
 /** Announces the features that this binary supports. etcd ignores the field and never sends it. */
 export const CAPABILITIES_FIELD: HeadField = ["X-Skein-Capabilities", CAPABILITIES.join(",")];
 
-/** In Raft requests: the `TermHistory` of the sender. etcd ignores the field and never sends it. */
+/** In peer requests: the `TermHistory` of the sender. etcd ignores the field and never sends it. */
 export const HISTORY_FIELD = "x-skein-history";
 
 /** In the response to `/members` of a sharded cluster: its layout. */

@@ -25,7 +25,8 @@ import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 const POST_BYTES_MAX = 64 * 1024 * 1024;
 const STREAM_PATH = "/raft/stream/";
 const SNAPSHOT_PATH = "/raft/snapshot";
-const FORKED = "history mismatch";
+/** The answer to a member with another history. */
+export const FORKED = "history mismatch";
 
 export interface RaftRoutesOptions {
   readonly transport: Transport;
@@ -269,7 +270,8 @@ function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
   }
 }
 
-function callerOf({ headers }: HttpRequest): bigint | null {
+/** The member that a request claims to come from, or null. */
+export function callerOf({ headers }: HttpRequest): bigint | null {
   return hexId(headers.get("x-server-from") ?? "");
 }
 

@@ -106,11 +106,14 @@ export class Health {
       return this.#unhealthy(`ALARM ${KNOWN_ALARMS.has(alarm) ? alarm : "UNKNOWN"}`, respond);
     }
     if (!serializable) {
-      const reason = describe(this.#source.refusals(), excluded);
+      const refusals = this.#source.refusals();
+      const reason = describe(refusals, excluded);
       // Without open storage there is never a leader, and the reason says more.
       const isExplained = reason !== null && this.#source.isOpening();
-      if (!this.#source.hasLeader() && !isExplained)
-        return this.#unhealthy("RAFT NO LEADER", respond);
+      if (!this.#source.hasLeader() && !isExplained) {
+        const causes = refusals.filter((each) => each.explainsNoLeader);
+        return this.#unhealthy(describe(causes, excluded) ?? "RAFT NO LEADER", respond);
+      }
       if (reason !== null) return this.#unhealthy(reason, respond);
     }
     const done = (error: string | null): void => {

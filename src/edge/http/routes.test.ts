@@ -6,6 +6,7 @@ import type { HttpReply, HttpRequest, HttpResponse } from "../../platform/http.t
 import { HttpRoutes, type HttpRoutesOptions } from "./routes.ts";
 
 interface State {
+  refusals?: ReturnType<HealthSource["refusals"]>;
   alarms: string[];
   leader: boolean;
   learner: boolean;
@@ -46,7 +47,7 @@ function setUp(options: Partial<HttpRoutesOptions> = {}): {
   const state: State = { alarms: [], leader: true, learner: false, readError: {} };
   const source: HealthSource = {
     isOpening: () => false,
-    refusals: () => [],
+    refusals: () => state.refusals ?? [],
     alarms: () => state.alarms,
     hasLeader: () => state.leader,
     isLearner: () => state.learner,
@@ -247,4 +248,13 @@ test("a metrics-only listener knows nothing else", () => {
   for (const path of ["/version", "/v3/kv/range"]) {
     assert.equal(get(path), `404\n${error}\n404 page not found\n`);
   }
+});
+
+test("without a leader, /health names only a reason that explains it", () => {
+  const { state, get } = setUp();
+  const other = { name: "OTHER", message: "text", refusesReads: true };
+  state.leader = false;
+  state.refusals = [other, { ...other, name: "CAUSE", explainsNoLeader: true }];
+  assert.match(get("/health"), /"reason":"CAUSE: text"/);
+  assert.match(get("/health?exclude=CAUSE"), /"reason":"RAFT NO LEADER"/);
 });

@@ -5,6 +5,7 @@ import { sendRequest, type PeerResponse } from "../../consensus/transport/http-c
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
 
 /** Pause between two attempts, ms (etcd's). */
@@ -19,6 +20,8 @@ export interface ControlOptions {
   readonly transport: Transport;
   /** Peer URLs of the leader; empty while there is none. */
   readonly leaderUrls: () => readonly string[];
+  /** Lets the leader refuse a member with another history. */
+  readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
 }
 
@@ -57,7 +60,7 @@ function promoteRemotely(
   const { platform, leaderUrls, timeoutMs } = options;
   const { clock } = platform;
   const endMs = clock.monotonicMs() + timeoutMs;
-  const fields = token === undefined ? [] : [["Authorization", token] as const];
+  const login = token === undefined ? [] : [["Authorization", token] as const];
   let tries = 0;
   const attempt = (): void => {
     const leftMs = endMs - clock.monotonicMs();
@@ -73,6 +76,7 @@ function promoteRemotely(
       return;
     }
     const path = `/members/promote/${id}`;
+    const fields = [...login, ...options.historyFields()];
     sendRequest(platform, { url, method: "POST", path, fields, timeoutMs: leftMs }, (answer) => {
       const result = answer === null ? null : resultOf(answer);
       if (result === null) clock.startTimer(RETRY_MS, attempt);

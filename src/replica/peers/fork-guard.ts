@@ -1,32 +1,36 @@
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
+import { HISTORY_FIELD, type Identity } from "../../consensus/transport/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { Service } from "../../service/service.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
 import { saveHistory } from "../storage/history-file.ts";
 
-const REMEDY =
-  "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
-  "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
-  "If it has no majority, stop all members, and start one of that side with --force-new-cluster. " +
-  "Otherwise move the other side's directories aside, start those members with --rejoin, and run " +
-  "skeinctl alarm disarm.";
-
-const OTHER_HISTORY: Refusal = {
-  name: "OTHER_HISTORY",
-  message: `this member's data has another history than that of its peers. ${REMEDY}`,
-  refusesReads: true,
-};
+function remedyFor({ shardLayout }: MemberConfig): string {
+  const recovery =
+    shardLayout === ""
+      ? "and start one of that side with --force-new-cluster"
+      : "run skeinutl shard export on the directories of that side only, and restore its " +
+        "snapshot with skeinutl snapshot restore --shards";
+  return (
+    "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
+    "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
+    `If it has no majority, stop all members, ${recovery}. Otherwise move the other side's ` +
+    "directories aside, start those members with --rejoin, and run skeinctl alarm disarm."
+  );
+}
 
 export interface ForkGuardOptions {
   readonly platform: Platform;
   readonly config: MemberConfig;
+  readonly start: Pick<Identity, "memberId" | "clusterId">;
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly history: TermHistory;
@@ -35,14 +39,16 @@ export interface ForkGuardOptions {
 }
 
 /**
- * Keeps Raft away from peers whose log has forked from this member's. Raft would append their
- * entries to this member's data, or replace the data by their snapshot.
+ * Decides for every channel between members whether a peer's log has forked from this member's.
+ * Raft would append its entries to this member's data, or replace the data by its snapshot.
  */
 export class ForkGuard {
   readonly #options: ForkGuardOptions;
   readonly #reconnect: () => void;
   /** The members that were refused at their last request. */
   readonly #forked = new Set<bigint>();
+  /** The history at each member's last request, and the own version that it was found to fit. */
+  readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
   #savedVersion = -1;
   #isSaving = false;
@@ -64,24 +70,53 @@ export class ForkGuard {
 
   /** For `Dispatcher.refusals`. The side that has a leader shows the CORRUPT alarm instead. */
   refusals(): readonly Refusal[] {
-    return this.isOutnumbered ? [OTHER_HISTORY] : NO_REFUSALS;
+    if (!this.isOutnumbered) return NO_REFUSALS;
+    const remedy = remedyFor(this.#options.config);
+    const message = `this member's data has another history than that of its peers. ${remedy}`;
+    return [{ name: "OTHER_HISTORY", message, refusesReads: true, explainsNoLeader: true }];
   }
 
-  /** Whether to serve a Raft request of peer `id`, which has presented the history `text`. */
+  /** The header fields by which a peer's guard can judge a request of this member. */
+  historyFields(): HeadField[] {
+    const { start, history } = this.#options;
+    return [
+      ["X-Server-From", start.memberId.toString(16)],
+      ["X-Etcd-Cluster-ID", start.clusterId.toString(16)],
+      [HISTORY_FIELD, String(history)],
+    ];
+  }
+
+  /** Whether to serve a request of peer `id`, which has presented the history `text`. */
   admits(id: bigint, text: string): boolean {
-    const { platform, history, membership } = this.#options;
-    if (!history.hasForkedFrom(TermHistory.parse(text))) {
+    const { platform, config, history, membership } = this.#options;
+    const theirs = TermHistory.parse(text);
+    const isMember = membership.get(id) !== undefined;
+    if (isMember) this.#presented.set(id, { theirs, version: -1 });
+    if (!history.hasForkedFrom(theirs)) {
       this.#forked.delete(id);
       return true;
     }
-    if (membership.get(id) === undefined) return false;
+    if (!isMember) return false;
     if (!this.#forked.has(id)) {
       this.#forked.add(id);
-      const fields = { "remote-peer-id": id.toString(16), remedy: REMEDY };
+      const fields = { "remote-peer-id": id.toString(16), remedy: remedyFor(config) };
       platform.logger.log("error", "refusing a member whose data has another history", fields);
     }
     this.#raiseAlarm(id);
     return false;
+  }
+
+  /**
+   * Whether an open stream may still carry data to or from peer `id`. It turns false with the
+   * commit by which this member forks, before the peer can know. Cheap enough for every frame.
+   */
+  stillAdmits(id: bigint): boolean {
+    const { history } = this.#options;
+    const presented = this.#presented.get(id);
+    if (presented === undefined || presented.version === history.version) return true;
+    if (history.hasForkedFrom(presented.theirs)) return false;
+    presented.version = history.version;
+    return true;
   }
 
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */

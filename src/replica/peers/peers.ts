@@ -94,8 +94,15 @@ export class Peers {
     const isLeader = (): boolean => leader() === memberId;
     const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
     const isPrimary = (): boolean => lessor.isPrimary;
+    const historyFields = () => this.forks.historyFields();
     this.leases = new RemoteLeases({
-      ...{ platform, membership, leader, memberId, isPrimary, timeoutMs },
+      platform,
+      membership,
+      leader,
+      memberId,
+      isPrimary,
+      timeoutMs,
+      historyFields,
     });
     this.control = newControl({
       platform,
@@ -104,6 +111,7 @@ export class Peers {
       learnerReads: config.learnerReads,
       group,
       transport: this.transport,
+      historyFields,
       leaderUrls: () => membership.get(leader())?.peerUrls ?? [],
       timeoutMs,
     });

@@ -1,7 +1,7 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
 import { assert } from "../../base/assert.ts";
-import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
+import { BOOTSTRAP_TERM, TermHistory } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
 import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
@@ -30,7 +30,7 @@ import {
 import { readJoining } from "../bootstrap/joining.ts";
 import { verifyingSnapshot } from "../snapshot/verify-snapshot.ts";
 import { DamageError } from "../start-error.ts";
-import { saveHistory } from "../storage/history-file.ts";
+import { readHistory, saveHistory } from "../storage/history-file.ts";
 import { reasonOf, setDatabaseAside } from "./damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { Marks } from "./marks.ts";
@@ -177,6 +177,7 @@ function receive(
   { memberId, clusterId }: OwnLog,
   donor: ClusterMember,
 ): Steps<Transfer> {
+  const ownHistory = String(TermHistory.parse(readHistory(disk, config.dataDir)));
   return routine.request<Transfer>((platform, done) => {
     let hasBegun = false;
     const fail = (result: string): void => {
@@ -211,6 +212,7 @@ function receive(
       fields: [
         ["X-Server-From", memberId.toString(16)],
         ["X-Etcd-Cluster-ID", clusterId.toString(16)],
+        [HISTORY_FIELD, ownHistory],
       ],
       timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
     } as const;

@@ -43,6 +43,7 @@ function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
   };
   const peerUrls = ports.map((port) => `http://127.0.0.1:${port}`);
   const leases = new RemoteLeases({
+    historyFields: () => [],
     platform: { clock, network } as unknown as Platform,
     membership: { get: () => ({ peerUrls }) } as unknown as Membership,
     leader: () => 2n,

@@ -12,6 +12,7 @@ import {
   encodeLeaseInternalRequestToBytes,
 } from "../../proto/gen/leasepb.ts";
 import { ProtoError } from "../../proto/wire.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
 import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 
 /** Pause between two attempts, ms (etcd's). */
@@ -31,6 +32,8 @@ export interface RemoteLeasesOptions {
   readonly memberId: bigint;
   /** True if this member is the primary lessor, which it becomes some time after its election. */
   readonly isPrimary: () => boolean;
+  /** Lets the leader refuse a member with another history. */
+  readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
 }
 
@@ -114,7 +117,10 @@ export class RemoteLeases implements LeaseKeeper {
         return;
       }
       this.#inFlight += 1;
-      const fields = [["Content-Type", "application/protobuf"]] as const;
+      const fields = [
+        ["Content-Type", "application/protobuf"],
+        ...this.#options.historyFields(),
+      ] as const;
       const request = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
       sendRequest(platform, { ...request, pool: this.#pool }, (answer) => {
         if (answer !== null) this.#answering = url;

@@ -1,13 +1,13 @@
 // Damaged files of the shards. Self-repair treats them like a lost log: the member joins again with
 // a new id and no replicas, and the planner rebuilds those of the old id (ADR 0043).
 
-import { DamagedFileError } from "../../../consensus/multi/files.ts";
+import { DamagedFileError, StateLostError } from "../../../consensus/multi/files.ts";
 import type { Disk } from "../../../platform/disk.ts";
 import { writeTextFile } from "../../../platform/text-file.ts";
 import { readJoining } from "../../../replica/bootstrap/joining.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { damagedPart, reasonOf, setAside } from "../../../replica/repair/damage.ts";
-import { DamageError } from "../../../replica/start-error.ts";
+import { DamageError, StartError } from "../../../replica/start-error.ts";
 import { DamagedStoreError } from "../../../state/mvcc/store/restore.ts";
 import { BoltError } from "../../../storage/bolt/pages/error.ts";
 import { walExists } from "../../../storage/wal/wal.ts";
@@ -27,6 +27,19 @@ export function shardDamage(config: MemberConfig, error: unknown): DamageError |
   if (error instanceof DamagedFileError) return new DamageError("log", error.reason, REMEDY);
   if (!isOfDatabase && !(error instanceof DamagedStoreError)) return null;
   return new DamageError("log", reasonOf(error), REMEDY);
+}
+
+/** Replaces the multi-Raft library's advice for a lost directory, which no member can follow. */
+export function memberError(config: MemberConfig, error: Error): Error {
+  if (!(error instanceof StateLostError)) return error;
+  return new StartError(
+    `this member has had data that ${sharedDirOf(config)} lacks, as another member knows`,
+    "Give it the data directory that it had: check --data-dir and the volume. If its data is " +
+      "lost and the other members are a healthy majority, move this directory aside, and start " +
+      "it once with --rejoin. If a majority has lost its data, stop all members, run skeinutl " +
+      "shard export on the intact directories, and restore its snapshot with skeinutl snapshot " +
+      "restore --shards.",
+  );
 }
 
 /**

@@ -2,9 +2,11 @@
 
 import { SocketTransport } from "../../../consensus/multi/socket-transport.ts";
 import { dialPeer, hostField } from "../../../consensus/transport/peer-address.ts";
+import { callerOf, FORKED } from "../../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../../consensus/transport/snapshot-receiver.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../../platform/network.ts";
+import type { ForkGuard } from "../../../replica/peers/fork-guard.ts";
 import { encodeHead } from "../../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../../wire/http1/server.ts";
 import { errorReply } from "../../../wire/http1/reply.ts";
@@ -19,6 +21,8 @@ export interface PeerStreamsOptions {
   readonly clusterId: bigint;
   /** The peer URLs of a member; none while it is unknown. */
   readonly urlsOf: (member: bigint) => readonly string[];
+  /** The guard of the control group, whose history stands for that of the shards. */
+  readonly forks: () => ForkGuard;
 }
 
 /** TLS and client certificates are those of the peer port. */
@@ -39,6 +43,7 @@ export class PeerStreams {
   serve(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> | null {
     const { target, headers } = exchange.request;
     if (target !== PATH) return null;
+    const from = callerOf(exchange.request) ?? 0n;
     let handler: SocketHandler | null = null;
     let isOver = false;
     // Any response makes the sender close the connection.
@@ -55,20 +60,24 @@ export class PeerStreams {
       this.transport.accept({ ...NO_SOCKET, attach, destroy: () => refuse(400, "stream closed") });
     }
     return {
-      onBody: (bytes, start, end) => void (isOver || handler!.onData(bytes.subarray(start, end))),
+      onBody: (bytes, start, end) => {
+        if (isOver) return;
+        if (this.#options.forks().stillAdmits(from)) handler!.onData(bytes.subarray(start, end));
+        else refuse(409, FORKED);
+      },
       onEnd: () => refuse(400, "stream ended"),
     };
   }
 
   #dial(to: bigint, connected: (socket: ByteSocket) => void, failed: (error: Error) => void): void {
-    const { urlsOf, clusterId } = this.#options;
+    const { urlsOf, forks } = this.#options;
     const urls = urlsOf(to);
     this.#dials += 1;
     const url = urls[this.#dials % urls.length] ?? "";
     const onSocket = (socket: ByteSocket): void => {
       const fields = [
         hostField(url),
-        ["X-Etcd-Cluster-ID", clusterId.toString(16)],
+        ...forks().historyFields(),
         ["Content-Length", String(BODY_BYTES)],
       ] as const;
       connected({
@@ -77,7 +86,11 @@ export class PeerStreams {
           socket.attach({ ...handler, onData: () => socket.destroy() });
           socket.write(encodeHead(`POST ${PATH} HTTP/1.1`, fields));
         },
-        write: (bytes) => socket.write(bytes),
+        write: (bytes) => {
+          if (forks().stillAdmits(to)) return socket.write(bytes);
+          socket.destroy();
+          return false;
+        },
         queuedBytes: () => socket.queuedBytes(),
         destroy: () => socket.destroy(),
       });

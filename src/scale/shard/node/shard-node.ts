@@ -14,6 +14,7 @@ import type { Layout } from "../protocol/layout.ts";
 import { appliedIndexOf } from "../protocol/shard-state.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 import type { Control } from "./control.ts";
+import { memberError } from "./damage.ts";
 import { sharedDirOf } from "./directory.ts";
 import { Link } from "./link.ts";
 import { PeerStreams, type PeerStreamsOptions } from "./peer-streams.ts";
@@ -70,7 +71,11 @@ export class ShardNode {
     const requestTimeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
     const raft = (): MultiRaft<ShardReplica> => this.raft;
     this.#options = options;
-    this.streams = new PeerStreams({ ...platform, ...options });
+    this.streams = new PeerStreams({
+      ...platform,
+      ...options,
+      forks: () => options.replica().forks,
+    });
     this.#server = new ShardServer({
       ...{ clock, scheduler, database, raft, patienceMs: config.electionTimeoutMs },
       onCommand: () => control().checkQuota(),
@@ -113,7 +118,7 @@ export class ShardNode {
       },
       deleteStorage: (shard) => database.clear(shard),
       onMessage: (from, message) => this.link.receive(from, message),
-      onFailure: options.onFatal,
+      onFailure: (error) => options.onFatal(memberError(config, error)),
     });
   }
 
