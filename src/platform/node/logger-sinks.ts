@@ -93,7 +93,10 @@ class LineSink {
   write(text: string): void {
     if (this.#closing !== null || this.#queue.length + text.length > QUEUE_CHARS_MAX) return;
     this.#queue += text;
-    if (!this.#isWriting) this.#next();
+    if (this.#isWriting) return;
+    this.#isWriting = true;
+    // Not at once: `flush` cannot take a line back from the thread pool, and an exit would lose it.
+    queueMicrotask(() => this.#next());
   }
 
   /** Accepts no more lines; resolves when everything queued is written. */

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -113,3 +113,17 @@ for (const how of ["close", "flush"] as const) {
     });
   }
 }
+
+test("the last line of a crash is written, although the thread pool is busy", () => {
+  const script = `
+    const { createNodeLogger } = await import(${LOGGER});
+    const { pbkdf2 } = await import("node:crypto");
+    const logger = createNodeLogger({ outputs: ["stdout"], level: "info", format: "json" });
+    pbkdf2("", "", 2 ** 30, 32, "sha256", () => {});
+    logger.fatal("the reason");
+    logger.flush();
+    process.kill(process.pid, "SIGKILL");`;
+  const env = { ...process.env, UV_THREADPOOL_SIZE: "1" };
+  const { stdout } = spawnSync(process.execPath, ["--input-type=module", "-e", script], { env });
+  assert.match(String(stdout), /"msg":"the reason"/);
+});
