@@ -8,7 +8,7 @@ import { shardedWorld } from "./world.ts";
 const OWN_KEYS = ["only1", "only2", "only3"];
 const FORK_KEYS = Array.from({ length: 8 }, (_, at) => `fork${at}`);
 
-/** Three stopped members. Only `a` has OWN_KEYS: the others are on earlier copies of their disks. */
+/** Three stopped members. Only `a` has OWN_KEYS: the others have earlier copies of their disks. */
 function rolledBack() {
   const config = { shards: 2, initialElectionTickAdvance: false };
   const world = shardedWorld(1, { members: 3, config });
