@@ -48,8 +48,12 @@ export function checkFirstStart(
   // A member that was added after the bootstrap has another id than its flags give.
   const isOwn = (member: ClusterMember): boolean =>
     member.peerUrls.some((url) => own.peerUrls.includes(url));
+  // A new token changes all ids. It asks for a new cluster in the old one's place, as in etcd.
+  const hasSameToken = ({ members }: ReportedCluster): boolean =>
+    initialCluster.some((each) => members.some((member) => member.id === idOf(each)));
   const remembers = (cluster: ReportedCluster): boolean =>
-    remembersFirstMember(cluster, ids) || cluster.members.filter(isOwn).some(hasRun);
+    remembersFirstMember(cluster, ids) ||
+    (hasSameToken(cluster) && cluster.members.filter(isOwn).some(hasRun));
   const others = initialCluster.filter((each) => each !== own);
   askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
 }
