@@ -10,6 +10,9 @@ import { DamageError, StartError } from "../start-error.ts";
 import { type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
+/** etcd's words when `--force-new-cluster` meets a database that is ahead of its log. */
+const FORCED_AHEAD = "adjusted commit index is ahead of the last WAL entry";
+
 /**
  * Handles a received database that has more entries than its MsgSnap announced, as a just restarted
  * etcd leader may send. Applied entries are committed, so the database is recorded as a later
@@ -54,7 +57,12 @@ export function joinedToDatabase(
 export function refuseDatabaseAhead(
   start: StartState,
   schema: SchemaState,
-  { path, walDir, wasOurs }: { path: string; walDir: string; wasOurs: boolean },
+  {
+    path,
+    walDir,
+    wasOurs,
+    isForced,
+  }: { path: string; walDir: string; wasOurs: boolean; isForced: boolean },
 ): void {
   const { consistentIndex: index, term } = schema;
   const logged = termAt(start, index);
@@ -62,7 +70,8 @@ export function refuseDatabaseAhead(
   if (index <= start.lastIndex && !isReplaced) return;
   const end = isReplaced ? "has an entry of an earlier leader there" : `ends at ${start.lastIndex}`;
   const missing = "Acknowledged writes are missing in the log: put the segments back, or restore.";
-  const message = `${path} has entries up to ${index}, and the log in ${walDir} ${end}`;
+  const finding = `${path} has entries up to ${index}, and the log in ${walDir} ${end}`;
+  const message = isForced ? `${FORCED_AHEAD}: ${finding}` : finding;
   if (wasOurs || !isOneOfSeveral(start, schema)) throw new DamageError("log", message, missing);
   throw new StartError(
     message,

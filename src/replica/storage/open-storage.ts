@@ -91,7 +91,12 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     logger.log("info", "read the log", end);
     if (schema !== null) {
       if (!wasOurs) start = joinedToDatabase(start, schema, options);
-      refuseDatabaseAhead(start, schema, { path, walDir: wal.dir, wasOurs });
+      refuseDatabaseAhead(start, schema, {
+        path,
+        walDir: wal.dir,
+        wasOurs,
+        isForced: config.forceNewCluster,
+      });
       refuseOtherMember(schema, start, config);
     }
     if (file !== null) {
