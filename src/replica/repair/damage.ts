@@ -142,9 +142,24 @@ export function setAside(disk: Disk, parent: string, paths: readonly string[]): 
   for (const path of present) {
     const target = aside + path.slice(path.lastIndexOf("/"));
     assert(!disk.existsSync(target), "repair: a file that was set aside would be overwritten");
+    trySync(disk, path);
     disk.renameSync(path, target);
     disk.syncDirSync(aside);
     disk.syncDirSync(parentOf(path));
+  }
+}
+
+/** Keeps a power loss from changing a file later. A folder or a failing file is left as it is. */
+function trySync(disk: Disk, path: string): void {
+  try {
+    const file = disk.openSync(path, { write: true });
+    try {
+      disk.syncSync(file);
+    } finally {
+      disk.closeSync(file);
+    }
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
   }
 }
 

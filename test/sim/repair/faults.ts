@@ -50,7 +50,7 @@ export class DamageFaults {
         if (!prng.chance(0.3)) return;
         const repair = host.running;
         cluster.clock.startTimer(prng.float() * CUT_OFF_MS, () => {
-          if (host.running !== repair) return;
+          if (host.running !== repair || !host.isRepairing) return;
           host.crash("power");
           host.start();
         });
