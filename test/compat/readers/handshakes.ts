@@ -131,11 +131,13 @@ async function presentAsServer(scope: Scope, input: Handshake): Promise<unknown>
       socket.end();
     });
   });
+  let ownError = "";
+  server.on("tlsClientError", ({ message }) => void (ownError = `the test's server: ${message}`));
   scope.after(() => server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");
   const error = await dial(scope, input, (server.address() as AddressInfo).port);
   await once(server.close(), "close");
-  if (!hasData) throw new Error(error);
+  if (!hasData) throw new Error(error || ownError);
   return commonName(input);
 }
 
@@ -186,6 +188,8 @@ export const HANDSHAKES: Reader<Handshake> = {
     ) {
       return "OpenSSL fails on a wrong issuer that was sent, or on a malformed extension";
     }
+    if (/^the test's server: .*decode error/u.test(error))
+      return "the test's server cannot present a key that OpenSSL does not know";
     if (error.includes("key values mismatch"))
       return "the test has no private key for the damaged public key";
     return CHAINS.reasonFor(ours, theirs, input);

@@ -86,7 +86,9 @@ function plainValue(text: string): YamlValue {
   if (/^(?:|~|[nN]ull|NULL)$/u.test(text)) return null;
   if (/^(?:[yY]|[yY]es|YES|[tT]rue|TRUE|[oO]n|ON)$/u.test(text)) return true;
   if (/^(?:[nN]|[nN]o|NO|[fF]alse|FALSE|[oO]ff|OFF)$/u.test(text)) return false;
-  const digits = /^[-+\d]/u.test(text) ? text.replaceAll("_", "") : text;
+  const digits = /^[-+\d]/u.test(text)
+    ? text.replaceAll("_", "")
+    : text.replace(/(?<=\d)_(?=\d)/gu, "");
   for (const parsed of [parseInt64(digits, 0, ""), parseUint64(digits, 0, "")]) {
     if ("value" in parsed) return parsed.value;
   }

@@ -165,7 +165,7 @@ export class Handshake {
   /** The checks that both sides make. Returns the error, or null. */
   #verify(stream: TLSSocket, usage: Trust["usage"]): string | null {
     const { clock, credentials, options } = this.#context;
-    if (stream.destroyed) return EOF;
+    if (stream.destroyed) return stream.errored === null ? EOF : errorText(stream.errored);
     try {
       const sent = readSentChain(stream);
       this.#certificate = sent[0];
