@@ -13,6 +13,8 @@ export const BODY_BYTES_MAX = 1.5 * 1024 * 1024;
 const BRANCH_OPS_MAX = 64;
 /** A replacement needs a put and a deletion for each key, and all must fit into nested branches. */
 const KEYS_MAX = 2000;
+/** Elements of one body, with its objects and arrays. Parsing takes hundreds of bytes for each. */
+const ELEMENTS_MAX = 16 * KEYS_MAX;
 /** The names of a mapping's key before the address: `mapping` and the group. */
 const CONTROL_DEPTH = 2;
 
@@ -54,7 +56,23 @@ function tooManyValues(): HttpError {
   return new HttpError(413, `a request can change at most ${KEYS_MAX} values; split it`);
 }
 
+/** Refuses a body that would be costly to parse, by its commas and brackets. @throws HttpError */
+function checkShape(json: string): void {
+  let [elements, depth, isInString] = [0, 0, false];
+  for (let at = 0; at < json.length; at += 1) {
+    const sign = json[at];
+    if (sign === "\\") at += 1;
+    else if (sign === '"') isInString = !isInString;
+    if (isInString) continue;
+    const opens = sign === "[" || sign === "{";
+    if (sign === "]" || sign === "}") depth -= 1;
+    if (opens && ++depth > DEPTH_MAX) throw new HttpError(400, "the path is too deep");
+    if ((opens || sign === ",") && ++elements > ELEMENTS_MAX) throw tooManyValues();
+  }
+}
+
 function parseJson(body: string, reviver?: Parameters<typeof JSON.parse>[1]): unknown {
+  checkShape(body);
   try {
     return JSON.parse(body, reviver);
   } catch (error) {
