@@ -1,6 +1,6 @@
 /** The benchmark as a long-running suite: `npm run long -- bench`. */
-import type { LongOptions, LongResult } from "../scripts/long.ts";
-import { noteFailure } from "../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../scripts/test/long.ts";
+import { noteFailure } from "../scripts/test/time-outs.ts";
 import { compare } from "./compare.ts";
 import { terminalTable } from "./report.ts";
 import { runShort, SHORT_ROUNDS } from "./short.ts";

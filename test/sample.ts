@@ -1,4 +1,4 @@
-import type { LongOptions } from "../scripts/long.ts";
+import type { LongOptions } from "../scripts/test/long.ts";
 
 /** The variants that a suite runs: all at full size, and one chosen by the seed at CI size. */
 export function variantsFor<T>(

@@ -1,7 +1,7 @@
 /** The everyday table as text, and its record. */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
-import { chart, CHART_FILE } from "../../scripts/docs-chart.ts";
+import { chart, CHART_FILE } from "../../scripts/generate/docs-chart.ts";
 import { markdownTable, writeFirstSection } from "../report.ts";
 import { type FigureId, FIGURES } from "./rows.ts";
 

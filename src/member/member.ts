@@ -80,7 +80,7 @@ export async function startMember(
   { signal, ...rest }: StartTuning = {},
 ): Promise<Member> {
   const isSharded = given.shards > 0 || platform.disk.existsSync(shardsDirOf(given));
-  const shards = isSharded ? await import("../scale/shard/sharding.ts") : undefined;
+  const shards = isSharded ? await import("../shards/sharding.ts") : undefined;
   const config = shards?.controlConfig(platform.disk, given) ?? given;
   const tuning: OwnTuning = { ...rest, newSharding: shards?.newSharding };
   signal?.throwIfAborted();
@@ -100,7 +100,7 @@ export async function startMember(
   const failure = await Promise.race([serving, closed]);
   signal?.removeEventListener("abort", abort);
   if (failure instanceof OtherLayoutError) {
-    (await import("../scale/shard/sharding.ts")).adoptLayout(platform.disk, given, failure);
+    (await import("../shards/sharding.ts")).adoptLayout(platform.disk, given, failure);
     return startMember(given, platform, { signal, ...rest });
   }
   if (failure !== undefined) throw failure ?? signal!.reason;

@@ -22,14 +22,14 @@ import {
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
-import type * as federation from "../scale/federation/federation.ts";
+import type * as federation from "../federation/federation.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "../replica/token-provider.ts";
-import type { Sharding, ShardingOptions } from "../scale/shard/sharding.ts";
+import type { Sharding, ShardingOptions } from "../shards/sharding.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 
 const newFederation: ReplicaOptions["newFederation"] = (replica, options) => {
-  const { Federation } = loadModule("src/scale/federation/federation.ts") as typeof federation;
+  const { Federation } = loadModule("src/federation/federation.ts") as typeof federation;
   return new Federation(replica, options);
 };
 

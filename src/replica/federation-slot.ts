@@ -27,7 +27,7 @@ export function mayBeRemembered(
   return (hasFlags && isFirstStart) || readEntry(backend, FEDERATION_RECORD) !== null;
 }
 
-/** The part of a replica that `scale/federation` implements. */
+/** The part of a replica that `federation` implements. */
 export interface ReplicaFederation extends FederationHooks {
   readonly router: EntryRouter;
   /** True if another cluster decides about compaction. */

@@ -63,7 +63,7 @@ export interface ReplicaOptions extends ReplicaTuning {
   readonly platform: ProcessPlatform;
   readonly dispatcher: Dispatcher;
   readonly config: MemberConfig;
-  /** Loads `scale/federation`, and builds its part of a replica. */
+  /** Loads `federation`, and builds its part of a replica. */
   readonly newFederation: (replica: Replica, options: ReplicaOptions) => ReplicaFederation;
   readonly transport: Transport;
   readonly tokens: TokenProvider;

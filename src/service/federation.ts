@@ -1,4 +1,4 @@
-/** How the service reaches `scale/federation`, which is loaded only in a federation (ADR 0040). */
+/** How the service reaches `federation`, which is loaded only in a federation (ADR 0040). */
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
 import type { Call, Handler } from "../rpc/call.ts";

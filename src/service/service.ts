@@ -199,7 +199,7 @@ export class Service implements RpcService {
   readonly hashes: KvHashes;
   readonly backendHashes: BackendHashes;
   readonly extension: ServiceExtension | null;
-  /** For `scale/federation`, which is built later, and for the checks of what peers propose. */
+  /** For `federation`, which is built later, and for the checks of what peers propose. */
   readonly context: Pick<
     Context,
     | "consensus"

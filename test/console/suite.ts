@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { buildConsole } from "../../console/build.ts";
-import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
 import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";

@@ -1,7 +1,7 @@
 /** The chart's entry script, with local processes as pods. See deploy/README.md. */
 import path from "node:path";
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { withTempDir } from "../integration/program.ts";
 import { linkClone } from "../linked-clone.ts";
 import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";

@@ -5,7 +5,7 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { parse } from "yaml";
-import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { Harness } from "../compat/programs/harness.ts";
 import { install, PACKAGES } from "../compat/programs/install.ts";
 import { KUBECONFIG, startApiServer } from "../compat/programs/kubernetes.ts";

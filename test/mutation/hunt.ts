@@ -1,6 +1,6 @@
 import { fork } from "node:child_process";
 import path from "node:path";
-import type { LongOptions, LongResult, LongSize } from "../../scripts/long.ts";
+import type { LongOptions, LongResult, LongSize } from "../../scripts/test/long.ts";
 import { type Done, type Job, WORKER_FLAGS } from "../sim/seeds/worker.ts";
 import { type Mutant, readMutants, withMutant } from "./mutant.ts";
 

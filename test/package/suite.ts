@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import type { LongResult } from "../../scripts/long.ts";
+import type { LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
 import { lintTarball } from "./lint.ts";

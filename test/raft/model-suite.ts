@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { explore } from "../../src/raft/testing/model/explore.ts";
 import { CUT_WORLDS, LARGEST_WORLD, WHOLE_WORLDS } from "../../src/raft/testing/model/worlds.ts";
 import { variantsFor } from "../sample.ts";

@@ -15,7 +15,7 @@ import {
   withResources,
 } from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
-import type * as sharding from "../../src/scale/shard/sharding.ts";
+import type * as sharding from "../../src/shards/sharding.ts";
 import { Dispatcher } from "../../src/rpc/dispatcher.ts";
 import { methodIdOf } from "../../src/rpc/methods.ts";
 import {

@@ -1,6 +1,6 @@
-import { goDuration, goQuote } from "../go/go-text.ts";
-import { parseBool, parseDurationMs, parseInt64 } from "../go/go-number.ts";
-import type { Parsed } from "../go/go-number.ts";
+import { goDuration, goQuote } from "../../base/go/go-text.ts";
+import { parseBool, parseDurationMs, parseInt64 } from "../../base/go/go-number.ts";
+import type { Parsed } from "../../base/go/go-number.ts";
 
 /**
  * A command-line flag. Flags are parsed as by etcdctl: POSIX with long names as in GNU tools, flags

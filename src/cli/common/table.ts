@@ -1,4 +1,4 @@
-import { fromByteString } from "../go/go-text.ts";
+import { fromByteString } from "../../base/go/go-text.ts";
 
 /** The header and the rows of a table; the simple output format uses them, too. */
 export interface Rows {

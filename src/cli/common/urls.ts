@@ -1,6 +1,6 @@
 import { type MemberUrl, parseUrl } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
-import type { Parsed } from "../go/go-number.ts";
+import type { Parsed } from "../../base/go/go-number.ts";
 
 /**
  * Parses a comma separated list of URLs; the result is sorted and without duplicates. An empty text

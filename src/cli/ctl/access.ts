@@ -2,7 +2,7 @@ import { loadCertificates, TlsConfigError } from "../../client/index.ts";
 import type { ClientOptions, TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
-import { fromByteString, toByteString } from "../go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
 
 /**

@@ -2,7 +2,7 @@
 import { Client, type ClientOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSpec } from "../common/flags.ts";
-import { fromByteString, toByteString } from "../go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import { certificates, identity } from "./access.ts";
 import type { Invocation } from "./io.ts";
 

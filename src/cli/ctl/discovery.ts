@@ -1,7 +1,7 @@
 import { lookupClientEndpoints } from "../../platform/resolver.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
-import { fromByteString, goQuote, toByteString } from "../go/go-text.ts";
+import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
 
 /**

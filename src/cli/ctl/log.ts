@@ -1,4 +1,4 @@
-import { toByteString } from "../go/go-text.ts";
+import { toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
 
 /**

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toByteString } from "../go/go-text.ts";
+import { toByteString } from "../../base/go/go-text.ts";
 import { runProgram } from "./processes.ts";
 
 /** Linux does not accept an argument or variable of this length. */

@@ -1,5 +1,5 @@
 import { getSystemErrorMessage } from "node:util";
-import { fromByteString, goQuote, toByteString } from "../go/go-text.ts";
+import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
 import type { ProgramEnd } from "./io.ts";
 
 /** Exit code for a program that cannot be started, as for any error of a Go program. */

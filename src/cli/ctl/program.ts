@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
-import { fromByteString, toByteString } from "../go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
 import { newFile } from "./new-file.ts";
 import { interruption, runProgram } from "./processes.ts";

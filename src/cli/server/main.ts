@@ -7,7 +7,7 @@ async function main(): Promise<void> {
     const { runProgram } = await import("./program.ts");
     await runProgram();
   } else {
-    const { runSubcommand } = await import("../tools/command.ts");
+    const { runSubcommand } = await import("../programs/command.ts");
     await runSubcommand((await subcommand.load()).COMMAND);
   }
 }

@@ -5,7 +5,7 @@ import { localClient } from "../../member/local-client.ts";
 import { type Member, startMember } from "../../member/member.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { V2Api } from "../../tools/v2/v2-api.ts";
+import { V2Api } from "../../programs/v2/v2-api.ts";
 import { type Exchange, type ExchangeHandler, Exchanges } from "../../edge/http/exchange.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 

@@ -1,4 +1,4 @@
-import type { ToolCommand } from "../tools/command.ts";
+import type { ToolCommand } from "../programs/command.ts";
 
 /** A program that runs as `skein NAME`, instead of the server. */
 export interface Subcommand {
@@ -15,31 +15,31 @@ export const SUBCOMMANDS: readonly Subcommand[] = [
   {
     name: "backup",
     summary: "Store snapshots and every change in a directory or S3.",
-    load: () => import("../tools/backup.ts"),
+    load: () => import("../programs/backup.ts"),
   },
   {
     name: "confd",
     summary: "Keep configuration files up to date from keys and templates.",
-    load: () => import("../tools/confd.ts"),
+    load: () => import("../programs/confd.ts"),
   },
   {
     name: "gateway",
     summary: "Forward TCP connections to the members of a cluster.",
-    load: () => import("../tools/gateway.ts"),
+    load: () => import("../programs/gateway.ts"),
   },
   {
     name: "grpc-proxy",
     summary: "Serve a cluster's API, with merged watches and a cache.",
-    load: () => import("../tools/grpc-proxy.ts"),
+    load: () => import("../programs/grpc-proxy.ts"),
   },
   {
     name: "metad",
     summary: "Serve each host its own metadata, by its IP address.",
-    load: () => import("../tools/metad.ts"),
+    load: () => import("../programs/metad.ts"),
   },
   {
     name: "v2-proxy",
     summary: "Serve etcd's v2 API, and store its keys in a v3 cluster.",
-    load: () => import("../tools/v2-proxy.ts"),
+    load: () => import("../programs/v2-proxy.ts"),
   },
 ];

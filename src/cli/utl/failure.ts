@@ -5,7 +5,7 @@ import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
 import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
-import { BackupError } from "../../tools/backup/target.ts";
+import { BackupError } from "../../programs/backup/target.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { EncryptionError } from "../../storage/encryption/directory.ts";
 

@@ -1,6 +1,6 @@
 import { execute } from "../common/command-tree.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
-import { fromByteString, toByteString } from "../go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import { toolErrorOf } from "./failure.ts";
 import { rootCommand } from "./command/root.ts";
 import type { World } from "./world.ts";

@@ -1,7 +1,7 @@
 import type { CommandNode } from "../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { Progress } from "../common/progress.ts";
-import { fromByteString } from "../go/go-text.ts";
+import { fromByteString } from "../../base/go/go-text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";

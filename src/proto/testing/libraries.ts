@@ -7,7 +7,7 @@ import { FieldDescriptorProto_Label, FieldDescriptorProto_Type } from "@bufbuild
 import { type FieldDescriptorProto, FieldDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import type protobuf from "protobufjs";
-import type { Enum, Package } from "../../../scripts/proto-gen/schema.ts";
+import type { Enum, Package } from "../../../scripts/generate/proto-gen/schema.ts";
 import { blank, ourNumber } from "./model.ts";
 import type { Field, Message, Plain, Schema } from "./model.ts";
 

@@ -1,8 +1,8 @@
 /** What tests know of every message: the model of the .proto files and the generated functions. */
 import { fileURLToPath } from "node:url";
 import type protobuf from "protobufjs";
-import { parseFolder, readSchema } from "../../../scripts/proto-gen/schema.ts";
-import type { Field, Message, Schema } from "../../../scripts/proto-gen/schema.ts";
+import { parseFolder, readSchema } from "../../../scripts/generate/proto-gen/schema.ts";
+import type { Field, Message, Schema } from "../../../scripts/generate/proto-gen/schema.ts";
 import * as authpb from "../gen/authpb.ts";
 import * as etcdserverpb from "../gen/etcdserverpb.ts";
 import * as federationpb from "../gen/federationpb.ts";

@@ -11,7 +11,7 @@ import { checkDatabase } from "../../../src/storage/bolt/pages/check.ts";
 import { openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
 import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { contentOf, RandomWriter } from "../../../src/storage/testing/random-writer.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { variantsFor } from "../../sample.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";

@@ -6,8 +6,8 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { variantsFor } from "../../sample.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";

@@ -1,4 +1,4 @@
-import type { LongResult } from "../../../scripts/long.ts";
+import type { LongResult } from "../../../scripts/test/long.ts";
 
 /** Lines that a client reported: `ok …`, `unserved …` or `FAIL …: why`. */
 export type Report = readonly string[];

@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { variantsFor } from "../../sample.ts";
 import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";

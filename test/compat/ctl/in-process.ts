@@ -1,5 +1,5 @@
 /** Runs skeinctl inside the test's process, which is ten times as fast as starting it. */
-import { toByteString } from "../../../src/cli/go/go-text.ts";
+import { toByteString } from "../../../src/base/go/go-text.ts";
 import type { Io } from "../../../src/cli/ctl/io.ts";
 import { newFile } from "../../../src/cli/ctl/new-file.ts";
 import { runCtl } from "../../../src/cli/ctl/run.ts";

@@ -1,6 +1,6 @@
 // Every RPC × every kind of caller, over gRPC and the gateway: Skein must respond as etcd does.
 import assert from "node:assert/strict";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { type MethodPath, METHODS, type RpcMethod } from "../../../src/rpc/methods.ts";
 import { variantsFor } from "../../sample.ts";
 import { skeinProgram } from "../ctl/servers.ts";

@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { run as runDifferential } from "./suite.ts";
 
 /** Runs `differential --members 3`. It has a suite of its own so that CI can name it. */

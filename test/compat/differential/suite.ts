@@ -1,6 +1,6 @@
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
 import { forEtcd36 } from "./programs/etcd-3-6.ts";

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { outcomeOf } from "./results.ts";
 import { listTests, Sandbox } from "./sandbox.ts";
 
@@ -22,7 +22,7 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
       shards: { type: "string" },
     },
   });
-  const build = [path.join(ROOT, "scripts/oracles.ts"), "robustness"];
+  const build = [path.join(ROOT, "scripts/test/oracles.ts"), "robustness"];
   execFileSync(process.execPath, build, { stdio: "inherit" });
   const all = listTests(["robustness"]);
   const tests = all.filter((test) => new RegExp(values.only).test(test));

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { type JobResult, runJob } from "../../../scripts/job.ts";
+import { type JobResult, runJob } from "../../../scripts/test/job.ts";
 import { type OracleName, oraclePath } from "../oracles/oracles.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../..");

@@ -2,9 +2,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { mapConcurrently } from "../../../scripts/job.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { isTimeOut, noteFailure } from "../../../scripts/time-outs.ts";
+import { mapConcurrently } from "../../../scripts/test/job.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
 import { isUnexpected, type Outcome, outcomeOf, parseList, sample } from "./results.ts";
 import { listTests, Sandbox } from "./sandbox.ts";
 

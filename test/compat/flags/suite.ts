@@ -8,7 +8,7 @@ import http2 from "node:http2";
 import net from "node:net";
 import path from "node:path";
 import { setTimeout } from "node:timers/promises";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { FlagSpec } from "../../../src/cli/server/flag-table/flag-spec.ts";
 import { envName, FLAGS } from "../../../src/cli/server/flag-table/flag-table.ts";
 import { interpret } from "../../../src/cli/server/flags/interpret.ts";

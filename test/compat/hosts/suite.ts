@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { SCENARIOS } from "./scenarios.ts";
 

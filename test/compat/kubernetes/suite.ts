@@ -2,8 +2,8 @@
 
 import { tmpdir } from "node:os";
 import { parseArgs } from "node:util";
-import { runJob } from "../../../scripts/job.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { runJob } from "../../../scripts/test/job.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { skeinProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 

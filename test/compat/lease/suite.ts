@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { skeinProgram, startServer } from "../ctl/servers.ts";
 import type { RunningServer, ServerProgram } from "../ctl/servers.ts";

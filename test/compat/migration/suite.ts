@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { promisify } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";

@@ -3,7 +3,7 @@
  */
 import { rmSync } from "node:fs";
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { coredns } from "./coredns.ts";
 import { Harness } from "./harness.ts";
 import { install, PACKAGES } from "./install.ts";

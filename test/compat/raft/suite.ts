@@ -14,7 +14,7 @@ import {
   type Mismatch,
   replay,
 } from "../../../src/raft/testing/replay.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { randomConfChanges, randomQuorums } from "./arithmetic.ts";
 import { recordWithLibrary } from "./recorder.ts";
 import { randomScenario, scenarioFile } from "./scenario.ts";

@@ -1,7 +1,7 @@
 // `npm run long -- readers [--only NAME] [--count N]`. See README.md.
 
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { CHAINS } from "./chains.ts";
 import { Choices } from "./choices.ts";
 import { compare, type Reader, UNLISTED } from "./comparison.ts";

@@ -12,7 +12,7 @@ import { decodeV2Tree } from "../../../src/storage/snap/v2-decode.ts";
 import { encodeV2Tree } from "../../../src/storage/snap/v2-tree.ts";
 import type { V2Membership } from "../../../src/storage/snap/v2-tree.ts";
 import { validSnapshots } from "../../../src/storage/wal/wal.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { variantsFor } from "../../sample.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";

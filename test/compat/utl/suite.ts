@@ -3,7 +3,7 @@ import { copyFileSync, cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { Prng } from "../../../src/base/prng.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { variantsFor } from "../../sample.ts";
 import { compareDirectories, pairsOf, withKeyOutOfOrder } from "./directories.ts";
 import { makeFiles, type MadeFiles } from "./make-files.ts";

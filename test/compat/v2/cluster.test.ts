@@ -6,7 +6,7 @@ import net from "node:net";
 import { test } from "node:test";
 import { Client, ops } from "../../../src/client/index.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
-import { encodeNode, keyOf } from "../../../src/tools/v2/layout.ts";
+import { encodeNode, keyOf } from "../../../src/programs/v2/layout.ts";
 import { runHere } from "../ctl/in-process.ts";
 import { skeinProgram } from "../ctl/servers.ts";
 import { begin, send, startProxy, startV2Member, until, type V2Answer } from "./servers.ts";

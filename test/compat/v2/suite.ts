@@ -1,8 +1,8 @@
 import path from "node:path";
 import { finished } from "node:stream/promises";
 import { run as runTests } from "node:test";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { noteFailure } from "../../../scripts/test/time-outs.ts";
 
 /** Runs real v2 clients, and more random programs than `npm test` does. */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {

@@ -2,7 +2,7 @@
 // must be served, no process may exit, and each must stay below its memory limit.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { withTempDir } from "../program.ts";
 import { Attacker } from "./attacker.ts";
 import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";

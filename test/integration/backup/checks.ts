@@ -8,8 +8,8 @@ import { runUtl } from "../../../src/cli/utl/run.ts";
 import { type Client, compare, ops } from "../../../src/client/index.ts";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import type { MemberOptions } from "../../../src/embed/options.ts";
-import { type Backup, changesFiles, snapshotFiles } from "../../../src/tools/backup/catalog.ts";
-import { openRepository, type Repository } from "../../../src/tools/backup/repository.ts";
+import { type Backup, changesFiles, snapshotFiles } from "../../../src/programs/backup/catalog.ts";
+import { openRepository, type Repository } from "../../../src/programs/backup/repository.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 
 const KEYS = 200;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
-import { TargetError } from "../../../src/tools/backup/target.ts";
+import { TargetError } from "../../../src/programs/backup/target.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { stateOf } from "./checks.ts";
 import { Operator } from "./operator.ts";

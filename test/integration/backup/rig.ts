@@ -10,9 +10,9 @@ import type { Logger } from "../../../src/platform/logger.ts";
 import {
   BackupService,
   type BackupServiceOptions,
-} from "../../../src/tools/backup/backup-service.ts";
-import type { Backup } from "../../../src/tools/backup/catalog.ts";
-import { Members } from "../../../src/tools/backup/members.ts";
+} from "../../../src/programs/backup/backup-service.ts";
+import type { Backup } from "../../../src/programs/backup/catalog.ts";
+import { Members } from "../../../src/programs/backup/members.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { Place, randomWrite } from "./checks.ts";
 

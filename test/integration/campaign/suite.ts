@@ -2,7 +2,7 @@
  * Runs clusters of several processes under constant load. While clients read and write, leaders are
  * killed, all members are restarted in turn, and all are replaced by new ones.
  */
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { Client } from "../../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
 import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";

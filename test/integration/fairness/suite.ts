@@ -3,8 +3,8 @@ import os from "node:os";
 import path from "node:path";
 import { type Phase, runLatency } from "../../../bench/latency.ts";
 import { memoryOf } from "../../../bench/proc.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { isTimeOut, noteFailure } from "../../../scripts/time-outs.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Client } from "../../../src/client/index.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import {

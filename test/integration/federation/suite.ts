@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { parseArgs } from "node:util";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, Mutex } from "../../../src/client/index.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";

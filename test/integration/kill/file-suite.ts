@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { copyFileSync, rmSync } from "node:fs";
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { oraclePath } from "../../compat/oracles/oracles.ts";
 import { ServerProcess } from "../server-process.ts";

@@ -25,12 +25,12 @@ const OTHER_CLIENTS = [
   { "user-agent": "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4" },
 ];
 const V2_FAULTS = [
-  ["tools/v2/store Store get", "GET /v2/keys"],
-  ["tools/v2/store Store write", "PUT /v2/keys/k"],
-  ["tools/v2/history History watch", "GET /v2/keys/k?wait=true&waitIndex=1"],
-  ["tools/v2/store Store observe", "GET /v2/keys/k?wait=true&waitIndex=1"],
-  ["tools/v2/logins Logins run", "GET /v2/members"],
-  ["tools/v2/stats Stats json", "GET /v2/stats/store"],
+  ["programs/v2/store Store get", "GET /v2/keys"],
+  ["programs/v2/store Store write", "PUT /v2/keys/k"],
+  ["programs/v2/history History watch", "GET /v2/keys/k?wait=true&waitIndex=1"],
+  ["programs/v2/store Store observe", "GET /v2/keys/k?wait=true&waitIndex=1"],
+  ["programs/v2/logins Logins run", "GET /v2/members"],
+  ["programs/v2/stats Stats json", "GET /v2/stats/store"],
 ] as const;
 const SCRAPE = "base/metrics/registry MetricsRegistry expose";
 /** A method that throws, and a request that reaches it; besides `/metrics` of every listener. */
@@ -39,14 +39,14 @@ const HTTP_FAULTS: Readonly<Record<string, readonly (readonly [string, string])[
     ...V2_FAULTS,
     ["edge/gateway/call GatewayCall onBody", "POST /v3/maintenance/status {}"],
   ],
-  "v2-proxy": [...V2_FAULTS, ["tools/v2/v2-api V2Api problem", "GET /health"]],
+  "v2-proxy": [...V2_FAULTS, ["programs/v2/v2-api V2Api problem", "GET /health"]],
   metad: [
-    ["tools/metad/rules Access read", "GET /self"],
-    ["tools/metad/rules Access read", "GET /v1/data"],
-    ["tools/metad/metad Metad problem", "GET /health"],
+    ["programs/metad/rules Access read", "GET /self"],
+    ["programs/metad/rules Access read", "GET /v1/data"],
+    ["programs/metad/metad Metad problem", "GET /health"],
   ],
-  gateway: [["tools/tcp-proxy/tcp-proxy TcpProxy canConnect", "GET /health"]],
-  "grpc-proxy": [["tools/grpc-proxy/own-calls OwnCalls health", "GET /health"]],
+  gateway: [["programs/tcp-proxy/tcp-proxy TcpProxy canConnect", "GET /health"]],
+  "grpc-proxy": [["programs/grpc-proxy/own-calls OwnCalls health", "GET /health"]],
 };
 
 let faults = 0;
@@ -107,7 +107,7 @@ async function containsProxyFaults(proxy: Tool): Promise<void> {
   const check = async (point: string, { path, request, kind }: (typeof METHODS)[number]) => {
     const call = () =>
       wire.call(`/${path}`, costlyRequest(request), { firstOnly: kind !== "unary" });
-    const { code } = await withFault(proxy, `tools/grpc-proxy/${point}`, call);
+    const { code } = await withFault(proxy, `programs/grpc-proxy/${point}`, call);
     assert.equal(code, Code.internal, `${point}: ${path}`);
     return call;
   };

@@ -1,6 +1,6 @@
 // A page whose host name leads to this machine must get no data from any listener, and write none.
 import assert from "node:assert/strict";
-import type { LongResult } from "../../../scripts/long.ts";
+import type { LongResult } from "../../../scripts/test/long.ts";
 import { launchChromium } from "../../console/world.ts";
 import { DATA_REQUESTS, withAllPrograms } from "./all-programs.ts";
 

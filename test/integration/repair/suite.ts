@@ -1,7 +1,7 @@
 /** Damages one of three server processes under load, and waits for it to repair itself. */
 import assert from "node:assert/strict";
 import { existsSync, renameSync, rmSync, statSync } from "node:fs";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Maker, type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
 import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";

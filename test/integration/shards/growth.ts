@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, type ShardStatus } from "../../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
 import { runHere } from "../../compat/ctl/in-process.ts";

@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Campaign, type CampaignSize } from "./campaign.ts";
 
 const SIZES: Readonly<Record<LongOptions["size"], CampaignSize>> = {

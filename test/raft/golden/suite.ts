@@ -8,7 +8,7 @@ import {
   SUITES,
 } from "../../../src/raft/testing/golden-folders.ts";
 import { describeMismatch, replay } from "../../../src/raft/testing/replay.ts";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 
 /**
  * Replays recorded runs of etcd's Raft library on Skein's core and prints a line for each file.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
-import type { LongResult } from "../../../scripts/long.ts";
+import type { LongResult } from "../../../scripts/test/long.ts";
 import { explore } from "../../../src/raft/testing/model/explore.ts";
 import { CUT_WORLDS, WHOLE_WORLDS } from "../../../src/raft/testing/model/worlds.ts";
 import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";

@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SnapDirectory } from "../../../src/storage/snap/snap-directory.ts";

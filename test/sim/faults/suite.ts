@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { Fault, FaultPoint } from "../../../src/sim/world/faults.ts";
 import { maintenanceRounds } from "./maintenance.ts";
 import { type FaultResult, type FaultRound, runFaultRound } from "./round.ts";

@@ -3,7 +3,7 @@ import { newSpan } from "../../../src/base/span.ts";
 import type { Epoch } from "../../../src/proto/gen/federationpb.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
-import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
+import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { Violation } from "../seeds/violation.ts";
 
 /** By key: `value@modRevision`. */

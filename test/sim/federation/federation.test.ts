@@ -5,7 +5,7 @@ import type { World } from "../../../src/cli/utl/world.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
-import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
+import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Outcome } from "../sim-member.ts";
 import {

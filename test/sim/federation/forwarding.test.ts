@@ -5,7 +5,7 @@ import * as fed from "../../../src/proto/gen/federationpb.ts";
 import { Message, MessageType } from "../../../src/raft/message.ts";
 import { EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
-import type { Change } from "../../../src/scale/federation/state.ts";
+import type { Change } from "../../../src/federation/state.ts";
 import { field, message } from "../../compat/errors/proto-writer.ts";
 import type { Outcome } from "../sim-member.ts";
 import { type Calls, decoded, errorOf, putRequest } from "./calls.ts";

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
-import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
+import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { probe } from "../probe.ts";
 import {
   type Calls,

@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import { Prng } from "../../../src/base/prng.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
-import type { FederatedState } from "../../../src/scale/federation/state.ts";
+import type { FederatedState } from "../../../src/federation/state.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation, type Wrong } from "../seeds/violation.ts";

@@ -6,7 +6,7 @@ import type { Logger } from "../../../src/platform/logger.ts";
 import { NodeGzip } from "../../../src/platform/node/gzip.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEDERATION, httpUrl, type MemberConfig } from "../../../src/replica/config.ts";
-import type { FederatedState } from "../../../src/scale/federation/state.ts";
+import type { FederatedState } from "../../../src/federation/state.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";

@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { damageDatabase, damageChecksums, isContent } from "./database.ts";
 import { damageLog } from "./log.ts";
 import { Tally } from "./tally.ts";

@@ -1,4 +1,4 @@
-import type { LongResult } from "../../../scripts/long.ts";
+import type { LongResult } from "../../../scripts/test/long.ts";
 import type { Region } from "./regions.ts";
 import type { Outcome } from "./target.ts";
 

@@ -1,4 +1,4 @@
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { runPowerWorld, withoutSync } from "./round.ts";
 import { isEncryptedSeed, memberDisk } from "../encryption.ts";
 

@@ -1,5 +1,5 @@
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts";
 import { runSeeds } from "../seeds/suite.ts";
 import { runPlan, TROUBLE_MS_MAX } from "./run.ts";

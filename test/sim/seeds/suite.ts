@@ -1,5 +1,5 @@
 import { type ChildProcess, fork } from "node:child_process";
-import type { LongOptions, LongResult, LongSize } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult, LongSize } from "../../../scripts/test/long.ts";
 import { commandOf, minimise } from "./minimise.ts";
 import type { Plan, RunPlan } from "./plan.ts";
 import { Tally } from "./tally.ts";

@@ -1,8 +1,8 @@
 import { joinBytes, copyOfSpan, newSpan } from "../../../src/base/span.ts";
 import { compareBytes } from "../../../src/base/text.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
-import type { Routing } from "../../../src/scale/shard/protocol/routing.ts";
-import { ShardKeys, SUBS_PER_RANK } from "../../../src/scale/shard/protocol/shard-keys.ts";
+import type { Routing } from "../../../src/shards/protocol/routing.ts";
+import { ShardKeys, SUBS_PER_RANK } from "../../../src/shards/protocol/shard-keys.ts";
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import type { Chronicle } from "../cluster/simulation/chronicle.ts";
 

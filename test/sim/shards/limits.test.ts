@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import { ShardKeys } from "../../../src/scale/shard/protocol/shard-keys.ts";
+import { ShardKeys } from "../../../src/shards/protocol/shard-keys.ts";
 import { text, utf8 } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";

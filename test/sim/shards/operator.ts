@@ -1,7 +1,7 @@
 import type { Prng } from "../../../src/base/prng.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import * as skein from "../../../src/proto/gen/skeinpb.ts";
-import type { Placement } from "../../../src/scale/shard/protocol/placement.ts";
+import type { Placement } from "../../../src/shards/protocol/placement.ts";
 import type { Membership } from "../../../src/state/membership/membership.ts";
 import type { Calls } from "../cluster/simulation/calls.ts";
 import type { Surroundings } from "../cluster/simulation/clients.ts";

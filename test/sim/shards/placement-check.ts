@@ -2,7 +2,7 @@ import {
   leadingUint32,
   SPACES_BUCKET,
   uint32Bytes,
-} from "../../../src/scale/shard/store/space-backend.ts";
+} from "../../../src/shards/store/space-backend.ts";
 import type { SimMember } from "../sim-member.ts";
 
 /**

@@ -1,6 +1,6 @@
 import { Prng } from "../../../src/base/prng.ts";
-import type { ShardService } from "../../../src/scale/shard/api/shard-service.ts";
-import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
+import type { ShardService } from "../../../src/shards/api/shard-service.ts";
+import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../src/sim/workload/nemeses.ts";

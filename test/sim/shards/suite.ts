@@ -1,5 +1,5 @@
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { CLUSTER_FAULTS } from "../cluster/simulation/faults.ts";
 import { runSeeds } from "../seeds/suite.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";

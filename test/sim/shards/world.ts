@@ -1,7 +1,7 @@
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import type { LogTuning } from "../../../src/scale/shard/node/shard-node.ts";
-import type { ShardState } from "../../../src/scale/shard/protocol/shard-state.ts";
-import { adoptLayout, controlConfig, newSharding } from "../../../src/scale/shard/sharding.ts";
+import type { LogTuning } from "../../../src/shards/node/shard-node.ts";
+import type { ShardState } from "../../../src/shards/protocol/shard-state.ts";
+import { adoptLayout, controlConfig, newSharding } from "../../../src/shards/sharding.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import type { SimMember } from "../sim-member.ts";
 

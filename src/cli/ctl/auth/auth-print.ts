@@ -7,7 +7,7 @@ import type {
   RolesResult,
   UsersResult,
 } from "../../../client/index.ts";
-import { goQuote, toByteString } from "../../go/go-text.ts";
+import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import type { Invocation } from "../io.ts";
 import { FieldsPrinter } from "../print/fields.ts";
 import { bool, bytes, header, list, number, object, quoted } from "../print/json.ts";

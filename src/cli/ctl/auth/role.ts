@@ -1,7 +1,7 @@
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { byteText } from "../print/simple.ts";

@@ -1,6 +1,6 @@
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
 

@@ -1,6 +1,6 @@
 import type { DeleteOptions } from "../../../client/index.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { checkRangeFlags, keyBytes } from "./key-args.ts";

@@ -1,7 +1,7 @@
 import { EtcdError } from "../../../client/index.ts";
 import { refusalsOf } from "../print/rows.ts";
 import type { Client } from "../../../client/index.ts";
-import { goDuration, toByteString } from "../../go/go-text.ts";
+import { goDuration, toByteString } from "../../../base/go/go-text.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";

@@ -1,5 +1,5 @@
 import type { FlagSet } from "../../common/flags.ts";
-import { toByteString } from "../../go/go-text.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Io } from "../io.ts";
 import { log } from "../log.ts";

@@ -2,7 +2,7 @@ import type { KeyValue, RangeOptions, RangeResult } from "../../../client/index.
 import type { Kv } from "../../../client/index.ts";
 import type { Command, Invocation } from "../io.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { checkRangeFlags, keyBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";

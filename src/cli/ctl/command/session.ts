@@ -2,7 +2,7 @@ import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.t
 import type { RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";

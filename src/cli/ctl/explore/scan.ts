@@ -1,7 +1,7 @@
 // Reads all keys under a prefix in pages. It uses only Range, which every etcd version has.
 import { EtcdError, GrpcCode, type KeyValue, type Kv, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { goQuote, hexEscaped } from "../../go/go-text.ts";
+import { goQuote, hexEscaped } from "../../../base/go/go-text.ts";
 
 /** The size that a page should have. The number of keys per page adapts to it. */
 const PAGE_BYTES = 4 * 2 ** 20;

@@ -1,7 +1,7 @@
 import { humanBytes } from "../../../base/units.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { Progress } from "../../common/progress.ts";
-import { toByteString } from "../../go/go-text.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

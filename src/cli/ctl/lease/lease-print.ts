@@ -6,7 +6,7 @@ import type {
   TimeToLiveResult,
 } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import type { Invocation } from "../io.ts";
 import { leaseHex } from "../print/fields.ts";
 import { header, headerFields, object } from "../print/json.ts";

@@ -1,7 +1,7 @@
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { parseInt64 } from "../../go/go-number.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { parseInt64 } from "../../../base/go/go-number.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

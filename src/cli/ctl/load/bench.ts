@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { Progress } from "../../common/progress.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { errorText, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -4,7 +4,7 @@ import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { Progress } from "../../common/progress.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { certificates } from "../access.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";

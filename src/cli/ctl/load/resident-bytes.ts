@@ -5,8 +5,8 @@ import { text } from "node:stream/consumers";
 import type { TlsOptions } from "../../../client/index.ts";
 import { httpsOptions } from "../../../client/tls.ts";
 import { parseEndpoint } from "../../../client/transport/endpoint.ts";
-import type { Parsed } from "../../go/go-number.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import type { Parsed } from "../../../base/go/go-number.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 
 const METRIC = "process_resident_memory_bytes";
 

@@ -1,4 +1,4 @@
-import { goDuration } from "../../go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { CLUSTER_FLAG, endpointsOf } from "../command/endpoint.ts";
 import { errorText, withSession } from "../command/session.ts";

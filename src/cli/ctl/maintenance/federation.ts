@@ -2,7 +2,7 @@ import type { CallOptions, Federation, FederationStatus } from "../../../client/
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { renderTable } from "../../common/table.ts";
-import { fromByteString, goDuration, toByteString } from "../../go/go-text.ts";
+import { fromByteString, goDuration, toByteString } from "../../../base/go/go-text.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { type ExtensionContext, withExtension } from "../command/extension.ts";
 import type { Session } from "../command/session.ts";

@@ -1,6 +1,6 @@
 import { EtcdError, GrpcCode, type Member } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";

@@ -1,8 +1,8 @@
 import { encodeResult } from "../../../client/index.ts";
 import type { Client, MoveLeaderResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { parseUint64 } from "../../go/go-number.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { parseUint64 } from "../../../base/go/go-number.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

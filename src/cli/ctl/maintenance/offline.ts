@@ -1,7 +1,7 @@
 // The commands that etcdctl had until 3.5 and that work on files. They run skeinutl's code.
 import { ToolError } from "../../common/exit.ts";
 import { FlagSet } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { DEFRAG } from "../../utl/command/defrag.ts";
 import { RESTORE } from "../../utl/command/snapshot-restore.ts";
 import { STATUS } from "../../utl/command/snapshot-status.ts";

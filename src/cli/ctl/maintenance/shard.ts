@@ -1,7 +1,7 @@
 import type { ShardInfo, Shards, ShardStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { toByteString } from "../../go/go-text.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { type ExtensionContext, withExtension } from "../command/extension.ts";

@@ -3,8 +3,8 @@ import type { Client, MemberAddResult, MemberListResult } from "../../../client/
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { parseUrl } from "../../../base/address.ts";
-import { parseUint64 } from "../../go/go-number.ts";
-import { fromByteString, goQuote, toByteString } from "../../go/go-text.ts";
+import { parseUint64 } from "../../../base/go/go-number.ts";
+import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";

@@ -15,7 +15,7 @@ import type {
   TxnResult,
   WatchEvent,
 } from "../../../client/index.ts";
-import { goJsonString, toByteString } from "../../go/go-text.ts";
+import { goJsonString, toByteString } from "../../../base/go/go-text.ts";
 import type { Io } from "../io.ts";
 import type {
   EndpointHash,

@@ -1,6 +1,6 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
 import * as insight from "../../../client/insight.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
 
 /** The time limit of one request. A member that is down must not freeze the screen for long. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { toByteString } from "../../go/go-text.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 import { withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { Line } from "./layout.ts";

@@ -7,7 +7,7 @@ import type { TlsOptions } from "../../../client/index.ts";
 import { httpsOptions } from "../../../client/tls.ts";
 import { ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import type { Invocation } from "../io.ts";
 

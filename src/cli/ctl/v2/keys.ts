@@ -3,7 +3,7 @@
 import { posix } from "node:path";
 import { ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { goJsonString } from "../../go/go-text.ts";
+import { goJsonString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { Api, type Call, failure, flag, type Parameters, parse, V2Exit } from "./api.ts";
 

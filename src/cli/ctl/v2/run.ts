@@ -3,7 +3,7 @@
 import { versionLine } from "../../common/builtin-commands.ts";
 import { execute } from "../../common/command-tree.ts";
 import { ToolError } from "../../common/exit.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { Api, type Call, failure, flag, GLOBAL_FLAGS, parse, V2Exit } from "./api.ts";
 import { KEY_COMMANDS } from "./keys.ts";

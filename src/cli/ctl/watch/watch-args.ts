@@ -1,7 +1,7 @@
 import type { KeySelector, WatchOptions } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { goQuote, toByteString } from "../../go/go-text.ts";
+import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";
 import type { Io } from "../io.ts";
 

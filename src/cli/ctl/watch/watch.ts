@@ -6,7 +6,7 @@ import {
 } from "../../../client/index.ts";
 import type { Client, WatchBatch, WatchEvent } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { goQuote, toByteString } from "../../go/go-text.ts";
+import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { logOutages } from "../outage.ts";

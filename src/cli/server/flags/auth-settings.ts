@@ -5,7 +5,7 @@ import {
   DEFAULT_TOKEN_TTL_MS,
   type MemberConfig,
 } from "../../../replica/config.ts";
-import { type Parsed, parseDurationMs } from "../../go/go-number.ts";
+import { type Parsed, parseDurationMs } from "../../../base/go/go-number.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
 

@@ -7,7 +7,7 @@ import { needsResolving } from "../../../replica/bootstrap/resolved-urls.ts";
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import { StartError } from "../../../replica/start-error.ts";
 import type { Logger } from "../../../platform/logger.ts";
-import type { Parsed } from "../../go/go-number.ts";
+import type { Parsed } from "../../../base/go/go-number.ts";
 import { federationConfig } from "./federation.ts";
 import { parseRetention } from "./retention.ts";
 import { auditRotation } from "./rotation.ts";

@@ -1,4 +1,4 @@
-import { type Parsed, parseInt64 } from "../../go/go-number.ts";
+import { type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { SETTINGS } from "../flag-table/flag-table.ts";
 import { parseGoYaml, type YamlValue } from "./go-yaml.ts";

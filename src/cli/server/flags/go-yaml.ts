@@ -3,7 +3,7 @@
 
 import type * as Yaml from "yaml";
 import { loadModule } from "../../../platform/node/assets.ts";
-import { parseInt64, parseUint64 } from "../../go/go-number.ts";
+import { parseInt64, parseUint64 } from "../../../base/go/go-number.ts";
 
 /** A YAML value. Integers are bigints. */
 export type YamlValue =

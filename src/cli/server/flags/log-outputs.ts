@@ -1,5 +1,5 @@
 import { parseGoUrl } from "../../../base/go-url.ts";
-import type { Parsed } from "../../go/go-number.ts";
+import type { Parsed } from "../../../base/go/go-number.ts";
 import type { Settings } from "./settings.ts";
 
 /**

@@ -1,6 +1,6 @@
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
-import { parseDurationMs, type Parsed, parseInt64 } from "../../go/go-number.ts";
-import { goQuote, toByteString } from "../../go/go-text.ts";
+import { parseDurationMs, type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
+import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 
 const MS_PER_HOUR = 3_600_000;
 const NS_PER_MS = 1e6;

@@ -1,7 +1,7 @@
 // The rotation settings of the server log and the audit log.
 
 import type { LogRotation } from "../../../platform/log-file.ts";
-import type { Parsed } from "../../go/go-number.ts";
+import type { Parsed } from "../../../base/go/go-number.ts";
 import type { Settings } from "./settings.ts";
 
 const MIB = 1024 * 1024;

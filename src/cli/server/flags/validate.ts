@@ -3,7 +3,7 @@ import { checkFederation } from "./federation.ts";
 import { checkTlsVersions } from "./tls-versions.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import type { MemberUrl } from "../../../replica/config.ts";
-import { goDuration } from "../../go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
 import { parseRetention } from "./retention.ts";
 import { checkRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";

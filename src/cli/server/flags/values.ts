@@ -1,11 +1,11 @@
 import { trimSpace } from "../../../base/text.ts";
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
-import type { Parsed } from "../../go/go-number.ts";
-import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "../../go/go-number.ts";
+import type { Parsed } from "../../../base/go/go-number.ts";
+import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "../../../base/go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { parseUrls } from "../../common/urls.ts";
-import { toByteString } from "../../go/go-text.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 
 /** The value of a flag. Durations are milliseconds. */
 export type Value =

@@ -1,4 +1,4 @@
-import { type Backup, hasGap } from "../../../tools/backup/catalog.ts";
+import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { type Command, type Invocation, textFlag } from "../world.ts";

@@ -1,7 +1,7 @@
-import { CatalogWriter } from "../../../tools/backup/catalog-writer.ts";
-import { DamagedFileError } from "../../../tools/backup/envelope.ts";
-import { openRepository } from "../../../tools/backup/repository.ts";
-import { BackupError } from "../../../tools/backup/target.ts";
+import { CatalogWriter } from "../../../programs/backup/catalog-writer.ts";
+import { DamagedFileError } from "../../../programs/backup/envelope.ts";
+import { openRepository } from "../../../programs/backup/repository.ts";
+import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../world.ts";
 import { SOURCE_FLAGS } from "./source.ts";

@@ -1,13 +1,13 @@
 // Makes a database file from one backup: its snapshot, and then its changes up to a goal.
 
-import { REVISION_BUMP } from "../../../scale/federation/state.ts";
-import { type Backup, changesFiles, snapshotFiles } from "../../../tools/backup/catalog.ts";
+import { REVISION_BUMP } from "../../../federation/state.ts";
+import { type Backup, changesFiles, snapshotFiles } from "../../../programs/backup/catalog.ts";
 import {
   decodeBatches,
   type Repository,
   type StoredBatch,
-} from "../../../tools/backup/repository.ts";
-import { BackupError } from "../../../tools/backup/target.ts";
+} from "../../../programs/backup/repository.ts";
+import { BackupError } from "../../../programs/backup/target.ts";
 import type { Progress } from "../../common/progress.ts";
 import type { World } from "../world.ts";
 import { Replay } from "./replay.ts";

@@ -1,12 +1,12 @@
 import type { Entry } from "../../../raft/types.ts";
-import { ReplayRouter } from "../../../scale/federation/replay.ts";
+import { ReplayRouter } from "../../../federation/replay.ts";
 import type { Applier } from "../../../state/apply/applier.ts";
 import { type Committer, MAINTAIN_BYTES } from "../../../state/apply/committer.ts";
 import { OfflineState } from "../../../state/apply/offline-state.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import type { BoltBackend } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
-import { BackupError } from "../../../tools/backup/target.ts";
+import { BackupError } from "../../../programs/backup/target.ts";
 import type { World } from "../world.ts";
 
 /** Stored changes that one step of a compaction or hash handles. */

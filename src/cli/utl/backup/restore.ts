@@ -1,8 +1,8 @@
 import { beginRestore } from "../../../storage/restore/half-restored.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
-import { type Backup, beforeHistoryOf, chainOf } from "../../../tools/backup/catalog.ts";
-import { DamagedFileError } from "../../../tools/backup/envelope.ts";
-import { BackupError } from "../../../tools/backup/target.ts";
+import { type Backup, beforeHistoryOf, chainOf } from "../../../programs/backup/catalog.ts";
+import { DamagedFileError } from "../../../programs/backup/envelope.ts";
+import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import {

@@ -1,12 +1,12 @@
 // What the `backup` commands share: the flags that name a target, and its catalog.
 
-import type { Backup } from "../../../tools/backup/catalog.ts";
+import type { Backup } from "../../../programs/backup/catalog.ts";
 import {
   BACKUP_KEY_FLAGS,
   openRepository,
   type Repository,
-} from "../../../tools/backup/repository.ts";
-import { BackupError } from "../../../tools/backup/target.ts";
+} from "../../../programs/backup/repository.ts";
+import { BackupError } from "../../../programs/backup/target.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { type Invocation, textFlag } from "../world.ts";
 

@@ -20,7 +20,7 @@ import {
 } from "../../../storage/schema/version.ts";
 import { readWal, validSnapshots } from "../../../storage/wal/wal.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { parseInt64 } from "../../go/go-number.ts";
+import { parseInt64 } from "../../../base/go/go-number.ts";
 import { logInfo } from "../log.ts";
 import { openLocked } from "../open-database.ts";
 import { quoted } from "../print/print.ts";

@@ -1,10 +1,10 @@
 import { dirname, resolve } from "node:path";
-import { type Exported, ExportError, exportShards } from "../../../scale/shard/export/export.ts";
+import { type Exported, ExportError, exportShards } from "../../../shards/export/export.ts";
 import { databasePathOf, type MemberDirs } from "../../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
-import { fromByteString } from "../../go/go-text.ts";
+import { fromByteString } from "../../../base/go/go-text.ts";
 import { openLocked, warnOfChecksums } from "../open-database.ts";
 import { type Command, type Invocation, newProgress, type World } from "../world.ts";
 

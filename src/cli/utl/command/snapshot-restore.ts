@@ -204,7 +204,7 @@ export async function shardedRestoreOf(
   });
   if (shards === 0 && rules.length > 0) throw new UsageError("--shard-rule needs --shards");
   if (shards === 0) return null;
-  const sharded = await import("../../../scale/shard/snapshot/restore.ts");
+  const sharded = await import("../../../shards/snapshot/restore.ts");
   const routing = sharded.routingOf(shards, rules);
   if (typeof routing === "string") throw new UsageError(`--shard-rule: ${routing}`);
   return {

@@ -3,7 +3,7 @@ import type { SnapshotReport } from "../../../storage/restore/snapshot-check.ts"
 import type { SnapshotStatus } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { fromByteString, goJsonString, goQuote } from "../../go/go-text.ts";
+import { fromByteString, goJsonString, goQuote } from "../../../base/go/go-text.ts";
 
 /** The result of `hashkv`. */
 export interface KvHash {

@@ -1,7 +1,7 @@
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { skeinAt } from "../../ctl/servers.ts";
 import { programsOf } from "../programs/program.ts";
 import { Pair } from "../pair.ts";

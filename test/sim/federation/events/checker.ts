@@ -4,7 +4,7 @@
  */
 import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Replica } from "../../../../src/replica/replica.ts";
-import type { FederatedState } from "../../../../src/scale/federation/state.ts";
+import type { FederatedState } from "../../../../src/federation/state.ts";
 import { Violation } from "../../seeds/violation.ts";
 import { keysOf } from "../chronicle.ts";
 import { readFile } from "../directories.ts";

@@ -1,5 +1,5 @@
 import path from "node:path";
-import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { huntMutants } from "../../../mutation/hunt.ts";
 import { TROUBLE_MS } from "./run.ts";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../../../src/proto/gen/mvccpb.ts";
-import { Routing } from "../../../../src/scale/shard/protocol/routing.ts";
+import { Routing } from "../../../../src/shards/protocol/routing.ts";
 import { text } from "../../cluster/simulation/keys.ts";
 import { type ClusterWorld, putBytes } from "../../cluster/world.ts";
 import { shardedWorld } from "../world.ts";

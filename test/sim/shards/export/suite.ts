@@ -1,10 +1,10 @@
 // Exports from clusters that crash under load, against what their shards have executed.
 
 import assert from "node:assert/strict";
-import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
+import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { Prng } from "../../../../src/base/prng.ts";
 import { decodeKeyValue } from "../../../../src/proto/gen/mvccpb.ts";
-import { Routing } from "../../../../src/scale/shard/protocol/routing.ts";
+import { Routing } from "../../../../src/shards/protocol/routing.ts";
 import { Calls } from "../../cluster/simulation/calls.ts";
 import { Chronicle } from "../../cluster/simulation/chronicle.ts";
 import { Clients } from "../../cluster/simulation/clients.ts";

@@ -2,7 +2,7 @@ import type { Prng } from "../../../../src/base/prng.ts";
 import { prefixEnd } from "../../../../src/client/keys.ts";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
 import { encodeShardRuleToBytes } from "../../../../src/proto/gen/skeinpb.ts";
-import type { Flow, Flows } from "../../../../src/scale/shard/api/flows.ts";
+import type { Flow, Flows } from "../../../../src/shards/api/flows.ts";
 import { AlarmType } from "../../../../src/state/membership/alarms.ts";
 import { watchBytes } from "../../auth/world.ts";
 import { text, utf8 } from "../../cluster/simulation/keys.ts";

@@ -1,5 +1,5 @@
 import { Prng } from "../../../../src/base/prng.ts";
-import { Failure, type Flow, Flows } from "../../../../src/scale/shard/api/flows.ts";
+import { Failure, type Flow, Flows } from "../../../../src/shards/api/flows.ts";
 import type { ClusterWorld } from "../../cluster/world.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";

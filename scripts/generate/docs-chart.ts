@@ -1,0 +1,153 @@
+/**
+ * `node scripts/generate/docs-chart.ts`: draws docs/benchmarks.svg from the recorded benchmarks.
+ */
+import { readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import type { Recorded, ResultsFile } from "../../bench/results.ts";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+/** Where the chart is stored. */
+export const CHART_FILE = path.join(ROOT, "docs/benchmarks.svg");
+
+/** Costs as Skein ÷ etcd, so below 1 is better. */
+interface Row {
+  readonly label: string;
+  readonly oneMember: number;
+  readonly threeMembers: number;
+}
+
+interface Section {
+  readonly title: string;
+  /** The conditions, for the footnote. */
+  readonly note: string;
+  readonly rows: readonly Row[];
+}
+
+const WIDTH = 760;
+const MARGIN = 20;
+/** The x of ratio 1, and the distance of each doubling from it. */
+const PARITY_X = 570;
+const DOUBLING_PX = 62;
+const TICKS = [0.125, 0.25, 0.5, 1, 2, 4];
+const TOP = 104;
+const ROW_PX = 34;
+const BAR_PX = 13;
+/** Blue and orange stay distinct with colour blindness. The lighter shade is for three members. */
+const COLOURS = { skein: ["#0b62c4", "#7fb5ee"], etcd: ["#c2570c", "#f3b27e"] } as const;
+
+function readJson(file: string): unknown {
+  return JSON.parse(readFileSync(path.join(ROOT, file), "utf8"));
+}
+
+/** `npm run bench -- everyday --record` writes these rows. */
+function everyday(): Section {
+  const { rows } = readJson("bench/everyday.json") as { rows: Row[] };
+  return { title: "Everyday load", note: "Everyday: puts of 1 KiB to one key.", rows };
+}
+
+function saturated(): Section {
+  const { full, cluster } = readJson("bench/results.json") as Required<ResultsFile>;
+  const row = (label: string, id: string, figure: "cpuUsPerOp" | "rssMib"): Row => {
+    const ratio = ({ medians }: Recorded): number =>
+      medians[id]!.skein![figure] / medians[id]!["etcd-3.7"]![figure];
+    return { label, oneMember: ratio(full), threeMembers: ratio(cluster) };
+  };
+  const rows = [
+    row("CPU per get", "range 16×8", "cpuUsPerOp"),
+    row("CPU per put", "put 16×8", "cpuUsPerOp"),
+    row("CPU per request, mixed", "mixed 16×8", "cpuUsPerOp"),
+    row("Memory during puts", "put 16×8", "rssMib"),
+  ];
+  const [one, three] = [full, cluster].map(({ keys }) => keys.toLocaleString("en"));
+  const note = `Saturated: 256-byte values; ${one} keys on one member, ${three} on three.`;
+  return { title: "Saturated: 128 requests in flight", note, rows };
+}
+
+const xOf = (ratio: number): number => Math.round(PARITY_X + Math.log2(ratio) * DOUBLING_PX);
+
+function text(x: number, y: number, content: string, attributes = ""): string {
+  return `<text x="${x}" y="${y}" ${attributes}>${content}</text>`;
+}
+
+function rect(x: number, y: number, width: number, fill: string): string {
+  return `<rect x="${x}" y="${y}" width="${width}" height="${BAR_PX}" fill="${fill}"/>`;
+}
+
+function bar(ratio: number, y: number, shade: 0 | 1): string[] {
+  const x = xOf(ratio);
+  const isLess = ratio < 1;
+  const fill = COLOURS[isLess ? "skein" : "etcd"][shade];
+  const label = `${ratio.toFixed(isLess ? 2 : 1)}×`;
+  const anchor = `font-size="12" text-anchor="${isLess ? "end" : "start"}"`;
+  return [
+    rect(Math.min(x, PARITY_X), y, Math.abs(x - PARITY_X), fill),
+    text(x + (isLess ? -5 : 5), y + BAR_PX - 2, label, anchor),
+  ];
+}
+
+function header(): string[] {
+  const key = (x: number, shade: 0 | 1, label: string): string[] => [
+    rect(x, 45, BAR_PX, COLOURS.skein[shade]),
+    rect(x + BAR_PX, 45, BAR_PX, COLOURS.etcd[shade]),
+    text(x + 2 * BAR_PX + 6, 56, label),
+  ];
+  const side = (fill: string): string => `font-weight="bold" fill="${fill}"`;
+  return [
+    text(
+      MARGIN,
+      30,
+      "Skein's cost as a multiple of etcd 3.7's",
+      'font-size="17" font-weight="bold"',
+    ),
+    ...key(MARGIN, 0, "one member"),
+    ...key(MARGIN + 140, 1, "three members"),
+    text(PARITY_X - 10, 76, "← Skein uses less", `text-anchor="end" ${side(COLOURS.skein[0])}`),
+    text(PARITY_X + 10, 76, "etcd uses less →", side(COLOURS.etcd[0])),
+  ];
+}
+
+function grid(bottom: number): string[] {
+  return TICKS.flatMap((ratio) => [
+    `<path d="M${xOf(ratio)} ${TOP}V${bottom}" stroke="${ratio === 1 ? "#444" : "#e8e8e8"}"/>`,
+    text(
+      xOf(ratio),
+      TOP - 6,
+      ratio < 1 ? `1/${1 / ratio}` : `${ratio}`,
+      'font-size="12" text-anchor="middle" fill="#666"',
+    ),
+  ]);
+}
+
+/** The chart as SVG. It has its own background, so that it is readable in dark themes. */
+export function chart(): string {
+  const body: string[] = [];
+  let y = TOP;
+  const sections = [everyday(), saturated()];
+  for (const { title, rows } of sections) {
+    body.push(text(MARGIN, y + 18, title, 'font-weight="bold"'));
+    y += 28;
+    for (const { label, oneMember, threeMembers } of rows) {
+      body.push(text(MARGIN, y + 18, label), ...bar(oneMember, y, 0));
+      body.push(...bar(threeMembers, y + BAR_PX + 1, 1));
+      y += ROW_PX;
+    }
+  }
+  const notes = [
+    "Logarithmic scale. Two cores, shared by the members and the load generator.",
+    ...sections.map(({ note }) => note),
+  ];
+  const height = y + 20 + 16 * notes.length;
+  const size = `width="${WIDTH}" height="${height}"`;
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${height}"`,
+    ' font-family="Helvetica, Arial, sans-serif" font-size="14" fill="#1f2328">',
+    `<rect ${size} rx="6" fill="#fff"/>`,
+    ...header(),
+    ...grid(y),
+    ...body,
+    ...notes.map((note, at) => text(MARGIN, y + 22 + 16 * at, note, 'font-size="12" fill="#666"')),
+    "</svg>\n",
+  ].join("\n");
+}
+
+if (import.meta.main) writeFileSync(CHART_FILE, chart());

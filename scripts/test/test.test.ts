@@ -1,0 +1,73 @@
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { withTempDir } from "../../test/integration/program.ts";
+import { countResults, type JobResult } from "./job.ts";
+import { runTestFile } from "./test.ts";
+
+const HANG_GUARD_MS = 60_000;
+const ON_LINUX = { skip: process.platform !== "linux", timeout: HANG_GUARD_MS };
+const IMPORTS = `
+  import assert from "node:assert/strict";
+  import { execFileSync, spawn } from "node:child_process";
+  import { test } from "node:test";`;
+
+function run(source: string, timeoutMs = HANG_GUARD_MS): Promise<JobResult> {
+  return withTempDir((dir) => {
+    const file = path.join(dir, "sample.mjs");
+    writeFileSync(file, IMPORTS + source);
+    return runTestFile(file, timeoutMs);
+  });
+}
+
+function counts(result: JobResult): readonly number[] {
+  const { passed, failed } = countResults(result);
+  return [passed, failed];
+}
+
+function isRunning(pid: string): boolean {
+  try {
+    return !readFileSync(`/proc/${pid}/stat`, "utf8").includes(") Z ");
+  } catch {
+    return false;
+  }
+}
+
+test("a failed file with leftover children ends, and they are killed", ON_LINUX, async (t) => {
+  const result = await run(`
+    test("leaks", () => {
+      for (const options of [{ detached: true }, { env: {} }]) {
+        console.log("pid=" + spawn("sleep", ["600"], { ...options, stdio: "inherit" }).pid);
+      }
+      assert.fail("on purpose");
+    });
+    test("still runs", () => {});`);
+  assert.deepEqual([result.exitCode, counts(result)], [1, [1, 1]]);
+  assert.match(result.output, /on purpose/);
+  const pids = result.output.match(/(?<=pid=)\d+/g) ?? [];
+  assert.equal(pids.length, 2);
+  while (pids.some(isRunning)) await sleep(10, undefined, { signal: t.signal });
+});
+
+test("a file that never yields is killed and fails", async () => {
+  const result = await run(`test("spins", () => { for (;;); });`, 300);
+  assert.deepEqual([result.exitCode, counts(result)], [null, [0, 1]]);
+});
+
+test("a file fails when it exits early, or throws after its tests", async () => {
+  assert.deepEqual(counts(await run(`test("exits", () => process.exit(0));`)), [0, 1]);
+  const late = await run(`test("ends", () => void setTimeout(() => assert.fail("too late")));`);
+  assert.equal(countResults(late).failed, 1);
+  assert.match(late.output, /too late/);
+});
+
+test("the colour setting of a terminal does not reach a test's children", async () => {
+  process.env["FORCE_COLOR"] = "1";
+  const result = await run(`
+    test("plain", () => {
+      assert.equal(String(execFileSync(process.execPath, ["-p", "true"])).trim(), "true");
+    });`);
+  assert.deepEqual(counts(result), [1, 0]);
+});

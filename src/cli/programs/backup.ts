@@ -1,0 +1,89 @@
+// `skein backup`: snapshots and committed changes, to a directory or S3.
+
+import { BackupService } from "../../programs/backup/backup-service.ts";
+import { Members } from "../../programs/backup/members.ts";
+import { BACKUP_KEY_FLAGS, openRepository } from "../../programs/backup/repository.ts";
+import { BackupError } from "../../programs/backup/target.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { type FlagSet, UsageError } from "../common/flags.ts";
+import { flag, type ToolCommand } from "./command.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { clientOptions, connect } from "./connect.ts";
+import { METRICS_FLAG, serveMetrics } from "./listen.ts";
+import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-program.ts";
+
+/** Shorter intervals would keep the process, the target or a member busy all the time. */
+const INTERVAL_MIN_MS = 10;
+/** With a longer interval, a snapshot does the same job. */
+const FLUSH_INTERVAL_MAX_MS = 3_600_000;
+
+/** The subcommand. */
+export const COMMAND: ToolCommand = {
+  name: "backup",
+  summary: "Stores snapshots and every committed change, for point-in-time restore.",
+  flags: [
+    flag("to", "string", "", "directory, or s3://BUCKET/PREFIX"),
+    flag("snapshot-interval", "duration", "6h", "time between full snapshots"),
+    flag("flush-interval", "duration", "2s", "longest time that a change waits to be stored"),
+    flag("retention", "duration", "168h", "how far back a restore can go (0: keep everything)"),
+    flag("hash-interval", "duration", "1h", "time between hashes for `backup verify` (0: none)"),
+    flag("status-key", "string", "/skein/backup/status", "key for the console (empty: none)"),
+    flag("command-timeout", "duration", "5s", "how long a member may take for a read"),
+    ...BACKUP_KEY_FLAGS,
+    ...CLIENT_FLAGS,
+    METRICS_FLAG,
+    ...PROCESS_FLAGS,
+  ],
+  required: ["to"],
+  argCount: 0,
+  run: ({ flags }) =>
+    runTool(flags, (context) =>
+      run(context, flags).catch((error: unknown) => {
+        throw error instanceof BackupError ? new ToolError(Exit.error, error.message) : error;
+      }),
+    ),
+};
+
+async function run(context: ToolContext, flags: FlagSet): Promise<void> {
+  const { logger, metrics } = context.platform;
+  const { probeTimeoutMs, ...settings } = settingsOf(flags);
+  const options = clientOptions(flags);
+  const endpoints = flags.list("endpoints");
+  if (endpoints.length === 0) throw new UsageError("--endpoints must name at least one member");
+  const memberAt = (endpoint: string) => ({
+    endpoint,
+    client: connect(context, { ...options, endpoints: endpoint }),
+  });
+  const members = new Members(endpoints.map(memberAt), probeTimeoutMs);
+  const repository = await openRepository(
+    flags.text("to"),
+    (name) => flags.text(name),
+    process.env,
+  );
+  const service = await BackupService.open({ ...settings, members, repository, logger, metrics });
+  await serveMetrics(context, flags, () => service.monitor.problem(Date.now()));
+  const { target, isEncrypted } = repository;
+  logger.log("info", "backing up", { target: target.location, encrypted: isEncrypted });
+  void context.serve();
+  await service.run(context.signal);
+}
+
+function settingsOf(flags: FlagSet) {
+  const duration = (name: string, canBeOff = false): number => {
+    const valueMs = flags.durationMs(name);
+    if (valueMs >= INTERVAL_MIN_MS || (canBeOff && valueMs === 0)) return valueMs;
+    throw new UsageError(`--${name} must be at least ${INTERVAL_MIN_MS}ms`);
+  };
+  const flushIntervalMs = duration("flush-interval");
+  if (flushIntervalMs > FLUSH_INTERVAL_MAX_MS) {
+    throw new UsageError("--flush-interval must be at most 1h");
+  }
+  return {
+    flushIntervalMs,
+    snapshotIntervalMs: duration("snapshot-interval"),
+    retentionMs: duration("retention", true),
+    hashIntervalMs: duration("hash-interval", true),
+    probeTimeoutMs: duration("command-timeout"),
+    statusKey: flags.text("status-key"),
+  };
+}

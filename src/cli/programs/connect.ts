@@ -1,0 +1,83 @@
+// How a tool connects to its cluster.
+
+import { readFileSync } from "node:fs";
+import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { type FlagSet, UsageError } from "../common/flags.ts";
+import type { ToolContext } from "./run-program.ts";
+
+/** Members close a connection that pings too often, so gRPC clients have this minimum. */
+export const PING_INTERVAL_MIN_MS = 10_000;
+
+/** The TLS settings in `CLIENT_FLAGS`; no `tls` if none is set. */
+export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
+  const [caFile, certFile, keyFile] = [flags.text("cacert"), flags.text("cert"), flags.text("key")];
+  const tls = {
+    ...(caFile === "" ? {} : { caFile }),
+    ...(certFile === "" ? {} : { certFile }),
+    ...(keyFile === "" ? {} : { keyFile }),
+    ...(flags.flag("insecure-skip-tls-verify") ? { insecureSkipVerify: true } : {}),
+  };
+  return Object.keys(tls).length === 0 ? {} : { tls };
+}
+
+/** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */
+export function clientOptions(flags: FlagSet): ClientOptions {
+  const endpoints = flags.list("endpoints").map((each) => each.trim());
+  for (const name of ["dial-timeout", "keepalive-timeout"]) {
+    if (flags.durationMs(name) <= 0) throw new UsageError(`--${name} must be positive`);
+  }
+  const connectTimeoutMs = flags.durationMs("dial-timeout");
+  const keepalive = {
+    timeMs: Math.max(flags.durationMs("keepalive-time"), PING_INTERVAL_MIN_MS),
+    timeoutMs: flags.durationMs("keepalive-timeout"),
+    withoutStream: false,
+  };
+  return { endpoints, connectTimeoutMs, keepalive, ...clientTls(flags), ...login(flags) };
+}
+
+function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
+  const user = flags.text("user");
+  if (user === "") return {};
+  const file = flags.text("password-file");
+  const password = file === "" ? flags.text("password") : readPassword(file);
+  if (password !== "") return { auth: { username: user, password } };
+  const colon = user.indexOf(":");
+  if (colon < 0) throw new ToolError(Exit.error, "--user needs --password or --password-file");
+  return { auth: { username: user.slice(0, colon), password: user.slice(colon + 1) } };
+}
+
+function readPassword(file: string): string {
+  try {
+    return readFileSync(file, "utf8").replace(/\r?\n$/, "");
+  } catch (error) {
+    throw new ToolError(Exit.error, `cannot read --password-file: ${(error as Error).message}`);
+  }
+}
+
+/**
+ * Creates a client that is closed at shutdown. It connects and logs in with its first call, so the
+ * cluster need not be up yet. @throws ToolError for bad endpoints or certificates.
+ */
+export function connect(context: ToolContext, options: ClientOptions): Client {
+  try {
+    if (options.tls !== undefined) warnOfPlainEndpoints(context, [options.endpoints ?? []].flat());
+    const client = new Client(options);
+    context.onStop(() => client.close());
+    return client;
+  } catch (error) {
+    if (!(error instanceof RangeError || error instanceof TlsConfigError)) throw error;
+    throw new ToolError(Exit.error, error.message);
+  }
+}
+
+/** Call it if a TLS flag for the cluster is set. Logs each endpoint that ignores those flags. */
+export function warnOfPlainEndpoints(
+  { platform }: ToolContext,
+  endpoints: readonly string[],
+): void {
+  for (const endpoint of endpoints.filter((each) => each.trim().startsWith("http://"))) {
+    const remedy = `Use https for ${endpoint}.`;
+    platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
+  }
+}

@@ -1,0 +1,303 @@
+/** The methods of skeinpb.Federation that operators call. */
+import { GrpcCode } from "../client/errors.ts";
+import * as pb from "../proto/gen/skeinpb.ts";
+import { rangeProblem } from "./admission.ts";
+import type { Context } from "./context.ts";
+import { readReport } from "./divergence.ts";
+import { founding, type PrimaryDuties } from "./duties.ts";
+import type { Fencing } from "./fencing.ts";
+import { explain, type Links } from "./links.ts";
+import { CallError, urlProblem } from "./remote.ts";
+import { configurationProblem, findSite, nameOf, removalProblem, unknownSite } from "./shared.ts";
+import { type Change, REVISION_BUMP } from "./state.ts";
+import type { Plan, Takeover } from "./takeover.ts";
+import { WitnessSetup } from "./witness/witness-setup.ts";
+
+/** With the grace period and an election, a standby then takes over within 15 s. */
+const WITNESS_TTL_DEFAULT_S = 8;
+/** How long a call waits for the clusters to settle. Less than a client's default time limit. */
+const SETTLE_MS = 20_000;
+/** How long a switch-over waits for the standby to catch up, before it changes anything. */
+const CATCH_UP_MS = 5000;
+
+/** A text refuses the call. */
+export type Reply = (result: Uint8Array | string | CallError) => void;
+
+export interface AdminServiceOptions {
+  readonly links: Links;
+  readonly duties: PrimaryDuties;
+  readonly takeover: Takeover;
+  readonly fencing: Fencing;
+  readonly status: () => pb.FederationStatus;
+}
+
+interface Wait {
+  readonly isOver: () => boolean;
+  readonly endMs: number;
+  readonly done: (isOver: boolean) => void;
+}
+
+/** Each method first reads from its own cluster, so that it acts on the present role. */
+export class AdminService {
+  readonly #context: Context;
+  readonly #options: AdminServiceOptions;
+  readonly #waits = new Set<Wait>();
+  /** Witnesses that are being tried. */
+  readonly #setups = new Set<WitnessSetup>();
+
+  constructor(context: Context, options: AdminServiceOptions) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  handle(method: string, request: unknown, reply: Reply): void {
+    const { state, afterLocalRead } = this.#context;
+    if (method === "Status") return this.#replyStatus(reply);
+    if (method === "Divergence") return this.#divergence(request as pb.DivergenceRequest, reply);
+    afterLocalRead((isCurrent) => {
+      if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
+      else if (state.shared === undefined) this.#withoutState(method, request, reply);
+      else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);
+      else if (method === "Rejoin") this.#rejoin(request as pb.RejoinRequest, reply);
+      else if (method === "Switchover") this.#switchover(request as pb.ClusterName, reply);
+      else if (method === "Remove") this.#remove(request as pb.ClusterName, reply);
+      else this.#configure(request as pb.ConfigureRequest, reply);
+    });
+  }
+
+  update(): void {
+    for (const wait of this.#waits) {
+      const isOver = wait.isOver();
+      if (!isOver && this.#context.now() < wait.endMs) continue;
+      this.#waits.delete(wait);
+      wait.done(isOver);
+    }
+  }
+
+  stop(): void {
+    for (const setup of this.#setups) setup.close();
+  }
+
+  /** A cluster that has lost its federation's state can only rejoin it, or give it up. */
+  #withoutState(method: string, request: unknown, reply: Reply): void {
+    const { fence } = this.#options.fencing;
+    if (fence === undefined) return reply("this cluster has no data of a federation yet");
+    if (this.#context.state.stored === null)
+      return reply("start all members of this cluster first");
+    if (method === "Rejoin") {
+      const { endpoints } = request as pb.RejoinRequest;
+      return this.#rejoin({ endpoints: endpoints.length > 0 ? endpoints : fence.urls }, reply);
+    }
+    const { force, dryRun } = request as pb.PromoteRequest;
+    if (method === "Promote" && force) this.#beginFederation(dryRun, reply);
+    else reply(fence.reason);
+  }
+
+  #beginFederation(isDryRun: boolean, reply: Reply): void {
+    const { state, replica, propose } = this.#context;
+    const response = pb.encodePromoteResponseToBytes({
+      ...pb.createPromoteResponse(),
+      header: this.#options.status().header,
+      epoch: 1,
+      revision: replica.store.currentRevision,
+      behindMs: -1,
+      warnings: [
+        "This cluster begins a new federation with the keys and users that it has now.",
+        "The old federation's clusters keep their data, and do not follow it. Stop them first.",
+      ],
+    });
+    if (isDryRun) return reply(response);
+    propose(founding(this.#context, state.stored!.id), () =>
+      reply(state.isPrimary ? response : "the promotion timed out; see the status"),
+    );
+  }
+
+  #replyStatus(reply: Reply): void {
+    reply(pb.encodeFederationStatusToBytes(this.#options.status()));
+  }
+
+  #until(isOver: () => boolean, limitMs: number, done: Wait["done"]): void {
+    this.#waits.add({ isOver, endMs: this.#context.now() + limitMs, done });
+    this.#context.wake();
+  }
+
+  #change(change: Change, reply: Reply): void {
+    const { state, propose } = this.#context;
+    const epoch = state.epoch!.number;
+    propose(change, (isApplied) => {
+      if (isApplied && state.isPrimary && state.epoch!.number === epoch) this.#replyStatus(reply);
+      else reply(new CallError(GrpcCode.unavailable, "the change may have failed; see the status"));
+    });
+  }
+
+  /** Makes the same call at the primary. */
+  #passOn(method: string, request: Uint8Array, reply: Reply): void {
+    const remote = this.#options.links.current;
+    if (remote === undefined) return reply("this standby cannot reach the primary");
+    const target = { path: `/skeinpb.Federation/${method}`, timeoutMs: SETTLE_MS + CATCH_UP_MS };
+    remote.call(
+      target,
+      request,
+      (bytes) => bytes,
+      (result) => {
+        reply(result instanceof CallError ? new CallError(result.code, explain(result)) : result);
+      },
+    );
+  }
+
+  #configure(request: pb.ConfigureRequest, reply: Reply): void {
+    const { state } = this.#context;
+    if (!state.isPrimary)
+      return this.#passOn("Configure", pb.encodeConfigureRequestToBytes(request), reply);
+    const { change } = request;
+    if (change?.case === "witness") change.value.ttlSeconds ||= WITNESS_TTL_DEFAULT_S;
+    const problem = rangeProblem(request) ?? configurationProblem(state.shared!, request);
+    if (problem !== null) return reply(problem);
+    const apply = (): void => this.#change({ case: "configure", value: request }, reply);
+    if (change?.case !== "witness" || change.value.endpoints.length === 0) return apply();
+    const setup = new WitnessSetup(this.#context, change.value.endpoints);
+    this.#setups.add(setup);
+    setup.run((failure) => {
+      this.#setups.delete(setup);
+      setup.close();
+      if (failure === null) apply();
+      else reply(failure);
+    });
+  }
+
+  #remove({ name }: pb.ClusterName, reply: Reply): void {
+    const { state } = this.#context;
+    if (!state.isPrimary)
+      return this.#passOn("Remove", pb.encodeClusterNameToBytes({ name }), reply);
+    const problem = removalProblem(state.shared!, name);
+    if (problem !== null) reply(problem);
+    else this.#change({ case: "remove", value: { id: 0, name, urls: [] } }, reply);
+  }
+
+  #switchover({ name }: pb.ClusterName, reply: Reply): void {
+    const { state, propose } = this.#context;
+    const { duties, links } = this.#options;
+    const shared = state.shared!;
+    const { number: epoch, primary } = state.epoch!;
+    const standbys = shared.sites.filter(({ id }) => id !== primary);
+    const only = standbys.length === 1 ? standbys[0]!.name : "";
+    const wanted = name || (state.isPrimary ? only : state.stored!.name);
+    const site = findSite(shared, wanted);
+    if (site === undefined)
+      return reply(wanted === "" ? "name the standby" : unknownSite(shared, wanted));
+    if (site.id === primary && !shared.ended) return reply(`${wanted} is the primary already`);
+    const isServing = (): boolean => this.#context.mayServe() || links.current !== undefined;
+    const settle = (): void =>
+      this.#until(
+        () => state.epoch!.number > epoch && isServing(),
+        SETTLE_MS,
+        (isOver) => {
+          if (isOver && state.epoch!.primary === site.id) return this.#replyStatus(reply);
+          reply(
+            `${wanted} has not taken over; see the status, and promote a cluster if none serves`,
+          );
+        },
+      );
+    if (!state.isPrimary) {
+      const request = pb.encodeClusterNameToBytes({ name: wanted });
+      return this.#passOn("Switchover", request, (result) => {
+        if (result instanceof Uint8Array || state.epoch!.number > epoch) settle();
+        else reply(result);
+      });
+    }
+    this.#until(
+      // Another standby that is behind may need a new seed afterwards.
+      () => standbys.every(({ id }) => duties.isCaughtUp(id)),
+      CATCH_UP_MS,
+      () => {
+        const late = [site.id, shared.waitsFor].find((id) => id !== 0 && !duties.isCaughtUp(id));
+        if (late !== undefined)
+          return reply(`${nameOf(shared, late)} is behind or not connected; nothing was changed`);
+        if (state.epoch!.number === epoch) propose({ case: "end", value: { successor: site.id } });
+        settle();
+      },
+    );
+  }
+
+  #promote({ dryRun, force }: pb.PromoteRequest, reply: Reply): void {
+    const { takeover } = this.#options;
+    takeover.plan({ isForced: force, isAutomatic: false }, (plan) => {
+      if (typeof plan === "string") return reply(`cannot promote: ${plan}`);
+      const outlook = this.#outlook(plan);
+      const answer = (): void => {
+        const { header } = this.#options.status();
+        // The promotion has also applied the writes that were queued.
+        const { revision } = dryRun ? outlook : this.#context.state.epoch!;
+        reply(pb.encodePromoteResponseToBytes({ ...outlook, header, revision }));
+      };
+      if (dryRun) return answer();
+      takeover.carryOut(plan, (failure) => {
+        if (failure !== null) reply(`${failure}; see the status`);
+        else this.#until(() => this.#context.mayServe(), CATCH_UP_MS, answer);
+      });
+    });
+  }
+
+  #outlook({ epoch, lossless, removesWitness }: Plan): Omit<pb.PromoteResponse, "header"> {
+    const { state, replica, now } = this.#context;
+    const { links } = this.#options;
+    const shared = state.shared!;
+    const primary = state.isPrimary ? "any other primary" : nameOf(shared, state.epoch!.primary);
+    const fenced = lossless || (shared.witness !== undefined && !removesWitness);
+    const revision = replica.store.currentRevision;
+    const behindMs = Number.isFinite(links.completeMs) ? Math.round(now() - links.completeMs) : -1;
+    const age = behindMs < 0 ? "" : ` This cluster last had all of them ${behindMs} ms ago.`;
+    const isSynchronous =
+      shared.waitsFor === state.stored!.id && shared.state === pb.SynchronousState.ACTIVE;
+    const { ahead, highestEpoch, fence } = this.#options.fencing;
+    const lacksEpoch = highestEpoch > state.epoch!.number;
+    const warnings = [
+      fence !== undefined && "This cluster is fenced: another one has writes that it lacks.",
+      lacksEpoch && `Another cluster has epoch ${highestEpoch}, whose writes this one lacks.`,
+      ahead !== undefined && `This cluster lacks acknowledged writes that ${ahead} has.`,
+      !lossless &&
+        `Writes after revision ${revision} may be lost, also to locks and permissions.${age}`,
+      !lossless &&
+        isSynchronous &&
+        ahead === undefined &&
+        !lacksEpoch &&
+        "It is the synchronous standby, so none is lost unless it was dropped or rolled back.",
+      !lossless &&
+        `The revision jumps by ${REVISION_BUMP} or more and is compacted, so clients list again.`,
+      !fenced && `Stop ${primary} first: it serves until it hears of the new epoch.`,
+      !fenced &&
+        links.current !== undefined &&
+        `${primary} is running. A switch-over would lose nothing.`,
+      removesWitness && shared.witness !== undefined && "The witness is removed.",
+    ].filter((warning) => warning !== false);
+    return { epoch, lossless, fenced, revision, behindMs, warnings };
+  }
+
+  #rejoin({ endpoints: urls }: pb.RejoinRequest, reply: Reply): void {
+    const { state, propose } = this.#context;
+    const { links } = this.#options;
+    const problem = urls.map(urlProblem).find((each) => each !== null);
+    if (problem !== undefined) return reply(problem);
+    if (urls.length > 0) propose({ case: "hints", value: { id: 0, name: "", urls } });
+    links.seek(SETTLE_MS);
+    this.#until(
+      () => !state.isPrimary && links.primary !== undefined && !state.awaitsRejoin,
+      SETTLE_MS,
+      (isFound) => {
+        if (isFound) this.#replyStatus(reply);
+        else if (state.shared === undefined)
+          reply(`this cluster now waits for a primary: ${links.errors()}`);
+        else
+          reply(
+            `found no primary of a later epoch: ${links.errors() || "no other cluster is known"}`,
+          );
+      },
+    );
+  }
+
+  #divergence({ epoch, offset }: pb.DivergenceRequest, reply: Reply): void {
+    const data = readReport(this.#context, epoch, offset);
+    if (data === null) reply(`this member has no report about epoch ${epoch}; try the others`);
+    else reply(pb.encodeDivergenceResponseToBytes({ data }));
+  }
+}

@@ -1,0 +1,78 @@
+import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import type { Site } from "../proto/gen/federationpb.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import type { Replica } from "../replica/replica.ts";
+import type { Change, FederatedState } from "./state.ts";
+
+/** A switch-over or an election causes shorter problems, which need no attention. */
+const LOG_AFTER_MS = 2000;
+/** Attempts are repeated several times a second, and an outage may last for days. */
+const LOG_INTERVAL_MS = 30_000;
+
+/** What all parts of a member's federation share. */
+export interface Context {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly replica: Replica;
+  readonly state: FederatedState;
+  /** The primary admits no more requests while its queue fills this account. */
+  readonly memory: MemoryAccount;
+  /** The time limit of a client's request, in ms. */
+  readonly timeoutMs: number;
+  /** Monotonic ms. */
+  now(): number;
+  /**
+   * Proposes a control entry for the present epoch to this cluster's log. `done` is called later,
+   * with true if it was applied here, which does not mean that it had an effect. Returns false if
+   * the log takes nothing now.
+   */
+  propose(change: Change, done?: (isApplied: boolean) => void): boolean;
+  /** Like `propose`, but returns false unless this member leads. It is never passed on. */
+  proposeAsLeader(change: Change, done: (isApplied: boolean) => void): boolean;
+  /** Calls back when this member has all that its own cluster has committed, or cannot tell. */
+  afterLocalRead(done: (isCurrent: boolean) => void): void;
+  /** True if this member may now answer for the primary: writes, reads and lease renewals. */
+  mayServe(): boolean;
+  /** True if this cluster is a standby, or is meant to become one. */
+  isStandby(): boolean;
+  /** This cluster as the others should know it. */
+  ownSite(): Site;
+  /** Has `update` of all parts called soon, outside of apply. */
+  wake(): void;
+}
+
+/** True if the member has a leader, and has applied all that earlier leaders have committed. */
+export function hasAppliedTerm({ group }: Replica): boolean {
+  return group.leader !== 0n && group.appliedTerm === group.term;
+}
+
+/** A random id from 1 to 2^53 - 1. */
+export function newId({ random }: Pick<ProcessPlatform, "random">): number {
+  return (random.uint32() >>> 11) * 2 ** 32 + (random.uint32() || 1);
+}
+
+/** The latest problem of one part. It is shown in the status, and logged now and then. */
+export class Problem {
+  text = "";
+  readonly #context: Pick<Context, "platform" | "now">;
+  readonly #message: string;
+  #beganMs = 0;
+  #loggedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(context: Pick<Context, "platform" | "now">, message: string) {
+    this.#context = context;
+    this.#message = message;
+  }
+
+  /** Empty clears it. */
+  set(text: string): void {
+    const nowMs = this.#context.now();
+    if (this.text === "") this.#beganMs = nowMs;
+    this.text = text;
+    if (text === "" || nowMs - this.#beganMs < LOG_AFTER_MS) return;
+    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS) return;
+    this.#loggedMs = nowMs;
+    this.#context.platform.logger.log("warn", this.#message, { error: text });
+  }
+}

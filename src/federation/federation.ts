@@ -1,0 +1,447 @@
+// The composition root: builds a member's part of a federation, and connects it to the replica.
+
+import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
+import type { TimerHandle } from "../platform/clock.ts";
+import { FEDERATION } from "../proto/features.ts";
+import * as fed from "../proto/gen/federationpb.ts";
+import * as pb from "../proto/gen/skeinpb.ts";
+import type { ReplicaFederation } from "../replica/federation-slot.ts";
+import type { Replica, ReplicaOptions } from "../replica/replica.ts";
+import { StartError } from "../replica/start-error.ts";
+import type { Call } from "../rpc/call.ts";
+import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
+import type { RpcMethod } from "../rpc/methods.ts";
+import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
+import { type CallId, Code } from "../rpc/rpc.ts";
+import type { Consensus } from "../service/consensus.ts";
+import { proposalTimeoutMs, RequestField } from "../service/propose/proposer.ts";
+import { AdminService, type Reply } from "./admin-service.ts";
+import { controlProblem, PRIMARY_DISK_FULL } from "./admission.ts";
+import { type Context, hasAppliedTerm } from "./context.ts";
+import { listReports } from "./divergence.ts";
+import { Enrolment, PrimaryDuties } from "./duties.ts";
+import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
+import { Fencing } from "./fencing.ts";
+import { Follower } from "./follower.ts";
+import { Installer } from "./install.ts";
+import { FederatedKeeper, LessorDuty } from "./leases.ts";
+import { HELLO_INTERVAL_MS, Links } from "./links.ts";
+import { Outbox } from "./outbox.ts";
+import { PeerService } from "./peer-service.ts";
+import { FederatedReads } from "./reads.ts";
+import { leaveLineage, readLeft, writeLeft } from "./records.ts";
+import { Refusals } from "./refusals.ts";
+import { adjustStores, hasData, storeEffects } from "./store-effects.ts";
+import { nameOf } from "./shared.ts";
+import { type Change, FederatedState, isEnd } from "./state.ts";
+import { registerMetrics, statusOf } from "./status.ts";
+import { Takeover } from "./takeover.ts";
+import { WitnessLease } from "./witness/witness-lease.ts";
+import { CurrentWitness } from "./witness/witness.ts";
+
+/** Only retries and time-outs wait for a tick. */
+const TICK_MS = 100;
+/** How long a cluster that may have lost its state waits for the hello of one that remembers it. */
+const LISTEN_MS = 1.5 * HELLO_INTERVAL_MS;
+
+/** A member's part of a federation. It lives as long as its replica. */
+export class Federation implements ReplicaFederation {
+  readonly router: FederatedState;
+  readonly consensus: Consensus;
+  readonly keeper: FederatedKeeper;
+  readonly #options: ReplicaOptions;
+  readonly #context: Context;
+  readonly #fencing: Fencing;
+  readonly #refusals: Refusals;
+  readonly #links: Links;
+  readonly #witness: CurrentWitness;
+  readonly #lease: WitnessLease;
+  readonly #duties: PrimaryDuties;
+  readonly #enrolment: Enrolment;
+  readonly #outbox: Outbox;
+  readonly #reads: FederatedReads;
+  readonly #follower: Follower;
+  readonly #installer: Installer;
+  readonly #takeover: Takeover;
+  readonly #lessor: LessorDuty;
+  readonly #admin: AdminService;
+  readonly #peers: PeerService;
+  readonly #status: () => pb.FederationStatus;
+  #isEnabled: boolean;
+  /** `--standby-of` is set, and the cluster has never left a federation. */
+  #wantsPrimary = false;
+  /** False after a start, until the other clusters have had their chance to fence this one. */
+  #hasAsked: boolean;
+  /** When this member first had a leader and had applied its log. */
+  #caughtUpMs: number | null = null;
+  #loggedRole = "";
+  /** What `#isEnding` found, and for which state of the log. */
+  #ending = { lastIndex: 0, appliedIndex: 0, isFound: false };
+  #timer: TimerHandle = 0;
+  #isWaking = false;
+  #phase: "built" | "running" | "stopped" = "built";
+
+  /** @throws StartError if a new standby has data of its own. */
+  constructor(replica: Replica, options: ReplicaOptions) {
+    this.#options = options;
+    this.router = this.#newState(replica);
+    const context = this.#newContext(replica);
+    const { consensus: local, leaseKeeper, data } = replica.service.context;
+    this.#context = context;
+    this.#isEnabled = replica.membership.features.includes(FEDERATION);
+    // A feature that an entry has just enabled has no records, unless a restore left old ones.
+    if (this.#isEnabled && replica.federation.isOpening) this.router.load();
+    else if (this.#isEnabled) this.router.erase();
+    this.#readFlag();
+    this.#hasAsked = !replica.federation.isOpening && hasAppliedTerm(replica);
+    const refusal = this.#standbyRefusal();
+    if (refusal !== null && replica.federation.isOpening) throw refusal;
+    const fencing = (this.#fencing = new Fencing(context, () => this.#wantsPrimary));
+    const links = (this.#links = new Links(context, fencing));
+    this.#witness = new CurrentWitness(context);
+    const lease = (this.#lease = new WitnessLease(context, this.#witness, fencing));
+    const duties = (this.#duties = new PrimaryDuties(context, fencing, lease));
+    const takeover = (this.#takeover = new Takeover(context, this.#witness, links, fencing));
+    const problem = (): string => this.#problem();
+    const hasAsked = (): boolean => this.#hasAsked;
+    const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
+    this.#refusals = refusals;
+    const outbox = (this.#outbox = new Outbox(context, links, local, refusals));
+    this.#enrolment = new Enrolment(context);
+    this.#reads = new FederatedReads(context, links, data.reads);
+    this.#follower = new Follower(context, links);
+    this.#installer = new Installer(context, (error) => options.events.onFatal(error));
+    this.#lessor = new LessorDuty(context);
+    this.keeper = new FederatedKeeper(context, links, leaseKeeper);
+    this.consensus = this.#newConsensus(local);
+    const startedMs = context.now();
+    this.#status = () => statusOf(context, { links, duties, lease, refusals, problem, startedMs });
+    const status = (): pb.FederationStatus => this.status();
+    this.#admin = new AdminService(context, { links, duties, takeover, fencing, status });
+    const isEnabled = (): boolean => this.#isEnabled;
+    this.#peers = new PeerService(context, {
+      fencing,
+      refusals,
+      outbox,
+      duties,
+      problem,
+      isEnabled,
+    });
+    registerMetrics(
+      options.platform.metrics,
+      context,
+      this.#status,
+      () => listReports(context).length,
+    );
+    replica.storage.committer.beforeCommit = () => this.router.save();
+    this.#adjustReplica();
+  }
+
+  get isStandby(): boolean {
+    const { stored, isPrimary } = this.router;
+    return stored === null ? this.#wantsPrimary || this.#fencing.fence !== undefined : !isPrimary;
+  }
+
+  start(): void {
+    if (this.#phase !== "built") return;
+    this.#phase = "running";
+    this.#timer = this.#options.platform.clock.startTimer(0, this.#tick);
+  }
+
+  stop(): void {
+    this.#phase = "stopped";
+    this.#options.platform.clock.cancelTimer(this.#timer);
+    for (const part of [this.#links, this.#follower, this.#installer, this.#admin]) part.stop();
+    this.#witness.close();
+  }
+
+  featuresChanged(features: readonly string[]): void {
+    if (features.includes(FEDERATION) === this.#isEnabled) return;
+    this.#isEnabled = !this.#isEnabled;
+    const { storage, start } = this.#context.replica;
+    const { stored, shared } = this.router;
+    if (stored !== null) writeLeft(storage.backend, start.clusterId);
+    if (shared !== undefined) leaveLineage(storage.backend, shared.lineage);
+    this.router.erase();
+    this.#readFlag();
+    this.#adjustReplica();
+  }
+
+  termBegun(): void {
+    this.#wake();
+  }
+
+  confirm(round: number): void {
+    this.#reads.confirm(round);
+  }
+
+  admit({ method }: Call): WireError | null {
+    return this.#refusals.admit(method);
+  }
+
+  refusals(): readonly Refusal[] {
+    const { reported } = this.#refusals;
+    if (reported !== null) return [reported];
+    return this.#links.primary?.view!.isDiskShort ? [PRIMARY_DISK_FULL] : NO_REFUSALS;
+  }
+
+  problemOf(control: Uint8Array): string | null {
+    return controlProblem(control);
+  }
+
+  handle(callId: CallId, { name }: RpcMethod, request: unknown): void {
+    const { sink } = this.#options.dispatcher;
+    const reply: Reply = (result) => {
+      if (result instanceof Uint8Array) return sink.reply(callId, result, 0, result.length);
+      const refusal = { code: Code.failedPrecondition, message: result };
+      const { code, message } = typeof result === "string" ? (refusal as WireError) : result;
+      sink.finish(
+        callId,
+        code as Code,
+        message.startsWith("skein: ") ? message : `skein: ${message}`,
+      );
+    };
+    if (name !== "Status" && name !== "Peer" && !this.#isEnabled && !this.isStandby)
+      return reply(WIRE_ERRORS.notFederated.message);
+    if (name !== "Peer") return this.#admin.handle(name, request, reply);
+    const { payload } = request as pb.PeerMessage;
+    this.#peers.handle(fed.decodeRequest(payload, 0, payload.length), (result) => {
+      if (typeof result === "string") return reply(result);
+      const response = fed.encodeResponseToBytes({ ...fed.createResponse(), ...result });
+      reply(pb.encodePeerMessageToBytes({ payload: response }));
+    });
+  }
+
+  /** A promoted standby usually keeps its flags, also after it has disabled the feature. */
+  #readFlag(): void {
+    const { replica, config, platform } = this.#context;
+    if (config.federation.standbyOf.length === 0) return;
+    this.#wantsPrimary = !readLeft(replica.storage.backend, replica.start.clusterId);
+    if (this.#wantsPrimary) return;
+    const remedy = "Remove the flag. A new standby needs empty data directories.";
+    platform.logger.log("warn", "ignoring --standby-of: this cluster has left its federation", {
+      remedy,
+    });
+  }
+
+  #mayServe(): boolean {
+    const { stored, isPrimary, epoch } = this.router;
+    const { fence, highestEpoch } = this.#fencing;
+    if (!this.#hasAsked || fence !== undefined) return false;
+    if (stored === null) return !this.#wantsPrimary;
+    return isPrimary && highestEpoch <= epoch!.number && this.#lease.isHeld;
+  }
+
+  /** Only the applied log says which other clusters there are. */
+  #finishAsking(): void {
+    if (this.#hasAsked || !hasAppliedTerm(this.#context.replica)) return;
+    const nowMs = this.#context.now();
+    this.#caughtUpMs ??= nowMs;
+    this.#links.refresh();
+    const listens =
+      !this.#isEnabled && this.#context.replica.start.hardState.term <= BOOTSTRAP_TERM;
+    if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
+    this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
+  }
+
+  /**
+   * True if the log has a step down that is not applied here. Another member may have passed it on
+   * already, so a renewal must not rely on an earlier confirmation of leadership.
+   */
+  #isEnding(): boolean {
+    const { group } = this.#context.replica;
+    const { lastIndex, appliedIndex } = group;
+    if (lastIndex !== this.#ending.lastIndex || appliedIndex !== this.#ending.appliedIndex) {
+      const isFound = group.isLeader && group.unapplied().some(isEnd);
+      this.#ending = { lastIndex, appliedIndex, isFound };
+    }
+    return this.#ending.isFound;
+  }
+
+  #newState(replica: Replica): FederatedState {
+    const { service, start, store, storage } = replica;
+    const take = (data: Uint8Array): CallId =>
+      service.proposer.take(requestIdOf(start.memberId, data), "timeout");
+    return new FederatedState({
+      ...storeEffects(replica, storage.backend),
+      clusterId: start.clusterId,
+      bump: (amount) => {
+        const revision = store.currentRevision;
+        store.bumpRevision(amount);
+        service.watch.hub.bumped(revision);
+        storage.compact();
+      },
+      applying: (data) => {
+        if (!this.router.isPrimary || this.#mayServe()) return;
+        // The request takes effect, but a primary that may not serve does not confirm that.
+        const { code, message } = WIRE_ERRORS.timeout;
+        const callId = take(data);
+        if (callId >= 0) this.#options.dispatcher.sink.finish(callId, code, message);
+      },
+      refused: (data) => this.#outbox.refused(data),
+      progressed: (progress) => this.#duties.progressed(progress),
+      changed: (data) => {
+        this.#fencing.changed();
+        this.#adjustReplica();
+        service.proposer.take(requestIdOf(start.memberId, data));
+        this.#wake();
+      },
+    });
+  }
+
+  #newContext(replica: Replica): Context {
+    const { platform, config } = this.#options;
+    const { proposer, reads } = replica.service;
+    const state = this.router;
+    const encode = (change: Change): Uint8Array =>
+      fed.encodeControlToBytes({ epoch: state.epoch?.number ?? 0, change });
+    // Nothing may be proposed while an entry is applied, or a round of reads is completed.
+    const later = (done: ((isDone: boolean) => void) | undefined, isDone: boolean): void => {
+      if (done !== undefined) platform.clock.defer(() => this.#phase !== "stopped" && done(isDone));
+    };
+    return {
+      platform,
+      config,
+      replica,
+      state,
+      memory: platform.memory.account("federation"),
+      isStandby: () => this.isStandby,
+      timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
+      now: () => platform.clock.monotonicMs(),
+      propose: (change, done) => {
+        const settle = (error: string | null): void => later(done, error === null);
+        const refusal = proposer.proposeInternal(RequestField.federation, encode(change), settle);
+        if (refusal !== null) settle(refusal);
+        return refusal === null;
+      },
+      proposeAsLeader: (change, done) => {
+        const settle = (error: string | null): void => later(done, error === null);
+        return proposer.proposeAsLeader(RequestField.federation, encode(change), settle) === null;
+      },
+      afterLocalRead: (done) =>
+        void reads.add(
+          () => later(done, true),
+          () => later(done, false),
+        ),
+      mayServe: () => this.#mayServe(),
+      ownSite: () => {
+        const { name, advertiseUrls } = config.federation;
+        const voters = replica.membership.list().filter(({ isLearner }) => !isLearner);
+        const urls =
+          advertiseUrls.length > 0 ? advertiseUrls : voters.flatMap((each) => each.clientUrls);
+        const own = state.stored ?? { id: 0, name: name || replica.start.clusterId.toString(16) };
+        return { id: own.id, name: own.name, urls: [...urls] };
+      },
+      wake: () => this.#wake(),
+    };
+  }
+
+  #newConsensus(local: Consensus): Consensus {
+    return {
+      ...local,
+      // The entry that enables the feature on a new standby has no primary to go to.
+      propose: (data, hasPriority) =>
+        this.router.stored === null && requestFieldOf(data) === RequestField.settingsChange
+          ? local.propose(data, hasPriority)
+          : this.#outbox.propose(data, hasPriority),
+      proposeAsLeader: (data) =>
+        (kindOf(data) !== "request" || this.#mayServe()) && local.proposeAsLeader(data),
+      unapplied: () => [...this.router.queue.all(), ...local.unapplied()],
+      // A standby's requests are not lost with its leader.
+      lostBeforeMs: () => (this.isStandby ? Number.NEGATIVE_INFINITY : local.lostBeforeMs()),
+      readNow: () => local.readNow() && this.#mayServe(),
+      ledMs: () =>
+        this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY,
+      hasLeader: () => local.hasLeader() && !this.#refusals.isCutOff,
+    };
+  }
+
+  #adjustReplica(): void {
+    const { replica } = this.#context;
+    adjustStores(replica, this.router);
+    replica.storage.quota.isSuspended = this.isStandby;
+  }
+
+  #standbyRefusal(): StartError | null {
+    const { replica, config } = this.#context;
+    if (this.router.stored !== null || !this.#wantsPrimary) return null;
+    if (this.#options.extend !== undefined) {
+      return new StartError("a sharded cluster cannot be a standby", "Remove --standby-of.");
+    }
+    if (!hasData(replica)) return null;
+    return new StartError(
+      `--standby-of would overwrite the keys, leases or users in ${config.dataDir}`,
+      "Remove the flag; or move the data aside, and start a standby with empty data directories.",
+    );
+  }
+
+  #wake(): void {
+    if (this.#isWaking || this.#phase !== "running") return;
+    this.#isWaking = true;
+    this.#options.platform.clock.defer(this.#update);
+  }
+
+  readonly #update = (): void => {
+    this.#isWaking = false;
+    if (this.#phase !== "running") return;
+    this.#finishAsking();
+    this.#fencing.update();
+    this.#links.update();
+    if (this.#hasAsked) this.#lease.update();
+    this.#lessor.update();
+    this.#reads.update();
+    this.#outbox.update();
+    this.#follower.update();
+    if (this.#hasAsked) this.#takeover.update();
+    this.#installer.update();
+    this.#admin.update();
+    this.#context.memory.set(this.router.queue.bytes + this.#follower.inFlightBytes);
+  };
+
+  readonly #tick = (): void => {
+    const { platform, events } = this.#options;
+    const refusal = this.#standbyRefusal();
+    if (refusal !== null) return events.onFatal(refusal);
+    this.#timer = platform.clock.startTimer(TICK_MS, this.#tick);
+    if (this.router.shared === undefined && this.isStandby)
+      this.#enrolment.tick(this.#fencing.fence, this.#wantsPrimary);
+    this.#links.refresh();
+    this.#refusals.tick();
+    if (this.#hasAsked) this.#duties.tick();
+    this.keeper.tick();
+    this.#logRole();
+    this.#update();
+  };
+
+  #logRole(): void {
+    const { shared, epoch, isPrimary } = this.router;
+    if (shared === undefined) return;
+    const fields = {
+      role: isPrimary ? "primary" : "standby",
+      epoch: epoch!.number,
+      primary: shared.ended ? "none" : nameOf(shared, epoch!.primary),
+      "waits-for": shared.waitsFor === 0 ? "none" : nameOf(shared, shared.waitsFor),
+    };
+    const text = Object.values(fields).join();
+    if (text !== this.#loggedRole)
+      this.#options.platform.logger.log("info", "federation changed", fields);
+    this.#loggedRole = text;
+  }
+
+  #problem(): string {
+    const login = { problem: this.#links.loginProblem };
+    const parts = [this.#links, login, this.#follower, this.#lease, this.#takeover];
+    const all = this.router.stored === null ? [this.#enrolment] : parts;
+    return all
+      .map(({ problem }) => problem.text)
+      .filter(Boolean)
+      .join("; ");
+  }
+
+  /** The response of Federation.Status. */
+  status(): pb.FederationStatus {
+    const { store, service } = this.#context.replica;
+    const header = service.context.header.toObject(store.currentRevision);
+    return { ...this.#status(), header, reports: listReports(this.#context) };
+  }
+}

@@ -1,0 +1,155 @@
+/** Stops a cluster that hears from a participant that remembers more than it does. */
+import { type Claim, createFence, type Fence } from "../proto/gen/federationpb.ts";
+import type { Context } from "./context.ts";
+import { contains, isInEpoch, pointOf } from "./history.ts";
+import { hasLeftLineage } from "./records.ts";
+
+const OVERRIDE =
+  "To go on with this cluster's data instead, and give up the writes that it lacks, " +
+  "run skeinctl federation promote --force here";
+
+/** What this cluster remembers, for every message to another one. Undefined before it has data. */
+export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
+  const { stored, shared } = state;
+  if (shared === undefined) return undefined;
+  return {
+    lineage: shared.lineage,
+    name: stored!.name,
+    point: pointOf(shared),
+    addressee: undefined,
+    wasRefused: false,
+  };
+}
+
+/**
+ * Compares the claim in each request of another cluster, in each answer, and in the witness's
+ * record with this cluster's history. A conflict fences the member at once, and the cluster by a
+ * log entry.
+ *
+ * Invariant: a member that is merely behind its own cluster fences nothing.
+ * Invariant: only a later epoch or an operator's command ends a fence.
+ */
+export class Fencing {
+  /** The highest epoch of this lineage that this member has heard of. */
+  highestEpoch = 0;
+  readonly #context: Context;
+  readonly #wantsPrimary: () => boolean;
+  /** A conflict that this member has confirmed. */
+  #found: { readonly claim: Claim; readonly fence: Fence } | null = null;
+  /** The claim of the present epoch that has released the most requests. */
+  #furthest: Claim | null = null;
+  #checks = 0;
+  #isProposing = false;
+
+  /** `wantsPrimary` tells whether `--standby-of` is in effect. */
+  constructor(context: Context, wantsPrimary: () => boolean) {
+    this.#context = context;
+    this.#wantsPrimary = wantsPrimary;
+  }
+
+  /** Why this member serves nothing, if so. */
+  get fence(): Fence | undefined {
+    return this.#context.state.stored?.fence ?? this.#found?.fence;
+  }
+
+  /** True while a claim waits for its verdict. */
+  get isChecking(): boolean {
+    return this.#checks > 0;
+  }
+
+  /** The name of a participant that knows of acknowledged writes that this cluster lacks. */
+  get ahead(): string | undefined {
+    const { shared } = this.#context.state;
+    const point = this.#furthest?.point;
+    if (point === undefined || !isInEpoch(shared!, point)) return undefined;
+    return point.released > shared!.sequence ? this.#furthest!.name : undefined;
+  }
+
+  /** Takes note of an epoch of this lineage. */
+  heard(epoch: number): void {
+    if (epoch <= this.highestEpoch) return;
+    this.highestEpoch = epoch;
+    this.#context.wake();
+  }
+
+  /** Calls `done` once `fence` reflects the claim, or with false if the cluster has no quorum. */
+  check(claim: Claim | undefined, done: (isChecked: boolean) => void): void {
+    const { afterLocalRead, wake } = this.#context;
+    if (claim?.point === undefined) return done(true);
+    this.#note(claim);
+    if (this.fence !== undefined || this.#conflict(claim) === null) return done(true);
+    this.#checks += 1;
+    afterLocalRead((isCurrent) => {
+      this.#checks -= 1;
+      this.#note(claim);
+      const fence = isCurrent ? this.#conflict(claim) : null;
+      if (fence !== null) this.#found ??= { claim, fence };
+      wake();
+      done(isCurrent);
+    });
+  }
+
+  /** Call after each control entry. */
+  changed(): void {
+    if (this.#found !== null && this.#conflict(this.#found.claim) === null) this.#found = null;
+  }
+
+  /** Tells the other members. For a cluster in no federation, `Enrolment` does that. */
+  update(): void {
+    const { state, propose } = this.#context;
+    const { stored } = state;
+    if (this.#found === null || stored === null || stored.fence || this.#isProposing) return;
+    this.#isProposing = true;
+    propose({ case: "fence", value: this.#found.fence }, () => void (this.#isProposing = false));
+  }
+
+  #note(claim: Claim): void {
+    const { shared } = this.#context.state;
+    const point = claim.point!;
+    if (claim.lineage !== shared?.lineage) return;
+    this.heard(point.epoch);
+    const known = this.#furthest?.point;
+    const isFurther = known?.epochId !== point.epochId || point.released > known.released;
+    if (isFurther && isInEpoch(shared, point)) this.#furthest = claim;
+  }
+
+  #conflict(claim: Claim): Fence | null {
+    const { stored, shared, epoch } = this.#context.state;
+    const { name, point, wasRefused } = claim;
+    if (claim.lineage !== shared?.lineage) return this.#lostState(claim);
+    if (epoch!.primary !== stored!.id || point!.epoch !== epoch!.number) return null;
+    if (!isInEpoch(shared, point!)) {
+      const reason =
+        `there were two promotions to epoch ${point!.epoch}, and ${name} knows the other one. ` +
+        "Run skeinctl federation promote --force at the cluster whose data you want to keep";
+      return { ...createFence(), reason };
+    }
+    if (contains(shared, point!) && !wasRefused) return null;
+    const reason =
+      `this cluster lacks changes that ${name} remembers, so it was rolled back or forced. ` +
+      "Start it on its latest data directories, or run skeinctl federation promote at the " +
+      `standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
+    return { ...createFence(), reason };
+  }
+
+  /** The claim is of another lineage. It counts if it expects one of its clusters in this place. */
+  #lostState({ lineage, name, addressee }: Claim): Fence | null {
+    const { state, config, replica, ownSite } = this.#context;
+    const servesOwnData = state.stored === null ? !this.#wantsPrimary() : state.isPrimary;
+    if (addressee === undefined || !servesOwnData) return null;
+    // A mistake in a URL must not stop an unrelated cluster.
+    const isKnownByAddress = addressee.isAdvertised && config.federation.name === "";
+    if (!isKnownByAddress && addressee.name !== ownSite().name) return null;
+    if (hasLeftLineage(replica.storage.backend, lineage)) return null;
+    const follow =
+      state.shared === undefined
+        ? "run skeinctl federation rejoin here"
+        : "move this cluster's data directories aside and start it with --standby-of";
+    const reason =
+      `${name} remembers this cluster as ${addressee.name} of its federation, but that state is ` +
+      "lost: the cluster was wiped, restored or started on a wrong directory. Start it on the " +
+      "right data directories; or run skeinctl federation promote at a standby, unless one has " +
+      `taken over, and then ${follow}. ${OVERRIDE}`;
+    return { reason, lineage, urls: addressee.otherUrls, isRejoining: false };
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Decides whether one cluster's history is a prefix of another's.
+ *
+ * Indexes and ids prove nothing, because a primary that was rolled back or forced uses them again.
+ * But such a primary has restarted, so it continues in a new Raft term. The first entry of each
+ * term therefore begins a timeline, as a recovery does in PostgreSQL. Its id is a checksum of that
+ * entry, which contains a random request id. Within a timeline, Raft gives each index only one
+ * entry.
+ *
+ *     standby    A 5..9   B 11..40                 point (B, 40)
+ *     primary    A 5..9   B 11..20   C 22..90      index 40 is in C, so the histories have forked
+ */
+import { crc32c, crc32cUpdate } from "../base/crc32c.ts";
+import type { Epoch, Point, Shared, Timeline } from "../proto/gen/federationpb.ts";
+import type { Entry } from "../raft/types.ts";
+import { FIRST_REVISION } from "../state/mvcc/types.ts";
+
+/** Each takes some 30 bytes of a record that every commit of the database writes. */
+const TIMELINES_MAX = 128;
+/** An id has 53 bits: the checksum, and the low bits of the index. */
+const INDEX_RANGE = 2 ** 21;
+
+/** The last state that two histories have in common. */
+export type Fork = Pick<Timeline, "revision" | "sequence">;
+
+/** The latest epoch. */
+export function epochOf({ epochs }: Shared): Epoch {
+  return epochs.at(-1)!;
+}
+
+/** Two promotions can take the same number, even at one cluster if it was rolled back. */
+export function isSameEpoch(a: Epoch, b: Epoch): boolean {
+  return a.id === b.id && a.number === b.number && a.primary === b.primary;
+}
+
+/** Begins the first timeline of the epoch that has just been added. */
+export function beginHistory(shared: Shared): void {
+  const { id, number: epoch, start, sequence, revision } = epochOf(shared);
+  shared.digest = 0;
+  if (id === 0) return;
+  addTimeline(shared, { id, epoch, term: start!.term, index: start!.index, sequence, revision });
+}
+
+/** Call before an entry of the primary's log takes effect. `revision` is that of the store. */
+export function noteEntry(shared: Shared, entry: Omit<Entry, "type">, revision: number): void {
+  const { term, index, data } = entry;
+  const last = shared.timelines.at(-1);
+  // An epoch that an older version began has no timelines.
+  if (last === undefined || last.term === term) return;
+  const id = crc32c(data) * INDEX_RANGE + (index % INDEX_RANGE);
+  addTimeline(shared, { id, epoch: last.epoch, term, index, sequence: shared.sequence, revision });
+}
+
+/** Call for each entry that has raised the sequence number. */
+export function extendDigest(shared: Shared, data: Uint8Array): void {
+  if (epochOf(shared).id !== 0) shared.digest = crc32cUpdate(shared.digest, data, 0, data.length);
+}
+
+function addTimeline(shared: Shared, timeline: Timeline): void {
+  shared.timelines = [...shared.timelines, timeline].slice(-TIMELINES_MAX);
+}
+
+/** The end of a cluster's history. */
+export function pointOf(shared: Shared): Point {
+  const { number: epoch, id: epochId } = epochOf(shared);
+  const { sourceIndex: index, sequence, released, timelines } = shared;
+  return { epoch, epochId, timeline: timelines.at(-1)?.id ?? 0, index, sequence, released };
+}
+
+/** True if `point` is of the latest epoch of `shared`. */
+export function isInEpoch(shared: Shared, point: Point): boolean {
+  const { number, id } = epochOf(shared);
+  return point.epoch === number && point.epochId === id;
+}
+
+/**
+ * True if the latest epoch of `shared` has passed through `point`. A point before all remembered
+ * timelines passes too: the change stream then checks the entry, or a seed reports all keys.
+ */
+export function contains(shared: Shared, point: Point): boolean {
+  if (!isInEpoch(shared, point) || point.index > shared.sourceIndex) return false;
+  const timeline = shared.timelines.findLast(
+    ({ epoch, index }) => epoch === point.epoch && index <= point.index,
+  );
+  return timeline === undefined || timeline.id === point.timeline;
+}
+
+/** True if `next` begins with exactly the requests that `shared` has now. */
+export function continuesWith(shared: Shared, next: Epoch): boolean {
+  const { id, number, primary } = epochOf(shared);
+  const isNext =
+    next.previousId === id && next.previousNumber === number && next.previousPrimary === primary;
+  return isNext && next.sequence === shared.sequence && next.digest === shared.digest;
+}
+
+/** How much of `own` is provably in `other` too. It may be more than `own` has. */
+export function forkOf(own: Shared | undefined, other: Shared): Fork {
+  const timelines = own?.timelines ?? [];
+  for (let at = timelines.length - 1; at >= 0; at -= 1) {
+    const theirs = other.timelines.findIndex(({ id }) => id === timelines[at]!.id);
+    if (theirs < 0) continue;
+    const ends = [timelines[at + 1], other.timelines[theirs + 1]];
+    const first = (field: keyof Fork): number =>
+      Math.min(...ends.map((next) => next?.[field] ?? Number.POSITIVE_INFINITY));
+    return { revision: first("revision"), sequence: first("sequence") };
+  }
+  return { revision: FIRST_REVISION, sequence: 0 };
+}

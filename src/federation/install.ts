@@ -1,0 +1,151 @@
+/** Turns a complete seed into this member's next database. Every member does that by itself. */
+import type { Sliced } from "../base/sliced.ts";
+import { copyOfSpan } from "../base/span.ts";
+import { assert } from "../base/assert.ts";
+import type { Shared, Stored } from "../proto/gen/federationpb.ts";
+import { seedPathOf } from "../replica/federation-slot.ts";
+import type { Backend } from "../storage/backend/backend.ts";
+import { type BoltBackend, openingBolt } from "../storage/bolt/tree/bolt-backend.ts";
+import { writeConsistentIndex } from "../storage/schema/consistent-index.ts";
+import { deleteEntry, readEntry, writeEntry } from "../storage/schema/entry.ts";
+import { clearMembers } from "../storage/schema/members.ts";
+import { readSettings, writeSettings } from "../storage/schema/settings.ts";
+import { FEDERATION } from "../proto/features.ts";
+import type { Context } from "./context.ts";
+import { writingReport } from "./divergence.ts";
+import { chunkPlace, readStored, writeStored } from "./records.ts";
+import { contains, epochOf, forkOf, pointOf } from "./history.ts";
+
+/** Chunks between two syncs, which block: about 4 MB. */
+const SYNC_CHUNKS = 16;
+/** The interval for polling whether the new database is durable. */
+const POLL_MS = 1;
+/** Records that describe a cluster, besides its members. */
+const LOCAL_RECORDS = [
+  { bucket: "cluster", key: "clusterVersion" },
+  { bucket: "cluster", key: "downgrade" },
+  { bucket: "meta", key: "confState" },
+  { bucket: "meta", key: "storageVersion" },
+] as const;
+
+/**
+ * Invariant: no entry is applied meanwhile, so the new database has the same consistent index on
+ * every member. After a crash the old one is still there, and the work begins again.
+ */
+export class Installer {
+  readonly #context: Context;
+  readonly #onFatal: (error: Error) => void;
+  readonly #temporary: string;
+  #work: Sliced<boolean> | null = null;
+  #next: BoltBackend | null = null;
+  #isStopped = false;
+
+  constructor(context: Context, onFatal: (error: Error) => void) {
+    this.#context = context;
+    this.#onFatal = onFatal;
+    this.#temporary = `${seedPathOf(context.config.dataDir)}.part`;
+  }
+
+  update(): void {
+    const { state, platform } = this.#context;
+    if (!state.isBlocked || this.#work !== null) return;
+    this.#work = this.#building();
+    platform.scheduler.run(
+      this.#work,
+      (isUsable) => this.#finish(isUsable),
+      (error) => this.#onFatal(error as Error),
+    );
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#work?.return(false);
+    if (this.#next?.isIdle === true) this.#next.close();
+    this.#next = null;
+  }
+
+  /** Returns false if the seed must not be installed. */
+  *#building(): Sliced<boolean> {
+    const { platform, state, replica } = this.#context;
+    const own = state.stored!;
+    yield* this.#writing(own.seed!.chunks);
+    const { disk } = platform;
+    const next = yield* openingBolt({ disk, path: this.#temporary, onFailure: this.#onFatal });
+    this.#next = next;
+    const theirs = readSettings(next).features.includes(FEDERATION) ? readStored(next) : null;
+    if (theirs?.shared === undefined || !isUsable(own, theirs.id, theirs.shared)) return false;
+    yield* writingReport(this.#context, forkOf(own.shared, theirs.shared), next);
+    copyLocalRecords(replica.storage.backend, next);
+    const cursor = own.seed!.position;
+    writeStored(next, { ...own, shared: theirs.shared, cursor, seed: undefined, fence: undefined });
+    writeConsistentIndex(next, replica.storage.committer.applied);
+    next.commit();
+    return true;
+  }
+
+  *#writing(chunks: number): Sliced<void> {
+    const { platform, replica } = this.#context;
+    const { disk } = platform;
+    if (disk.existsSync(this.#temporary)) disk.unlinkSync(this.#temporary);
+    const file = disk.openSync(this.#temporary, { write: true, create: true });
+    try {
+      for (let index = 0, offset = 0; index < chunks; index += 1) {
+        const chunk = readEntry(replica.storage.backend, chunkPlace(index));
+        assert(chunk !== null, "federation: a chunk of the seed is missing");
+        disk.writeSync(file, chunk, offset);
+        offset += chunk.length;
+        if ((index + 1) % SYNC_CHUNKS === 0) disk.syncSync(file);
+        yield;
+      }
+    } finally {
+      disk.closeSync(file);
+    }
+  }
+
+  #finish(isUsable: boolean): void {
+    if (this.#isStopped) return;
+    const { platform, config, state, replica, wake } = this.#context;
+    const { disk, clock, logger } = platform;
+    if (!this.#next!.isIdle) return void clock.startTimer(POLL_MS, () => this.#finish(isUsable));
+    this.#next!.close();
+    this.#next = null;
+    if (isUsable) {
+      disk.renameSync(this.#temporary, seedPathOf(config.dataDir));
+      logger.log("info", "installing the primary's database");
+      return replica.replaceDatabase();
+    }
+    disk.unlinkSync(this.#temporary);
+    logger.log(
+      "warn",
+      "dropped a seed that is older than this standby's data, or of another cluster",
+    );
+    this.#work = null;
+    state.rejectSeed();
+    wake();
+  }
+}
+
+/** A standby never goes back: the witness may count on what it has acknowledged. */
+function isUsable(own: Stored, sourceId: number, theirs: Shared): boolean {
+  const epoch = epochOf(theirs);
+  if (epoch.primary !== sourceId) return false;
+  if (own.shared === undefined) return true;
+  if (theirs.lineage !== own.shared.lineage) return false;
+  if (epoch.number > epochOf(own.shared).number) return true;
+  return contains(theirs, pointOf(own.shared));
+}
+
+function copyLocalRecords(from: Backend, to: Backend): void {
+  const settings = readSettings(to);
+  clearMembers(to);
+  for (const bucket of ["members", "members_removed"] as const) {
+    const cursor = from.cursor(bucket);
+    while (cursor.next()) to.put(bucket, copyOfSpan(cursor.key), copyOfSpan(cursor.value));
+  }
+  writeSettings(to, settings);
+  for (const place of LOCAL_RECORDS) {
+    const value = readEntry(from, place);
+    if (value === null) deleteEntry(to, place);
+    else writeEntry(to, place, value);
+  }
+}

@@ -1,0 +1,163 @@
+import { Queue } from "../base/queue.ts";
+import type { WireError } from "../rpc/errors.ts";
+import { Code } from "../rpc/rpc.ts";
+import type { Consensus } from "../service/consensus.ts";
+import { RequestField } from "../service/propose/proposer.ts";
+import { refusalOf } from "./admission.ts";
+import type { Context } from "./context.ts";
+import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
+import { callPeer, type Links } from "./links.ts";
+import type { Refusals } from "./refusals.ts";
+import { CallError, type Remote } from "./remote.ts";
+
+/** A gRPC message may be 512 KiB larger than the largest request, which may come on top. */
+const BATCH_BYTES = 256 * 1024;
+/** Enough to fill a long link, as each takes all requests that have come since the last. */
+const BATCHES_MAX = 64;
+/** The pause after the primary has refused a batch. */
+const RETRY_MS = 50;
+/** An outage may just be ending. This is less than etcdctl's time limit, so it shows the reason. */
+const REJECT_AFTER_MS = 3000;
+
+interface Request {
+  readonly data: Uint8Array;
+  readonly hasPriority: boolean;
+  readonly atMs: number;
+}
+
+/** Requests that were sent to the primary of `epoch`. */
+interface Batch {
+  readonly epoch: number;
+  requests: readonly Request[];
+}
+
+/**
+ * Gets this member's requests into the primary's log, be that local or remote. They wait here
+ * while there is no primary. Their results come from apply, as in any cluster.
+ *
+ * Invariant: a request is sent again only if it certainly had no effect in the surviving history.
+ */
+export class Outbox {
+  readonly #context: Context;
+  readonly #links: Links;
+  readonly #local: Consensus;
+  readonly #refusals: Refusals;
+  /** Bounded by the proposer, which counts the bytes of all calls that wait. */
+  readonly #held = new Queue<Request>();
+  readonly #sent = new Queue<Batch>();
+  #inFlight = 0;
+  #retryMs = 0;
+
+  constructor(context: Context, links: Links, local: Consensus, refusals: Refusals) {
+    this.#refusals = refusals;
+    this.#context = context;
+    this.#links = links;
+    this.#local = local;
+  }
+
+  /** True if a request may enter this cluster's log now. */
+  get isOpen(): boolean {
+    const { mayServe, state, memory } = this.#context;
+    return state.queue.bytes < memory.capBytes && mayServe() && this.#refusals.writeError === null;
+  }
+
+  /** See `Consensus.propose`. */
+  propose(data: Uint8Array, hasPriority = false): ReturnType<Consensus["propose"]> {
+    const isDirect = (this.#held.size === 0 && this.isOpen) || kindOf(data) !== "request";
+    if (isDirect) return this.#local.propose(data, hasPriority);
+    // An alarm stops all clusters, so the members of a standby raise none.
+    const isOwnAlarm = requestFieldOf(data) === RequestField.alarm && !this.#isAwaited(data);
+    if (isOwnAlarm && this.#context.isStandby()) return "too many requests";
+    this.#hold({ data, hasPriority, atMs: this.#context.now() });
+    return null;
+  }
+
+  /** Call for a request of this cluster's log that came after the primary stepped down. */
+  refused(data: Uint8Array): void {
+    const { now, replica } = this.#context;
+    if (this.#isAwaited(data)) return this.#hold({ data, hasPriority: false, atMs: now() });
+    replica.service.proposer.take(requestIdOf(replica.start.memberId, data), "notLeader");
+  }
+
+  update(): void {
+    const { now, timeoutMs } = this.#context;
+    const held = this.#held;
+    this.#review();
+    while (held.size > 0 && now() - held.peek()!.atMs > timeoutMs) held.shift();
+    const { writeError } = this.#refusals;
+    const isLate = (): boolean => held.size > 0 && now() - held.peek()!.atMs > REJECT_AFTER_MS;
+    if (writeError !== null) while (isLate()) this.#reject(held.shift()!.data, writeError);
+    while (held.size > 0 && this.isOpen) {
+      const { data, hasPriority } = held.peek()!;
+      // This cluster may have been a standby that lagged when it admitted the call.
+      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.replica, data) : null;
+      if (refusal !== null) this.#reject(data, refusal);
+      else if (this.#local.propose(data, hasPriority) !== null) return;
+      held.shift();
+    }
+    const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
+    if (remote === undefined || this.#context.state.isPrimary || writeError !== null) return;
+    while (held.size > 0 && this.#inFlight < BATCHES_MAX) this.#send(remote);
+  }
+
+  #hold(request: Request): void {
+    this.#held.push(request);
+    this.#context.wake();
+  }
+
+  #reject(data: Uint8Array, error: WireError): void {
+    const { service, start } = this.#context.replica;
+    service.proposer.reject(requestIdOf(start.memberId, data), error);
+  }
+
+  #isAwaited(data: Uint8Array): boolean {
+    const { service, start } = this.#context.replica;
+    return service.proposer.wants(requestIdOf(start.memberId, data));
+  }
+
+  /**
+   * Forgets answered requests. When an epoch begins, all of the last one has been applied, and the
+   * rest of it can have no effect any more. Requests that still wait are then sent again.
+   */
+  #review(): void {
+    const { state, now, timeoutMs } = this.#context;
+    for (let batch = this.#sent.peek(); batch !== undefined; batch = this.#sent.peek()) {
+      const isWaiting = ({ data, atMs }: Request): boolean =>
+        now() - atMs <= timeoutMs && this.#isAwaited(data);
+      if (batch.epoch === state.epoch?.number) {
+        if (batch.requests.findLast(isWaiting) !== undefined) return;
+      } else for (const request of batch.requests.filter(isWaiting)) this.#held.push(request);
+      batch.requests = [];
+      this.#sent.shift();
+    }
+  }
+
+  #send(remote: Remote): void {
+    const { state, timeoutMs, now, wake } = this.#context;
+    const requests: Request[] = [];
+    for (let bytes = 0; bytes < BATCH_BYTES && this.#held.size > 0;) {
+      requests.push(this.#held.shift()!);
+      bytes += requests.at(-1)!.data.length;
+    }
+    const batch: Batch = { epoch: state.epoch!.number, requests };
+    this.#sent.push(batch);
+    this.#inFlight += 1;
+    const value = { requests: requests.map(({ data }) => data) };
+    callPeer(this.#context, { remote, timeoutMs }, { case: "forward", value }, (result) => {
+      this.#inFlight -= 1;
+      if (this.#held.size > 0) wake();
+      if (!(result instanceof CallError)) {
+        for (const { index, code, message } of result.refusals) {
+          const data = value.requests[index];
+          if (data !== undefined) this.#reject(data, { code: code as Code, message });
+        }
+        return;
+      }
+      this.#links.doubt();
+      if (!result.isUnprocessed && result.code !== Code.failedPrecondition) return;
+      this.#retryMs = now() + RETRY_MS;
+      for (const request of batch.requests) this.#held.push(request);
+      batch.requests = [];
+    });
+  }
+}

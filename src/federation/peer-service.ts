@@ -1,0 +1,216 @@
+/** Federation.Peer: what a member does for the members of other clusters. */
+import type * as pb from "../proto/gen/federationpb.ts";
+import type { KeeperFailure } from "../service/lease/lease-keeper.ts";
+import { SynchronousState } from "../proto/gen/skeinpb.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
+import { refusalOf, requestsProblem } from "./admission.ts";
+import { type Context, newId } from "./context.ts";
+import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import { claimOf, type Fencing } from "./fencing.ts";
+import { isInEpoch } from "./history.ts";
+import type { Refusals } from "./refusals.ts";
+import type { Outbox } from "./outbox.ts";
+import { findSite } from "./shared.ts";
+
+/** A text refuses the request, which then certainly had no effect. */
+type Reply = (result: Partial<pb.Response> | string) => void;
+
+const NOT_PRIMARY = "this cluster is not the primary of that epoch";
+const NOT_SERVING = "the primary has no quorum or no lease";
+
+export interface PeerServiceOptions {
+  readonly fencing: Fencing;
+  readonly refusals: Refusals;
+  /** Why this cluster does not follow the primary. */
+  readonly problem: () => string;
+  /** True if the feature is enabled. */
+  readonly isEnabled: () => boolean;
+  readonly outbox: Outbox;
+  readonly duties: PrimaryDuties;
+}
+
+/**
+ * The caller has the root role. A forwarded request carries its own user, whose permissions are
+ * checked here or when it is applied.
+ */
+export class PeerService {
+  readonly #context: Context;
+  readonly #options: PeerServiceOptions;
+
+  constructor(context: Context, options: PeerServiceOptions) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /** No request is answered before the sender's history has been compared with this cluster's. */
+  handle(message: pb.Request, reply: Reply): void {
+    const { shared, epoch } = this.#context.state;
+    // A standby that was removed and then promoted, as for a drill, is a cluster of its own.
+    if (shared?.removed.includes(message.primary) && message.epoch >= epoch!.number) {
+      return reply("the sender's primary was removed from this federation");
+    }
+    this.#options.fencing.check(message.claim, (isChecked) => {
+      if (isChecked) this.#answer(message, reply);
+      else reply("this cluster has no quorum");
+    });
+  }
+
+  #answer(message: pb.Request, reply: Reply): void {
+    const { request } = message;
+    const { fencing, isEnabled } = this.#options;
+    if (!isEnabled() && !this.#context.isStandby()) return reply(WIRE_ERRORS.notFederated.message);
+    if (message.lineage === this.#context.state.shared?.lineage) fencing.heard(message.epoch);
+    if (request?.case === "hello") return reply({ view: this.#view() });
+    if (fencing.fence !== undefined) return reply("the primary is fenced; see its status");
+    if (request?.case === "join") return this.#join(message, request.value, reply);
+    if (!this.#isPrimaryOf(message)) return reply(NOT_PRIMARY);
+    switch (request?.case) {
+      case "progress":
+        return void this.#context.propose({ case: "progress", value: request.value }, () =>
+          reply({}),
+        );
+      case "read":
+        return this.#afterRead(message, reply, () => {
+          reply({ sequence: this.#context.state.appliedSequence });
+        });
+      case "forward":
+        return this.#afterRead(message, reply, () => this.#forward(request.value, reply));
+      case "renew":
+        return this.#renew(request.value, reply);
+      case "timeToLive":
+        return this.#timeToLive(request.value, reply);
+      default:
+        return reply("an unknown request; upgrade this cluster");
+    }
+  }
+
+  #isPrimaryOf({ lineage, epoch, primary }: pb.Request): boolean {
+    const { state } = this.#context;
+    if (!state.isPrimary || lineage !== state.shared!.lineage) return false;
+    return epoch === state.epoch!.number && primary === state.epoch!.primary;
+  }
+
+  /** A linearizable read needs the lease, so this is where a standby's requests are fenced. */
+  #afterRead(message: pb.Request, reply: Reply, run: () => void): void {
+    const { consensus, reads } = this.#context.replica.service.context.data;
+    const check = (): void => (this.#isPrimaryOf(message) ? run() : reply(NOT_PRIMARY));
+    if (consensus.readNow()) check();
+    else reads.add(check, () => reply(NOT_SERVING));
+  }
+
+  #view(): pb.View {
+    const { state, replica } = this.#context;
+    const { stored, shared, epoch } = state;
+    const { fencing, refusals, problem } = this.#options;
+    const isFenced = fencing.fence !== undefined;
+    const isPrimary = state.isPrimary && !isFenced;
+    return {
+      claim: claimOf(this.#context),
+      isFenced,
+      sites: shared?.sites ?? [],
+      generation: shared?.generation ?? 0,
+      problem: problem(),
+      refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
+      isDiskShort: replica.storage.quota.disk.isShort,
+      site: stored?.id ?? 0,
+      lineage: shared?.lineage ?? 0,
+      epoch,
+      isPrimary,
+      isHandingOver: epoch?.primary === stored?.id && (shared?.successor ?? 0) !== 0,
+      isFree: stored === null && !this.#context.isStandby(),
+      hasLeader: replica.group.leader !== 0n,
+      sequence: state.appliedSequence,
+      revision: replica.store.currentRevision,
+      primaryUrls: (shared && findSite(shared, epoch!.primary)?.urls) ?? [],
+    };
+  }
+
+  #join(message: pb.Request, site: pb.Site, reply: Reply, triesLeft = 2): void {
+    const { platform, state, propose, afterLocalRead } = this.#context;
+    const { lineage, claim } = message;
+    const again = (): void => this.#join(message, site, reply, triesLeft - 1);
+    afterLocalRead((isCurrent) => {
+      if (!isCurrent || triesLeft < 0) return reply("this cluster has no quorum");
+      if (lineage === 0 && this.#view().isFree) {
+        return void propose(founding(this.#context, newId(platform)), again);
+      }
+      const { shared, isPrimary } = state;
+      const view = this.#view();
+      if (view.isHandingOver && lineage === view.lineage) return reply({ view });
+      if (!isPrimary) return reply("this cluster is not the primary");
+      if (lineage !== 0 && lineage !== shared!.lineage) return reply("this is another lineage");
+      const problem = this.#nameProblem(site);
+      if (problem !== null) return reply(problem);
+      const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
+      if (!isKnown) return void propose({ case: "join", value: site }, again);
+      if (!this.#hasGoneBack(site.id, claim?.point)) return reply({ view });
+      const { generation, waitsFor } = shared!;
+      const value = {
+        generation,
+        state: SynchronousState.JOINING,
+        waitsFor,
+        removesWitness: false,
+      };
+      propose({ case: "step", value }, again);
+    });
+  }
+
+  /** True if the synchronous standby lacks requests that it has acknowledged. */
+  #hasGoneBack(site: number, point: pb.Point | undefined): boolean {
+    const shared = this.#context.state.shared!;
+    if (shared.state !== SynchronousState.ACTIVE || shared.waitsFor !== site) return false;
+    return point === undefined || !isInEpoch(shared, point) || point.sequence < shared.released;
+  }
+
+  /** A cluster may take the name of one that is gone, as when a standby is created again. */
+  #nameProblem({ id, name }: pb.Site): string | null {
+    const { state, now } = this.#context;
+    if (id === 0 || name === "") return "a cluster needs an id and a name";
+    const holder = findSite(state.shared!, name)?.id ?? id;
+    const heardMs = this.#options.duties.reports.get(holder)?.atMs ?? Number.NEGATIVE_INFINITY;
+    if (holder === id || (holder !== state.stored!.id && now() - heardMs > SILENT_MS)) return null;
+    return (
+      `another cluster is called ${name}; stop that one, or start this one with new data ` +
+      "directories and another --federation-name"
+    );
+  }
+
+  #forward({ requests: all }: pb.Requests, reply: Reply): void {
+    const { replica, propose } = this.#context;
+    const problem = requestsProblem(all);
+    if (problem !== null) return reply(problem);
+    if (!this.#options.outbox.isOpen) return reply("too many writes wait");
+    const requests: Uint8Array[] = [];
+    const refusals: pb.Refusal[] = [];
+    for (const [index, data] of all.entries()) {
+      const refusal = refusalOf(replica, data);
+      if (refusal === null) requests.push(data);
+      else refusals.push({ index, ...refusal });
+    }
+    const isTaken = requests.length === 0 || propose({ case: "forwarded", value: { requests } });
+    reply(isTaken ? { refusals } : "too many requests");
+  }
+
+  #renew(id: bigint, reply: Reply): void {
+    const { lessor, service } = this.#context.replica;
+    const done = (result: number | KeeperFailure | "not now"): void => replyTtl(result, reply);
+    if (lessor.isPrimary) service.leases.peers.renew(id, done);
+    else service.context.leaseKeeper.renew(id, done);
+  }
+
+  #timeToLive(id: bigint, reply: Reply): void {
+    const { replica, now } = this.#context;
+    const { lessor, service } = replica;
+    if (!lessor.isPrimary) {
+      return service.context.leaseKeeper.secondsLeft(id, (result) => replyTtl(result, reply));
+    }
+    // The standby has made a linearizable read before.
+    const leftMs = lessor.has(id) ? lessor.expiryMsOf(lessor.find(id)) - now() : null;
+    replyTtl(leftMs === null ? "not found" : Math.trunc(leftMs / 1000), reply);
+  }
+}
+
+function replyTtl(result: number | string, reply: Reply): void {
+  if (typeof result === "number") reply({ found: true, seconds: result });
+  else reply(result === "not found" ? { found: false } : NOT_SERVING);
+}

@@ -1,0 +1,199 @@
+/** The federation's reasons why a member refuses reads or writes. All health signals show them. */
+import { SynchronousState } from "../proto/gen/skeinpb.ts";
+import type { WireError } from "../rpc/errors.ts";
+import type { RpcMethod } from "../rpc/methods.ts";
+import type { Refusal } from "../rpc/refusal.ts";
+import { Code } from "../rpc/rpc.ts";
+import type { Context } from "./context.ts";
+import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import type { Fencing } from "./fencing.ts";
+import type { Links } from "./links.ts";
+import { nameOf, wantedStandby } from "./shared.ts";
+
+/** A switch-over holds requests back for a shorter time, and fails none. */
+const REPORT_AFTER_MS = 1000;
+/** After this time writes fail with the reason, and clients that require a leader are sent away. */
+const CUT_OFF_MS = 10_000;
+/** A write has waited for the synchronous standby for this long, or would have: two reports. */
+const STALLED_MS = 2000;
+
+/** What an unseeded standby answers. It has no users yet, so it would serve anybody. */
+const ALLOWED_UNSEEDED = /^grpc\.health|\/(?:Status|MemberList|Peer|Authenticate)$/u;
+/** What a fenced cluster answers too, so that an operator can end the fence. */
+const ALLOWED_FENCED = /Federation\/(?:Promote|Rejoin|Divergence)$|\.Cluster\//u;
+const REJOINING =
+  "this cluster waits for a seed from the primary; to go on with its own data instead, run " +
+  "skeinctl federation promote --force here";
+
+const INSTALLING: WireError = {
+  code: Code.unavailable,
+  message: "skein: this standby is installing the primary's database; try again",
+};
+
+interface RefusalSources {
+  readonly links: Links;
+  readonly duties: PrimaryDuties;
+  readonly fencing: Fencing;
+  /** False after a start, until the other clusters have had their chance to fence this one. */
+  readonly hasAsked: () => boolean;
+  /** The latest errors of the calls to other clusters. */
+  readonly problem: () => string;
+}
+
+/** Requests wait through a short outage. Writes get the reason as their error in a longer one. */
+export class Refusals {
+  readonly #context: Context;
+  readonly #sources: RefusalSources;
+  readonly #startedMs: number;
+  /** When this member could last serve reads, and writes; null if not since its start. */
+  #readableMs: number | null = null;
+  #writableMs: number | null = null;
+  /** The reason at the last tick, and when it began. */
+  #name: string | undefined;
+  #namedMs = 0;
+  /** That reason has lasted for so long that writes should not wait for its end. */
+  #isLasting = false;
+  /** When this standby last had no primary to follow. */
+  #aloneMs: number;
+  /** The oldest request that waits for the synchronous standby, and since when. */
+  #oldest = { sequence: 0, sinceMs: 0 };
+
+  constructor(context: Context, sources: RefusalSources) {
+    this.#context = context;
+    this.#sources = sources;
+    this.#startedMs = this.#aloneMs = context.now();
+  }
+
+  /** True if linearizable reads have been impossible for long. */
+  get isCutOff(): boolean {
+    return this.#context.now() - (this.#readableMs ?? this.#startedMs) >= CUT_OFF_MS;
+  }
+
+  /** The error for new writes, or null if they should be tried. */
+  get writeError(): WireError | null {
+    const reason = this.#isLasting ? this.#reason() : null;
+    return reason === null || reason.name !== this.#name ? null : errorOf(reason);
+  }
+
+  /** The reason for the health signals, or null. */
+  get reported(): Refusal | null {
+    const reason = this.#reason();
+    const sinceMs = this.#writableMs ?? Number.NEGATIVE_INFINITY;
+    const isBrief = this.#context.now() - sinceMs < REPORT_AFTER_MS;
+    return isBrief && reason?.refusesSerializableReads !== true ? null : reason;
+  }
+
+  /** Call on each tick. */
+  tick(): void {
+    const { state, now } = this.#context;
+    const nowMs = now();
+    const sequence = state.queue.first?.sequence ?? 0;
+    if (sequence === 0 || sequence !== this.#oldest.sequence)
+      this.#oldest = { sequence, sinceMs: nowMs };
+    if (this.#sources.links.current === undefined) this.#aloneMs = nowMs;
+    const reason = this.#reason();
+    if (reason === null) this.#writableMs = nowMs;
+    if (reason?.refusesReads !== true) this.#readableMs = nowMs;
+    // Another reason often shows that the outage is ending, so writes wait again.
+    if (reason?.name !== this.#name) [this.#name, this.#namedMs] = [reason?.name, nowMs];
+    this.#isLasting =
+      reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || reason.name === "FENCED");
+  }
+
+  /** Refuses calls while this cluster has no data that it may show. */
+  admit({ path }: RpcMethod): WireError | null {
+    // No later entry applies to this database, so a backup could not continue from it.
+    if (this.#context.state.isBlocked && path === "skeinpb.Changes/Snapshot") return INSTALLING;
+    const reason = this.#withoutData();
+    if (reason === null || ALLOWED_UNSEEDED.test(path)) return null;
+    // The chunks of a seed are in the database, and this cluster's users have no right to them.
+    const savesOwnData = path.endsWith("Maintenance/Snapshot") && !this.#context.state.stored?.seed;
+    const isAllowed = reason.name === "FENCED" && (savesOwnData || ALLOWED_FENCED.test(path));
+    return isAllowed ? null : errorOf(reason);
+  }
+
+  #reason(): Refusal | null {
+    const { isStandby } = this.#context;
+    return this.#withoutData() ?? (isStandby() ? this.#ofStandby() : this.#ofPrimary());
+  }
+
+  #withoutData(): Refusal | null {
+    const { fence } = this.#sources.fencing;
+    if (fence !== undefined)
+      return refusingAll("FENCED", fence.isRejoining ? REJOINING : fence.reason);
+    if (this.#context.state.shared !== undefined || !this.#context.isStandby()) return null;
+    return refusingAll("UNSEEDED", "this standby has no data yet; see skeinctl federation status");
+  }
+
+  #ofPrimary(): Refusal | null {
+    const { state, mayServe } = this.#context;
+    const { fencing, hasAsked } = this.#sources;
+    if (mayServe()) return this.#ofSynchronousMode();
+    if (!hasAsked()) return refusingReads("STARTING", "this member is looking for other clusters");
+    if (fencing.highestEpoch > state.epoch!.number) {
+      return refusingReads(
+        "NO_PRIMARY",
+        `epoch ${fencing.highestEpoch} has superseded this primary`,
+      );
+    }
+    return refusingReads(
+      "NO_WITNESS_LEASE",
+      `the primary has no lease at the witness${inParentheses(this.#sources.problem())}. If the ` +
+        "witness is lost and no standby has taken over, run skeinctl federation configure " +
+        "--no-witness --force",
+    );
+  }
+
+  #ofSynchronousMode(): Refusal | null {
+    const { state, now } = this.#context;
+    const { duties, links } = this.#sources;
+    const { shared } = state;
+    if (shared === undefined || shared.state === SynchronousState.OFF) return null;
+    const heardMs = duties.reports.get(shared.waitsFor)?.atMs ?? Number.NEGATIVE_INFINITY;
+    if (now() - Math.min(heardMs, this.#oldest.sinceMs) < STALLED_MS) return null;
+    // The operator has just lifted the mode, and the next step releases the writes.
+    if (wantedStandby(shared) === 0) return null;
+    const cause = inParentheses(links.problemOf(shared.waitsFor));
+    const message =
+      `writes wait for the synchronous standby ${nameOf(shared, shared.waitsFor)}${cause}. ` +
+      "To go on without it, run skeinctl federation configure --asynchronous";
+    return { name: "NO_SYNCHRONOUS_STANDBY", message, refusesReads: false };
+  }
+
+  #ofStandby(): Refusal | null {
+    const { state, now } = this.#context;
+    const { links, duties, problem } = this.#sources;
+    if (links.primary === undefined) {
+      return refusingReads(
+        "NO_PRIMARY",
+        `this standby has no primary${inParentheses(problem())}. If the primary is lost, run ` +
+          "skeinctl federation promote at the cluster with the newest data",
+      );
+    }
+    const { refusal } = links.primary.view!;
+    // A standby's own reports come back to it through the primary's log.
+    const followedMs = Math.max(duties.reports.get(state.stored!.id)?.atMs ?? 0, this.#aloneMs);
+    const isBehind = Math.max(now() - followedMs, links.behindMs) > SILENT_MS;
+    if (links.current === undefined || isBehind) {
+      const message = `this standby has not caught up with the primary${inParentheses(problem())}`;
+      return refusingReads("STANDBY_BEHIND", message);
+    }
+    return refusal ?? null;
+  }
+}
+
+function refusingReads(name: string, message: string): Refusal {
+  return { name, message, refusesReads: true };
+}
+
+function refusingAll(name: string, message: string): Refusal {
+  return { name, message, refusesReads: true, refusesSerializableReads: true };
+}
+
+function inParentheses(text: string): string {
+  return text === "" ? "" : ` (${text})`;
+}
+
+function errorOf({ message }: Refusal): WireError {
+  return { code: Code.unavailable, message: `skein: ${message}` };
+}

@@ -1,0 +1,54 @@
+import type { Sliced } from "../base/sliced.ts";
+import { FEDERATION } from "../proto/features.ts";
+import type { EntryRouter, RunRequest } from "../state/apply/results.ts";
+import type { Backend } from "../storage/backend/backend.ts";
+import { FederatedState } from "./state.ts";
+import { adjustStores, storeEffects, type Stores } from "./store-effects.ts";
+
+const ignore = (): void => {};
+
+/**
+ * Applies the log of a cluster that may be in a federation, to restore a backup. One entry can hold
+ * many requests, so those after `lastRevision` are left out. The federation's record is not saved,
+ * as a restored cluster is in none.
+ */
+export class ReplayRouter implements EntryRouter {
+  readonly isBlocked = false;
+  readonly #stores: Stores;
+  readonly #state: FederatedState;
+  readonly #lastRevision: number;
+  #isEnabled: boolean;
+
+  constructor(stores: Stores, backend: Backend, lastRevision: number) {
+    this.#stores = stores;
+    this.#lastRevision = lastRevision;
+    this.#state = new FederatedState({
+      ...storeEffects(stores, backend),
+      ...{ clusterId: 0n, applying: ignore, refused: ignore, progressed: ignore },
+      bump: (amount) => this.#isOver || stores.store.bumpRevision(amount),
+      changed: () => adjustStores(stores, this.#state),
+    });
+    this.#isEnabled = stores.membership.features.includes(FEDERATION);
+    if (this.#isEnabled) this.#state.load();
+    adjustStores(stores, this.#state);
+  }
+
+  /** True once the cluster has replaced its database by a seed. The replay cannot go on then. */
+  get wasSeeded(): boolean {
+    return this.#state.isBlocked;
+  }
+
+  *apply(index: number, term: number, data: Uint8Array, run: RunRequest): Sliced<void> {
+    const isOver = (): boolean => this.#isOver;
+    yield* this.#state.apply(index, term, data, function* (request) {
+      if (!isOver()) yield* run(request);
+    });
+    if (this.#stores.membership.features.includes(FEDERATION) === this.#isEnabled) return;
+    this.#isEnabled = !this.#isEnabled;
+    this.#state.erase();
+  }
+
+  get #isOver(): boolean {
+    return this.#stores.store.currentRevision >= this.#lastRevision;
+  }
+}

@@ -1,0 +1,142 @@
+/** Pure rules about the record that all clusters of a federation share. */
+import { assert } from "../base/assert.ts";
+import type { Epoch, Progress, Shared, Site, Step } from "../proto/gen/federationpb.ts";
+import { type ConfigureRequest, SynchronousState } from "../proto/gen/skeinpb.ts";
+import { beginHistory, epochOf } from "./history.ts";
+
+/** Epochs that the record remembers. */
+const EPOCHS_MAX = 32;
+/** Removed sites that the record remembers. Few of them run on for long. */
+const REMOVED_MAX = 32;
+
+/** The site with this id or name. */
+export function findSite({ sites }: Shared, key: number | string): Site | undefined {
+  return sites.find(({ id, name }) => id === key || name === key);
+}
+
+/** The name of a site, for messages. */
+export function nameOf(shared: Shared, id: number): string {
+  return findSite(shared, id)?.name ?? "a removed cluster";
+}
+
+/** The id of the standby that the operator wants writes to wait for; 0 in asynchronous mode. */
+export function wantedStandby(shared: Shared): number {
+  return findSite(shared, shared.mode?.standby ?? "")?.id ?? 0;
+}
+
+/**
+ * Starts `epoch`. After a fail-over, the new primary waits for no standby until the synchronous one
+ * has caught up with it.
+ */
+export function beginEpoch(shared: Shared, epoch: Epoch): void {
+  const { mode } = shared;
+  assert(epoch.number > epochOf(shared).number, "federation: the epoch does not increase");
+  if (mode !== undefined && findSite(shared, mode.standby)?.id === epoch.primary) {
+    mode.standby = findSite(shared, epoch.previousPrimary)?.name ?? "";
+  }
+  shared.epochs = [...shared.epochs, epoch].slice(-EPOCHS_MAX);
+  shared.sourceIndex = epoch.start!.index;
+  shared.ended = false;
+  shared.successor = 0;
+  shared.state = SynchronousState.OFF;
+  // Clusters that continue with this epoch may have seen different steps of the last one.
+  shared.waitsFor = 0;
+  shared.waitsSince = 0;
+  shared.generation = 1;
+  beginHistory(shared);
+  if (epoch.isSynchronous) beginWaiting(shared);
+  if (epoch.removesWitness) removeWitness(shared);
+}
+
+/** Makes writes wait for the wanted standby from now on, unless they wait already. */
+function beginWaiting(shared: Shared): void {
+  if (shared.state !== SynchronousState.OFF || wantedStandby(shared) === 0) return;
+  shared.state = SynchronousState.JOINING;
+  shared.waitsFor = wantedStandby(shared);
+  shared.waitsSince = shared.sequence;
+}
+
+/** Adds or updates a site. It replaces an earlier standby of its name. */
+export function join(shared: Shared, site: Site): void {
+  const { primary } = epochOf(shared);
+  if (site.id !== primary && findSite(shared, site.name)?.id === primary) return;
+  const others = shared.sites.filter(({ id, name }) => id !== site.id && name !== site.name);
+  shared.sites = [...others, site].sort((a, b) => (a.name < b.name ? -1 : 1));
+  shared.removed = shared.removed.filter((id) => id !== site.id);
+}
+
+/** Removes the site of this name. `removalProblem` must be null. */
+export function remove(shared: Shared, name: string): void {
+  shared.removed = [...shared.removed, findSite(shared, name)!.id].slice(-REMOVED_MAX);
+  shared.sites = shared.sites.filter((site) => site.name !== name);
+}
+
+/** Why the site cannot be removed, or null. */
+export function removalProblem(shared: Shared, name: string): string | null {
+  const site = findSite(shared, name);
+  if (site === undefined) return unknownSite(shared, name);
+  if (site.id === epochOf(shared).primary) return `${name} is the primary; switch over first`;
+  if (shared.mode?.standby !== name && shared.waitsFor !== site.id) return null;
+  return `${name} is the synchronous standby; change the mode first`;
+}
+
+/** The message for a name that no cluster has. */
+export function unknownSite({ sites }: Shared, name: string): string {
+  return `no cluster is called "${name}"; there are ${sites.map((site) => site.name).join(", ")}`;
+}
+
+/** Why the change cannot be made, or null. */
+export function configurationProblem(shared: Shared, { change }: ConfigureRequest): string | null {
+  if (change === undefined) return "the request changes nothing";
+  if (change.case === "witness") {
+    const isReplaced = change.value.endpoints.length > 0 && shared.witness !== undefined;
+    return isReplaced ? "there is a witness already; remove it first" : null;
+  }
+  const { standby } = change.value;
+  if (standby === "") return null;
+  const site = findSite(shared, standby);
+  if (site === undefined) return unknownSite(shared, standby);
+  return site.id === epochOf(shared).primary ? `${standby} is the primary, not a standby` : null;
+}
+
+/** Records what the operator wants. `takeStep` then gets there safely. */
+export function configure(shared: Shared, request: ConfigureRequest): void {
+  const { change, force } = request;
+  if (change === undefined || configurationProblem(shared, request) !== null) return;
+  shared.generation += 1;
+  if (change.case === "mode") {
+    shared.mode = change.value;
+    beginWaiting(shared);
+  } else if (change.value.endpoints.length > 0) shared.witness = change.value;
+  else if (force) removeWitness(shared);
+  else shared.witnessRetiring = shared.witness !== undefined;
+}
+
+/** Takes a step, if nothing has changed since it was planned. */
+export function takeStep(shared: Shared, step: Step): void {
+  if (step.generation !== shared.generation) return;
+  shared.generation += 1;
+  if (step.removesWitness) {
+    // It outlasts the epoch, so it counts like a change of the configuration.
+    shared.sequence += 1;
+    return removeWitness(shared);
+  }
+  shared.state = step.state;
+  shared.waitsFor = step.waitsFor;
+  if (step.state === SynchronousState.JOINING) shared.waitsSince = shared.sequence;
+  if (step.state === SynchronousState.OFF) shared.released = shared.sequence;
+}
+
+/** Releases the requests that the synchronous standby has. */
+export function acknowledge(shared: Shared, { site, sequence }: Progress): void {
+  if (site !== shared.waitsFor || sequence > shared.sequence) return;
+  shared.released = Math.max(shared.released, sequence);
+  if (shared.state !== SynchronousState.JOINING || sequence < shared.waitsSince) return;
+  shared.state = SynchronousState.ACTIVE;
+  shared.generation += 1;
+}
+
+function removeWitness(shared: Shared): void {
+  shared.witness = undefined;
+  shared.witnessRetiring = false;
+}

@@ -1,0 +1,165 @@
+/** What operators see: Federation.Status and the metrics. */
+import type { MetricsRegistry } from "../base/metrics/registry.ts";
+import type { Site } from "../proto/gen/federationpb.ts";
+import * as pb from "../proto/gen/skeinpb.ts";
+import type { Context } from "./context.ts";
+import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import type { Links } from "./links.ts";
+import type { Refusals } from "./refusals.ts";
+import { wantedStandby } from "./shared.ts";
+import { REVISION_BUMP } from "./state.ts";
+import type { WitnessLease } from "./witness/witness-lease.ts";
+
+const { FederationRole: Role, SynchronousState } = pb;
+
+/** The parts that know something about the status. */
+export interface StatusSources {
+  readonly links: Links;
+  readonly duties: PrimaryDuties;
+  readonly lease: WitnessLease;
+  readonly refusals: Refusals;
+  readonly problem: () => string;
+  /** When this replica began to run. */
+  readonly startedMs: number;
+}
+
+/** The status without its header and its reports. It reads only memory. */
+export function statusOf(context: Context, sources: StatusSources): pb.FederationStatus {
+  const { state, replica, mayServe, ownSite } = context;
+  const { stored, shared, epoch, isPrimary } = state;
+  if (!isPrimary && !context.isStandby()) return pb.createFederationStatus();
+  const isReachable = isPrimary ? mayServe() : sources.links.current !== undefined;
+  const refusal = sources.refusals.reported;
+  const problem = sources.problem();
+  // The message of an unseeded standby only refers to this status.
+  const reason = refusal === null || refusal.name === "UNSEEDED" ? "" : refusal.message;
+  const isConfirmed = isReachable && replica.group.leader !== 0n;
+  return {
+    ...pb.createFederationStatus(),
+    role: isPrimary ? Role.PRIMARY : Role.STANDBY,
+    name: ownSite().name,
+    lineage: shared?.lineage ?? 0,
+    epoch: epoch?.number ?? 0,
+    serving: isConfirmed && refusal === null,
+    fenced: refusal?.name === "FENCED",
+    seeding: !isPrimary && (refusal?.name === "UNSEEDED" || stored?.seed !== undefined),
+    problem: reason.includes(problem) ? reason : [reason, problem].filter(Boolean).join("; "),
+    clusters:
+      shared?.sites.map((site) => clusterOf(context, sources, site)) ?? foundPrimary(sources),
+    synchronous: shared?.mode?.standby ?? "",
+    synchronousState: synchronousStateOf(context, sources, isConfirmed),
+    dropAfterMs: shared?.mode?.dropAfterMs ?? 0,
+    witness: shared?.witness,
+  };
+}
+
+/** ACTIVE promises that a fail-over loses nothing, so it needs more than this cluster's record. */
+function synchronousStateOf(
+  { state }: Context,
+  { links, lease }: StatusSources,
+  isConfirmed: boolean,
+): pb.FederationStatus["synchronousState"] {
+  const { shared, isPrimary } = state;
+  if (shared?.state !== SynchronousState.ACTIVE) return shared?.state ?? SynchronousState.OFF;
+  if (!isConfirmed) return SynchronousState.UNCONFIRMED;
+  const { waitsFor } = shared;
+  const isReplaced =
+    waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;
+  // The primary needs the witness's word. A standby's copy of the record may be out of date.
+  const isCurrent = isPrimary
+    ? lease.isRecorded
+    : links.primary!.view!.generation <= shared.generation;
+  return isCurrent && !isReplaced ? SynchronousState.ACTIVE : SynchronousState.JOINING;
+}
+
+/** An unseeded standby knows only the cluster that it is about to copy. */
+function foundPrimary({ links }: StatusSources): pb.FederationCluster[] {
+  const { claim, primaryUrls: clientUrls = [] } = links.primary?.view ?? {};
+  if (claim === undefined) return [];
+  return [
+    {
+      ...pb.createFederationCluster(),
+      name: claim.name,
+      role: Role.PRIMARY,
+      clientUrls,
+      connected: true,
+    },
+  ];
+}
+
+function clusterOf(
+  { state, replica, now }: Context,
+  { links, duties, startedMs }: StatusSources,
+  { id, name, urls: clientUrls }: Site,
+): pb.FederationCluster {
+  const isOwn = id === state.stored!.id;
+  const known = { ...pb.createFederationCluster(), name, clientUrls };
+  // This cluster may not have followed a promotion yet.
+  const found = links.primary?.view!.site;
+  if (id === (found ?? (state.shared!.ended ? 0 : state.epoch!.primary))) {
+    return { ...known, role: Role.PRIMARY, connected: isOwn || found !== undefined };
+  }
+  const standby = { ...known, role: Role.STANDBY };
+  if (isOwn)
+    return { ...standby, connected: true, lagMs: links.lag.ms, lagRevisions: links.lag.revisions };
+  const report = duties.reports.get(id);
+  const silentMs = Math.round(now() - (report?.atMs ?? startedMs));
+  if (report === undefined) {
+    const lagRevisions = replica.store.currentRevision - state.epoch!.revision;
+    // For all that this member knows, the standby has nothing of this epoch.
+    return { ...standby, lagMs: silentMs, lagRevisions: lagRevisions % REVISION_BUMP };
+  }
+  const connected = silentMs <= SILENT_MS;
+  const lagRevisions = connected
+    ? report.lagRevisions
+    : replica.store.currentRevision - report.revision;
+  return { ...standby, connected, lagRevisions, lagMs: report.lagMs + (connected ? 0 : silentMs) };
+}
+
+/** Registers the metrics, which only a member of a federation has. */
+export function registerMetrics(
+  metrics: MetricsRegistry,
+  { state }: Context,
+  status: () => pb.FederationStatus,
+  reports: () => number,
+): void {
+  const gauge = (name: string, help: string, read: () => number | boolean): void =>
+    metrics.sampled({ name: `skein_federation_${name}`, help, type: "gauge" }, () =>
+      Number(read()),
+    );
+  gauge("is_primary", "1 if this cluster is the primary.", () => state.isPrimary);
+  gauge("epoch", "Rises with each promotion; 0 before the first seed.", () => status().epoch);
+  gauge(
+    "serving",
+    "1 if this member can serve writes and linearizable reads.",
+    () => status().serving,
+  );
+  gauge("seeding", "1 while this standby copies the primary's database.", () => status().seeding);
+  gauge("has_problem", "1 while the status names a problem.", () => status().problem !== "");
+  gauge("synchronous_wanted", "1 in synchronous mode.", () => status().synchronous !== "");
+  gauge(
+    "synchronous_active",
+    "1 while a fail-over to the synchronous standby would lose nothing.",
+    () => status().synchronousState === SynchronousState.ACTIVE,
+  );
+  gauge(
+    "waiting_requests",
+    "Requests that wait for the synchronous standby.",
+    () => state.queue.size,
+  );
+  gauge("divergence_reports", "Reports of lost changes on this member's disk.", reports);
+  const lag = (name: string, help: string, read: (of: pb.FederationCluster) => number): void => {
+    const options = { name: `skein_federation_${name}`, help, labels: ["standby"] };
+    metrics.collected({ ...options, type: "gauge" }, (emit) => {
+      for (const each of status().clusters) {
+        if (each.role === Role.STANDBY) emit(read(each), [each.name]);
+      }
+    });
+  };
+  lag(
+    "lag_seconds",
+    "How far a standby is behind; it grows while it is silent.",
+    (of) => of.lagMs / 1000,
+  );
+  lag("lag_revisions", "The revisions that a standby lacks.", (of) => of.lagRevisions);
+}

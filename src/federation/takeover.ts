@@ -1,0 +1,256 @@
+/** Makes a standby the primary: after a switch-over, by itself, or at an operator's command. */
+import { createEpoch, type Shared } from "../proto/gen/federationpb.ts";
+import { ttlMinSeconds } from "../state/lease/limits.ts";
+import { SynchronousState } from "../proto/gen/skeinpb.ts";
+import { type Context, newId, Problem } from "./context.ts";
+import type { Fencing } from "./fencing.ts";
+import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
+import type { Links } from "./links.ts";
+import { CallError } from "./remote.ts";
+import { nameOf, wantedStandby } from "./shared.ts";
+import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness/witness.ts";
+
+/** How often a standby's leader reads the witness. */
+const POLL_MS = 500;
+const RETRY_MS = 100;
+/** How long the lease must be gone. A primary that is alive then gets it back first. */
+const GRACE_MS = 1500;
+/** An asynchronous standby that was this far behind when the lease ended waits for an operator. */
+export const AUTOMATIC_LAG_MAX_MS = 60_000;
+
+/** A promotion that is about to happen. */
+export interface Plan {
+  /** The epoch of this cluster's data. */
+  readonly from: number;
+  readonly epoch: number;
+  readonly lossless: boolean;
+  readonly removesWitness: boolean;
+  /**
+   * The record to replace. Null if there is no witness, or its record already names this cluster.
+   */
+  readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
+}
+
+/**
+ * Invariant: with a witness, a cluster begins an epoch only after the record names it.
+ * Invariant: a promotion counts as lossless only if the old primary has stepped down in this
+ * cluster's view, or the record names this cluster as the synchronous standby of its own epoch.
+ */
+export class Takeover {
+  readonly problem: Problem;
+  readonly #context: Context;
+  readonly #witness: CurrentWitness;
+  readonly #links: Links;
+  readonly #fencing: Fencing;
+  /** Until then a round is in flight, or the next is not due. */
+  #dueMs = 0;
+  #isHandedOver = false;
+  /** Since when the witness has had this record and no lease. */
+  #vacant: { readonly modRevision: number; readonly sinceMs: number } | null = null;
+
+  constructor(context: Context, witness: CurrentWitness, links: Links, fencing: Fencing) {
+    this.#fencing = fencing;
+    this.#context = context;
+    this.#witness = witness;
+    this.#links = links;
+    this.problem = new Problem(context, "this standby cannot take over by itself");
+  }
+
+  update(): void {
+    const { state, replica, now, timeoutMs, afterLocalRead } = this.#context;
+    const { shared, stored } = state;
+    const isHandedOver = shared?.ended === true && shared.successor === stored!.id;
+    if (isHandedOver && !this.#isHandedOver) this.#dueMs = 0;
+    this.#isHandedOver = isHandedOver;
+    const isWatching = shared?.witness !== undefined || isHandedOver;
+    if (!isWatching || state.isPrimary || state.isBlocked || !replica.group.isLeader) {
+      this.#vacant = null;
+      return this.problem.set("");
+    }
+    if (now() < this.#dueMs) return;
+    this.#dueMs = now() + 2 * timeoutMs;
+    const end = (failure: string): void => {
+      this.#dueMs = now() + (this.#isHandedOver ? RETRY_MS : POLL_MS);
+      this.problem.set(failure);
+    };
+    afterLocalRead((isCurrent) => {
+      if (!isCurrent) return end("");
+      this.plan({ isForced: false, isAutomatic: true }, (plan) => {
+        if (typeof plan === "string") end(plan);
+        else this.carryOut(plan, (failure) => end(failure ?? ""));
+      });
+    });
+  }
+
+  /** `done` gets the plan or why there is none. That is empty if nothing is wrong. */
+  plan(
+    { isForced, isAutomatic }: { readonly isForced: boolean; readonly isAutomatic: boolean },
+    done: (plan: Plan | string) => void,
+  ): void {
+    const { state } = this.#context;
+    const witness = this.#witness.get();
+    if (state.shared === undefined) return done("this standby has no data yet");
+    const { fence } = this.#fencing;
+    if (fence !== undefined && !isForced) return done(isAutomatic ? "" : fence.reason);
+    if (state.isPrimary && !isForced) return done(isAutomatic ? "" : "this cluster is the primary");
+    if (isAutomatic && this.#awaitsSynchronousStandby(state.shared)) {
+      const name = nameOf(state.shared, state.shared.waitsFor);
+      const remedy = "to go on without it, run skeinctl federation promote here";
+      return done(`the switch-over waits for the synchronous standby ${name}; ${remedy}`);
+    }
+    if (witness === null || isForced) {
+      const plan = this.#planAlone(state.shared, isForced);
+      return done(isAutomatic && !plan.lossless ? "" : plan);
+    }
+    witness.read((seen) => {
+      if (seen instanceof CallError) this.#vacant = null;
+      if (seen instanceof CallError) done(seen.message);
+      else if (state.isPrimary) done(isAutomatic ? "" : "this cluster is the primary");
+      else done(this.#planWith(witness, seen, isAutomatic));
+    });
+  }
+
+  /** `done` gets null once this cluster is in the new epoch, or else why it is not. */
+  carryOut(plan: Plan, done: (failure: string | null) => void): void {
+    const { platform, state, config, propose } = this.#context;
+    const { epoch: number, lossless, removesWitness, swap } = plan;
+    const shared = state.shared!;
+    const primary = state.stored!.id;
+    const begin = (): void => {
+      const ttl = ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs);
+      // Only a fail-over suspends synchronous mode. A third cluster that was dropped stays dropped.
+      const waits = shared.state !== SynchronousState.OFF || wantedStandby(shared) === primary;
+      const isSynchronous = waits && lossless && shared.successor === primary;
+      const id = newId(platform);
+      const own = {
+        id,
+        number,
+        primary,
+        lossless,
+        removesWitness,
+        isSynchronous,
+        ttlMinSeconds: ttl,
+      };
+      const check = (): void =>
+        done(state.epoch?.number === number && state.isPrimary ? null : "the promotion timed out");
+      if (state.epoch?.number !== plan.from) return check();
+      propose({ case: "begin", value: { ...createEpoch(), ...own } }, check);
+    };
+    if (swap === null) return begin();
+    const point = pointOf(shared);
+    const record = {
+      epoch: number,
+      primary,
+      generation: 0,
+      takeover: "none",
+      lossless,
+      point,
+    } as const;
+    const lease = swap.seen.lease === 0n ? "free" : "end";
+    swap.witness.swap({ seen: swap.seen, record, lease }, (result) => {
+      if (result === true) begin();
+      else done(result === false ? "the witness's record has just changed" : result.message);
+    });
+  }
+
+  /**
+   * A new epoch acknowledges the queued writes, so the synchronous standby must have them first.
+   */
+  #awaitsSynchronousStandby(shared: Shared): boolean {
+    const { stored, queue } = this.#context.state;
+    const { successor, waitsFor } = shared;
+    if (successor !== stored!.id || waitsFor === successor || queue.size === 0) return false;
+    const point = this.#links.viewOf(waitsFor)?.claim?.point;
+    return point === undefined || !contains(shared, point) || point.sequence < shared.sequence;
+  }
+
+  #planAlone(shared: Shared, isForced: boolean): Plan {
+    const from = epochOf(shared).number;
+    const { highestEpoch, fence } = this.#fencing;
+    const isSuccessor = shared.successor === this.#context.state.stored!.id;
+    const lossless = isSuccessor && highestEpoch <= from && !isForced;
+    // A successor that was thought dead may yet take the next number. The higher one fences it.
+    const mayBeTaken = shared.successor !== 0 && !lossless;
+    // A rival of this epoch may have bumped the revision. Each skipped number adds one bump.
+    const mayBeBumped = fence !== undefined && epochOf(shared).lossless;
+    const taken = from + (mayBeTaken || mayBeBumped ? 1 : 0);
+    const epoch = Math.max(taken, highestEpoch) + 1;
+    return { from, epoch, lossless, removesWitness: isForced, swap: null };
+  }
+
+  #planWith(witness: Witness, seen: WitnessState, isAutomatic: boolean): Plan | string {
+    const { state } = this.#context;
+    const shared = state.shared!;
+    const { id } = state.stored!;
+    const { number: from, primary } = epochOf(shared);
+    const { record, lease } = seen;
+    const base = { from, removesWitness: false };
+    const { highestEpoch } = this.#fencing;
+    const swap = record === null ? null : { witness, seen };
+    // The old primary's own log has fenced it.
+    if (shared.successor === id && Math.max(record?.epoch ?? 0, highestEpoch) <= from) {
+      return { ...base, epoch: from + 1, lossless: true, swap };
+    }
+    if (record === null || record.takeover === "retired") {
+      return (
+        "the witness does not know the primary, so it cannot fence it; if the primary is " +
+        "stopped, skeinctl federation promote --force goes on without the witness"
+      );
+    }
+    const isWon = record.primary === id && record.generation === 0;
+    const hasWinningData = record.point === undefined || contains(shared, record.point);
+    if (isWon && record.epoch > from && record.epoch >= highestEpoch && hasWinningData) {
+      // This cluster has won the record before, and was interrupted.
+      return { ...base, epoch: record.epoch, lossless: record.lossless, swap: null };
+    }
+    const isSameEpoch = record.epoch === from && record.primary === primary && highestEpoch <= from;
+    const lossless = isSameEpoch && this.#hasEveryWrite(record);
+    const epoch = Math.max(record.epoch, from, highestEpoch) + 1;
+    const plan = { ...base, epoch, lossless, swap };
+    if (lease !== 0n) {
+      this.#vacant = null;
+      const name = nameOf(shared, record.primary);
+      return isAutomatic ? "" : `${name} is the primary and has its lease; switch over instead`;
+    }
+    return isAutomatic ? (this.#objection(seen, isSameEpoch, lossless) ?? plan) : plan;
+  }
+
+  /** The record's word counts only if nothing shows that it or this cluster was rolled back. */
+  #hasEveryWrite({ takeover, generation, point }: WitnessRecord): boolean {
+    const { stored } = this.#context.state;
+    const shared = stored!.shared!;
+    if (this.#fencing.ahead !== undefined) return false;
+    if (point !== undefined && generation > 0 && !contains(shared, point)) {
+      const isLater = isInEpoch(shared, point) && point.index > shared.sourceIndex;
+      if (!isLater || point.released > shared.sequence) return false;
+    }
+    const isAwaited = shared.waitsFor === stored!.id && shared.state !== SynchronousState.JOINING;
+    const isNamed = takeover === stored!.id && (isAwaited || generation >= shared.generation);
+    return isNamed || shared.successor !== 0;
+  }
+
+  /** Why this cluster does not take a vacant record by itself now, or null. */
+  #objection(
+    { record, modRevision }: WitnessState,
+    isSame: boolean,
+    lossless: boolean,
+  ): string | null {
+    const nowMs = this.#context.now();
+    if (this.#vacant?.modRevision !== modRevision) this.#vacant = { modRevision, sinceMs: nowMs };
+    const { sinceMs } = this.#vacant;
+    if (nowMs - sinceMs < GRACE_MS) return "";
+    if (lossless) return null;
+    const remedy = "; if the primary stays down, run skeinctl federation promote";
+    const { id, shared } = this.#context.state.stored!;
+    const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);
+    if (latest > epochOf(shared!).number) return `it lacks epoch ${latest}${remedy}`;
+    if (!isSame) return `the witness does not know its epoch${remedy}`;
+    if (record!.takeover === id) return `it may lack writes that it has acknowledged${remedy}`;
+    if (record!.takeover !== "any") return `it is not the synchronous standby${remedy}`;
+    const isOutdated = record!.generation < shared!.generation && wantedStandby(shared!) !== 0;
+    if (isOutdated) return `the witness does not know of synchronous mode${remedy}`;
+    const ttlMs = 1000 * (this.#context.state.shared!.witness?.ttlSeconds ?? 0);
+    const isRecent = sinceMs - this.#links.completeMs <= AUTOMATIC_LAG_MAX_MS + ttlMs;
+    return isRecent ? null : `it may be far behind${remedy}`;
+  }
+}

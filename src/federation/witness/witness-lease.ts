@@ -1,0 +1,192 @@
+import { assert } from "../../base/assert.ts";
+import type { Shared } from "../../proto/gen/federationpb.ts";
+import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
+import { type Context, Problem } from "../context.ts";
+import type { Fencing } from "../fencing.ts";
+import { CallError } from "../remote.ts";
+import { epochOf } from "../history.ts";
+import {
+  claimOfWitness,
+  type CurrentWitness,
+  recordOf,
+  type Witness,
+  type WitnessState,
+} from "./witness.ts";
+
+/** The part of a TTL on which a member relies. Its clock may be 20 % slower than the witness's. */
+const TRUSTED_FRACTION = 0.8;
+/** Renewals per TTL. Several may fail before the primary stops. */
+const RENEWALS_PER_TTL = 8;
+const RETRY_MS = 100;
+
+/** One round of calls, for one epoch and one witness. */
+interface Round {
+  readonly witness: Witness;
+  readonly settings: WitnessSettings;
+  readonly epoch: number;
+  /** Before the first request was sent. */
+  readonly beganMs: number;
+}
+
+/**
+ * Each member of the primary renews the primary's lease by itself, while its cluster has a quorum.
+ * It also brings the witness's record up to date.
+ *
+ * Invariant: while `isHeld`, the lease key exists, so no standby can take the record. The exception
+ * is a switch-over, which the primary's own log has fenced before.
+ * Invariant: the pair of epoch and generation in the record never decreases.
+ */
+export class WitnessLease {
+  readonly problem: Problem;
+  readonly #context: Context;
+  readonly #witness: CurrentWitness;
+  readonly #fencing: Fencing;
+  #round: Round | null = null;
+  #dueMs = 0;
+  /** What the last rounds have found, and for which epoch and witness. */
+  #known: Pick<Round, "settings" | "epoch"> | null = null;
+  #lease = 0n;
+  #validMs = Number.NEGATIVE_INFINITY;
+  #generation = 0;
+
+  constructor(context: Context, witness: CurrentWitness, fencing: Fencing) {
+    this.#context = context;
+    this.#witness = witness;
+    this.#fencing = fencing;
+    this.problem = new Problem(context, "cannot renew the primary's lease at the witness");
+  }
+
+  /** True if the primary has its lease now, or needs none. */
+  get isHeld(): boolean {
+    const { state, now } = this.#context;
+    if (state.shared?.witness === undefined) return true;
+    return this.#isCurrent(this.#known) && now() < this.#validMs;
+  }
+
+  /** True if the witness has recorded the present state, or there is none. */
+  get isRecorded(): boolean {
+    const { shared } = this.#context.state;
+    if (shared?.witness === undefined) return true;
+    return this.#isCurrent(this.#known) && this.#generation >= shared.generation;
+  }
+
+  update(): void {
+    const { state, now, afterLocalRead } = this.#context;
+    const witness = this.#witness.get();
+    if (!this.#isCurrent(this.#round)) this.#round = null;
+    // A fenced primary lets its lease expire, so that a standby can take over.
+    if (witness === null || !state.isPrimary || this.#fencing.fence) return this.problem.set("");
+    if (!this.#isCurrent(this.#known)) {
+      this.#known = { settings: state.shared!.witness!, epoch: state.epoch!.number };
+      [this.#lease, this.#validMs, this.#generation, this.#dueMs] = [0n, -Infinity, 0, 0];
+    }
+    const isUrgent = !this.isRecorded && this.problem.text === "";
+    if (this.#round !== null || (now() < this.#dueMs && !isUrgent)) return;
+    const round = { ...this.#known!, witness, beganMs: now() };
+    this.#round = round;
+    // A member without a quorum must let the lease expire, or no standby could take over.
+    afterLocalRead((isCurrent) => {
+      if (!isCurrent) this.#end(round, "this cluster has no quorum");
+      else if (this.#lease === 0n) this.#read(round, 0);
+      else this.#renew(round);
+    });
+  }
+
+  #isCurrent(of: Pick<Round, "settings" | "epoch"> | null): boolean {
+    const { isPrimary, shared, epoch } = this.#context.state;
+    return (
+      of !== null && isPrimary && of.settings === shared!.witness && of.epoch === epoch!.number
+    );
+  }
+
+  /** Returns a callback that ends the round after an error, and else calls `next`. */
+  #then<T>(round: Round, next: (result: T, shared: Shared) => void) {
+    return (result: T | CallError): void => {
+      if (round !== this.#round || !this.#isCurrent(round)) return;
+      if (result instanceof CallError) this.#end(round, result.message);
+      else next(result, this.#context.state.shared!);
+    };
+  }
+
+  #renew(round: Round): void {
+    round.witness.renew(
+      this.#lease,
+      this.#then(round, ({ ttl }) => this.#read(round, ttl)),
+    );
+  }
+
+  /** The read comes after the renewal, and shows that the renewed lease was still the primary's. */
+  #read(round: Round, renewedTtl: number): void {
+    const judge = (seen: WitnessState, shared: Shared): void => {
+      const { record, lease } = seen;
+      const { number, primary } = epochOf(shared);
+      if (lease === 0n || record === null) this.#validMs = Number.NEGATIVE_INFINITY;
+      // The lost record may have named another primary.
+      if (record === null) return this.#end(round, "the witness has lost this federation's record");
+      const isOwn = record.epoch === number && record.primary === primary;
+      if (!isOwn && record.epoch >= number) {
+        this.#fencing.heard(record.epoch);
+        return this.#end(round, `another cluster is the primary of epoch ${record.epoch}`);
+      }
+      if (lease === 0n) return this.#acquire(round, seen, isOwn);
+      if (!isOwn) return this.#end(round, "an earlier primary still has the lease");
+      const isRenewed = lease === this.#lease && renewedTtl > 0;
+      if (isRenewed) this.#hold(round, renewedTtl);
+      this.#lease = lease;
+      this.#generation = record.generation;
+      if (record.generation >= shared.generation) return this.#end(round, "", isRenewed);
+      const change = { seen, record: recordOf(shared), lease: "keep" } as const;
+      round.witness.swap(
+        change,
+        this.#then(round, (isSwapped) => {
+          if (isSwapped) this.#generation = change.record.generation;
+          this.#end(round, "", isSwapped && isRenewed);
+        }),
+      );
+    };
+    const check = (seen: WitnessState, shared: Shared): void => {
+      const checked = (isChecked: boolean, current: Shared): void => {
+        if (isChecked && this.#fencing.fence === undefined) judge(seen, current);
+        else this.#end(round, "this member is behind the witness's record");
+      };
+      this.#fencing.check(claimOfWitness(shared, seen), this.#then(round, checked));
+    };
+    round.witness.read(this.#then(round, check));
+  }
+
+  #acquire(round: Round, seen: WitnessState, isOwn: boolean): void {
+    const { witness, settings } = round;
+    const swap = ({ id: lease, ttl }: { id: bigint; ttl: number }, shared: Shared): void => {
+      // This member may be behind the one that wrote the record.
+      const isNewer = isOwn && seen.record!.generation > shared.generation;
+      const record = isNewer ? seen.record! : recordOf(shared);
+      assert(record.epoch >= seen.record!.epoch, "federation: the witness's epoch would decrease");
+      const swapped = (isSwapped: boolean): void => {
+        if (isSwapped) {
+          [this.#lease, this.#generation] = [lease, record.generation];
+          this.#hold(round, ttl);
+        }
+        this.#end(round, "", isSwapped);
+      };
+      witness.swap({ seen, record, lease }, this.#then(round, swapped));
+    };
+    witness.grant({ id: 0n, ttl: settings.ttlSeconds }, this.#then(round, swap));
+  }
+
+  #hold({ beganMs, settings }: Round, ttlSeconds: number): void {
+    const ttlMs = 1000 * Math.min(ttlSeconds, settings.ttlSeconds);
+    this.#validMs = beganMs + TRUSTED_FRACTION * ttlMs;
+  }
+
+  /** Without a failure and without `isDone`, the next round begins at once. */
+  #end(round: Round, failure: string, isDone = false): void {
+    if (round !== this.#round) return;
+    const { now, wake } = this.#context;
+    const intervalMs = (1000 * round.settings.ttlSeconds) / RENEWALS_PER_TTL;
+    this.#round = null;
+    if (failure !== "") this.#dueMs = now() + RETRY_MS;
+    else this.#dueMs = isDone ? round.beganMs + intervalMs : 0;
+    this.problem.set(failure);
+    wake();
+  }
+}

@@ -1,0 +1,67 @@
+// The backend `etcdv3`: the keys of a Skein or etcd cluster.
+
+import { fromByteString } from "../../base/go/go-text.ts";
+import { type ClientView, EtcdError } from "../../client/index.ts";
+import { changes } from "../../client/recipes/follow.ts";
+import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
+
+/** A compaction can remove the revision between the reads of two paths. */
+const READ_ATTEMPTS_MAX = 3;
+
+/** Reads with ranges, and waits with watches. It keeps no keys between two reads. */
+export class V3Backend implements Backend {
+  readonly #client: ClientView;
+
+  constructor(client: ClientView) {
+    this.#client = client;
+  }
+
+  async read(paths: readonly string[], signal: AbortSignal): Promise<Reading> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#readOnce(paths, signal);
+      } catch (error) {
+        const isCompacted = error instanceof EtcdError && error.code === "Compacted";
+        if (!isCompacted || attempt === READ_ATTEMPTS_MAX) throw translate(error, paths);
+      }
+    }
+  }
+
+  async #readOnce(paths: readonly string[], signal: AbortSignal): Promise<Reading> {
+    const values = new Map<string, string>();
+    // 0 asks for the newest revision. The other paths are then read at the same one.
+    let revision = 0;
+    for (const path of paths) {
+      const options = { prefix: true, revision, signal };
+      const { header, kvs } = await this.#client.kv.range(fromByteString(path), options);
+      revision ||= header.revision;
+      for (const kv of kvs) {
+        const key = byteString(kv.key);
+        if (isWithin(key, path)) values.set(key, byteString(kv.value));
+      }
+    }
+    const waits = paths.map((path) => (own: AbortSignal) => this.#watch(path, revision, own));
+    const changed = (stop: AbortSignal): Promise<void> =>
+      firstOf(stop, waits).catch((error: unknown) => Promise.reject(translate(error, paths)));
+    return { values, changed };
+  }
+
+  /** Also ends if a compaction has removed the history after `revision`. */
+  async #watch(path: string, revision: number, signal: AbortSignal): Promise<void> {
+    for await (const events of changes(this.#client, fromByteString(path), revision, signal)) {
+      if (events.some(({ kv }) => isWithin(byteString(kv.key), path))) return;
+    }
+  }
+}
+
+function byteString(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+}
+
+function translate(error: unknown, paths: readonly string[]): unknown {
+  if (!(error instanceof EtcdError)) return error;
+  if (error.code !== "PermissionDenied") return new BackendError(error.message);
+  const prefixes = fromByteString(paths.join(", "));
+  const remedy = `grant the user read with --prefix, and no slash at the end, on ${prefixes}`;
+  return new BackendError(`${error.message}; ${remedy}`, true);
+}

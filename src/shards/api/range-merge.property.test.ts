@@ -1,0 +1,56 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteWriter } from "../../base/byte-writer.ts";
+import { Prng } from "../../base/prng.ts";
+import { inOneGo } from "../../base/sliced.ts";
+import { newSpan } from "../../base/span.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { RangeReader } from "../../state/kv/range/range-reader.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
+import { firstShardRange, mergeRanges, shardRange, shortShards } from "./range-merge.ts";
+
+const SEED = Number(process.env["SEED"] ?? 1);
+
+function read(store: KvStore, request: pb.RangeRequest): pb.RangeResponse {
+  const out = new ByteWriter();
+  new RangeReader(store).write(request, store.currentRevision, out);
+  return pb.decodeRangeResponse(out.bytes, 0, out.length);
+}
+
+test(`merged ranges of three shards equal those of one store (SEED=${SEED})`, () => {
+  const prng = new Prng(SEED);
+  const [whole, ...shards] = [0, 1, 2, 3].map((hashSeed) =>
+    openStore({ backend: openMemoryBackend(), hashSeed }),
+  );
+  for (let revision = 2; revision < 200; revision += 1) {
+    const [key, value, lease] = [1 + prng.below(100), prng.below(4), BigInt(prng.below(2))];
+    for (const store of [whole!, shards[key < 50 ? 0 : key % 3]!]) {
+      store.advanceTo(revision - 1);
+      store.begin();
+      store.put(newSpan(Uint8Array.of(key)), newSpan(Uint8Array.of(value)), lease);
+      store.end();
+    }
+  }
+  for (let round = 0; round < 300; round += 1) {
+    const request = {
+      ...pb.createRangeRequest(),
+      ...{ key: Uint8Array.of(1 + prng.below(8)), rangeEnd: Uint8Array.of(prng.below(110)) },
+      ...{
+        limit: prng.below(prng.chance(0.5) ? 8 : 80) - 1,
+        sortOrder: prng.below(3),
+        sortTarget: prng.below(5),
+      },
+      ...{ keysOnly: prng.chance(0.3), countOnly: prng.chance(0.1) },
+      minModRevision: prng.chance(0.2) ? prng.below(200) : 0,
+    };
+    const first = firstShardRange(request, shards.length);
+    const parts = new Map(shards.map((store, shard) => [shard, read(store, first)]));
+    for (const shard of inOneGo(shortShards(request, parts))) {
+      parts.set(shard, read(shards[shard]!, shardRange(request)));
+    }
+    const merged = inOneGo(mergeRanges(request, [...parts.values()]));
+    assert.deepEqual(merged, read(whole!, request), JSON.stringify(request));
+  }
+});

@@ -1,0 +1,140 @@
+// Connects the ledger to the member's replica of the control group.
+
+import { inOneGo } from "../../base/sliced.ts";
+import { encodeShardEntryToBytes, type ShardEntry } from "../../proto/gen/etcdserverpb.ts";
+import * as pb from "../../proto/gen/shardpb.ts";
+import type { Entry } from "../../raft/types.ts";
+import { RequestField } from "../../service/propose/proposer.ts";
+import type { ServiceContext } from "../../service/service.ts";
+import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
+import type { Quota } from "../../state/apply/quota.ts";
+import { AlarmType } from "../../state/membership/alarms.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import type { Control } from "../node/control.ts";
+import type { Layout } from "../protocol/layout.ts";
+import { Ledger } from "../protocol/ledger.ts";
+import { Placement } from "../protocol/placement.ts";
+import { Failure, type Flow, type Flows } from "./flows.ts";
+
+export interface SequencerOptions {
+  readonly context: ServiceContext;
+  /** The control group's database. */
+  readonly backend: Backend;
+  readonly layout: Layout;
+  /** The quota of this member's shards. */
+  readonly quota: Quota;
+  readonly flows: Flows;
+}
+
+/** The stores of the control group that its records read and change. */
+type Stores = Pick<ServiceContext, "store" | "lessor" | "membership" | "authStore" | "alarms">;
+
+/**
+ * Applies the control group's records. Its store holds no keys, but has the revision and the
+ * compaction point of the whole key space. So headers, Compact and auto-compaction work as in an
+ * unsharded cluster.
+ */
+export class RecordApplier {
+  readonly ledger: Ledger;
+  readonly placement: Placement;
+  readonly #stores: Stores;
+
+  constructor(stores: Stores, backend: Backend, layout: Layout) {
+    this.#stores = stores;
+    this.ledger = new Ledger(backend, layout.all.length);
+    this.placement = new Placement(backend, layout);
+    stores.store.advanceTo(this.ledger.revision);
+  }
+
+  get compactRevision(): number {
+    return this.#stores.store.compactRevision;
+  }
+
+  /**
+   * Stands for everything that a coordinator checks before a write: users, roles, whether they
+   * apply, the alarms and the routing. Two states with the same number give the same verdicts.
+   */
+  get policy(): number {
+    const { authStore, alarms } = this.#stores;
+    const flags = [
+      authStore.isEnabled,
+      alarms.active(AlarmType.noSpace),
+      alarms.active(AlarmType.corrupt),
+    ];
+    const changes = authStore.revision + this.ledger.routing.rules.changes;
+    return flags.reduce((policy, flag) => 2 * policy + Number(flag), changes);
+  }
+
+  applyRecord({ index, term }: Entry, decoded: pb.Record, leases: LeaseEntries): void {
+    const { store, lessor, membership } = this.#stores;
+    if (decoded.record?.case === "placement") {
+      const members = membership.list().map(({ id }) => id);
+      this.placement.apply(decoded.record.value, members);
+    }
+    this.ledger.apply(decoded, {
+      ...{ index, term, compactRevision: store.compactRevision, policy: this.policy },
+      hasLease: (id) => lessor.has(id),
+      revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
+    });
+    store.advanceTo(this.ledger.revision);
+  }
+}
+
+/** The ledger of a running member: it also proposes records, and waits for them. */
+export class Sequencer extends RecordApplier implements Control {
+  readonly #options: SequencerOptions;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(options: SequencerOptions) {
+    super(options.context, options.backend, options.layout);
+    this.#options = options;
+  }
+
+  get isDiskShort(): boolean {
+    return this.#options.quota.disk.isShort;
+  }
+
+  apply(entry: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
+    this.applyRecord(entry, pb.decodeRecord(record, 0, record.length), leases);
+    for (const check of this.#waiting) check();
+  }
+
+  propose(record: pb.RecordRecord, done: () => void = () => {}): void {
+    const revokedLease = (record?.case === "commit" && record.value.revocation?.lease) || 0n;
+    const entry = encodeShardEntryToBytes({
+      record: pb.encodeRecordToBytes({ record }),
+      revokedLease,
+    });
+    const { proposer } = this.#options.context;
+    if (proposer.proposeUrgent(RequestField.shardEntry, entry, done) !== null) done();
+  }
+
+  checkQuota(): void {
+    if (!this.#options.quota.hasCapacity(1)) this.#options.context.noSpace.raise();
+  }
+
+  /** Waits until the ledger has everything that was acknowledged or read before now. */
+  *catchUp(untilMs: number): Flow<void> {
+    const { context, flows } = this.#options;
+    if (context.consensus.readNow()) return;
+    const isCurrent = yield* flows.wait<true>(untilMs, (done) => {
+      context.reads.add(
+        () => done(true),
+        () => done(null),
+      );
+    });
+    if (isCurrent === null) throw new Failure("timeout");
+  }
+
+  /** Waits until the local ledger satisfies `holds`. */
+  *until(untilMs: number, holds: () => boolean): Flow<void> {
+    if (holds()) return;
+    let check = (): void => {};
+    const isReached = yield* this.#options.flows.wait<true>(untilMs, (done) => {
+      check = () => void (holds() && done(true));
+      this.#waiting.add(check);
+    });
+    this.#waiting.delete(check);
+    if (isReached === null) throw new Failure("timeout");
+  }
+}

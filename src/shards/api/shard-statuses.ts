@@ -1,0 +1,142 @@
+// skeinpb.Shards/Status: the placement, compared with what each member says that it holds.
+
+import { createRequest, type HeldReplica, type Inventory } from "../../proto/gen/shardpb.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import type { Handler } from "../../rpc/call.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import type { ServiceContext } from "../../service/service.ts";
+import type { Link } from "../node/link.ts";
+import type { Layout } from "../protocol/layout.ts";
+import type { Placement } from "../protocol/placement.ts";
+import { Failure, type Flow, type Flows } from "./flows.ts";
+
+export interface ShardStatusesOptions {
+  readonly context: ServiceContext;
+  readonly layout: Layout;
+  readonly placement: Placement;
+  readonly flows: Flows;
+  readonly node: () => { readonly link: Link };
+  readonly isReachable: (member: bigint) => boolean;
+}
+
+/** One member's answer; null if it gave none. */
+interface Polled {
+  readonly id: bigint;
+  readonly name: string;
+  readonly inventory: Inventory | null;
+}
+
+/** Invariant: at most one poll is in flight, however many clients call. */
+export class ShardStatuses implements Handler {
+  readonly #options: ShardStatusesOptions;
+  /** The calls that wait, and whether each wants all shards. */
+  readonly #waiting = new Map<CallId, boolean>();
+  #isPolling = false;
+
+  constructor(options: ShardStatusesOptions) {
+    this.#options = options;
+  }
+
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    this.#waiting.set(callId, pb.decodeShardStatusRequest(bytes, start, end).all);
+    if (this.#isPolling) return;
+    this.#isPolling = true;
+    const { context, flows } = this.#options;
+    const polls = context.membership.list().map(({ id, name }) => this.#poll(id, name));
+    flows.run(flows.all(polls), (polled) => {
+      const calls = [...this.#waiting];
+      this.#waiting.clear();
+      this.#isPolling = false;
+      if (!(polled instanceof Failure)) return this.#answer(calls, this.#statusOf(polled));
+      const { code, message } = WIRE_ERRORS[polled.code];
+      for (const [id] of calls) context.sink.finish(id, code, message);
+    });
+  }
+
+  cancel(callId: CallId): void {
+    this.#waiting.delete(callId);
+  }
+
+  *#poll(id: bigint, name: string): Flow<Polled> {
+    const { context, flows, node, isReachable } = this.#options;
+    if (id !== context.memberId && !isReachable(id)) return { id, name, inventory: null };
+    const request = { ...createRequest(), kind: { case: "inventory", value: true } } as const;
+    const untilMs = flows.nowMs + context.electionTimeoutMs;
+    const inventory = yield* flows.wait<Inventory>(untilMs, (done) => {
+      node().link.ask(id, request, (answer) => done(answer.inventory ?? null));
+    });
+    return { id, name, inventory };
+  }
+
+  #answer(calls: readonly (readonly [CallId, boolean])[], status: pb.ShardStatus): void {
+    const notable = status.shards.filter(
+      ({ leader, available, moving }) =>
+        leader === 0n || moving || available.length < status.replicaCount,
+    );
+    const full = pb.encodeShardStatusToBytes(status);
+    const short = pb.encodeShardStatusToBytes({ ...status, shards: notable });
+    for (const [callId, wantsAll] of calls) {
+      const reply = wantsAll ? full : short;
+      this.#options.context.sink.reply(callId, reply, 0, reply.length);
+    }
+  }
+
+  #statusOf(polled: readonly Polled[]): pb.ShardStatus {
+    const { context, layout, placement } = this.#options;
+    const held = layout.all.map(() => new Map<bigint, HeldReplica>());
+    for (const { id, inventory } of polled) {
+      for (const replica of inventory?.replicas ?? []) held[replica.shard]?.set(id, replica);
+    }
+    const shards = held.map((own, shard) => {
+      return shardInfo(shard, placement.moves.get(shard)?.to ?? placement.replicasOf(shard), own);
+    });
+    return {
+      header: context.header.toObject(context.store.currentRevision),
+      shardCount: shards.length,
+      replicaCount: Math.min(layout.replicas, polled.length),
+      members: polled.map((member) => memberInfo(member, shards, placement)),
+      shards,
+    };
+  }
+}
+
+function shardInfo(
+  shard: number,
+  members: readonly bigint[],
+  held: ReadonlyMap<bigint, HeldReplica>,
+): pb.ShardInfo {
+  const replicas = [...held];
+  const term = Math.max(...replicas.map(([, replica]) => replica.term));
+  // A leader of an earlier term has not heard of its successor yet.
+  const leader = replicas.find(([, replica]) => replica.isLeader && replica.term === term);
+  const [, best] = leader ?? replicas[0] ?? [];
+  return {
+    shard,
+    leader: leader?.[0] ?? 0n,
+    members: [...members],
+    available: replicas.filter(([, { isVoter }]) => isVoter).map(([id]) => id),
+    moving: best?.isMoving ?? false,
+    keys: best?.keys ?? 0,
+  };
+}
+
+function memberInfo(
+  { id, name, inventory }: Polled,
+  shards: readonly pb.ShardInfo[],
+  placement: Placement,
+): pb.ShardMember {
+  const replicas = inventory?.replicas ?? shards.filter(({ members }) => members.includes(id));
+  return {
+    id,
+    name,
+    reachable: inventory !== null,
+    replicas: replicas.length,
+    leaders: shards.filter(({ leader }) => leader === id).length,
+    keys: inventory?.replicas.reduce((sum, { keys }) => sum + keys, 0) ?? 0,
+    dbSize: inventory?.dbSize ?? 0,
+    dbSizeInUse: inventory?.dbSizeInUse ?? 0,
+    drained: placement.isDrained(id),
+    zone: placement.zoneOf(id) ?? "",
+  };
+}

@@ -1,0 +1,124 @@
+// The control group's side of placement: its leader plans moves and chooses the voters (ADR 0043).
+
+import type { Clock } from "../../platform/clock.ts";
+import type { Logger } from "../../platform/logger.ts";
+import * as pb from "../../proto/gen/shardpb.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import type { Replica } from "../../replica/replica.ts";
+import type { Control } from "../node/control.ts";
+import type { Layout } from "../protocol/layout.ts";
+import { type Health, planMoves, type PlanMember } from "./planner.ts";
+import { planVoters, type VoterCandidate } from "./voters.ts";
+
+export interface BalancerOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly config: MemberConfig;
+  readonly layout: Layout;
+  /** A Raft snapshot of the control group replaces these two. */
+  readonly replica: () => Replica;
+  readonly control: () => Control;
+  readonly isReachable: (member: bigint) => boolean;
+}
+
+/** Runs on every member. All that it proposes is checked again when it is applied. */
+export class Balancer {
+  readonly #options: BalancerOptions;
+  /** Since when a member is not up. Only a leader counts: another member may be cut off itself. */
+  readonly #awaySinceMs = new Map<bigint, number>();
+  /** The voters, oldest first, so that the member that was just promoted is not demoted. */
+  #voters: readonly bigint[] = [];
+  /** Where a request is in flight. A replica that was replaced may never answer. */
+  #proposingTo: Control | null = null;
+  #changingVotersAt: Control | null = null;
+  #nextCheckMs = 0;
+
+  constructor(options: BalancerOptions) {
+    this.#options = options;
+  }
+
+  /** Call at every heartbeat interval. */
+  tick(): void {
+    const { clock, config, control } = this.#options;
+    const { group, start, membership } = this.#options.replica();
+    const { placement } = control();
+    const [member, zone] = [start.memberId, config.shardZone];
+    if (!group.isLeader) this.#awaySinceMs.clear();
+    if (this.#proposingTo === control()) return;
+    if (group.leader === 0n || membership.get(member) === undefined) return;
+    if (placement.zoneOf(member) !== zone) return this.#propose({ start: { member, zone } });
+    const nowMs = clock.monotonicMs();
+    const isDue = nowMs >= this.#nextCheckMs;
+    if (!group.isLeader || !(isDue || placement.moves.size > 0)) return;
+    const members = this.#members(nowMs);
+    this.#moveReplicas(members);
+    if (!isDue) return;
+    this.#nextCheckMs = nowMs + config.electionTimeoutMs;
+    if (this.#changingVotersAt !== control()) this.#changeVoters(members);
+  }
+
+  #members(nowMs: number): PlanMember[] {
+    const { config, control, isReachable } = this.#options;
+    const { membership, start } = this.#options.replica();
+    const { placement } = control();
+    const healthOf = (id: bigint): Health => {
+      if (placement.zoneOf(id) !== undefined && (id === start.memberId || isReachable(id))) {
+        this.#awaySinceMs.delete(id);
+        return "up";
+      }
+      const sinceMs = this.#awaySinceMs.get(id) ?? nowMs;
+      this.#awaySinceMs.set(id, sinceMs);
+      return nowMs - sinceMs < config.shardReplaceAfterMs ? "away" : "down";
+    };
+    return membership.list().map(({ id }) => {
+      const zone = placement.zoneOf(id) ?? "";
+      return { id, zone, health: healthOf(id), isDrained: placement.isDrained(id) };
+    });
+  }
+
+  #moveReplicas(members: readonly PlanMember[]): void {
+    const { layout, control, logger } = this.#options;
+    const { placement } = control();
+    const shards = layout.all.map((shard) => {
+      return { replicas: placement.replicasOf(shard), target: placement.moves.get(shard)?.to };
+    });
+    const planned = planMoves({ replicasWanted: layout.replicas, members, shards });
+    const moves = Array.from(planned, ([shard, target]) => {
+      return { shard, epoch: placement.epochOf(shard), target: [...target] };
+    });
+    for (const { shard, target } of moves) {
+      const [from, to] = [shards[shard]!.replicas, target].map((ids) => ids.map(hex).sort());
+      if (String(from) !== String(to)) logger.log("info", "moving a shard", { shard, from, to });
+    }
+    if (moves.length > 0) this.#propose({ moves });
+  }
+
+  #changeVoters(members: readonly PlanMember[]): void {
+    const { membership, start, service } = this.#options.replica();
+    const { voters } = membership.confState();
+    this.#voters = [...new Set([...this.#voters.filter((id) => voters.includes(id)), ...voters])];
+    const candidates = members.map((member): VoterCandidate => {
+      const { isLearner, isDemoted = false } = membership.get(member.id)!;
+      const role = isLearner ? (isDemoted ? "spare" : "learner") : "voter";
+      return { ...member, role, isLeader: member.id === start.memberId };
+    });
+    const age = ({ id }: VoterCandidate): number => this.#voters.indexOf(id);
+    const change = planVoters(candidates.sort((a, b) => age(a) - age(b)));
+    if (change === null) return;
+    // A change that is refused, for example by the strict checks, is planned again.
+    const done = (): void => void (this.#changingVotersAt = null);
+    this.#changingVotersAt = this.#options.control();
+    if (change.kind === "promote") service.cluster.changes.promoteHere(change.id, done);
+    else service.cluster.changes.demote(change.id, done);
+  }
+
+  #propose(fields: Partial<pb.PlacementChange>): void {
+    const value = { ...pb.createPlacementChange(), ...fields };
+    this.#proposingTo = this.#options.control();
+    this.#proposingTo.propose({ case: "placement", value }, () => (this.#proposingTo = null));
+  }
+}
+
+function hex(id: bigint): string {
+  return id.toString(16);
+}

@@ -1,0 +1,70 @@
+// skeinpb.Shards/Drain: makes a member give up its replicas, or take replicas again.
+
+import { createPlacementChange } from "../../proto/gen/shardpb.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import type { Handler } from "../../rpc/call.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import type { ServiceContext } from "../../service/service.ts";
+import { Failure, type Flow, type Flows } from "../api/flows.ts";
+import type { Sequencer } from "../api/sequencer.ts";
+import type { Layout } from "../protocol/layout.ts";
+
+export interface DrainCallsOptions {
+  readonly context: ServiceContext;
+  readonly layout: Layout;
+  readonly flows: Flows;
+  readonly sequencer: Sequencer;
+}
+
+/** Answers once the mark is replicated. The planner then moves the replicas. */
+export class DrainCalls implements Handler {
+  readonly #options: DrainCallsOptions;
+
+  constructor(options: DrainCallsOptions) {
+    this.#options = options;
+  }
+
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { context, flows } = this.#options;
+    flows.run(this.#drain(pb.decodeShardDrainRequest(bytes, start, end)), (outcome) => {
+      if (outcome instanceof Failure) {
+        const { code, message } = WIRE_ERRORS[outcome.code];
+        return context.sink.finish(callId, code, message);
+      }
+      const reply = pb.encodeShardDrainResponseToBytes(outcome);
+      context.sink.reply(callId, reply, 0, reply.length);
+    });
+  }
+
+  *#drain({ id: member, action }: pb.ShardDrainRequest): Flow<pb.ShardDrainResponse> {
+    const { context, layout, flows, sequencer } = this.#options;
+    const { membership, header, store } = context;
+    const { placement } = sequencer;
+    const untilMs = flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
+    const undrained = (): bigint[] =>
+      membership.list().flatMap(({ id }) => (placement.isDrained(id) ? [] : [id]));
+    const isDrained = action === pb.ShardDrainRequestAction.DRAIN;
+    const isChange = isDrained || action === pb.ShardDrainRequestAction.UNDO;
+    for (;;) {
+      yield* sequencer.catchUp(untilMs);
+      if (membership.get(member) === undefined) throw new Failure("memberNotFound");
+      if (!isChange || placement.isDrained(member) === isDrained) break;
+      if (isDrained && undrained().length === 1) throw new Failure("lastUndrained");
+      if (flows.nowMs >= untilMs) throw new Failure("timeout");
+      const value = { ...createPlacementChange(), drain: { member, isDrained } };
+      // The record may be lost, or lose to another drain.
+      yield* flows.wait(untilMs, (done) =>
+        sequencer.propose({ case: "placement", value }, () => done(null)),
+      );
+    }
+    return {
+      header: header.toObject(store.currentRevision),
+      drained: placement.isDrained(member),
+      replicas: layout.all.filter((shard) => placement.holdersOf(shard).includes(member)).length,
+      replicaCount: Math.min(layout.replicas, undrained().length),
+      reduced: undrained().length < layout.replicas,
+    };
+  }
+}

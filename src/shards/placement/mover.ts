@@ -1,0 +1,133 @@
+// The shards' side of placement: their Raft groups follow what the control group has decided.
+
+import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
+import type { Clock } from "../../platform/clock.ts";
+import * as pb from "../../proto/gen/shardpb.ts";
+import type { Control } from "../node/control.ts";
+
+/** Checks in a row that must find the preferred leader reachable, which may be stopping. */
+const STEADY_CHECKS = 3;
+/** Leadership transfers of one check. Each pauses the writes of a shard for a round trip or two. */
+const TRANSFERS_MAX = 16;
+/** How often a graceful shutdown checks whether the transfers have ended. */
+const POLL_MS = 10;
+
+export interface MoverOptions {
+  readonly memberId: bigint;
+  readonly clock: Clock;
+  readonly heartbeatMs: number;
+  readonly electionTicks: number;
+  readonly raft: () => MultiRaft;
+  readonly control: () => Control;
+  readonly isReachable: (member: bigint) => boolean;
+}
+
+/**
+ * The local placement may be old. That is harmless: a group ignores the target of an earlier epoch,
+ * and the control group ignores an arrival at one.
+ */
+export class Mover {
+  readonly #options: MoverOptions;
+  /** The epoch of each `setReplicas` in flight. */
+  readonly #requested = new Map<number, number>();
+  /** For shards that this member leads in place of a reachable preferred leader: checks so far. */
+  #misplaced = new Map<number, number>();
+  /** Where a report is in flight. A replica that was replaced may never answer. */
+  #reportingTo: Control | null = null;
+  #ticks = 0;
+
+  constructor(options: MoverOptions) {
+    this.#options = options;
+  }
+
+  /** Call at every heartbeat interval. */
+  tick(): void {
+    this.#pursueMoves();
+    this.#ticks += 1;
+    if (this.#ticks % this.#options.electionTicks !== 0) return;
+    this.#removeStale();
+    this.#returnLeaderships();
+  }
+
+  /** Transfers all leaderships before a shutdown. Takes at most about one election timeout. */
+  handOver(done: () => void): void {
+    const { memberId, clock, heartbeatMs, electionTicks, raft, control, isReachable } =
+      this.#options;
+    const successors = new Map<number, bigint>();
+    for (const shard of raft().groups()) {
+      if (!this.#leads(shard)) continue;
+      const { voters } = raft().status(shard)!;
+      const isAble = (id: bigint): boolean =>
+        id !== memberId && voters.includes(id) && isReachable(id);
+      const able = control().placement.holdersOf(shard).filter(isAble);
+      const successor = able[shard % able.length];
+      if (successor === undefined) continue;
+      successors.set(shard, successor);
+      raft().transferLeader(shard, successor, () => {});
+    }
+    const endMs = clock.monotonicMs() + electionTicks * heartbeatMs;
+    const check = (): void => {
+      const isPending = [...successors].some(
+        ([shard, to]) => this.#leads(shard) && isReachable(to),
+      );
+      if (isPending && clock.monotonicMs() < endMs) clock.startTimer(POLL_MS, check);
+      // The new leaders may need this member's vote, and other members await its answers.
+      else clock.startTimer(heartbeatMs, done);
+    };
+    check();
+  }
+
+  #pursueMoves(): void {
+    const { raft, control } = this.#options;
+    const arrivals: pb.Arrival[] = [];
+    for (const { shard, to: nodes, epoch } of control().placement.moves.values()) {
+      if (!this.#leads(shard)) continue;
+      const status = raft().status(shard)!;
+      if (status.epoch === epoch && !status.isMoving) arrivals.push({ shard, epoch });
+      if (status.epoch >= epoch || this.#requested.get(shard) === epoch) continue;
+      this.#requested.set(shard, epoch);
+      raft().setReplicas(shard, { nodes, epoch }, () => {
+        if (this.#requested.get(shard) === epoch) this.#requested.delete(shard);
+      });
+    }
+    if (arrivals.length === 0 || this.#reportingTo === control()) return;
+    this.#reportingTo = control();
+    const value = { ...pb.createPlacementChange(), arrivals };
+    control().propose({ case: "placement", value }, () => (this.#reportingTo = null));
+  }
+
+  /** A replica learns of its removal from its peers. They may all have left the cluster since. */
+  #removeStale(): void {
+    const { memberId, raft, control } = this.#options;
+    const { placement } = control();
+    for (const shard of raft().groups()) {
+      if (placement.holdersOf(shard).includes(memberId)) continue;
+      // A replica of a later epoch was added by a move that the local placement does not have yet.
+      if (raft().status(shard)!.epoch > placement.epochOf(shard)) continue;
+      raft().removeGroup(shard, () => {});
+    }
+  }
+
+  #returnLeaderships(): void {
+    const { memberId, raft, control, isReachable } = this.#options;
+    const { placement } = control();
+    const before = this.#misplaced;
+    let transfers = 0;
+    this.#misplaced = new Map();
+    for (const shard of raft().groups()) {
+      const preferred = placement.replicasOf(shard)[0]!;
+      if (preferred === memberId || placement.moves.has(shard)) continue;
+      if (!isReachable(preferred) || !this.#leads(shard)) continue;
+      const checks = (before.get(shard) ?? 0) + 1;
+      if (checks < STEADY_CHECKS || transfers === TRANSFERS_MAX) this.#misplaced.set(shard, checks);
+      else {
+        transfers += 1;
+        raft().transferLeader(shard, preferred, () => {});
+      }
+    }
+  }
+
+  #leads(shard: number): boolean {
+    return this.#options.raft().status(shard)?.leader === this.#options.memberId;
+  }
+}

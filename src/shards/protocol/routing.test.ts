@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Prng } from "../../base/prng.ts";
+import { Routing } from "./routing.ts";
+
+const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
+const routing = new Routing(128);
+
+test("routing never changes, because stored data depend on it", () => {
+  const keys = ["a", "b", "/registry/pods/default/web-0"];
+  assert.deepEqual(
+    keys.map((key) => routing.shardOf(utf8(key))),
+    [64, 40, 102],
+  );
+});
+
+test("similar keys spread evenly", () => {
+  const counts = routing.all.map(() => 0);
+  for (let at = 0; at < 12_800; at += 1) counts[routing.shardOf(utf8(`/jobs/${at}`))]! += 1;
+  assert.ok(Math.min(...counts) > 60 && Math.max(...counts) < 140, String(counts));
+});
+
+test("only a range of one key needs one shard", () => {
+  const count = (end: string): number =>
+    routing.shardsOf({ key: utf8("ab"), rangeEnd: utf8(end) }).length;
+  assert.deepEqual(
+    ["", "ab\0", "ac\0", "ab\x01", "ac", "\0"].map(count),
+    [1, 1, 128, 128, 128, 128],
+  );
+});
+
+const rule = (prefix: string, segments: number) => ({ prefix: utf8(prefix), segments });
+
+test("a rule hashes the first segments of its keys", () => {
+  const ruled = routing.with(rule("/pods/", 2), 7).with(rule("lock", 1), 7);
+  const hashed = {
+    ...{ "/pods/a/1": "/pods/a", "/pods/a/2/x": "/pods/a", "/pods/a": "/pods/a" },
+    ...{ "/pod/a/1": "/pod/a/1", "locks/x/1": "locks" },
+  };
+  for (const [key, part] of Object.entries(hashed))
+    assert.equal(ruled.shardOf(utf8(key)), routing.shardOf(utf8(part)), key);
+  const count = (key: string, end: string, revision?: number): number =>
+    ruled.shardsOf({ key: utf8(key), rangeEnd: utf8(end) }, revision).length;
+  assert.deepEqual([count("/pods/a/", "/pods/a0"), count("/pods/a/1", "/pods/a/5")], [1, 1]);
+  assert.deepEqual([count("/pods/", "/pods0"), count("/pods/a/", "\0")], [128, 128]);
+  assert.deepEqual([count("k", "", 6), count("k", "", 7)], [128, 1]);
+});
+
+test("a rule is refused if its prefix is empty or overlaps another", () => {
+  const ruled = routing.with(rule("ab", 1), 0);
+  assert.deepEqual(
+    ["", "a", "abc", "ab", "b"].map((prefix) => ruled.problemOf(rule(prefix, 2))),
+    ["shardRulePrefix", "shardRuleOverlap", "shardRuleOverlap", null, null],
+  );
+  assert.deepEqual(ruled.with(rule("ab", 0), 0).rules.list, []);
+});
+
+test("every key of a range is in one of its shards, under any rule", () => {
+  const prng = new Prng(1);
+  const words = [""];
+  for (let at = 0; words[at]!.length < 4; at += 1)
+    words.push(...["/", "0", "a"].map((c) => words[at] + c));
+  const word = (): string => words[prng.between(1, words.length - 1)]!;
+  let local = 0;
+  for (let round = 0; round < 3000; round += 1) {
+    const [key, end] = [word(), word()].toSorted() as [string, string];
+    const ruled = routing.with(rule(key.slice(0, prng.between(1, 3)), prng.between(1, 2)), 0);
+    const shards = ruled.shardsOf({ key: utf8(key), rangeEnd: utf8(end) });
+    if (shards.length > 1) continue;
+    local += 1;
+    for (const each of words.filter((other) => key <= other && other < end))
+      assert.equal(ruled.shardOf(utf8(each)), shards[0], `${each} in [${key}, ${end})`);
+  }
+  assert.ok(local > 30, String(local));
+});

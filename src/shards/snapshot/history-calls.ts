@@ -1,0 +1,327 @@
+// Snapshot and HashKV of a sharded cluster. Both read the history of all shards at one revision.
+
+import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
+import { joinBytes } from "../../base/span.ts";
+import type { TimerHandle } from "../../platform/clock.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { AnswerStatus } from "../../proto/gen/shardpb.ts";
+import type { Replica } from "../../replica/replica.ts";
+import type { Handler } from "../../rpc/call.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { type CallId, Code } from "../../rpc/rpc.ts";
+import { CallQueue } from "../../service/maintenance/call-queue.ts";
+import { SNAPSHOT_CHUNK_BYTES } from "../../service/maintenance/snapshot-streams.ts";
+import { SNAPSHOT_IDLE_MAX_MS } from "../../service/maintenance/snapshot-streams.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import { revisionError } from "../../service/range/range-messages.ts";
+import type { ServiceContext } from "../../service/service.ts";
+import { KEY_BUCKET_NAME } from "../../state/mvcc/store/revision-key.ts";
+import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
+import { Failure, type Flow, type Flows } from "../api/flows.ts";
+import type { ShardClient } from "../api/shard-client.ts";
+import type { ShardNode } from "../node/shard-node.ts";
+import type { Layout } from "../protocol/layout.ts";
+import { DatabaseStream, metaPages, revisionKeyOf } from "./database-stream.ts";
+import { History, type HistorySource, keyOf } from "./history.ts";
+
+/** Calls of each kind that run at once. Each holds up to some 20 MB; the others wait. */
+const CALLS_MAX = 2;
+/** Changes that one step of a hash takes: about half a millisecond. */
+const STEP_CHANGES = 500;
+/** Holds are renewed this many times in an election timeout. Shards compact after two. */
+const RENEWALS = 2;
+
+export interface HistoryCallsOptions {
+  readonly context: ServiceContext;
+  readonly replica: Replica;
+  readonly layout: Layout;
+  readonly flows: Flows;
+  readonly client: ShardClient;
+  readonly node: () => ShardNode;
+}
+
+/** Ends a call with an error that only these calls have. */
+class CallFailure extends Failure {
+  readonly wire: WireError;
+
+  constructor(wire: WireError) {
+    super("timeout");
+    this.wire = wire;
+  }
+}
+
+/** One call. Compaction is held back on all members from `hold` until `release`. */
+class HistoryCall {
+  readonly id: CallId;
+  /** Ends the wait for the client. */
+  onWritable = (): void => {};
+  #isCancelled = false;
+  readonly #options: HistoryCallsOptions;
+  readonly #holdId: number;
+  #timer: TimerHandle | null = null;
+
+  constructor(options: HistoryCallsOptions, id: CallId) {
+    const { random } = options.context;
+    this.#options = options;
+    this.id = id;
+    this.#holdId = random.uint32() * 2 ** 20 + (random.uint32() >>> 12);
+  }
+
+  /** Returns the history up to `last`, with the present compaction point. */
+  hold(last: number): HistorySource {
+    const { context, layout, flows, client } = this.#options;
+    const { clock, store, electionTimeoutMs } = context;
+    const { compactRevision } = store;
+    const renew = (): void => {
+      this.#tellMembers(compactRevision, false);
+      this.#timer = clock.startTimer(electionTimeoutMs / RENEWALS, renew);
+    };
+    renew();
+    const failIfCancelled = (): void => this.#failIfCancelled();
+    const fetch: HistorySource["fetch"] = function* (shard, value) {
+      const untilMs = flows.nowMs + proposalTimeoutMs(electionTimeoutMs);
+      const answer = yield* client.query(shard, { case: "history", value }, untilMs);
+      failIfCancelled();
+      if (answer?.status === AnswerStatus.DONE) return answer;
+      const message =
+        answer === null
+          ? `skein: no replica of shard ${shard} answers; start one of its members`
+          : `skein: shard ${shard} was compacted while it was read; try again`;
+      throw new CallFailure({ code: Code.unavailable, message });
+    };
+    return { shards: layout.all, compactRevision, last, fetch };
+  }
+
+  release(): void {
+    if (this.#timer === null) return;
+    this.#options.context.clock.cancelTimer(this.#timer);
+    this.#timer = null;
+    this.#tellMembers(0, true);
+  }
+
+  cancel(): void {
+    this.#isCancelled = true;
+    this.onWritable();
+  }
+
+  /** Waits for a time slice of background work. */
+  *pause(): Flow<void> {
+    const { context, flows } = this.#options;
+    yield* flows.wait(Infinity, (done) => {
+      const step = (): boolean => {
+        done(null);
+        return true;
+      };
+      context.scheduler.add({ step });
+    });
+    this.#failIfCancelled();
+  }
+
+  /** Waits until the client has taken what was sent. Returns false at `untilMs`. */
+  *drain(untilMs: number): Flow<boolean> {
+    this.#failIfCancelled();
+    const isWritable = yield* this.#options.flows.wait<true>(untilMs, (done) => {
+      this.onWritable = () => done(true);
+    });
+    this.#failIfCancelled();
+    return isWritable === true;
+  }
+
+  #failIfCancelled(): void {
+    if (this.#isCancelled) throw new Failure("stopped");
+  }
+
+  #tellMembers(revision: number, isOver: boolean): void {
+    const { context, node } = this.#options;
+    const kind = { case: "hold", value: { id: this.#holdId, revision, isOver } } as const;
+    for (const { id } of context.membership.list()) {
+      node().link.ask(id, { shard: 0, slots: 0, needsSpace: false, kind }, () => {});
+    }
+  }
+}
+
+/** As in etcd, both calls use this member's revision, and so need no leader. */
+export class HistoryCalls {
+  readonly snapshot: Handler;
+  readonly hashKv: Handler;
+  /** No member has the whole database, so this is HashKV of the newest revision. */
+  readonly hash: Handler;
+  readonly #options: HistoryCallsOptions;
+
+  constructor(options: HistoryCallsOptions) {
+    this.#options = options;
+    this.snapshot = this.#handler(pb.decodeSnapshotRequest, (call) => this.#snapshot(call));
+    this.hashKv = this.#handler(pb.decodeHashKVRequest, (call, { revision }) => {
+      return this.#hashKv(call, revision, pb.encodeHashKVResponseToBytes);
+    });
+    this.hash = this.#handler(pb.decodeHashRequest, (call) => {
+      return this.#hashKv(call, 0, pb.encodeHashResponseToBytes);
+    });
+  }
+
+  #handler<Request>(
+    decode: (bytes: Uint8Array, start: number, end: number) => Request,
+    run: (call: HistoryCall, request: Request) => Flow<void>,
+  ): Handler {
+    const { context, flows } = this.#options;
+    const queue = new CallQueue(CALLS_MAX);
+    const calls = new Map<CallId, HistoryCall>();
+    const begin = (call: HistoryCall, request: Request): (() => void) | null => {
+      const flow = function* (): Flow<void> {
+        yield* call.pause();
+        yield* run(call, request);
+      };
+      flows.run(flow(), (outcome) => {
+        call.release();
+        if (calls.delete(call.id) && outcome instanceof Failure) {
+          const error = outcome instanceof CallFailure ? outcome.wire : WIRE_ERRORS[outcome.code];
+          context.sink.finish(call.id, error.code, error.message);
+        }
+        queue.finished(call.id);
+      });
+      // After `stop` the flow ends at once.
+      return calls.has(call.id) ? () => call.cancel() : null;
+    };
+    return {
+      request: (callId, bytes, start, end) => {
+        const request = decode(bytes, start, end);
+        const call = new HistoryCall(this.#options, callId);
+        calls.set(callId, call);
+        queue.add(callId, () => begin(call, request));
+      },
+      writable: (callId) => calls.get(callId)?.onWritable(),
+      cancel: (callId) => {
+        calls.delete(callId);
+        queue.cancel(callId);
+      },
+    };
+  }
+
+  /**
+   * The file begins with its size and its root page, so the history is read twice: once to measure
+   * it, and once to send it. That needs no disk space, of which a member has only its share.
+   */
+  *#snapshot(call: HistoryCall): Flow<void> {
+    const { context, replica } = this.#options;
+    const { backend, committer } = replica.storage;
+    while (committer.hasPartialEntry) yield* call.pause();
+    // The commit writes the consistent index and its term, from which etcd tells the version.
+    committer.commit();
+    const control = backend.openRoot();
+    try {
+      const source = call.hold(context.store.currentRevision);
+      const meta = yield* new DatabaseStream(() => call.pause()).write(
+        control,
+        new History(source),
+      );
+      const sender = new SnapshotSender(context, call, meta.endPage * meta.pageBytes);
+      yield* sender.send(metaPages(meta));
+      const stream = new DatabaseStream((pages) => sender.send(pages));
+      const { endPage, rootPage } = yield* stream.write(control, new History(source));
+      if (endPage !== meta.endPage || rootPage !== meta.rootPage) throw replicasDiffer();
+      sender.finish();
+    } finally {
+      control.close();
+    }
+  }
+
+  /**
+   * etcd's rule: of the compacted history, only what is current at `revision` counts. If no key
+   * exists there, everything counts that the last compaction has left.
+   */
+  *#hashKv(
+    call: HistoryCall,
+    wanted: number,
+    encode: (response: pb.HashKVResponse) => Uint8Array,
+  ): Flow<void> {
+    const { store, header, sink } = this.#options.context;
+    const hashRevision = wanted === 0 ? store.currentRevision : wanted;
+    const error = wanted < 0 ? null : store.checkRevision(hashRevision);
+    if (error !== null) throw new CallFailure(revisionError(error));
+    const source = call.hold(hashRevision);
+    const { compactRevision } = source;
+    const history = new History(source);
+    let ofAll = crc32c(KEY_BUCKET_NAME);
+    let ofCurrent = ofAll;
+    let hasKeys = false;
+    for (let count = 1, change; (change = yield* history.next()) !== null; count += 1) {
+      const { revision, isTombstone, isCurrent, value } = change;
+      if (count % STEP_CHANGES === 0) yield* call.pause();
+      if (revision === compactRevision && isTombstone) continue;
+      const pair = joinBytes([revisionKeyOf(change), value]);
+      hasKeys ||= isCurrent && keyOf(value).length > 0;
+      if (!hasKeys) ofAll = crc32cUpdate(ofAll, pair, 0, pair.length);
+      if (!isCurrent && revision <= compactRevision) continue;
+      ofCurrent = crc32cUpdate(ofCurrent, pair, 0, pair.length);
+    }
+    const reply = encode({
+      ...{ header: header.toObject(store.currentRevision), hashRevision, compactRevision },
+      hash: hasKeys ? ofCurrent : ofAll,
+    });
+    sink.reply(call.id, reply, 0, reply.length);
+  }
+}
+
+/** Sends a file in etcd's messages as fast as the client takes them, and then its SHA-256. */
+class SnapshotSender {
+  readonly #context: ServiceContext;
+  readonly #call: HistoryCall;
+  readonly #digest: ReturnType<ServiceContext["newSha256"]>;
+  #remainingBytes: number;
+  /** Bytes that do not fill a message yet. */
+  #rest: Uint8Array = new Uint8Array(0);
+  /** A slow client may not hold back compaction for ever: see VIEW_PROGRESS_BYTES. */
+  #progress = { bytes: 0, waitedMs: 0 };
+
+  constructor(context: ServiceContext, call: HistoryCall, totalBytes: number) {
+    this.#context = context;
+    this.#call = call;
+    this.#digest = context.newSha256();
+    this.#remainingBytes = totalBytes;
+  }
+
+  *send(pages: readonly Uint8Array[]): Flow<void> {
+    let rest = joinBytes([this.#rest, ...pages]);
+    if (rest.length > this.#remainingBytes) throw replicasDiffer();
+    while (rest.length > 0 && rest.length >= Math.min(SNAPSHOT_CHUNK_BYTES, this.#remainingBytes)) {
+      const blob = rest.subarray(0, SNAPSHOT_CHUNK_BYTES);
+      rest = rest.subarray(blob.length);
+      this.#digest.update(blob);
+      this.#remainingBytes -= blob.length;
+      this.#progress.bytes += blob.length;
+      if (this.#progress.bytes >= VIEW_PROGRESS_BYTES) this.#progress = { bytes: 0, waitedMs: 0 };
+      if (!this.#sendBlob(blob)) yield* this.#drain();
+    }
+    this.#rest = rest;
+    yield* this.#call.pause();
+  }
+
+  finish(): void {
+    this.#sendBlob(this.#digest.finish());
+    this.#context.sink.finish(this.#call.id, Code.ok, "");
+  }
+
+  *#drain(): Flow<void> {
+    const { clock } = this.#context;
+    const sinceMs = clock.monotonicMs();
+    if (!(yield* this.#call.drain(sinceMs + SNAPSHOT_IDLE_MAX_MS - this.#progress.waitedMs))) {
+      const message = "skein: the snapshot was given up, nobody read it for 30 s";
+      throw new CallFailure({ code: Code.aborted, message });
+    }
+    this.#progress.waitedMs += clock.monotonicMs() - sinceMs;
+  }
+
+  #sendBlob(blob: Uint8Array): boolean {
+    const { sink, storageVersion } = this.#context;
+    const message = pb.encodeSnapshotResponseToBytes({
+      ...pb.createSnapshotResponse(),
+      ...{ blob, remainingBytes: this.#remainingBytes, version: storageVersion() },
+    });
+    return sink.send(this.#call.id, message, 0, message.length);
+  }
+}
+
+function replicasDiffer(): CallFailure {
+  const message = "skein: the replicas of a shard have different histories; use another member";
+  return new CallFailure({ code: Code.dataLoss, message });
+}

@@ -1,0 +1,112 @@
+// Merges the stored changes of all shards into the one history that etcd would have.
+
+import { Heap } from "../../base/heap.ts";
+import { newSpan } from "../../base/span.ts";
+import { compareBytes } from "../../base/text.ts";
+import type * as pb from "../../proto/gen/shardpb.ts";
+import { readKeyOf } from "../../state/mvcc/key-value.ts";
+import type { Flow } from "../api/flows.ts";
+import { SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+
+/** The pages of all shards together. The only other memory is one large value at a time. */
+const PAGES_BYTES = 4 * 1024 * 1024;
+/** A page is read and sent without a pause. */
+const PAGE_BYTES_MAX = 256 * 1024;
+
+/** Which history to read, and how to ask a shard for a page of it. */
+export interface HistorySource extends Pick<pb.History, "compactRevision" | "last"> {
+  readonly shards: readonly number[];
+  /** Returns an answer with the status DONE. @throws Failure */
+  readonly fetch: (shard: number, request: pb.History) => Flow<pb.Answer>;
+}
+
+/** The unread changes of one shard. */
+interface Part {
+  readonly shard: number;
+  /** The last page; its changes from `at` on are unread. */
+  page: Pick<pb.Answer, "changes" | "more" | "revision" | "sub">;
+  at: number;
+}
+
+/**
+ * A k-way merge. A shard is asked for its next page only when the merge has reached the revision at
+ * which that page begins, so large values do not pile up.
+ *
+ * Invariant: the result depends only on `compactRevision` and `last`, not on replicas or pages.
+ */
+export class History {
+  readonly #source: HistorySource;
+  readonly #parts = new Heap<Part>((a, b) => this.#compare(a, b));
+  #previous = { revision: 0, sub: 0 };
+
+  constructor(source: HistorySource) {
+    this.#source = source;
+    const page = { changes: [], more: true, revision: 0, sub: 0 };
+    for (const shard of source.shards) this.#parts.push({ shard, page, at: 0 });
+  }
+
+  /** The next change, with etcd's sub-revision; null at the end. @throws Failure */
+  *next(): Flow<pb.StoredChange | null> {
+    const { shards, compactRevision, last, fetch } = this.#source;
+    for (let part = this.#parts.pop(); part !== undefined; part = this.#parts.pop()) {
+      const change = part.page.changes[part.at];
+      if (change === undefined) {
+        const { revision: first, sub: firstSub } = part.page;
+        const bytesMax = pageBytesOf(shards.length);
+        part.page = yield* fetch(part.shard, { compactRevision, last, first, firstSub, bytesMax });
+        part.at = 0;
+      } else part.at += 1;
+      if (part.at === part.page.changes.length) {
+        const { more, revision, sub } = part.page;
+        part.page = { changes: [], more, revision, sub };
+        part.at = 0;
+      }
+      if (part.page.more || part.page.changes.length > 0) this.#parts.push(part);
+      if (change !== undefined) return this.#numbered(change);
+    }
+    return null;
+  }
+
+  #numbered(change: pb.StoredChange): pb.StoredChange {
+    const { revision } = change;
+    const dense = revision === this.#previous.revision ? this.#previous.sub + 1 : 0;
+    const isWhole = revision >= this.#source.compactRevision;
+    this.#previous = { revision, sub: isWhole ? dense : Math.max(dense, likelySub(change)) };
+    return { ...change, sub: this.#previous.sub };
+  }
+
+  /** Within a revision: shards without a page first, then by operation, then by key. */
+  #compare(a: Part, b: Part): number {
+    const [x, y] = [a.page.changes[a.at], b.page.changes[b.at]];
+    const order = (x ?? a.page).revision - (y ?? b.page).revision;
+    if (order !== 0) return order;
+    if (x === undefined || y === undefined)
+      return Number(y === undefined) - Number(x === undefined);
+    const place = x.revision < this.#source.compactRevision ? likelySub : rankOf;
+    return place(x) - place(y) || compareBytes(keyOf(x.value), keyOf(y.value));
+  }
+}
+
+/** The size of a page in a merge of so many shards. */
+export function pageBytesOf(shards: number): number {
+  return Math.min(PAGE_BYTES_MAX, Math.floor(PAGES_BYTES / shards));
+}
+
+/** The key of a stored change, as a view. */
+export function keyOf(value: Uint8Array): Uint8Array {
+  const key = newSpan();
+  readKeyOf(newSpan(value), key);
+  return key.bytes.subarray(key.start, key.end);
+}
+
+function rankOf({ sub }: pb.StoredChange): number {
+  return Math.floor(sub / SUBS_PER_RANK);
+}
+
+/**
+ * etcd's sub-revision of a put whose revision is partly compacted. It is exact if each earlier
+ * operation of the transaction changed one key. Only hashes depend on it.
+ */
+function likelySub(change: pb.StoredChange): number {
+  return rankOf(change) + (change.sub % SUBS_PER_RANK);
+}

@@ -1,0 +1,183 @@
+// Makes the data directory of a sharded member from an ordinary database snapshot.
+
+import { inOneGo } from "../../base/sliced.ts";
+import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { compareBytes } from "../../base/text.ts";
+import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
+import { encodeRulesToBytes, type Rule } from "../../proto/gen/shardpb.ts";
+import { EMPTY_BYTES } from "../../proto/wire.ts";
+import { shardsDirOf } from "../../replica/config.ts";
+import { makeDurableDirectory } from "../../replica/storage/directories.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { newStoredFields } from "../../state/mvcc/key-value.ts";
+import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
+import { HistoryChecker } from "../../state/mvcc/store/restore.ts";
+import { FIRST_REVISION } from "../../state/mvcc/types.ts";
+import { type BackendReader, type ChangeId } from "../../storage/backend/backend.ts";
+import { PLAIN_BUCKETS } from "../../storage/backend/backend.ts";
+import { checkDatabase } from "../../storage/bolt/pages/check.ts";
+import { replicaDirsOf } from "../../storage/encryption/directory.ts";
+import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
+import { CountedPages } from "../../storage/restore/counted-pages.ts";
+import { beginRestore } from "../../storage/restore/half-restored.ts";
+import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
+import { restore, type Restore, scheduleBump } from "../../storage/restore/restore.ts";
+import { verifySnapshot } from "../../storage/restore/restore.ts";
+import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
+import { readLeases } from "../../storage/schema/leases.ts";
+import { tokenSuffixOf, writeLayout } from "../node/directory.ts";
+import { Layout } from "../protocol/layout.ts";
+import { Ledger } from "../protocol/ledger.ts";
+import { Routing } from "../protocol/routing.ts";
+import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { OfflineDatabase } from "../store/offline-database.ts";
+import { RESTORED_KEY } from "../store/shard-database.ts";
+import { SpaceBackend } from "../store/space-backend.ts";
+
+/** What all members of the new cluster must agree on. */
+export interface RestoredShards {
+  readonly routing: Routing;
+  readonly replicas: number;
+}
+
+/** The routing with these rules, or why one of them is invalid. */
+export function routingOf(shards: number, rules: readonly Rule[]): Routing | string {
+  let routing = new Routing(shards);
+  for (const rule of rules) {
+    const problem = routing.problemOf(rule);
+    if (problem !== null) return WIRE_ERRORS[problem].message;
+    if (!routing.has(rule)) routing = routing.with(rule, 0);
+  }
+  return routing;
+}
+
+/** For the cluster token, so that members that disagree get different cluster ids. */
+export function restoredSuffixOf({ routing, replicas }: RestoredShards): string {
+  const rules = encodeRulesToBytes(routing.rules).join();
+  return `${tokenSuffixOf({ shards: routing.all.length, replicas })}/${rules}`;
+}
+
+/**
+ * Like `restore`, for a member of a new sharded cluster. The member gets the keys of its shards,
+ * and the control group everything else. The snapshot is not copied, so the disk needs space only
+ * for that share. After a failure, call `removeRestored`.
+ *
+ * Each shard begins with an empty log. Its first replicas are equal because all members split the
+ * same snapshot; a replica that is added later gets a Raft snapshot.
+ * @throws SnapshotFileError, DamagedStoreError, BoltError, SchemaError, WalError, DiskError.
+ */
+export function restoreSharded(work: Restore, { routing, replicas }: RestoredShards): bigint {
+  const shards = routing.all.length;
+  const disk = new BlockingDisk(work.disk);
+  const dir = shardsDirOf(work);
+  const members = work.cluster.members.map(({ id }) => id);
+  makeDurableDirectory(disk, `${dir}/control/member`);
+  const control = replicaDirsOf(disk, work);
+  // Until `restore` removes this mark, no member starts on the directory.
+  beginRestore(disk, control.dataDir);
+  writeLayout(disk, dir, { shards, replicas, members, isRestored: true });
+  const source = `${dir}/control.tmp`;
+  const file = disk.openSync(work.source, {});
+  try {
+    verifySnapshot(disk, file, work, null);
+    const pages = new CountedPages(disk, file, work.source, (done, total) => {
+      work.onProgress("checking", done, total);
+    });
+    const [problem] = checkDatabase(pages).problems;
+    if (problem !== undefined) throw new SnapshotFileError(`the database is damaged: ${problem}`);
+    pages.resetProgress();
+    using keys = new OfflineDatabase(disk, `${dir}/db`, true);
+    using rest = new OfflineDatabase(disk, source, false);
+    const layout = new Layout(shards, replicas, members);
+    split(work, new ReadOnlyBackend(pages), { layout, routing, keys, rest });
+    work.onProgress("checking", pages.endPage, pages.endPage);
+  } finally {
+    disk.closeSync(file);
+  }
+  const clusterId = restore({ ...work, ...control, source, skipDigest: true, bumpRevision: null });
+  disk.unlinkSync(source);
+  return clusterId;
+}
+
+interface Targets {
+  readonly layout: Layout;
+  readonly routing: Routing;
+  /** For this member's shards. */
+  readonly keys: OfflineDatabase;
+  /** For the control group. */
+  readonly rest: OfflineDatabase;
+}
+
+function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
+  const { layout, routing, keys, rest } = targets;
+  // Without the bucket `cluster`, the members decide on their version as those of a new cluster do.
+  for (const bucket of PLAIN_BUCKETS.filter((name) => name !== "cluster")) {
+    for (const cursor = snapshot.cursor(bucket); cursor.next(); rest.commitIfLarge()) {
+      rest.backend.put(bucket, copyOfSpan(cursor.key), copyOfSpan(cursor.value));
+    }
+  }
+  const ledger = new Ledger(rest.backend, layout.all.length);
+  ledger.setRouting(routing);
+  const leases = new Set<bigint>();
+  inOneGo(readLeases(snapshot, ({ id }) => leases.add(id)));
+  const spaces = layout.all.map((shard) => {
+    const isOwn = layout.firstReplicasOf(shard).includes(work.cluster.memberId);
+    return isOwn ? new SpaceBackend(keys.backend, shard) : null;
+  });
+  const [checker, fields, out] = [new HistoryChecker(), newStoredFields(), newSpan()];
+  const append = (shard: number, change: ChangeId, value: Uint8Array): void => {
+    const space = spaces[shard]!;
+    if (space === null) return;
+    space.appendChange(change, value.length, out);
+    out.bytes.set(value, out.start);
+    space.settle();
+    keys.commitIfLarge();
+  };
+  const compacted = readCompactionMarks(snapshot).scheduled;
+  const subs = new ShardSubs();
+  for (const cursor = snapshot.changes(); cursor.next(); rest.commitIfLarge()) {
+    const { main, isTombstone } = cursor;
+    const value = copyOfSpan(cursor.value);
+    if (!checker.read(cursor, value, 0, value.length, fields)) break;
+    const { key, lease } = decodeKeyValue(value, 0, value.length);
+    const shard = routing.shardOf(key);
+    // Also for a value that was replaced since: a needless registration does no harm.
+    if (leases.has(lease)) ledger.restoreRegistration(lease, shard);
+    const isWatchable = main >= compacted && work.bumpRevision === null;
+    const sub = isWatchable ? subs.next(cursor, key) : cursor.sub;
+    append(shard, { main, sub, isTombstone }, value);
+  }
+  const last = checker.finish(compacted);
+  let revision = Math.max(FIRST_REVISION, last, compacted);
+  if (work.bumpRevision !== null) {
+    revision = scheduleBump(
+      rest.backend,
+      Math.max(last, compacted),
+      work.bumpRevision,
+      work.onBump,
+    );
+    const change = { main: revision, sub: 0, isTombstone: false };
+    append(routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
+  }
+  ledger.beginAt(revision);
+  keys.backend.put("meta", RESTORED_KEY, EMPTY_BYTES);
+  keys.commit();
+  rest.commit();
+}
+
+/**
+ * Gives changes the sub-revisions that a commit over several shards would. Watches order the events
+ * of a revision by rank and then by key, so only deletions in key order may share a rank.
+ */
+class ShardSubs {
+  #previous = { main: 0, sub: 0, isTombstone: false, key: EMPTY_BYTES as Uint8Array };
+
+  next({ main, isTombstone }: ChangeId, key: Uint8Array): number {
+    const previous = this.#previous;
+    const sharesRank = isTombstone && previous.isTombstone && compareBytes(previous.key, key) < 0;
+    const rank = Math.min(Math.floor(previous.sub / SUBS_PER_RANK) + 1, RANK_MAX);
+    const following = Math.max(previous.sub + 1, sharesRank ? 0 : rank * SUBS_PER_RANK);
+    this.#previous = { main, sub: main === previous.main ? following : 0, isTombstone, key };
+    return this.#previous.sub;
+  }
+}
