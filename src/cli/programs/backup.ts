@@ -6,11 +6,11 @@ import { BACKUP_KEY_FLAGS, openRepository } from "../../programs/backup/reposito
 import { BackupError } from "../../programs/backup/target.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
-import { flag, type ToolCommand } from "./command.ts";
+import { flag, type ProgramCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { clientOptions, connect } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
-import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal, type ProgramContext } from "./run-program.ts";
 
 /** Shorter intervals would keep the process, the target or a member busy all the time. */
 const INTERVAL_MIN_MS = 10;
@@ -18,7 +18,7 @@ const INTERVAL_MIN_MS = 10;
 const FLUSH_INTERVAL_MAX_MS = 3_600_000;
 
 /** The subcommand. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "backup",
   summary: "Stores snapshots and every committed change, for point-in-time restore.",
   flags: [
@@ -37,14 +37,14 @@ export const COMMAND: ToolCommand = {
   required: ["to"],
   argCount: 0,
   run: ({ flags }) =>
-    runTool(flags, (context) =>
+    runUntilSignal(flags, (context) =>
       run(context, flags).catch((error: unknown) => {
         throw error instanceof BackupError ? new ToolError(Exit.error, error.message) : error;
       }),
     ),
 };
 
-async function run(context: ToolContext, flags: FlagSet): Promise<void> {
+async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { logger, metrics } = context.platform;
   const { probeTimeoutMs, ...settings } = settingsOf(flags);
   const options = clientOptions(flags);

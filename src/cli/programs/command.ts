@@ -17,7 +17,7 @@ export interface Invocation {
 }
 
 /** A subcommand of `skein`, or one of its own subcommands. */
-export interface ToolCommand extends CommandNode<Invocation> {
+export interface ProgramCommand extends CommandNode<Invocation> {
   /** Translates another program's syntax of flags, before they are parsed. */
   rewriteArgs?(args: readonly string[]): string[];
 }
@@ -33,7 +33,7 @@ export function flag(
 }
 
 /** Runs `command` with the arguments of this process, and ends the process. */
-export async function runSubcommand(command: ToolCommand): Promise<never> {
+export async function runSubcommand(command: ProgramCommand): Promise<never> {
   setProcessName(programName("skein"));
   const root = { name: "skein", summary: "", children: [command] };
   const given = process.argv.slice(2);

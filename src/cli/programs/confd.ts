@@ -17,18 +17,18 @@ import { V3Backend } from "../../programs/confd/v3-backend.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
-import type { ToolCommand } from "./command.ts";
+import type { ProgramCommand } from "./command.ts";
 import { completeFlags, CONFD_FLAGS, rewriteArgs } from "./confd-flags.ts";
 import { clientOptions, connect, warnOfPlainEndpoints } from "./connect.ts";
 import { serveMetrics } from "./listen.ts";
-import { runTool, type ToolContext } from "./run-program.ts";
+import { runUntilSignal, type ProgramContext } from "./run-program.ts";
 
 const STDOUT = 1;
 /** The longest delay that a timer takes. */
 const INTERVAL_SECONDS_MAX = Math.floor(2 ** 31 / 1000);
 
 /** `skein confd`. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "confd",
   summary: "Keep configuration files up to date from keys and templates.",
   flags: CONFD_FLAGS,
@@ -36,7 +36,7 @@ export const COMMAND: ToolCommand = {
   rewriteArgs,
   async run({ flags }) {
     const unknown = await completeFlags(flags).catch(toToolError);
-    const main = (context: ToolContext): Promise<number> => {
+    const main = (context: ProgramContext): Promise<number> => {
       const { logger } = context.platform;
       const file = flags.text("config-file");
       if (unknown.length > 0) logger.log("warn", "ignoring unknown settings", { file, unknown });
@@ -46,7 +46,7 @@ export const COMMAND: ToolCommand = {
       return start(context, flags).catch(toToolError);
     };
     // etcdctl's endpoints and password are not meant for a metadata server.
-    return runTool(flags, main, flags.text("backend") === "metad" ? {} : process.env);
+    return runUntilSignal(flags, main, flags.text("backend") === "metad" ? {} : process.env);
   },
 };
 
@@ -55,7 +55,7 @@ function toToolError(error: unknown): never {
   throw isExpected ? new ToolError(Exit.error, error.message) : error;
 }
 
-async function start(context: ToolContext, flags: FlagSet): Promise<number> {
+async function start(context: ProgramContext, flags: FlagSet): Promise<number> {
   const { logger, metrics } = context.platform;
   const dialect = flags.text("dialect") || (flags.text("backend") === "metad" ? "yunify" : "confd");
   if (dialect !== "confd" && dialect !== "yunify") {
@@ -87,7 +87,7 @@ async function start(context: ToolContext, flags: FlagSet): Promise<number> {
   return Exit.ok;
 }
 
-async function openBackend(context: ToolContext, flags: FlagSet): Promise<Backend> {
+async function openBackend(context: ProgramContext, flags: FlagSet): Promise<Backend> {
   const name = flags.text("backend");
   if (!["etcdv3", "etcd", "metad"].includes(name)) {
     throw new UsageError(`the backend "${name}" is not supported; use etcdv3, etcd or metad`);
@@ -116,7 +116,10 @@ function httpBackend(api: HttpApi, endpoints: readonly string[], options: Client
 }
 
 /** Undefined if no flag asks for DNS. */
-async function fromDns({ platform }: ToolContext, flags: FlagSet): Promise<string[] | undefined> {
+async function fromDns(
+  { platform }: ProgramContext,
+  flags: FlagSet,
+): Promise<string[] | undefined> {
   const domain = flags.text("srv-domain");
   const name = flags.text("srv-record") || (domain && `_${flags.text("backend")}._tcp.${domain}`);
   if (name === "") return undefined;

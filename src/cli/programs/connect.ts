@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
-import type { ToolContext } from "./run-program.ts";
+import type { ProgramContext } from "./run-program.ts";
 
 /** Members close a connection that pings too often, so gRPC clients have this minimum. */
 export const PING_INTERVAL_MIN_MS = 10_000;
@@ -59,7 +59,7 @@ function readPassword(file: string): string {
  * Creates a client that is closed at shutdown. It connects and logs in with its first call, so the
  * cluster need not be up yet. @throws ToolError for bad endpoints or certificates.
  */
-export function connect(context: ToolContext, options: ClientOptions): Client {
+export function connect(context: ProgramContext, options: ClientOptions): Client {
   try {
     if (options.tls !== undefined) warnOfPlainEndpoints(context, [options.endpoints ?? []].flat());
     const client = new Client(options);
@@ -73,7 +73,7 @@ export function connect(context: ToolContext, options: ClientOptions): Client {
 
 /** Call it if a TLS flag for the cluster is set. Logs each endpoint that ignores those flags. */
 export function warnOfPlainEndpoints(
-  { platform }: ToolContext,
+  { platform }: ProgramContext,
   endpoints: readonly string[],
 ): void {
   for (const endpoint of endpoints.filter((each) => each.trim().startsWith("http://"))) {

@@ -6,7 +6,7 @@ import { type DiscoveredEndpoint, lookupClientEndpoints } from "../../platform/r
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
-import type { ToolContext } from "./run-program.ts";
+import type { ProgramContext } from "./run-program.ts";
 
 /** How long an endpoint has for its TLS handshake, as in etcd. */
 const HANDSHAKE_MS = 5000;
@@ -23,7 +23,7 @@ export const DISCOVERY_FLAGS: readonly FlagSpec[] = [
  * set, each must show a certificate for the domain. @throws ToolError if there are no records.
  */
 export async function discover(
-  { platform }: ToolContext,
+  { platform }: ProgramContext,
   flags: FlagSet,
   tls: TlsOptions,
 ): Promise<DiscoveredEndpoint[]> {

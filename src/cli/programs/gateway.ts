@@ -6,7 +6,7 @@ import type { ServiceRecord } from "../../platform/resolver.ts";
 import { TcpProxy } from "../../programs/tcp-proxy/tcp-proxy.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
-import { flag, type ToolCommand } from "./command.ts";
+import { flag, type ProgramCommand } from "./command.ts";
 import { discover, DISCOVERY_FLAGS } from "./discover.ts";
 import {
   CORS_FLAG,
@@ -17,10 +17,10 @@ import {
   serveMetrics,
   warnOfIdleTls,
 } from "./listen.ts";
-import { PROCESS_FLAGS, runTool, type ToolContext } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal, type ProgramContext } from "./run-program.ts";
 
 /** `skein gateway`. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "gateway",
   summary: "Forward TCP connections to the members of a cluster.",
   // As in etcd, flags may also come before `start`.
@@ -39,12 +39,12 @@ export const COMMAND: ToolCommand = {
       name: "start",
       summary: "Start the gateway.",
       argCount: 0,
-      run: ({ flags }) => runTool(flags, (context) => start(context, flags)),
+      run: ({ flags }) => runUntilSignal(flags, (context) => start(context, flags)),
     },
   ],
 };
 
-async function start(context: ToolContext, flags: FlagSet): Promise<void> {
+async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
   const retryDelayMs = flags.durationMs("retry-delay");
   if (retryDelayMs <= 0) throw new UsageError("--retry-delay must be positive");
   const caFile = flags.text("trusted-ca-file");
@@ -78,7 +78,7 @@ function parseEndpoint(text: string): ServiceRecord {
 
 /** A gateway that is its own endpoint would connect to itself until it has no descriptors left. */
 async function refuseLoop(
-  { platform }: ToolContext,
+  { platform }: ProgramContext,
   listenAddress: string,
   endpoints: readonly ServiceRecord[],
 ): Promise<void> {

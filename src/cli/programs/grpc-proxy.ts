@@ -19,7 +19,7 @@ import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
-import type { ToolCommand } from "./command.ts";
+import type { ProgramCommand } from "./command.ts";
 import { clientOptions, clientTls, PING_INTERVAL_MIN_MS, warnOfPlainEndpoints } from "./connect.ts";
 import { discover } from "./discover.ts";
 import { GRPC_PROXY_FLAGS, problemOf } from "./grpc-proxy-flags.ts";
@@ -35,14 +35,14 @@ import {
   serveHttp,
   warnOfIdleTls,
 } from "./listen.ts";
-import { runTool, type ToolContext } from "./run-program.ts";
+import { runUntilSignal, type ProgramContext } from "./run-program.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
 
 /** `skein grpc-proxy`. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "grpc-proxy",
   summary: "Serve a cluster's API, with merged watches and a cache.",
   sharedFlags: GRPC_PROXY_FLAGS,
@@ -51,12 +51,12 @@ export const COMMAND: ToolCommand = {
       name: "start",
       summary: "Start the proxy. --user is only for its registration and the member list.",
       argCount: 0,
-      run: ({ flags }) => runTool(flags, (context) => start(context, flags)),
+      run: ({ flags }) => runUntilSignal(flags, (context) => start(context, flags)),
     },
   ],
 };
 
-async function start(context: ToolContext, flags: FlagSet): Promise<void> {
+async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
   const problem = problemOf(flags);
   if (problem !== null) throw new ToolError(Exit.error, problem);
   const { platform, signal } = context;
@@ -105,7 +105,7 @@ async function start(context: ToolContext, flags: FlagSet): Promise<void> {
 
 /** Connects to the cluster. `useEndpoints` replaces the endpoints. */
 async function openPool(
-  context: ToolContext,
+  context: ProgramContext,
   flags: FlagSet,
 ): Promise<{ pool: Pool; tls: TlsOptions; useEndpoints: (urls: readonly string[]) => void }> {
   const { logger } = context.platform;
@@ -168,7 +168,7 @@ function refuseCommonName(tls: TlsOptions): void {
 
 /** Opens the listeners. Resolves with the address of the one for clients. */
 async function serve(
-  context: ToolContext,
+  context: ProgramContext,
   flags: FlagSet,
   {
     dispatcher,
@@ -212,7 +212,10 @@ async function serve(
   return address;
 }
 
-function openListenerTls(context: ToolContext, flags: FlagSet): Promise<TlsEndpoint | undefined> {
+function openListenerTls(
+  context: ProgramContext,
+  flags: FlagSet,
+): Promise<TlsEndpoint | undefined> {
   const versions = {
     minVersion: (flags.text("tls-min-version") || "TLS1.2") as TlsVersion,
     maxVersion: (flags.text("tls-max-version") || "TLS1.3") as TlsVersion,

@@ -11,7 +11,7 @@ import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../p
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
-import type { ToolContext } from "./run-program.ts";
+import type { ProgramContext } from "./run-program.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 import { judgePage, originRefused } from "../../edge/http/origin.ts";
 
@@ -23,7 +23,7 @@ const HANDSHAKES_MAX = 4096;
 /** The flag that `serveMetrics` reads. */
 export const METRICS_FLAG = flag("metrics-addr", "string", "", "address for /metrics and /health");
 
-/** The flag of every tool that serves data; see `ToolContext.pages`. */
+/** The flag of every tool that serves data; see `ProgramContext.pages`. */
 export const CORS_FLAG = flag(
   "cors",
   "strings",
@@ -53,7 +53,7 @@ export interface ListenOptions {
  * the flags and defaults. @throws ToolError
  */
 export async function listenerTls(
-  context: ToolContext,
+  context: ProgramContext,
   flags: FlagSet,
   overrides: Partial<TlsEndpointOptions> = {},
 ): Promise<TlsEndpoint | undefined> {
@@ -85,7 +85,7 @@ export async function listenerTls(
 
 /** Logs each of these TLS flags that is set, because it has no effect. */
 export function warnOfIdleTls(
-  { platform }: ToolContext,
+  { platform }: ProgramContext,
   flags: FlagSet,
   names: readonly string[],
   remedy: string,
@@ -108,7 +108,7 @@ export function parseAddress(text: string, isSecureByDefault = false): MemberUrl
  * as bound, `host:port` or a path. @throws ToolError
  */
 export async function listen(
-  context: ToolContext,
+  context: ProgramContext,
   address: string,
   accept: (socket: ByteSocket) => void,
   { tls, offersHttp2 = false }: ListenOptions = {},
@@ -137,7 +137,7 @@ export async function listen(
 
 /** Makes the shutdown wait for the requests of `server`, for a limited time. */
 export function drainOnStop(
-  context: ToolContext,
+  context: ProgramContext,
   server: { shutdown(drained: () => void): void; close(): void },
 ): void {
   context.onStop(async () => {
@@ -150,7 +150,7 @@ export function drainOnStop(
 }
 
 /** The only way to an `HttpHandler` in a tool: `handler` behind the defences of all listeners. */
-export function defended(context: ToolContext, handler: ExchangeHandler): HttpHandler {
+export function defended(context: ProgramContext, handler: ExchangeHandler): HttpHandler {
   const checked: ExchangeHandler = (exchange) => {
     const { request } = exchange;
     // A tool does not know whether the cluster has authentication, so it assumes none.
@@ -162,7 +162,7 @@ export function defended(context: ToolContext, handler: ExchangeHandler): HttpHa
 
 /** Like `listen`, and serves HTTP/1.1 there. */
 export function serveHttp(
-  context: ToolContext,
+  context: ProgramContext,
   address: string,
   handler: ExchangeHandler,
   tls?: TlsEndpoint,
@@ -180,7 +180,7 @@ export function serveHttp(
 }
 
 /** The metrics of the process, in Prometheus' text format. */
-export function metricsReply({ platform }: ToolContext): HttpReply {
+export function metricsReply({ platform }: ProgramContext): HttpReply {
   const headers = [["Content-Type", METRICS_CONTENT_TYPE]] as const;
   return { status: 200, headers, body: platform.metrics.expose() };
 }
@@ -214,7 +214,7 @@ export function getRoutes(
 
 /** Serves `/metrics` and `/health` at `--metrics-addr`, if that is set. @throws ToolError */
 export async function serveMetrics(
-  context: ToolContext,
+  context: ProgramContext,
   flags: FlagSet,
   check: HealthCheck,
 ): Promise<void> {

@@ -6,7 +6,7 @@ import { Metad } from "../../programs/metad/metad.ts";
 import { CONTROL_PREFIX } from "../../programs/metad/mirror.ts";
 import { parsePath } from "../../programs/metad/tree.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
-import { flag, type ToolCommand } from "./command.ts";
+import { flag, type ProgramCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { clientOptions, connect } from "./connect.ts";
 import {
@@ -20,11 +20,11 @@ import {
   serveHttp,
   serveMetrics,
 } from "./listen.ts";
-import { PROCESS_FLAGS, runTool } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal } from "./run-program.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** The subcommand. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "metad",
   summary: "Serves each host its own metadata, by its IP address.",
   flags: [
@@ -42,7 +42,7 @@ export const COMMAND: ToolCommand = {
   ],
   argCount: 0,
   run: ({ flags }) =>
-    runTool(flags, async (context) => {
+    runUntilSignal(flags, async (context) => {
       const { platform, signal } = context;
       const settings = settingsOf(flags);
       const client = connect(context, clientOptions(flags));

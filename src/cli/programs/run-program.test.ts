@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FlagSet } from "../common/flags.ts";
 import { applyVariables, CLIENT_FLAGS } from "./client-flags.ts";
-import type { ToolCommand } from "./command.ts";
+import type { ProgramCommand } from "./command.ts";
 import { clientOptions } from "./connect.ts";
 import { METRICS_FLAG, serveMetrics } from "./listen.ts";
-import { PROCESS_FLAGS, runTool } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal } from "./run-program.ts";
 
 function parsed(...args: string[]): FlagSet {
   const flags = new FlagSet([...CLIENT_FLAGS, METRICS_FLAG, ...PROCESS_FLAGS]);
@@ -16,7 +16,7 @@ function parsed(...args: string[]): FlagSet {
 test("shutdown steps run in reverse order, also after a failure to start", async () => {
   const order: number[] = [];
   const flags = parsed("--metrics-addr=nonsense");
-  const running = runTool(flags, async (context) => {
+  const running = runUntilSignal(flags, async (context) => {
     for (const step of [1, 2]) context.onStop(() => void order.push(step));
     await serveMetrics(context, flags, () => null);
   });
@@ -34,7 +34,7 @@ test("the password follows the first colon, unless it has a flag of its own", ()
 
 for (const tool of ["backup", "confd", "grpc-proxy", "metad", "v2-proxy"]) {
   test(`${tool} takes each connection flag from etcdctl's variable`, async () => {
-    const { COMMAND } = (await import(`./${tool}.ts`)) as { COMMAND: ToolCommand };
+    const { COMMAND } = (await import(`./${tool}.ts`)) as { COMMAND: ProgramCommand };
     const flags = new FlagSet(COMMAND.flags ?? COMMAND.sharedFlags!);
     for (const { name, type } of CLIENT_FLAGS.toReversed()) {
       const value = type === "bool" ? "true" : "17s";

@@ -22,7 +22,7 @@ const EXIT_CRASH = 2;
 const TICK_MS = 250;
 const LOG_LEVELS = ["debug", "info", "warn", "error"];
 
-/** The flags that `runTool` reads. */
+/** The flags that `runUntilSignal` reads. */
 export const PROCESS_FLAGS: readonly FlagSpec[] = [
   flag("log-level", "string", "info", "least severe level to log: debug, info, warn or error"),
   flag("log-format", "string", "json", "format of the log on standard error: json or console"),
@@ -35,7 +35,7 @@ export const PROCESS_FLAGS: readonly FlagSpec[] = [
 ];
 
 /** What a running tool gets from its process. */
-export interface ToolContext {
+export interface ProgramContext {
   /** Logger, metrics, clock, network, scheduler and memory budget. */
   readonly platform: ProcessPlatform;
   /** The web pages that may use the listeners: `--cors` and `--host-whitelist`, if it has them. */
@@ -56,9 +56,9 @@ export interface ToolContext {
  * process then ends by that signal. etcdctl's variables in `env` complete the connection flags.
  * @returns the exit code. @throws ToolError, UsageError from `main`; other errors are bugs.
  */
-export async function runTool(
+export async function runUntilSignal(
   flags: FlagSet,
-  main: (context: ToolContext) => Promise<number | void>,
+  main: (context: ProgramContext) => Promise<number | void>,
   env = process.env,
 ): Promise<number> {
   ignoreUserSignals();

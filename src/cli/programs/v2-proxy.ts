@@ -4,7 +4,7 @@ import { type Client, EtcdError } from "../../client/index.ts";
 import { errorReply, jsonReply } from "../../wire/http1/reply.ts";
 import type { HttpReply } from "../../platform/http.ts";
 import { V2Api } from "../../programs/v2/v2-api.ts";
-import { flag, type ToolCommand } from "./command.ts";
+import { flag, type ProgramCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { clientOptions, connect } from "./connect.ts";
 import {
@@ -18,14 +18,14 @@ import {
   serveHttp,
   serveMetrics,
 } from "./listen.ts";
-import { PROCESS_FLAGS, runTool } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal } from "./run-program.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** Time limit of the cluster's answer for `/health` and `/version`. */
 const PROBE = { timeoutMs: 3000 } as const;
 
 /** The subcommand. */
-export const COMMAND: ToolCommand = {
+export const COMMAND: ProgramCommand = {
   name: "v2-proxy",
   summary: "Serves etcd's v2 API, and stores its keys in a v3 cluster.",
   flags: [
@@ -39,7 +39,7 @@ export const COMMAND: ToolCommand = {
   ],
   argCount: 0,
   run: ({ flags }) =>
-    runTool(flags, async (context) => {
+    runUntilSignal(flags, async (context) => {
       const { clock, logger, metrics, memory } = context.platform;
       const { auth, ...connection } = clientOptions(flags);
       const service = connect(context, auth === undefined ? connection : { ...connection, auth });

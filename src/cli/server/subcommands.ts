@@ -1,4 +1,4 @@
-import type { ToolCommand } from "../programs/command.ts";
+import type { ProgramCommand } from "../programs/command.ts";
 
 /** A program that runs as `skein NAME`, instead of the server. */
 export interface Subcommand {
@@ -6,7 +6,7 @@ export interface Subcommand {
   readonly name: string;
   /** One sentence for `skein --help`. */
   readonly summary: string;
-  load(): Promise<{ readonly COMMAND: ToolCommand }>;
+  load(): Promise<{ readonly COMMAND: ProgramCommand }>;
 }
 
 /** The subcommands of `skein`. Invariant: this file has no static import of values. */
