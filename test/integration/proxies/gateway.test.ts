@@ -5,7 +5,7 @@ import net from "node:net";
 import { buffer } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import { discover, DISCOVERY_FLAGS } from "../../../src/cli/programs/discover.ts";
-import type { ToolContext } from "../../../src/cli/programs/run-program.ts";
+import type { ProgramContext } from "../../../src/cli/programs/run-program.ts";
 import { FlagSet } from "../../../src/cli/common/flags.ts";
 import { createNodeLogger } from "../../../src/platform/node/logger.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
@@ -119,7 +119,7 @@ test("a discovered endpoint needs the domain's certificate, or --insecure-discov
   const found = async (...args: string[]): Promise<string[]> => {
     const flags = new FlagSet(DISCOVERY_FLAGS);
     flags.parse(args);
-    const endpoints = await discover({ platform } as unknown as ToolContext, flags, {});
+    const endpoints = await discover({ platform } as unknown as ProgramContext, flags, {});
     return endpoints.map(({ scheme }) => scheme);
   };
   assert.deepEqual(await found("--discovery-srv=a.test"), []);
