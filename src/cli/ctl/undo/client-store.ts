@@ -1,0 +1,65 @@
+import { type Client, compare, EtcdError, ops } from "../../../client/index.ts";
+import { scanPages } from "../../../programs/keyspace/scan.ts";
+import type { KeyRange, Kv, Store, Write } from "../../../programs/keyspace/store.ts";
+import { rawBytes } from "../command/key-args.ts";
+import { byteText } from "../print/simple.ts";
+
+/** A key as the client or a database returns it. */
+interface RawKv extends Pick<Kv, "createRevision" | "modRevision" | "version"> {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly lease: bigint;
+}
+
+/** Copies a key into byte strings. */
+export function kvOf({ key, value, createRevision, modRevision, version, lease }: RawKv): Kv {
+  const id = lease === 0n ? null : String(lease);
+  return { key: byteText(key), value: byteText(value), createRevision, modRevision, version, lease: id };
+}
+
+/** In the API, a zero byte stands for either end of the key space, and no end for a single key. */
+export function wireRange({ start, end }: KeyRange): { key: Uint8Array; rangeEnd: Uint8Array } {
+  const rangeEnd = end === `${start}\0` ? "" : end || "\0";
+  return { key: rawBytes(start || "\0"), rangeEnd: rawBytes(rangeEnd) };
+}
+
+function operationOf({ key, past }: Write) {
+  if (past === undefined) return ops.delete(rawBytes(key));
+  return ops.put(rawBytes(key), rawBytes(past.value), { lease: BigInt(past.lease ?? 0) });
+}
+
+/** The cluster of `client`. `timeoutMs` applies to each request. Its errors are EtcdErrors. */
+export function clientStore(client: Client, timeoutMs: number): Store {
+  const { kv, lease } = client;
+  return {
+    async revision(key) {
+      return (await kv.range(rawBytes(key), { countOnly: true, timeoutMs })).header.revision;
+    },
+    scan: (keys, revision) =>
+      scanPages<Kv>(async (last, limit) => {
+        const { key, rangeEnd } = wireRange(last ? { ...keys, start: `${last.key}\0` } : keys);
+        const { kvs, more } = await kv.range(key, { rangeEnd, revision, limit, timeoutMs });
+        return { kvs: kvs.map(kvOf), more };
+      }),
+    async watch(keys, startRevision, signal, onEvents) {
+      const { key, rangeEnd } = wireRange(keys);
+      for await (const { events } of client.watch(key, { rangeEnd, startRevision, signal })) {
+        onEvents(events.map((event) => kvOf(event.kv)));
+      }
+    },
+    hasLease: async (id) => (await lease.timeToLive(BigInt(id), { timeoutMs })).ttl >= 0,
+    async txn(expected, writes) {
+      const parts = {
+        compare: expected.map((each) => compare.modRevision(rawBytes(each.key), "=", each.modRevision)),
+        success: writes.map(operationOf),
+        failure: writes.map(({ key }) => ops.get(rawBytes(key), { keysOnly: true })),
+      };
+      const { succeeded, header, responses } = await kv.runTxn(parts, { timeoutMs });
+      const found = responses.flatMap((each) =>
+        each.kind === "range" ? [each.result.kvs[0]?.modRevision ?? 0] : [],
+      );
+      return { succeeded, revision: header.revision, found };
+    },
+    statusOf: (error) => (error instanceof EtcdError ? error.grpcCode : undefined),
+  };
+}

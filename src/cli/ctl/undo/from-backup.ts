@@ -1,0 +1,76 @@
+// The past keys of `undo --from`. Only that flag loads this module, and with it the state machine.
+
+import { type Client, EtcdError } from "../../../client/index.ts";
+import { byKey, join } from "../../../programs/keyspace/scan.ts";
+import type { Kv } from "../../../programs/keyspace/store.ts";
+import type { UndoOptions } from "../../../programs/keyspace/undo-plan.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { openBackupKeys } from "../../utl/backup/read-keys.ts";
+import type { Invocation } from "../io.ts";
+import { asUtl } from "../maintenance/offline.ts";
+import { kvOf, wireRange } from "./client-store.ts";
+
+/** True if no history leads from `past` at `revision` to `later`. */
+function contradicts(past: Kv | undefined, revision: number, later: Kv): boolean {
+  if (later.createRevision > revision) return false;
+  if (later.createRevision !== past?.createRevision) return true;
+  if (later.modRevision > revision) return false;
+  return later.modRevision !== past.modRevision || later.value !== past.value;
+}
+
+/**
+ * A cluster that was emptied keeps its id, so only its keys show that it has another history. They
+ * are compared at the backup's `revision`. After a compaction, only the surviving keys can be.
+ */
+async function hasOtherHistory(undo: UndoOptions, revision: number, newest: number) {
+  const differsAt = async (at: number): Promise<boolean> => {
+    for await (const [past, later] of join(undo.past(), undo.store.scan(undo.keys, at), byKey)) {
+      if (later === undefined ? at === revision : contradicts(past, revision, later)) return true;
+    }
+    return false;
+  };
+  if (newest < revision) return true;
+  return differsAt(revision).catch((error: unknown) => {
+    if (error instanceof EtcdError && error.code === "Compacted") return differsAt(newest);
+    throw error;
+  });
+}
+
+/**
+ * Opens the backup until `target.signal` aborts.
+ * @throws ToolError, also for a backup of another cluster or history that `--backup` does not name.
+ */
+export async function fromBackup(
+  invocation: Invocation,
+  client: Client,
+  target: Omit<UndoOptions, "past">,
+): Promise<UndoOptions> {
+  const { flags, io } = invocation;
+  const { key, rangeEnd } = wireRange(target.keys);
+  const how = { rangeEnd, countOnly: true, timeoutMs: flags.durationMs("command-timeout") };
+  // A missing permission or connection shows before the long download.
+  const { clusterId } = (await client.kv.range(key, how)).header;
+  const opened = await asUtl(invocation, (utl) => openBackupKeys(utl, target.signal));
+  target.signal.addEventListener("abort", () => opened.close());
+  const { backup, revision } = opened;
+  function* past(): Generator<Kv> {
+    target.signal.throwIfAborted();
+    for (const kv of opened.read(key, rangeEnd)) {
+      yield kvOf(kv);
+      target.signal.throwIfAborted();
+    }
+  }
+  const undo = { ...target, past };
+  io.out(`Using revision ${revision} of the backup ${backup.id}.\n`);
+  const isSameCluster = BigInt(`0x${backup.clusterId}`) === clusterId;
+  const newest = (await client.kv.range(key, how)).header.revision;
+  if (isSameCluster && !(await hasOtherHistory(undo, revision, newest))) return undo;
+  const finding = isSameCluster
+    ? "the backup is of another history: this cluster was emptied, restored or replaced"
+    : `the backup is of another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
+  if (flags.text("backup") === "") {
+    throw new ToolError(Exit.error, `${finding}. To use it anyway, add --backup ${backup.id}`);
+  }
+  io.err(`Warning: ${finding}. Its leases count as gone.\n`);
+  return { ...undo, isForeign: true };
+}

@@ -1,0 +1,106 @@
+// What `undo` prints. All texts are byte strings.
+
+import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
+import { EtcdError } from "../../../client/index.ts";
+import { kubernetesObject } from "../../../programs/keyspace/kubernetes.ts";
+import type { Kv } from "../../../programs/keyspace/store.ts";
+import type { SkipReason, UndoResult } from "../../../programs/keyspace/undo-apply.ts";
+import type { Change, UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
+import { errorText } from "../command/session.ts";
+import { word } from "../explore/scan.ts";
+import type { Invocation } from "../io.ts";
+
+/** Two values and a key should fit into a line or two. */
+const SHOWN_VALUE_BYTES = 60;
+/** A long value is shown from this many bytes before its first difference. */
+const CONTEXT_BYTES = 20;
+
+const SKIP_TEXTS: Readonly<Record<SkipReason, string>> = {
+  changed: "changed meanwhile",
+  leaseGone: "its lease is gone",
+  tooLarge: "too large for a transaction; see --max-request-bytes of the server and of skeinctl",
+};
+
+const REMEDIES: Readonly<Record<string, string>> = {
+  Compacted: "To undo to a revision before the compaction, use a backup with --from.",
+  FutureRev: "Choose an earlier revision; skeinctl history KEY lists those of a key.",
+  PermissionDenied: "The user must be allowed to read, write and delete all of these keys.",
+};
+
+/** Printed before the user agrees to an undo that is not atomic. */
+export const NOT_ATOMIC =
+  "The change is too large for one transaction. It is written in several, " +
+  "and clients can see the states between them.\n";
+
+function keysText(count: number): string {
+  return count === 1 ? "1 key" : `${count} keys`;
+}
+
+/** A Kubernetes object is only named, which also keeps a Secret hidden. */
+function valueText({ value, lease }: Kv, other: Kv | undefined, isHex: boolean): string {
+  const leaseText = lease === null ? "" : ` lease=${BigInt(lease).toString(16)}`;
+  const object = kubernetesObject(value);
+  if (object !== null) {
+    return `(${word(toByteString(object.kind), false)}, ${value.length} bytes)${leaseText}`;
+  }
+  if (value.length <= SHOWN_VALUE_BYTES) return word(value, isHex) + leaseText;
+  let same = 0;
+  while (same < value.length && value[same] === other?.value[same]) same++;
+  const start = Math.max(0, same - CONTEXT_BYTES);
+  const end = start + SHOWN_VALUE_BYTES;
+  const [before, after] = [start > 0 ? "..." : "", end < value.length ? "..." : ""];
+  return `${before}${word(value.slice(start, end), isHex)}${after} (${value.length} bytes)${leaseText}`;
+}
+
+/** The line for a key that the undo leaves as it is. */
+export function skipLine(key: string, reason: SkipReason, isHex: boolean): string {
+  return `! ${word(key, isHex)} skipped: ${SKIP_TEXTS[reason]}\n`;
+}
+
+/** A line of the preview, with the signs of `diff --keys-only`. */
+export function changeLine({ kind, key, current, past }: Change, isHex: boolean): string {
+  if (kind === "leaseGone") return skipLine(key, kind, isHex);
+  const sign = { create: "+", update: "~", delete: "-" }[kind];
+  const values = [current && valueText(current, past, isHex), past && valueText(past, current, isHex)];
+  return `${sign} ${word(key, isHex)} ${values.filter(Boolean).join(" -> ")}\n`;
+}
+
+/** The end of the preview. */
+export function planText({ counts, writes, isAtomic }: UndoPlan): string {
+  const lost = counts.leaseGone === 0 ? "" : ` Skipping ${keysText(counts.leaseGone)} whose lease is gone.`;
+  if (writes === 0) return `Nothing to undo.${lost}\n`;
+  const totals = `${counts.create} to create, ${counts.update} to update, ${counts.delete} to delete`;
+  return `${keysText(writes)}: ${totals}.${lost}\n${isAtomic ? "" : NOT_ATOMIC}`;
+}
+
+/** What was written, and what was not. */
+export function resultText({ written, uncertain, skipped, error }: UndoResult): string {
+  const sentences = [
+    error === null ? `Put back ${keysText(written)}.` : `Stopped after ${keysText(written)}.`,
+    uncertain > 0 && `The outcome of the last transaction, with ${keysText(uncertain)}, is unknown.`,
+    skipped.changed > 0 && `Skipped ${keysText(skipped.changed)} that changed meanwhile.`,
+    skipped.leaseGone > 0 && `Skipped ${keysText(skipped.leaseGone)} whose lease is gone.`,
+    skipped.tooLarge > 0 && `Skipped ${keysText(skipped.tooLarge)} whose value is too large.`,
+  ];
+  return `${sentences.filter(Boolean).join(" ")}\n`;
+}
+
+/** An error with its own remedy, or else with `fallback`. */
+export function failureText(error: Error, fallback: string): string {
+  if (!(error instanceof EtcdError)) return `${toByteString(error.message)}. ${fallback}`;
+  return `${errorText(error)}. ${REMEDIES[error.code] ?? fallback}`;
+}
+
+function shellWord(bytes: string): string {
+  if (/^[\w/.:@%+,-]+$/.test(bytes)) return bytes;
+  const isPrintable = !goQuote(bytes.replaceAll(/["\\]/g, "")).includes("\\");
+  return isPrintable ? `'${bytes.replaceAll("'", "'\\''")}'` : `$'${hexEscaped(bytes)}'`;
+}
+
+/** The command that undoes the same keys to `revision`, quoted for a shell. */
+export function undoCommand({ args, flags }: Invocation, revision: number): string {
+  const range = ["prefix", "from-key"].filter((name) => flags.flag(name)).map((name) => `--${name}`);
+  const [keys, goal] = [args.map(shellWord), `--to-revision ${revision}`];
+  const rest = args.some((each) => each.startsWith("-")) ? [goal, "--", ...keys] : [...keys, goal];
+  return ["skeinctl undo", ...range, ...rest].join(" ");
+}
