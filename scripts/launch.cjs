@@ -57,7 +57,7 @@ function memoryLimitMib() {
 
 function heapOptions() {
   const limitMib = memoryLimitMib();
-  // Below the advised minimum (docs/memory.md), staying alive matters more than speed.
+  // Below the advised minimum (docs/reference/memory.md), staying alive matters more than speed.
   const isTight = limitMib < 256;
   // Below 512 MiB, a smaller heap is worth the more frequent collections.
   const semiSpaceMib = isTight ? 1 : limitMib < 512 ? 4 : 16;

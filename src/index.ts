@@ -1,4 +1,7 @@
-/** A member inside your process: `import { startMember } from "skein"`. See docs/embedding.md. */
+/**
+ * A member inside your process: `import { startMember } from "skein"`. See
+ * docs/guides/embedding.md.
+ */
 export { startMember } from "./embed/embedded-member.ts";
 export type { EmbeddedMember } from "./embed/embedded-member.ts";
 export type { FlagValue, LogEntry, MemberOptions } from "./embed/options.ts";

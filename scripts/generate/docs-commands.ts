@@ -1,6 +1,7 @@
 /**
- * `node scripts/generate/docs-commands.ts [--check]`: writes the command tables in docs/skeinctl.md
- * and docs/skeinutl.md from the tools' command trees, or checks that they are up to date.
+ * `node scripts/generate/docs-commands.ts [--check]`: writes the command tables in
+ * docs/reference/skeinctl.md and docs/reference/skeinutl.md from the tools' command trees, or
+ * checks that they are up to date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { type CommandNode, loadAll } from "../../src/cli/common/command-tree.ts";
@@ -36,15 +37,17 @@ for (const root of [ctlRoot(""), utlRoot("")]) {
     ...sorted.flatMap((child) => rows(child, [])),
   ];
   const note = `† Not in ${name.replace("skein", "etcd")} 3.7.`;
-  const page = new URL(`../../docs/${name}.md`, import.meta.url);
+  const page = new URL(`../../docs/reference/${name}.md`, import.meta.url);
   const text = readFileSync(page, "utf8");
   const [from, to] = [text.indexOf(START), text.indexOf(END)];
-  if (from < 0 || to < 0) throw new Error(`docs/${name}.md has lost its markers`);
+  if (from < 0 || to < 0) throw new Error(`docs/reference/${name}.md has lost its markers`);
   const section = `${START}\n\n${table.join("\n")}\n\n${note}\n\n`;
   const wanted = text.slice(0, from) + section + text.slice(to);
   if (!process.argv.includes("--check")) writeFileSync(page, wanted);
   else if (wanted !== text) {
-    console.error(`docs/${name}.md is out of date: run node scripts/generate/docs-commands.ts`);
+    console.error(
+      `docs/reference/${name}.md is out of date: run node scripts/generate/docs-commands.ts`,
+    );
     process.exitCode = 1;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * `node scripts/generate/docs-flags.ts [--check]`: writes the table of flags in docs/server.md from
- * the server's own table, or checks that it is up to date.
+ * `node scripts/generate/docs-flags.ts [--check]`: writes the table of flags in
+ * docs/reference/server.md from the server's own table, or checks that it is up to date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -8,7 +8,7 @@ import type { FlagSpec } from "../../src/cli/server/flag-table/flag-spec.ts";
 import { SECTIONS } from "../../src/cli/server/flag-table/flag-spec.ts";
 import { FLAGS } from "../../src/cli/server/flag-table/flag-table.ts";
 
-const page = path.join(import.meta.dirname, "..", "..", "docs", "server.md");
+const page = path.join(import.meta.dirname, "..", "..", "docs", "reference", "server.md");
 const START = "<!-- flags: written by scripts/generate/docs-flags.ts -->";
 const END = "<!-- end of flags -->";
 
@@ -42,7 +42,7 @@ if (from < 0 || to < 0) throw new Error(`${page} has lost its markers`);
 const wanted = text.slice(0, from) + flagTables() + text.slice(to + END.length);
 if (process.argv.includes("--check")) {
   if (wanted !== text) {
-    console.error("docs/server.md is not up to date with the table of flags");
+    console.error("docs/reference/server.md is not up to date with the table of flags");
     process.exitCode = 1;
   }
 } else writeFileSync(page, wanted);

@@ -1,4 +1,4 @@
-// Request rates per client address and per user. See docs/rate-limits.md.
+// Request rates per client address and per user. See docs/reference/rate-limits.md.
 
 import { hostOf } from "../base/address.ts";
 import type { Clock } from "../platform/clock.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { ROOT, withTempDir } from "../integration/program.ts";
@@ -49,7 +49,7 @@ test("every tested page has steps", () => {
 
 test("a translation has the same steps as its original", () => {
   const steps = (page: string) => stepsOf(read(page)).map((step) => ({ ...step, line: 0 }));
-  for (const page of ["README", "docs/tutorial"]) {
-    assert.deepEqual(steps(`${page}.zh-CN.md`), steps(`${page}.md`));
+  for (const page of globSync(["*.zh-CN.md", "docs/zh/*/*.md"], { cwd: ROOT })) {
+    assert.deepEqual(steps(page), steps(page.replace(/\.zh-CN|zh[/\\]/, "")), page);
   }
 });

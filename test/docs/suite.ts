@@ -17,13 +17,13 @@ const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as con
 
 /** The pages that have the marker, as paths from the root. */
 export function testedPages(): string[] {
-  const pages = globSync(["*.md", "docs/*.md"], { cwd: ROOT }).sort();
+  const pages = globSync(["*.md", "docs/**/*.md"], { cwd: ROOT }).sort();
   return pages.filter((page) => MARKER.test(readFileSync(path.join(ROOT, page), "utf8")));
 }
 
 /** Runs one page in a new directory below `project`, where the package is installed. */
 export async function runPage(page: string, project: string): Promise<boolean> {
-  const dir = path.join(project, `page-${path.basename(page)}`);
+  const dir = path.join(project, `page-${path.relative(ROOT, page).replaceAll("/", "-")}`);
   const [cwd, logs] = [path.join(dir, "home"), path.join(dir, "logs")];
   for (const each of [cwd, logs]) mkdirSync(each, { recursive: true });
   const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");

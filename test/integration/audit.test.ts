@@ -12,7 +12,7 @@ import { ROOT, withTempDir } from "./program.ts";
 import { freePort, ServerProcess } from "./server-process.ts";
 
 function page(name: string): string {
-  return fs.readFileSync(path.join(ROOT, "docs", name), "utf8");
+  return fs.readFileSync(path.join(ROOT, "docs", "reference", name), "utf8");
 }
 
 /** The flags of the example that begins with `flag`. Its log file is moved into `dir`. */

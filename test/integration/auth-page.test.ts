@@ -7,10 +7,10 @@ import { skeinProgram, startServer } from "../compat/ctl/servers.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 
-test("the example in docs/auth.md prints what it shows, and no password is logged", async (t) => {
+test("the example in auth.md prints what it shows, and no password is logged", async (t) => {
   const server = await startServer(skeinProgram(), ["--bcrypt-cost=4"]);
   t.after(() => server.kill());
-  const page = readFileSync(path.join(ROOT, "docs/auth.md"), "utf8");
+  const page = readFileSync(path.join(ROOT, "docs/reference/auth.md"), "utf8");
   const program = [path.join(ROOT, "src/cli/ctl/main.ts"), `--endpoints=${server.endpoint}`];
   for (const [, line, expected] of page.matchAll(/^\$ skeinctl (.*)\n(.*)$/gmu)) {
     const { stdout, stderr } = spawnSync(process.execPath, [...program, ...line.split(" ")], {

@@ -6,7 +6,7 @@ import { runHere } from "../compat/ctl/in-process.ts";
 import { skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { ROOT } from "./program.ts";
 
-test("the commands in docs/delete-denial.md print what the page shows", async (t) => {
+test("the commands in docs/reference/delete-denial.md print what the page shows", async (t) => {
   const server = await startServer(skeinProgram());
   t.after(() => server.kill());
   const run = async (line: string): Promise<string> => {
@@ -14,7 +14,7 @@ test("the commands in docs/delete-denial.md print what the page shows", async (t
     const { stdout, stderr } = await runHere({ args }, args);
     return `${stdout.toString()}${stderr.toString()}`;
   };
-  const page = readFileSync(path.join(ROOT, "docs/delete-denial.md"), "utf8");
+  const page = readFileSync(path.join(ROOT, "docs/reference/delete-denial.md"), "utf8");
   const steps = [...page.matchAll(/^\$ skeinctl (.*)\n([^$`]*)/gmu)];
   assert.ok(steps.length > 10);
   for (const [, line, expected] of steps) assert.equal(await run(line!), expected, line);

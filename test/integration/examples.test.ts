@@ -32,7 +32,7 @@ const OPTIONS = { timeout: 300_000 };
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
 
 test("the docs show the examples as they are", () => {
-  const pages = read("docs/client.md") + read("docs/recipes.md");
+  const pages = read("docs/reference/client.md") + read("docs/guides/recipes.md");
   // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
   const names = [...Object.keys(OUTPUT), "users.ts"].sort();
   const files = readdirSync(path.join(ROOT, "examples")).filter((name) => name.endsWith(".ts"));

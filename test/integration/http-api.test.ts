@@ -15,10 +15,10 @@ import { freePort } from "./server-process.ts";
 const server = await startServer(skeinProgram(), ["--bcrypt-cost=4"]);
 after(() => server.kill());
 const { endpoint } = server;
-const PAGE = readFileSync(new URL("../../docs/http-api.md", import.meta.url), "utf8").replaceAll(
-  "localhost:2379",
-  endpoint,
-);
+const PAGE = readFileSync(
+  new URL("../../docs/reference/http-api.md", import.meta.url),
+  "utf8",
+).replaceAll("localhost:2379", endpoint);
 
 type WebSocketInit = ConstructorParameters<typeof WebSocket>[1];
 

@@ -21,8 +21,8 @@ function withServer(
   });
 }
 
-test("the example of docs/memory.md serves 32 concurrent puts of 1.4 MB", async () => {
-  const page = readFileSync(new URL("../../docs/memory.md", import.meta.url), "utf8");
+test("the example of docs/reference/memory.md serves 32 concurrent puts of 1.4 MB", async () => {
+  const page = readFileSync(new URL("../../docs/reference/memory.md", import.meta.url), "utf8");
   await withServer(/^skein (\S+)/m.exec(page)![1]!, async (client, server) => {
     const metrics = await (await fetch(`http://${server.endpoint}/metrics`)).text();
     for (const line of page.match(/^skein_memory.*\n/gm)!) assert.ok(metrics.includes(line), line);

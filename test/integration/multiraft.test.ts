@@ -1,4 +1,4 @@
-// `skein/multiraft` on real sockets and files, with the example of docs/multiraft.md.
+// `skein/multiraft` on real sockets and files, with the example of docs/reference/multiraft.md.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -13,7 +13,7 @@ const EXAMPLE = path.join(ROOT, "examples/multiraft/cache.ts");
 
 test("the sharded cache is the one in the docs, and prints what its comments say", async () => {
   const source = readFileSync(EXAMPLE, "utf8");
-  assert.ok(readFileSync(path.join(ROOT, "docs/multiraft.md"), "utf8").includes(source));
+  assert.ok(readFileSync(path.join(ROOT, "docs/reference/multiraft.md"), "utf8").includes(source));
   const { stdout } = await promisify(execFile)(process.execPath, [EXAMPLE], { timeout: 120_000 });
   const expected = [...source.matchAll(/^console\.log.* \/\/ (.*\n)/gm)].map(([, line]) => line);
   assert.equal(expected.length, 5);

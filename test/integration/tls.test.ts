@@ -198,7 +198,7 @@ test("a cluster changes its CA under load without a failed request", async (t) =
   await put((await start(t, configs[2]!)).clientUrls, tls);
 });
 
-test("the first example of docs/tls.md works", async (t) => {
+test("the first example of docs/reference/tls.md works", async (t) => {
   const etcdctl = needOracle(t, "etcdctl", "3.7");
   if (etcdctl === undefined) return;
   const home = mkdtempSync(path.join(dir, "demo-"));
@@ -210,7 +210,7 @@ test("the first example of docs/tls.md works", async (t) => {
     usesTls: true,
   }));
   writeFileSync(path.join(home, "cluster.json"), JSON.stringify(layout));
-  const page = readFileSync(path.join(ROOT, "docs/tls.md"), "utf8")
+  const page = readFileSync(path.join(ROOT, "docs/reference/tls.md"), "utf8")
     .replaceAll("\\\n", "")
     .replaceAll("demo", home)
     .replaceAll(":2379", `:${ports[0]}`);

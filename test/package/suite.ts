@@ -1,4 +1,7 @@
-/** Builds a release from a copy of the clone, and uses its files as docs/install.md describes. */
+/**
+ * Builds a release from a copy of the clone, and uses its files as docs/tutorial/install.md
+ * describes.
+ */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// Decides which client loses when a shared limit is reached. See docs/memory.md.
+// Decides which client loses when a shared limit is reached. See docs/reference/memory.md.
 
 import { hostOf } from "../../base/address.ts";
 import { Heap } from "../../base/heap.ts";

@@ -1,4 +1,4 @@
-// Bounds the memory that load can make a process hold. See docs/memory.md.
+// Bounds the memory that load can make a process hold. See docs/reference/memory.md.
 
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { ClientTable } from "./client-table.ts";

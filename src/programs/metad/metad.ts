@@ -1,4 +1,4 @@
-// The two HTTP APIs of `skein metad`. See docs/metad.md.
+// The two HTTP APIs of `skein metad`. See docs/guides/metad.md.
 
 import { createHash } from "node:crypto";
 import { hostName, isHostName } from "../../base/address.ts";

@@ -1,4 +1,4 @@
-// etcd's v2 HTTP API on top of the v3 client API. See docs/v2-api.md and ADR 0030.
+// etcd's v2 HTTP API on top of the v3 client API. See docs/guides/v2-api.md and ADR 0030.
 
 import { posix } from "node:path";
 import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";

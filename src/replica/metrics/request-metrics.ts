@@ -11,8 +11,8 @@ const WORK_BUCKETS = exponentialBuckets(0.0001, 2, 20);
 
 /**
  * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
- * applier reports to. What exactly is timed is in docs/metrics.md. Work on the store that takes
- * longer than `thresholdMs` is also logged.
+ * applier reports to. What exactly is timed is in docs/reference/metrics.md. Work on the store that
+ * takes longer than `thresholdMs` is also logged.
  */
 export function requestMetrics(
   { metrics, clock, logger }: Platform,

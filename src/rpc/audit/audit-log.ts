@@ -1,4 +1,4 @@
-// One JSON line for each client call. docs/audit.md defines the format.
+// One JSON line for each client call. docs/reference/audit.md defines the format.
 
 import { utcText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";

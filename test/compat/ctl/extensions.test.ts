@@ -70,7 +70,10 @@ function jsonLines(text: string): Record<string, unknown>[] {
 
 function exploreTests(rig: Rig): void {
   test("the example in the reference prints what it shows", async () => {
-    const page = readFileSync(new URL("../../../docs/skeinctl.md", import.meta.url), "utf8");
+    const page = readFileSync(
+      new URL("../../../docs/reference/skeinctl.md", import.meta.url),
+      "utf8",
+    );
     const [, ...commands] = /## Exploring[^]*?```console\n([^]*?)```/
       .exec(page)![1]!
       .split("$ skeinctl ");

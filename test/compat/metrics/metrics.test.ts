@@ -115,7 +115,10 @@ function rises(before: Scrape, after: Scrape): Record<string, number> {
 
 /** The names in the first column of the documented list; a `*` at the end stands for any rest. */
 function leftOut(): RegExp {
-  const page = readFileSync(path.join(import.meta.dirname, "../../../docs/metrics.md"), "utf8");
+  const page = readFileSync(
+    path.join(import.meta.dirname, "../../../docs/reference/metrics.md"),
+    "utf8",
+  );
   const rows = page.slice(page.indexOf("## Left out")).matchAll(/^\| `([\w*]+)`/gmu);
   return new RegExp(`^(${[...rows].map(([, name]) => name.replace("*", ".*")).join("|")})$`, "u");
 }

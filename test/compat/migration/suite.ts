@@ -1,6 +1,6 @@
 /**
- * Follows docs/migration.md under traffic, with mutual TLS and authentication: three etcd members
- * are replaced by Skein one by one, and then by etcd again.
+ * Follows docs/guides/migration.md under traffic, with mutual TLS and authentication: three etcd
+ * members are replaced by Skein one by one, and then by etcd again.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

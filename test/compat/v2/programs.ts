@@ -61,8 +61,8 @@ function shown(output: string): string {
 test("v2 programs", { timeout: 600_000 }, async (t) => {
   const url = await startV2Member(t, skeinProgram());
 
-  await t.test("the commands in docs/v2-api.md print what the page shows", async () => {
-    const page = readFileSync(path.join(ROOT, "docs/v2-api.md"), "utf8");
+  await t.test("the commands in docs/guides/v2-api.md print what the page shows", async () => {
+    const page = readFileSync(path.join(ROOT, "docs/guides/v2-api.md"), "utf8");
     const steps = [...page.matchAll(/^\$ skeinctl (.* .*)\n([^$`]*)/gmu)];
     assert.equal(steps.length, 5);
     for (const [, line, expected] of steps) {

@@ -44,7 +44,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       pair = await WatchPair.start();
     }
     // Last, because Skein sends a watcher that catches up on these revisions shorter responses than
-    // etcd (docs/watch.md).
+    // etcd (docs/reference/watch.md).
     tell("large revisions", await largeRevisions(pair));
   } finally {
     await pair.stop();

@@ -8,14 +8,14 @@ import { ROOT } from "../program.ts";
 import { startProxy } from "./start-proxy.ts";
 
 for (const kind of ["gateway", "grpc-proxy"] as const) {
-  test(`the commands in docs/${kind}.md print what the page shows`, async (t) => {
+  test(`the commands in docs/guides/${kind}.md print what the page shows`, async (t) => {
     const server = await startServer(skeinProgram());
     t.after(() => server.kill());
     const words = (line: string, proxyEndpoint: string): string[] =>
       line
         .replace(/127\.0\.0\.1:2379(0?)/g, (_, zero) => (zero ? proxyEndpoint : server.endpoint))
         .split(" ");
-    const page = readFileSync(path.join(ROOT, `docs/${kind}.md`), "utf8");
+    const page = readFileSync(path.join(ROOT, `docs/guides/${kind}.md`), "utf8");
     const proxy = await startProxy(
       kind,
       words(/^skein \S+ start (.*)/m.exec(page)![1]!, "127.0.0.1:0"),

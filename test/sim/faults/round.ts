@@ -118,7 +118,8 @@ class Round {
     try {
       if (member !== null) this.#work(member, () => fatal !== null);
     } catch (error) {
-      // A failed read of a running member ends the program, which reports it (docs/corruption.md).
+      // A failed read of a running member ends the program, which reports it
+      // (docs/reference/corruption.md).
       if (error instanceof DiskError) fatal ??= error;
       else this.#problems.push(`thrown, not told: ${String((error as Error).stack)}`);
     }

@@ -16,8 +16,8 @@ export const VITAL_FILES = Object.keys(VITAL_PATHS) as readonly VitalFile[];
 
 /**
  * Notes failed writes and syncs of log and database, after which a member has to stop
- * (docs/corruption.md). It may survive others: of `.snap` files, of checksums, of purges, and when
- * there is no free space for zeros ahead of the log.
+ * (docs/reference/corruption.md). It may survive others: of `.snap` files, of checksums, of purges,
+ * and when there is no free space for zeros ahead of the log.
  */
 export class VitalFailures {
   /** The files for which there was one. */

@@ -26,7 +26,9 @@ export interface Hands {
   read(reads: readonly ReadState[]): void;
 }
 
-/** Processes the Readys of a core in either of its modes, by the rules in docs/raft.md. */
+/**
+ * Processes the Readys of a core in either of its modes, by the rules in docs/reference/raft.md.
+ */
 export class ReadyLoop {
   readonly #node: RawNode;
   readonly #hands: Hands;

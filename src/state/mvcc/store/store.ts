@@ -180,7 +180,7 @@ export interface KvStore {
   readonly indexBytesInUse: number;
 }
 
-/** Operations since the store was opened, counted as etcd does: see docs/metrics.md. */
+/** Operations since the store was opened, counted as etcd does: see docs/reference/metrics.md. */
 export interface OperationCounts {
   puts: number;
   /** Total bytes of keys and values. */

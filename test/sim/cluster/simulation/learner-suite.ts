@@ -4,7 +4,7 @@ import { runSeeds } from "../../seeds/suite.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
 import { runLearnerPlan, TROUBLE_MS } from "./run.ts";
 
-/** The cluster simulation for the options of docs/learners.md. */
+/** The cluster simulation for the options of docs/guides/learners.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "learner-sim",

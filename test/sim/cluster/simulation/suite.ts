@@ -4,7 +4,10 @@ import { runSeeds } from "../../seeds/suite.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
-/** Runs clusters of whole members under load and faults, in virtual time; see docs/cluster.md. */
+/**
+ * Runs clusters of whole members under load and faults, in virtual time; see
+ * docs/reference/cluster.md.
+ */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "cluster-sim",
