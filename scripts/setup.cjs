@@ -57,10 +57,13 @@ if (process.platform === "win32") {
 
 /** Builds the web console if it is missing, or older than its sources or the installed packages. */
 function updateConsole() {
-  const [sources, build] = ["src", "build.ts"].map((name) => path.join(ROOT, "console", name));
+  const build = path.join(ROOT, "console", "build.ts");
+  const sources = ["console/src", "src/programs/keyspace"].map((name) => path.join(ROOT, name));
   const changedMs = (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const builtMs = changedMs(path.join(ROOT, "console", "dist", "index.html.gz"));
-  const inputs = readdirSync(sources, { recursive: true }).map((name) => path.join(sources, name));
+  const inputs = sources.flatMap((dir) =>
+    readdirSync(dir, { recursive: true }).map((name) => path.join(dir, name)),
+  );
   if ([marker, build, ...inputs].every((file) => changedMs(file) <= builtMs)) return;
   const node = existsSync(packagedNode) ? packagedNode : process.execPath;
   if (spawnSync(node, [build], { stdio: ["ignore", 2, 2] }).status !== 0) {

@@ -47,6 +47,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "kubernetes-objects": {
+    module: "test/compat/kubernetes/objects-suite.ts",
+    what: "our YAML of every Kubernetes kind, compared with Kubernetes' own fixtures; needs Go",
+    inCi: false,
+  },
+  undo: {
+    module: "test/integration/undo/suite.ts",
+    what: "random histories, undone on Skein, shards and etcd, and from backups; --only PATTERN",
+    inCi: true,
+  },
   "kubernetes-storage": {
     module: "test/compat/kubernetes/suite.ts",
     what: "Kubernetes' own storage tests; needs `npm run oracles -- kubernetes`; --only REGEX",

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
-import { indentJson, kubernetesObject } from "../../console/src/lib/formats.ts";
+import { indentJson } from "../../console/src/lib/formats.ts";
+import { kubernetesObject } from "../../src/programs/keyspace/kubernetes.ts";
 import { increase, parseMetrics, quantile } from "../../console/src/lib/metrics.ts";
 import { toYaml } from "../../console/src/lib/yaml.ts";
 
@@ -32,7 +33,13 @@ test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML
 
 test("a custom resource is recognized, and damaged protobuf does no harm", () => {
   const json = '{"apiVersion":"a.io/v1","kind":"Widget","metadata":{"name":"w","namespace":"n"}}';
-  assert.deepEqual(kubernetesObject(json), { apiVersion: "a.io/v1", kind: "Widget", name: "n/w" });
+  assert.deepEqual(kubernetesObject(json), {
+    apiVersion: "a.io/v1",
+    kind: "Widget",
+    name: "n/w",
+    encoding: "json",
+    body: json,
+  });
   fc.assert(fc.property(bytes, (any) => void kubernetesObject(`k8s\0${any}`)));
 });
 

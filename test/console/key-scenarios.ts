@@ -59,7 +59,7 @@ async function browseAndEdit(world: World): Promise<void> {
   await see(page, /logLevel: info/);
 
   await press(page, "Edit");
-  await page.getByLabel("Value").fill(config(6, "info"));
+  await page.getByLabel("Value", { exact: true }).fill(config(6, "info"));
   await world.put(key, config(3, "warn"), lease);
   await press(page, "Save");
   await see(page, "Conflict: nothing was saved");
@@ -98,7 +98,7 @@ async function createAndDelete(world: World): Promise<void> {
   await press(page, "New key");
   await page.getByLabel("Key", { exact: true }).fill("made/a\\xff");
   await press(page, "Hex");
-  await page.getByLabel("Value").fill("00 fe");
+  await page.getByLabel("Value", { exact: true }).fill("00 fe");
   await press(page, "Save");
   await see(page, "000000 00 fe");
   const key = Buffer.from("made/a\xff", "latin1");
@@ -111,8 +111,7 @@ async function createAndDelete(world: World): Promise<void> {
   await go(page, "keys");
   await page.keyboard.type("/made/");
   await item(page, "made/c").waitFor();
-  await page.keyboard.press("Tab");
-  for (const name of ["ArrowDown", "Enter"]) await page.keyboard.press(name);
+  for (const name of ["Tab", "Tab", "Tab", "ArrowDown", "Enter"]) await page.keyboard.press(name);
   await page.getByRole("heading", { name: "made/c" }).waitFor();
   await page.goBack();
   await press(page, "Delete prefix");

@@ -125,7 +125,7 @@ async function permissions(world: World): Promise<void> {
   );
   await page.getByRole("treeitem").last().click();
   await press(page, "Edit");
-  await page.getByLabel("Value").fill("changed");
+  await page.getByLabel("Value", { exact: true }).fill("changed");
   await press(page, "Save");
   await see(page, "etcdserver: permission denied");
   assert.equal(await world.get("team/a/2"), "v");

@@ -4,6 +4,9 @@ import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
 import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
+import { EDITOR_SCENARIOS } from "./editor-scenarios.ts";
+import { KUBERNETES_SCENARIOS } from "./kubernetes-scenarios.ts";
+import { UNDO_SCENARIOS } from "./undo-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
 import { confirm, eventually, go, logIn, PASSWORD, press, see, World } from "./world.ts";
 
@@ -13,6 +16,9 @@ const ASSET_BYTES_MAX = 150_000;
 const CI_SHARE = 7;
 const SCENARIOS = [
   ...KEY_SCENARIOS,
+  ...UNDO_SCENARIOS,
+  ...EDITOR_SCENARIOS,
+  ...KUBERNETES_SCENARIOS,
   ...INSIGHT_SCENARIOS,
   ...SAFETY_SCENARIOS,
   ...CLUSTER_SCENARIOS,

@@ -1,4 +1,5 @@
 /** Keys and leases. */
+import type { Kv } from "../../../src/programs/keyspace/store.ts";
 import { type Bytes, type KeyRange, singleKey } from "../lib/bytes.ts";
 import { call } from "./gateway.ts";
 
@@ -12,15 +13,7 @@ export interface WireKv {
   readonly lease?: string;
 }
 
-export interface Kv {
-  readonly key: Bytes;
-  readonly value: Bytes;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  /** Decimal; null without a lease. */
-  readonly lease: string | null;
-}
+export type { Kv };
 
 export interface RangeResult {
   readonly kvs: readonly Kv[];

@@ -1,6 +1,7 @@
 /** The panel beside the tree: one key, or one prefix. */
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import {
@@ -12,15 +13,16 @@ import {
   singleKey,
   toArray,
 } from "../lib/bytes.ts";
-import { kubernetesObject } from "../lib/formats.ts";
 import { hexId, number, size, t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Choice, download, Empty, Loaded, shortened } from "../ui/parts.tsx";
-import { type Edit, Editor } from "./editor.tsx";
+import { DeletedKeys } from "./deleted.tsx";
+import type { Edit, EditorOptions } from "./editor.tsx";
 import { History } from "./history.tsx";
 import { exportPrefix } from "./transfer.tsx";
+import { RestoreVersion, UndoPrefix } from "./undo.tsx";
 import { Value } from "./value.tsx";
 
 function Facts({ facts }: { facts: readonly (readonly [string, ComponentChildren])[] }) {
@@ -88,26 +90,36 @@ function KeyFacts({ kv }: { kv: Kv }) {
   );
 }
 
-/** The list stays as it was opened, so that a busy key does not move it under the pointer. */
-function FrozenHistory(props: { current: Kv; onRestore: (value: Bytes) => void }) {
-  const [newest, setNewest] = useState(props.current);
+/** Loads the editor at its first use. */
+export function LazyEditor(props: EditorOptions) {
+  const query = useQuery(() => import("./editor.tsx"), []);
+  return <Loaded query={query}>{({ Editor }) => <Editor {...props} />}</Loaded>;
+}
+
+/** An edit would bypass the API server's validation. A manifest that a user has stored has no uid. */
+function belongsToKubernetes({ key, value }: Kv): boolean {
+  if (value.startsWith("k8s\0") || value.startsWith("k8s:enc:")) return true;
   return (
-    <>
-      {newest.modRevision !== props.current.modRevision && (
-        <button onClick={() => setNewest(props.current)}>{t("Show newer versions")}</button>
-      )}
-      <History key={newest} newest={newest} {...props} />
-    </>
+    (key.startsWith("/registry/") || value.includes('"uid":')) && kubernetesObject(value) !== null
   );
 }
 
 export function KeyDetail({ name }: { name: Bytes }) {
   const query = useQuery(() => get(name), [name], { isLive: true });
   const [edit, setEdit] = useState<Edit | null>(null);
+  const [restored, setRestored] = useState<Kv | null>(null);
   const tab = param("tab") === "history" ? "history" : "";
   const show = (kv: Kv | null) => {
-    if (kv === null) return <Empty icon="keys" title={t("This key does not exist")} />;
-    const startEdit = (value: Bytes): void => setEdit({ base: kv, key: name, value });
+    const history = (
+      <History key={String(kv === null)} name={name} current={kv} onRestore={setRestored} />
+    );
+    if (kv === null)
+      return (
+        <>
+          <strong>{t("This key does not exist")}</strong>
+          {history}
+        </>
+      );
     return (
       <>
         <KeyFacts kv={kv} />
@@ -129,15 +141,18 @@ export function KeyDetail({ name }: { name: Bytes }) {
           <button class="danger" onClick={() => deleteKey(kv)}>
             {t("Delete")}
           </button>
-          <button class="primary" onClick={() => startEdit(kv.value)}>
-            {t("Edit")}
-          </button>
+          {belongsToKubernetes(kv) ? (
+            <Badge>{t("Edit with kubectl")}</Badge>
+          ) : (
+            <button
+              class="primary"
+              onClick={() => setEdit({ base: kv, key: name, value: kv.value })}
+            >
+              {t("Edit")}
+            </button>
+          )}
         </div>
-        {tab === "" ? (
-          <Value value={kv.value} />
-        ) : (
-          <FrozenHistory current={kv} onRestore={startEdit} />
-        )}
+        {tab === "" ? <Value value={kv.value} /> : history}
       </>
     );
   };
@@ -145,7 +160,9 @@ export function KeyDetail({ name }: { name: Bytes }) {
     <>
       <h2 class="mono">{shortened(name)}</h2>
       {edit ? (
-        <Editor edit={edit} onDone={() => setEdit(null)} />
+        <LazyEditor edit={edit} onDone={() => setEdit(null)} />
+      ) : restored ? (
+        <RestoreVersion version={restored} onClose={() => setRestored(null)} />
       ) : (
         <Loaded query={query}>{show}</Loaded>
       )}
@@ -153,8 +170,7 @@ export function KeyDetail({ name }: { name: Bytes }) {
   );
 }
 
-export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: readonly KeyRange[] }) {
-  const ranges = intersect(prefixRange(prefix), allowed);
+function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly KeyRange[] }) {
   const load = async () => {
     const parts = await mapCalls(ranges, (keys) => range(keys, { count_only: true }));
     const count = parts.reduce((sum, part) => sum + part.count, 0);
@@ -173,31 +189,58 @@ export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: read
       submit: () => remove(prefixRange(prefix), revision),
     });
   return (
+    <Loaded query={query}>
+      {({ count, revision }) => (
+        <>
+          <Facts facts={[[t("Keys"), number(count)]]} />
+          <div class="tools">
+            <a class="button" href={link("watch", { prefix: escaped(prefix) })}>
+              {t("Watch")}
+            </a>
+            <button disabled={count === 0} onClick={() => exportPrefix(prefix, ranges)}>
+              {t("Export")}
+            </button>
+            {prefix !== "" && count > 0 && (
+              <button class="danger" onClick={() => deleteAll(count, revision)}>
+                {t("Delete prefix")}
+              </button>
+            )}
+          </div>
+          <Empty icon="file" title={t("Select a key")}>
+            {t("Use the arrow keys and Enter in the tree, and / to search.")}
+          </Empty>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: readonly KeyRange[] }) {
+  const ranges = intersect(prefixRange(prefix), allowed);
+  const tabs = [
+    ["", t("Summary")],
+    ["deleted", t("Deleted keys")],
+    ["undo", t("Undo")],
+  ] as const;
+  const [tab] = tabs.find(([name]) => name === param("tab")) ?? tabs[0];
+  return (
     <>
       <h2 class={prefix && "mono"}>{shortened(prefix) || t("All keys")}</h2>
-      <Loaded query={query}>
-        {({ count, revision }) => (
-          <>
-            <Facts facts={[[t("Keys"), number(count)]]} />
-            <div class="tools">
-              <a class="button" href={link("watch", { prefix: escaped(prefix) })}>
-                {t("Watch")}
-              </a>
-              <button disabled={count === 0} onClick={() => exportPrefix(prefix, ranges)}>
-                {t("Export")}
-              </button>
-              {prefix !== "" && count > 0 && (
-                <button class="danger" onClick={() => deleteAll(count, revision)}>
-                  {t("Delete prefix")}
-                </button>
-              )}
-            </div>
-            <Empty icon="file" title={t("Select a key")}>
-              {t("Use the arrow keys and Enter in the tree, and / to search.")}
-            </Empty>
-          </>
-        )}
-      </Loaded>
+      <div class="tools tabs">
+        <Choice
+          options={tabs}
+          value={tab}
+          onChange={(to) => setParams({ tab: to, folder: escaped(prefix) })}
+        />
+      </div>
+      {tab === "" && <PrefixSummary prefix={prefix} ranges={ranges} />}
+      {tab === "deleted" && <DeletedKeys ranges={orRefused(prefix, ranges)} />}
+      {tab === "undo" && <UndoPrefix key={prefix} prefix={prefix} />}
     </>
   );
+}
+
+/** Without a readable range, the member is asked for all of `prefix`, so that its refusal shows. */
+export function orRefused(prefix: Bytes, readable: readonly KeyRange[]): readonly KeyRange[] {
+  return readable.length > 0 ? readable : [prefixRange(prefix)];
 }

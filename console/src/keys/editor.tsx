@@ -1,4 +1,5 @@
-import { useState } from "preact/hooks";
+/** Loaded on demand, because CodeMirror is larger than the rest of the console. */
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { compareAndSwap, type Conflict, type Kv } from "../api/kv.ts";
 import {
   type Bytes,
@@ -10,10 +11,16 @@ import {
   unescaped,
 } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
-import { showToast } from "../ui/dialog.tsx";
+import { mayLeave, useLeaveWarning } from "../lib/route.ts";
+import { openDialog, showToast } from "../ui/dialog.tsx";
 import { useAction } from "../ui/hooks.ts";
 import { Choice, Failure, Field, Notice } from "../ui/parts.tsx";
+import { CodeInput } from "./code-input.tsx";
+import { formatted, problemOf, type Syntax, syntaxOf } from "./syntax.ts";
 import { Diff } from "./value.tsx";
+
+/** Parsing more than this after each keystroke would slow typing. Saving always validates. */
+const LIVE_CHECK_CHARACTERS_MAX = 64 * 1024;
 
 export interface Edit {
   /** The version that the user saw; null for a new key, whose name can be edited. */
@@ -22,7 +29,7 @@ export interface Edit {
   readonly value: Bytes;
 }
 
-/** A text area turns every line end into LF, so `crlf` restores them. */
+/** The editor turns every line end into LF, so `crlf` restores them. */
 interface Draft {
   readonly mode: "text" | "crlf" | "hex";
   readonly text: string;
@@ -61,26 +68,113 @@ function ConflictNotice({ current, mine }: Conflict & { mine: Bytes }) {
   );
 }
 
-/** Saves with compare-and-swap. `onDone` gets the saved key, or null if the user gave up. */
-export function Editor({ edit, onDone }: { edit: Edit; onDone: (key: Bytes | null) => void }) {
-  const [name, setName] = useState(escaped(edit.key));
-  const [draft, setDraft] = useState(() => textDraft(edit.value) ?? hexDraft(edit.value));
-  const [conflict, setConflict] = useState<(Conflict & { mine: Bytes }) | null>(null);
+interface ValueFieldOptions {
+  readonly draft: Draft;
+  readonly syntax: Syntax;
+  readonly setDraft: (change: (draft: Draft) => Draft) => void;
+  readonly setSyntax: (syntax: Syntax) => void;
+}
+
+function ValueField({ draft, syntax, setDraft, setSyntax }: ValueFieldOptions) {
+  const { text } = draft;
+  const isHex = draft.mode === "hex";
   const action = useAction();
-  const save = (base: Kv | null): void =>
+  const problem = useMemo(
+    () => (text.length > LIVE_CHECK_CHARACTERS_MAX ? null : problemOf(text, syntax)),
+    [text, syntax],
+  );
+  const setText = (next: string): void => setDraft(({ mode }) => ({ mode, text: next }));
+  const switchTo = (choice: Syntax | "hex"): void =>
     action.run(async () => {
-      const [key, mine] = [unescaped(name), bytesOf(draft)];
-      const outcome = await compareAndSwap(key, base, mine);
-      if (outcome !== null) return setConflict({ ...outcome, mine });
-      showToast(t("Saved"));
-      onDone(key);
-    });
-  const switchTo = (mode: "text" | "hex"): void =>
-    action.run(async () => {
-      const next = (mode === "hex" ? hexDraft : textDraft)(bytesOf(draft));
+      const next = (choice === "hex" ? hexDraft : textDraft)(bytesOf(draft));
       if (next === null) throw new Error(t("These bytes cannot be edited as text."));
-      setDraft(next);
+      setDraft(() => next);
+      if (choice !== "hex") setSyntax(choice);
     });
+  const format = async (): Promise<void> => {
+    const found = problemOf(text, syntax);
+    if (found !== null) throw new Error(found);
+    setText(formatted(text, syntax));
+  };
+  const choices = [
+    ["text", t("Text")],
+    ["json", "JSON"],
+    ["yaml", "YAML"],
+    ["hex", t("Hex")],
+  ] as const;
+  return (
+    <>
+      <div class="tools">
+        <Choice options={choices} value={isHex ? "hex" : syntax} onChange={switchTo} />
+        <button
+          type="button"
+          disabled={syntax === "text" || problem !== null}
+          onClick={() => action.run(format)}
+        >
+          {t("Format")}
+        </button>
+      </div>
+      {/* The key ends the undo history, which must not bring hex digits back as text. */}
+      <CodeInput
+        key={draft.mode}
+        label={t("Value")}
+        text={text}
+        syntax={syntax}
+        onInput={setText}
+      />
+      {problem !== null && (
+        <p class="problem" role="status">
+          {problem}
+        </p>
+      )}
+      <Failure error={action.error} />
+    </>
+  );
+}
+
+export interface EditorOptions {
+  readonly edit: Edit;
+  /** Gets the saved key, or null if the user gave up. */
+  readonly onDone: (key: Bytes | null) => void;
+}
+
+function useDraft(edit: Edit, name: string) {
+  const first = useMemo(() => textDraft(edit.value) ?? hexDraft(edit.value), []);
+  const [draft, setDraft] = useState(first);
+  // A value that was JSON or YAML stays so, however an edit breaks it.
+  const [chosen, setSyntax] = useState<Syntax | null>(() => {
+    const found = syntaxOf(name, first.text);
+    return found === "text" ? null : found;
+  });
+  const syntax = draft.mode === "hex" ? "text" : (chosen ?? syntaxOf(name, draft.text));
+  return { draft, setDraft, syntax, setSyntax, isEdited: draft.text !== first.text };
+}
+
+/** Saves with compare-and-swap. */
+export function Editor({ edit, onDone }: EditorOptions) {
+  const [name, setName] = useState(escaped(edit.key));
+  const value = useDraft(edit, name);
+  const { draft, syntax } = value;
+  const [conflict, setConflict] = useState<(Conflict & { mine: Bytes }) | null>(null);
+  const [saved, setSaved] = useState<Bytes | null>(null);
+  const action = useAction();
+  const isEdited = value.isEdited || name !== escaped(edit.key);
+  useLeaveWarning(isEdited && saved === null && t("Discard your unsaved changes?"));
+  // After the warning is lifted, because `onDone` may change the address.
+  useEffect(() => void (saved !== null && onDone(saved)), [saved]);
+  const write = async (base: Kv | null): Promise<void> => {
+    const [key, mine] = [unescaped(name), bytesOf(draft)];
+    const outcome = await compareAndSwap(key, base, mine);
+    if (outcome !== null) return setConflict({ ...outcome, mine });
+    showToast(t("Saved"));
+    setSaved(key);
+  };
+  const save = (base: Kv | null): void => {
+    const problem = problemOf(draft.text, syntax);
+    if (problem === null) return action.run(() => write(base));
+    const title = t("The value is not valid {syntax}", { syntax: syntax.toUpperCase() });
+    openDialog({ title, loss: problem, action: t("Save anyway"), submit: () => write(base) });
+  };
   const rename = (text: string): void => {
     setName(text);
     setConflict(null);
@@ -98,21 +192,7 @@ export function Editor({ edit, onDone }: { edit: Edit; onDone: (key: Bytes | nul
           />
         </Field>
       )}
-      <Choice
-        options={[
-          ["text", t("Text")],
-          ["hex", t("Hex")],
-        ]}
-        value={draft.mode === "hex" ? "hex" : "text"}
-        onChange={switchTo}
-      />
-      <textarea
-        aria-label={t("Value")}
-        rows={conflict ? 6 : 14}
-        spellcheck={false}
-        value={draft.text}
-        onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
-      />
+      <ValueField {...value} />
       {conflict && <ConflictNotice {...conflict} />}
       <Failure error={action.error} />
       <div class="tools">
@@ -125,7 +205,7 @@ export function Editor({ edit, onDone }: { edit: Edit; onDone: (key: Bytes | nul
             {t("Save")}
           </button>
         )}
-        <button type="button" onClick={() => onDone(null)}>
+        <button type="button" onClick={() => mayLeave() && onDone(null)}>
           {t("Cancel")}
         </button>
       </div>

@@ -1,13 +1,20 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { readableRanges } from "../api/auth.ts";
 import { range } from "../api/kv.ts";
-import { type Bytes, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
+import {
+  type Bytes,
+  escaped,
+  intersect,
+  type KeyRange,
+  prefixRange,
+  unescaped,
+} from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
-import { param, setParams } from "../lib/route.ts";
+import { mayLeave, param, setParams } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Loaded, Page, Search } from "../ui/parts.tsx";
-import { KeyDetail, PrefixDetail } from "./detail.tsx";
-import { Editor } from "./editor.tsx";
+import { KeyDetail, LazyEditor, orRefused, PrefixDetail } from "./detail.tsx";
+import { SearchResults } from "./search.tsx";
 import { importPrefix } from "./transfer.tsx";
 import { type Child, KeyTree } from "./tree-model.ts";
 import { Tree } from "./tree.tsx";
@@ -22,7 +29,32 @@ function newTree(prefix: Bytes, allowed: readonly KeyRange[], selected: Bytes): 
 }
 
 function select({ path, isFolder }: Pick<Child, "path" | "isFolder">): void {
-  setParams({ key: isFolder ? "" : escaped(path), folder: isFolder ? escaped(path) : "" });
+  // The tabs of a prefix read much of the history, which a click in the tree must not start.
+  const tab = param("tab") === "history" ? "history" : "";
+  setParams({
+    key: isFolder ? "" : escaped(path),
+    folder: isFolder ? escaped(path) : "",
+    tab,
+    to: "",
+  });
+}
+
+function FindField() {
+  return (
+    <div class="tools find">
+      <Search name="find" label={t("Find any part of a key")} />
+      <label>
+        <input
+          type="checkbox"
+          checked={param("in") === "values"}
+          onChange={(event) =>
+            setParams({ in: event.currentTarget.checked ? "values" : "" }, "replace")
+          }
+        />{" "}
+        {t("In values too")}
+      </label>
+    </div>
+  );
 }
 
 function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
@@ -38,7 +70,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
   const tools = (
     <>
       <button onClick={() => importPrefix(here)}>{t("Import")}</button>
-      <button class="primary" onClick={() => setCreating(true)}>
+      <button class="primary" onClick={() => setCreating(isCreating || mayLeave())}>
         {t("New key")}
       </button>
     </>
@@ -49,13 +81,24 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
       <div class="split">
         <section class="card">
           <Search name="prefix" label={t("Search by prefix")} />
-          <Tree tree={tree} isSelected={isSelected} onSelect={select} />
+          <FindField />
+          {param("find") === "" ? (
+            <Tree tree={tree} isSelected={isSelected} onSelect={select} />
+          ) : (
+            <SearchResults
+              ranges={orRefused(prefix, intersect(prefixRange(prefix), allowed))}
+              text={unescaped(param("find"))}
+              inValues={param("in") === "values"}
+              selected={key}
+              onSelect={(path) => select({ path, isFolder: false })}
+            />
+          )}
         </section>
         <section class="card detail">
           {isCreating ? (
             <>
               <h2>{t("New key")}</h2>
-              <Editor edit={{ base: null, key: here, value: "" }} onDone={onCreated} />
+              <LazyEditor edit={{ base: null, key: here, value: "" }} onDone={onCreated} />
             </>
           ) : key === "" ? (
             <PrefixDetail prefix={folder || prefix} allowed={allowed} />

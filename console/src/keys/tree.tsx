@@ -13,6 +13,8 @@ const ROW_PX = 28;
 const INDENT_PX = 16;
 /** Rows above and below the visible ones, so that fast scrolling shows no gaps. */
 const MARGIN_ROWS = 15;
+/** The end of a long name stays in view. This is enough for the random suffix of a Pod's name. */
+const NAME_END_CHARACTERS = 8;
 
 interface TreeOptions {
   readonly tree: KeyTree;
@@ -137,6 +139,18 @@ function Rows(options: RowsOptions) {
   );
 }
 
+function Name({ text }: { text: string }) {
+  const characters = Array.from(text);
+  const end =
+    characters.length > 2 * NAME_END_CHARACTERS ? characters.splice(-NAME_END_CHARACTERS) : [];
+  return (
+    <span class="mono grow name" title={text}>
+      <span class="mono">{characters.join("")}</span>
+      <span class="name-end">{end.join("")}</span>
+    </span>
+  );
+}
+
 function TreeRow(
   props: TreeOptions & { row: Row; at: number; active: number; choose: (at: number) => void },
 ) {
@@ -157,9 +171,7 @@ function TreeRow(
     >
       <Icon name="chevron" />
       {child && <Icon name={child.isFolder ? "folder" : "file"} />}
-      <span class={child ? "mono grow" : "muted"}>
-        {name === null ? t("Loading…") : shortened(name)}
-      </span>
+      {name === null ? <span class="muted">{t("Loading…")}</span> : <Name text={shortened(name)} />}
       {child?.isFolder && <small class="muted">{number(child.count)}</small>}
     </div>
   );

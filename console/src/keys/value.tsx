@@ -1,6 +1,8 @@
 /** Shows values, and differences between them. Stored data only ever becomes text nodes. */
 import { diffLines } from "diff";
+import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { isSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
@@ -22,7 +24,29 @@ const TOKENS = {
 };
 const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 
-async function formatted(value: Bytes, format: Format): Promise<string | null> {
+/** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
+async function objectYaml(value: Bytes, showsSecrets: boolean): Promise<string | null> {
+  const object = kubernetesObject(value);
+  if (object === null) return null;
+  const { kubernetesYaml } = await import("../../../src/programs/keyspace/kubernetes-yaml.ts");
+  return kubernetesYaml(object, showsSecrets) ?? (isSecret(object) && !showsSecrets ? "" : null);
+}
+
+/** Whether `values` have a Secret that the user has not asked for, and the button that asks. */
+function useSecrets(...values: Bytes[]) {
+  const hasSecret = useMemo(() => values.map(kubernetesObject).some(isSecret), values);
+  const [isShown, setShown] = useState(false);
+  const toggle = hasSecret && (
+    <button type="button" onClick={() => setShown(!isShown)}>
+      {isShown ? t("Hide Secret") : t("Show Secret")}
+    </button>
+  );
+  return { isHidden: hasSecret && !isShown, toggle };
+}
+
+async function formatted(value: Bytes, format: Format, isHidden: boolean): Promise<string | null> {
+  const yaml = format === "yaml" ? await objectYaml(value, !isHidden) : null;
+  if (yaml !== null) return yaml;
   if (format === "hex") return hexDump(value);
   const text = toPlainText(value);
   if (format === "text") return text ?? escaped(value);
@@ -55,14 +79,17 @@ function Listing({ text, format }: { text: string; format: Format }) {
   );
 }
 
+function naturalFormat(value: Bytes): Format {
+  if (kubernetesObject(value) !== null) return "yaml";
+  return parseJson(value) !== null ? "json" : toPlainText(value) === null ? "hex" : "text";
+}
+
 export function Value({ value }: { value: Bytes }) {
-  const natural = useMemo(
-    () => (parseJson(value) !== null ? "json" : toPlainText(value) === null ? "hex" : "text"),
-    [value],
-  );
+  const natural = useMemo(() => naturalFormat(value), [value]);
   const [chosen, choose] = useState<Format | null>(null);
-  const format = chosen ?? natural;
-  const query = useQuery(() => formatted(value, format), [value, format]);
+  const { isHidden, toggle } = useSecrets(value);
+  const format = isHidden ? "yaml" : (chosen ?? natural);
+  const query = useQuery(() => formatted(value, format, isHidden), [value, format, isHidden]);
   const formats = [
     ["text", t("Text")],
     ["json", "JSON"],
@@ -72,7 +99,10 @@ export function Value({ value }: { value: Bytes }) {
   if (value === "") return <p class="muted">{t("The value is empty.")}</p>;
   return (
     <div class="stack">
-      <Choice options={formats} value={format} onChange={choose} />
+      <div class="tools">
+        {toggle}
+        {!isHidden && <Choice options={formats} value={format} onChange={choose} />}
+      </div>
       <Loaded query={query}>
         {(text) =>
           text === null ? (
@@ -93,10 +123,13 @@ function context(text: string): string {
   return [...lines.slice(0, CONTEXT_LINES), "⋯", ...lines.slice(-CONTEXT_LINES - 1)].join("\n");
 }
 
-function changes(before: Bytes, after: Bytes) {
-  const [left, right] = [readable(before), readable(after)];
-  const [from, to] =
-    left === null || right === null ? [toHex(before), toHex(after)] : [left, right];
+async function changes(before: Bytes, after: Bytes, isHidden: boolean) {
+  const textOf = async (value: Bytes) => (await objectYaml(value, !isHidden)) ?? readable(value);
+  const [left, right] = [await textOf(before), await textOf(after)];
+  const isBinary = (left === null || right === null) && !isHidden;
+  const [from, to] = isBinary
+    ? [toHex(before), toHex(after)]
+    : [left ?? toHex(before), right ?? toHex(after)];
   const whole = [
     { value: from, added: false, removed: true },
     { value: to, added: true, removed: false },
@@ -104,9 +137,10 @@ function changes(before: Bytes, after: Bytes) {
   return diffLines(from, to, { timeout: DIFF_TIMEOUT_MS }) ?? whole;
 }
 
-export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
-  const parts = useMemo(() => changes(before, after), [before, after]);
-  if (before === after) return <p class="muted">{t("The values are equal.")}</p>;
+function DiffLines({ parts }: { parts: Awaited<ReturnType<typeof changes>> }) {
+  if (!parts.some(({ added, removed }) => added || removed)) {
+    return <p class="muted">{t("The values differ only in formatting or in hidden fields.")}</p>;
+  }
   return (
     <pre class="value diff" tabIndex={0}>
       {parts.map(({ value, added, removed }) => {
@@ -119,5 +153,36 @@ export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
         return (lines.length > SIGNED_LINES_MAX ? [shown] : lines).map((line) => <Tag>{line}</Tag>);
       })}
     </pre>
+  );
+}
+
+export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
+  const { isHidden, toggle } = useSecrets(before, after);
+  const query = useQuery(() => changes(before, after, isHidden), [before, after, isHidden]);
+  if (before === after) return <p class="muted">{t("The values are equal.")}</p>;
+  return (
+    <>
+      {toggle}
+      <Loaded query={query}>{(parts) => <DiffLines parts={parts} />}</Loaded>
+    </>
+  );
+}
+
+/** Draws its children only while it is open, so a long list of values costs little. */
+export function Disclosure(props: {
+  summary: ComponentChildren;
+  isOpen?: boolean;
+  children: ComponentChildren;
+}) {
+  const [isOpen, setOpen] = useState(props.isOpen ?? false);
+  return (
+    <details
+      class="disclosure"
+      open={isOpen}
+      onToggle={(event) => setOpen(event.currentTarget.open)}
+    >
+      <summary>{props.summary}</summary>
+      {isOpen && <div class="stack">{props.children}</div>}
+    </details>
   );
 }

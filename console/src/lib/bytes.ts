@@ -1,13 +1,7 @@
 /** Keys and values, and their forms as text. */
+import type { Bytes, KeyRange } from "../../../src/programs/keyspace/store.ts";
 
-/** One character per byte, as `atob` returns it. Such strings compare like the store's keys. */
-export type Bytes = string;
-
-/** A half-open key range. An empty `end` means that it has no upper bound. */
-export interface KeyRange {
-  readonly start: Bytes;
-  readonly end: Bytes;
-}
+export type { Bytes, KeyRange };
 
 /** Stays well below the limit for the number of a call's arguments. */
 const CHUNK_BYTES = 8192;

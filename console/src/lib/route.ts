@@ -1,8 +1,33 @@
 /** The address: `#/view?name=value`. It holds all that is needed to link to what is shown. */
 import { computed, signal } from "@preact/signals";
+import { useLayoutEffect } from "preact/hooks";
 
 const hash = signal(location.hash);
-addEventListener("hashchange", () => (hash.value = location.hash));
+/** The question to ask before work is dropped; null if there is no such work. */
+let warning: string | null = null;
+
+addEventListener("hashchange", () => {
+  if (location.hash === hash.peek() || mayLeave()) hash.value = location.hash;
+  else history.pushState(null, "", hash.peek());
+});
+addEventListener("beforeunload", (event) => warning !== null && event.preventDefault());
+
+/** While `question` is set, the user must confirm it to change the address or to close the tab. */
+export function useLeaveWarning(question: string | false): void {
+  useLayoutEffect(() => {
+    if (question === false) return undefined;
+    warning = question;
+    return () => (warning = null);
+  });
+}
+
+/** Asks the user if there is unfinished work. Call it before anything else that drops such work. */
+export function mayLeave(): boolean {
+  if (warning !== null && !confirm(warning)) return false;
+  // One action of the user may come here twice. Work that goes on renews the warning when it draws.
+  warning = null;
+  return true;
+}
 
 export const view = computed(() => /^#\/(\w+)/.exec(hash.value)?.[1] ?? "overview");
 const query = computed(() => new URLSearchParams(hash.value.replace(/^[^?]*/, "")));
@@ -19,9 +44,10 @@ export function link(to: string, params: Record<string, string> = {}): string {
   return `#/${to}${text === "" ? "" : `?${text}`}`;
 }
 
-/** Changes parameters of the current view. */
+/** Changes parameters of the current view. `replace` is for filters, which drop no work. */
 export function setParams(params: Record<string, string>, how: "push" | "replace" = "push"): void {
   const address = link(view.value, { ...Object.fromEntries(query.value), ...params });
+  if (address === hash.peek() || (how === "push" && !mayLeave())) return;
   history[how === "push" ? "pushState" : "replaceState"](null, "", address);
   hash.value = location.hash;
 }

@@ -1,8 +1,10 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { readableRanges } from "../api/auth.ts";
 import { isConnected, isVisible } from "../api/cluster.ts";
 import { ApiError, Code, type Header, hasCode, stream } from "../api/gateway.ts";
 import { decodeKv, type WireKv, wireRange } from "../api/kv.ts";
+import { Disclosure, Value } from "../keys/value.tsx";
 import { type Bytes, intersect, prefixRange, unescaped } from "../lib/bytes.ts";
 import { t, timeOfDay } from "../lib/i18n.ts";
 import { param } from "../lib/route.ts";
@@ -43,7 +45,7 @@ class Feed {
     kind: "Created" | "Updated" | "Deleted";
     key: Bytes;
     revision: number;
-    preview: string;
+    preview: ReturnType<typeof previewOf>;
   }[] = [];
   count = 0;
   isLive = false;
@@ -119,12 +121,23 @@ class Feed {
           kind,
           key,
           revision,
-          preview: shortened(value, PREVIEW_BYTES),
+          preview: previewOf(value),
         };
       });
     if (fresh.length > 0) this.#next.set(start, fresh[0]!.revision + 1);
     this.events = [...fresh, ...this.events].slice(0, EVENTS_MAX);
   }
+}
+
+/** The start of a value, or the name of a Kubernetes object that opens to its YAML. */
+function previewOf(value: Bytes) {
+  const object = kubernetesObject(value);
+  if (object === null) return shortened(value, PREVIEW_BYTES);
+  return (
+    <Disclosure summary={`${object.kind} ${object.name}`.slice(0, PREVIEW_BYTES)}>
+      <Value value={value} />
+    </Disclosure>
+  );
 }
 
 function Events({ events, error }: Pick<Feed, "events" | "error">) {
@@ -150,7 +163,7 @@ function Events({ events, error }: Pick<Feed, "events" | "error">) {
           <td>
             <KeyLink name={key} />
           </td>
-          <td class="mono clip">{preview}</td>
+          <td class={typeof preview === "string" ? "mono clip" : ""}>{preview}</td>
         </tr>
       ))}
     </Table>

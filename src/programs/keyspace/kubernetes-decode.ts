@@ -60,7 +60,9 @@ function decodeValue(type: string, value: WireValue): unknown {
     case "MicroTime": {
       if (value === "") return null;
       const seconds = new Date(Number(part(1) ?? 0) * 1000).toISOString().replace(".000Z", "");
-      const micros = String(part(2) ?? 0).padStart(9, "0").slice(0, 6);
+      const micros = String(part(2) ?? 0)
+        .padStart(9, "0")
+        .slice(0, 6);
       return type === "Time" ? `${seconds}Z` : `${seconds}.${micros}Z`;
     }
     default:

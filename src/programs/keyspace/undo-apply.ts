@@ -98,7 +98,10 @@ class UndoWriter {
     concurrent.check();
     const batch = changes.filter(({ key }) => !concurrent.keys.has(key));
     if (batch.length === 0) return;
-    const expected = batch.map(({ key, current }) => ({ key, modRevision: current?.modRevision ?? 0 }));
+    const expected = batch.map(({ key, current }) => ({
+      key,
+      modRevision: current?.modRevision ?? 0,
+    }));
     const keys = batch.map(({ key }) => key);
     let outcome;
     try {

@@ -88,7 +88,10 @@ async function acceptedOps({ store, keys }: UndoOptions, wanted: number): Promis
   const expected = { key: keys.start || "\0", modRevision: 0 };
   for (let ops = wanted; ops > 1; ops = ops > TXN_OPS_DEFAULT ? TXN_OPS_DEFAULT : ops >> 1) {
     try {
-      await store.txn(Array.from({ length: ops }, () => expected), []);
+      await store.txn(
+        Array.from({ length: ops }, () => expected),
+        [],
+      );
       return ops;
     } catch (error) {
       if (!isTooLarge(error)) throw error;

@@ -167,10 +167,11 @@ async function runGet(invocation: Invocation): Promise<number> {
       if (valueOnly && format !== "simple") {
         throw new ToolError(Exit.badArgs, "print-value-only is only for `--write-out=simple`");
       }
-      printer.get(result);
+      if (format === "yaml") (await import("../print/yaml.ts")).printYaml(result.kvs, invocation);
+      else printer.get(result);
       return Exit.ok;
     },
-    { valueOnly },
+    { valueOnly, ownFormat: "yaml" },
   );
 }
 
@@ -180,6 +181,14 @@ export const GET: Command = {
   args: "[options] <key> [range_end]",
   summary: "Shows a key or a range of keys",
   group: "Key-value commands",
-  flags: GET_FLAGS,
+  flags: [
+    ...GET_FLAGS,
+    {
+      name: "show-secrets",
+      type: "bool",
+      fallback: "false",
+      usage: "with -w yaml: show the data of Kubernetes Secrets",
+    },
+  ],
   run: runGet,
 };

@@ -14,7 +14,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     short: "w",
     type: "string",
     fallback: "simple",
-    usage: "output format: fields, json, protobuf, simple, table",
+    usage: "output format: fields, json, protobuf, simple, table; for get also yaml",
   },
   { name: "hex", type: "bool", fallback: "false", usage: "show bytes in hexadecimal" },
   {

@@ -20,6 +20,7 @@ const COMMANDS: readonly Command[] = [
   extension("diff", async () => (await import("../explore/diff.ts")).DIFF),
   extension("history", async () => (await import("../explore/history.ts")).HISTORY),
   extension("tree", async () => (await import("../explore/tree.ts")).TREE),
+  extension("undo", async () => (await import("../undo/undo.ts")).UNDO),
   lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
   lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),

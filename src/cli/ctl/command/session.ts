@@ -69,7 +69,12 @@ function warnOfRetry(io: Io, notice: RetryNotice): void {
 export async function withSession(
   invocation: Invocation,
   body: (session: Session) => Promise<number>,
-  options: { readonly valueOnly?: boolean; readonly maxReceiveBytes?: number } = {},
+  options: {
+    readonly valueOnly?: boolean;
+    readonly maxReceiveBytes?: number;
+    /** A format of `--write-out` that the command prints without the session's printer. */
+    readonly ownFormat?: string;
+  } = {},
 ): Promise<number> {
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
@@ -81,7 +86,8 @@ export async function withSession(
   const token = flags.text("auth-jwt-token");
   const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
   const valueOnly = options.valueOnly ?? false;
-  const printer = newPrinter(flags.text("write-out"), io, { hex: flags.flag("hex"), valueOnly });
+  const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
+  const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const opened: Client[] = [];

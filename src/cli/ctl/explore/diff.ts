@@ -1,4 +1,5 @@
 import type { Client, KeyValue } from "../../../client/index.ts";
+import { join } from "../../../programs/keyspace/scan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { Progress } from "../../common/progress.ts";
@@ -19,19 +20,10 @@ const EXIT_DIFFERENT = 6;
 type Pair = readonly [source: KeyValue | undefined, dest: KeyValue | undefined];
 
 /** Joins two scans by the part of the key after the prefix. */
-async function* pairs(source: KeySet, dest: KeySet): AsyncGenerator<Pair> {
-  const [left, right] = [scan(source), scan(dest)];
-  let [a, b] = [(await left.next()).value, (await right.next()).value];
-  while (a !== undefined || b !== undefined) {
-    let order = a === undefined ? 1 : -1;
-    if (a !== undefined && b !== undefined) {
-      const name = a.key.subarray(source.prefix.length);
-      order = Buffer.compare(name, b.key.subarray(dest.prefix.length));
-    }
-    yield [order <= 0 ? a : undefined, order >= 0 ? b : undefined];
-    if (order <= 0) a = (await left.next()).value;
-    if (order >= 0) b = (await right.next()).value;
-  }
+function pairs(source: KeySet, dest: KeySet): AsyncGenerator<Pair> {
+  return join(scan(source), scan(dest), (a, b) =>
+    Buffer.compare(a.key.subarray(source.prefix.length), b.key.subarray(dest.prefix.length)),
+  );
 }
 
 function simpleText([a, b]: Pair, flags: FlagSet): string {

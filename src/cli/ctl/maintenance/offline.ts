@@ -8,12 +8,19 @@ import { STATUS } from "../../utl/command/snapshot-status.ts";
 import { toolErrorOf } from "../../utl/failure.ts";
 import { withKeys } from "../../utl/keys.ts";
 import { realWorld } from "../../utl/program.ts";
-import { type Command as UtlCommand, TIMEOUT_FLAG } from "../../utl/world.ts";
+import {
+  type Command as UtlCommand,
+  type Invocation as UtlInvocation,
+  TIMEOUT_FLAG,
+} from "../../utl/world.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import type { Command, Invocation } from "../io.ts";
 
-async function runOffline(command: UtlCommand, { args, flags, io }: Invocation): Promise<number> {
-  applyEnvironment(flags, io);
+/** Runs code of skeinutl with skeinctl's flags and streams. @throws ToolError if it fails. */
+export async function asUtl<T>(
+  { args, flags, io }: Invocation,
+  run: (invocation: UtlInvocation) => Promise<T>,
+): Promise<T> {
   const utlFlags = new FlagSet([...flags.specs, TIMEOUT_FLAG]);
   for (const { name } of flags.specs) {
     if (flags.changed(name)) utlFlags.set(name, flags.shown(name));
@@ -23,13 +30,19 @@ async function runOffline(command: UtlCommand, { args, flags, io }: Invocation):
     out: (text: string) => io.out(toByteString(text)),
     err: (text: string) => io.err(toByteString(text)),
     isTerminal: io.isTerminal,
+    env: io.env,
   };
   try {
-    return await command.run!({ args: args.map(fromByteString), flags: utlFlags, world });
+    return await run({ args: args.map(fromByteString), flags: utlFlags, world });
   } catch (error) {
     const { exitCode, message } = toolErrorOf(error);
     throw new ToolError(exitCode, toByteString(message));
   }
+}
+
+function runOffline(command: UtlCommand, invocation: Invocation): Promise<number> {
+  applyEnvironment(invocation.flags, invocation.io);
+  return asUtl(invocation, command.run!);
 }
 
 function adapted(command: UtlCommand): Command {

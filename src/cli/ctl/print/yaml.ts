@@ -25,7 +25,9 @@ function documentOf({ key, value }: KeyValue, showsSecrets: boolean): string {
 /** Prints one YAML document for each key: its Kubernetes object, or else `key` and `value`. */
 export function printYaml(kvs: readonly KeyValue[], { flags, io }: Invocation): void {
   for (const [at, kv] of kvs.entries()) {
-    const text = flags.flag("keys-only") ? entry("key", kv.key) : documentOf(kv, flags.flag("show-secrets"));
+    const text = flags.flag("keys-only")
+      ? entry("key", kv.key)
+      : documentOf(kv, flags.flag("show-secrets"));
     io.out(toByteString(at === 0 ? text : `---\n${text}`));
   }
 }

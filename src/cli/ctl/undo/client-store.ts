@@ -14,7 +14,14 @@ interface RawKv extends Pick<Kv, "createRevision" | "modRevision" | "version"> {
 /** Copies a key into byte strings. */
 export function kvOf({ key, value, createRevision, modRevision, version, lease }: RawKv): Kv {
   const id = lease === 0n ? null : String(lease);
-  return { key: byteText(key), value: byteText(value), createRevision, modRevision, version, lease: id };
+  return {
+    key: byteText(key),
+    value: byteText(value),
+    createRevision,
+    modRevision,
+    version,
+    lease: id,
+  };
 }
 
 /** In the API, a zero byte stands for either end of the key space, and no end for a single key. */
@@ -50,7 +57,9 @@ export function clientStore(client: Client, timeoutMs: number): Store {
     hasLease: async (id) => (await lease.timeToLive(BigInt(id), { timeoutMs })).ttl >= 0,
     async txn(expected, writes) {
       const parts = {
-        compare: expected.map((each) => compare.modRevision(rawBytes(each.key), "=", each.modRevision)),
+        compare: expected.map((each) =>
+          compare.modRevision(rawBytes(each.key), "=", each.modRevision),
+        ),
         success: writes.map(operationOf),
         failure: writes.map(({ key }) => ops.get(rawBytes(key), { keysOnly: true })),
       };

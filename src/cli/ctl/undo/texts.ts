@@ -61,13 +61,17 @@ export function skipLine(key: string, reason: SkipReason, isHex: boolean): strin
 export function changeLine({ kind, key, current, past }: Change, isHex: boolean): string {
   if (kind === "leaseGone") return skipLine(key, kind, isHex);
   const sign = { create: "+", update: "~", delete: "-" }[kind];
-  const values = [current && valueText(current, past, isHex), past && valueText(past, current, isHex)];
+  const values = [
+    current && valueText(current, past, isHex),
+    past && valueText(past, current, isHex),
+  ];
   return `${sign} ${word(key, isHex)} ${values.filter(Boolean).join(" -> ")}\n`;
 }
 
 /** The end of the preview. */
 export function planText({ counts, writes, isAtomic }: UndoPlan): string {
-  const lost = counts.leaseGone === 0 ? "" : ` Skipping ${keysText(counts.leaseGone)} whose lease is gone.`;
+  const lost =
+    counts.leaseGone === 0 ? "" : ` Skipping ${keysText(counts.leaseGone)} whose lease is gone.`;
   if (writes === 0) return `Nothing to undo.${lost}\n`;
   const totals = `${counts.create} to create, ${counts.update} to update, ${counts.delete} to delete`;
   return `${keysText(writes)}: ${totals}.${lost}\n${isAtomic ? "" : NOT_ATOMIC}`;
@@ -77,7 +81,8 @@ export function planText({ counts, writes, isAtomic }: UndoPlan): string {
 export function resultText({ written, uncertain, skipped, error }: UndoResult): string {
   const sentences = [
     error === null ? `Put back ${keysText(written)}.` : `Stopped after ${keysText(written)}.`,
-    uncertain > 0 && `The outcome of the last transaction, with ${keysText(uncertain)}, is unknown.`,
+    uncertain > 0 &&
+      `The outcome of the last transaction, with ${keysText(uncertain)}, is unknown.`,
     skipped.changed > 0 && `Skipped ${keysText(skipped.changed)} that changed meanwhile.`,
     skipped.leaseGone > 0 && `Skipped ${keysText(skipped.leaseGone)} whose lease is gone.`,
     skipped.tooLarge > 0 && `Skipped ${keysText(skipped.tooLarge)} whose value is too large.`,
@@ -99,7 +104,9 @@ function shellWord(bytes: string): string {
 
 /** The command that undoes the same keys to `revision`, quoted for a shell. */
 export function undoCommand({ args, flags }: Invocation, revision: number): string {
-  const range = ["prefix", "from-key"].filter((name) => flags.flag(name)).map((name) => `--${name}`);
+  const range = ["prefix", "from-key"]
+    .filter((name) => flags.flag(name))
+    .map((name) => `--${name}`);
   const [keys, goal] = [args.map(shellWord), `--to-revision ${revision}`];
   const rest = args.some((each) => each.startsWith("-")) ? [goal, "--", ...keys] : [...keys, goal];
   return ["skeinctl undo", ...range, ...rest].join(" ");

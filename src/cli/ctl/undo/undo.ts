@@ -23,8 +23,18 @@ const UNCHANGED = "Nothing was changed.";
 
 const BACKUP_FLAGS: readonly FlagSpec[] = [
   ...SOURCE_FLAGS,
-  { name: "to-time", type: "string", fallback: "", usage: "with --from: an age such as 10m, or a time such as 2026-01-02T15:04:05Z" },
-  { name: "temp-dir", type: "string", fallback: "", usage: "with --from: directory with capacity for the database (default: the system's)" },
+  {
+    name: "to-time",
+    type: "string",
+    fallback: "",
+    usage: "with --from: an age such as 10m, or a time such as 2026-01-02T15:04:05Z",
+  },
+  {
+    name: "temp-dir",
+    type: "string",
+    fallback: "",
+    usage: "with --from: directory with capacity for the database (default: the system's)",
+  },
 ];
 
 function refuse(text: string): never {
@@ -73,7 +83,12 @@ async function confirm({ flags, io }: Invocation, signal: AbortSignal): Promise<
   return /^y(es)?$/i.test(answer.trim());
 }
 
-async function preview(invocation: Invocation, session: Session, keys: KeyRange, signal: AbortSignal) {
+async function preview(
+  invocation: Invocation,
+  session: Session,
+  keys: KeyRange,
+  signal: AbortSignal,
+) {
   const { flags, io } = invocation;
   const client = await session.client();
   const store = clientStore(client, session.timeoutMs);

@@ -14,7 +14,7 @@ import type { FlagSet } from "../../common/flags.ts";
 import { type Invocation, newProgress, textFlag } from "../world.ts";
 import { END, type Goal, rebuild } from "./rebuild.ts";
 import { Replay } from "./replay.ts";
-import { choose, gapWarning, parseTime } from "./restore.ts";
+import { choose, gapWarning, parseTime, recordsRevision } from "./restore.ts";
 import { openSource } from "./source.ts";
 import { withScratchKey } from "./verify.ts";
 
@@ -28,7 +28,8 @@ export interface BackupKeys {
 }
 
 function goalOf(flags: FlagSet, nowMs: number): Goal {
-  if (flags.changed("to-revision")) return { ...END, revision: Number(flags.number("to-revision")) };
+  if (flags.changed("to-revision"))
+    return { ...END, revision: Number(flags.number("to-revision")) };
   const text = textFlag(flags, "to-time");
   const age = parseDurationMs(text, text);
   const timeMs = "value" in age ? nowMs - age.value : parseTime(text);
@@ -40,9 +41,11 @@ function goalOf(flags: FlagSet, nowMs: number): Goal {
 /** Unlike a restore, a read can also use the history in a later snapshot, such as one of etcd. */
 function chooseForReading(backups: readonly Backup[], goal: Goal): Backup {
   const { history } = backups.at(-1)!;
-  const first = backups.find((each) => each.history === history && each.end.revision >= goal.revision);
-  const isInSnapshot = first !== undefined && first.start.revision >= goal.revision;
-  return isInSnapshot ? first : choose(backups, goal);
+  const later = backups.find(
+    (each) => each.history === history && each.start.revision >= goal.revision,
+  );
+  const isRecorded = backups.some((each) => recordsRevision(each, goal.revision));
+  return isRecorded || later === undefined ? choose(backups, goal) : later;
 }
 
 function keysOf(replay: Replay, backup: Backup, revision: number): BackupKeys {
@@ -69,7 +72,10 @@ function keysOf(replay: Replay, backup: Backup, revision: number): BackupKeys {
  * Rebuilds the state of `--to-revision` or `--to-time` in an encrypted temporary file. The file is
  * unlinked as soon as it is open, or when `signal` aborts. @throws as `rebuild`.
  */
-export async function openBackupKeys(invocation: Invocation, signal: AbortSignal): Promise<BackupKeys> {
+export async function openBackupKeys(
+  invocation: Invocation,
+  signal: AbortSignal,
+): Promise<BackupKeys> {
   const world = withScratchKey(invocation.world);
   const goal = goalOf(invocation.flags, world.clock.wallMs());
   const { repository, backups } = await openSource(invocation);

@@ -48,16 +48,28 @@ const FLAGS: readonly FlagSpec[] = [
   },
 ];
 
+/** Parses a time with a zone to ms since the epoch; null if it is invalid. */
+export function parseTime(text: string): number | null {
+  const [timeMs, day] = [Date.parse(text), TIME.exec(text)?.[1]];
+  if (day === undefined || Number.isNaN(timeMs)) return null;
+  // Date.parse turns February 30 into a day of March.
+  return timeText(Date.parse(day)).startsWith(day) ? timeMs : null;
+}
+
+/** A warning if the backup ends well before `--to-time`; otherwise empty. */
+export function gapWarning({ timeMs }: Goal, { completeMs }: Rebuilt): string {
+  if (timeMs === Infinity || timeMs - completeMs <= TIME_TOLERANCE_MS) return "";
+  return `Warning: changes between ${timeText(completeMs)} and --to-time may be missing.\n`;
+}
+
 function goalOf(flags: FlagSet): Goal {
   if (flags.changed("to-revision")) {
     if (flags.changed("to-time")) throw new UsageError("give --to-revision or --to-time, not both");
     return { ...END, revision: positive(flags, "to-revision") };
   }
   if (!flags.changed("to-time")) return END;
-  const text = textFlag(flags, "to-time");
-  const [timeMs, day] = [Date.parse(text), TIME.exec(text)?.[1]];
-  // Date.parse turns February 30 into a day of March.
-  if (day === undefined || Number.isNaN(timeMs) || !timeText(Date.parse(day)).startsWith(day)) {
+  const timeMs = parseTime(textFlag(flags, "to-time"));
+  if (timeMs === null) {
     throw new UsageError("--to-time must be a time with a zone, such as 2026-01-02T15:04:05Z");
   }
   return { ...END, timeMs };
@@ -83,10 +95,14 @@ function bumpBeyond(revisionMax: number, backup: Backup, step: number): number {
   return step * (1 + Math.round((revisionMax - backup.start.revision) / step));
 }
 
+/** True if a replay of the backup's changes can stop at `revision`. */
+export function recordsRevision({ start, end, hasChanges }: Backup, revision: number): boolean {
+  return hasChanges && start.revision <= revision && revision <= end.revision;
+}
+
 /** The newest backup that reaches the goal. @throws BackupError, also if that is ambiguous. */
-function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
-  const hasRevision = ({ start, end, hasChanges }: Backup): boolean =>
-    hasChanges && start.revision <= revision && revision <= end.revision;
+export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
+  const hasRevision = (backup: Backup): boolean => recordsRevision(backup, revision);
   const chosen = backups.findLast((backup) =>
     revision === Infinity ? backup.start.timeMs <= timeMs : hasRevision(backup),
   );
@@ -181,9 +197,7 @@ async function run(invocation: Invocation): Promise<number> {
     },
   );
   const complete = timeText(rebuilt.completeMs);
-  if (goal.timeMs !== Infinity && goal.timeMs - rebuilt.completeMs > TIME_TOLERANCE_MS) {
-    world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
-  }
+  world.err(gapWarning(goal, rebuilt));
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);

@@ -37,8 +37,8 @@ async function drill(world: World, repository: Repository, backup: Backup, dataD
   }
 }
 
-/** Encrypts with a key that is then forgotten, so that a drill leaves no secrets on the disk. */
-function withScratchKey(world: World): World {
+/** Encrypts with a key that is then forgotten, so that temporary files reveal no secrets. */
+export function withScratchKey(world: World): World {
   const keys = new MasterKeys(nodeCiphers, [nodeCiphers.randomBytes(KEY_BYTES)]);
   return { ...world, disk: new EncryptedDisk(world.disk, keys) };
 }

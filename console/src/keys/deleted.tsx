@@ -1,0 +1,98 @@
+/**
+ * Deleted keys. Only a watch reports them. It does not say when it has read all of the history, so
+ * these views say what was found so far, and never that there is nothing.
+ */
+import { useEffect, useState } from "preact/hooks";
+import { isConnected, isVisible } from "../api/cluster.ts";
+import type { Kv } from "../api/kv.ts";
+import type { KeyRange } from "../lib/bytes.ts";
+import { t } from "../lib/i18n.ts";
+import { setParams } from "../lib/route.ts";
+import { KeyLink, Table, Unavailable } from "../ui/parts.tsx";
+import { watchFrom } from "./gateway-store.ts";
+
+/** As many rows as a browser draws without delay. */
+const DELETIONS_MAX = 200;
+
+export interface Deletions {
+  /** Newest first. Only `key` and `modRevision` are set. */
+  readonly newest: readonly Kv[];
+  readonly count: number;
+  /** The revision at which the history begins. */
+  readonly since: number;
+  readonly error?: Error;
+}
+
+/** The deletions in `ranges` since the last compaction. A hidden tab gives its connection back. */
+export function useDeletions(ranges: readonly KeyRange[]): Deletions {
+  const [found, setFound] = useState<Deletions>({ newest: [], count: 0, since: 1 });
+  const isActive = isVisible.value && isConnected.value && ranges.length > 0;
+  useEffect(() => {
+    if (!isActive) return undefined;
+    const stop = new AbortController();
+    const add = (kvs: Kv[]): void =>
+      setFound(({ newest, count, since }) => ({
+        newest: [...kvs, ...newest]
+          .sort((a, b) => b.modRevision - a.modRevision)
+          .slice(0, DELETIONS_MAX),
+        count: count + kvs.length,
+        since,
+      }));
+    const follow = async (): Promise<void> => {
+      for (let since = 1; ;) {
+        setFound({ newest: [], count: 0, since });
+        since = await watchFrom(
+          ranges,
+          { start_revision: since, filters: ["NOPUT"] },
+          stop.signal,
+          add,
+        );
+      }
+    };
+    follow().catch((error: Error) => stop.signal.aborted || setFound((now) => ({ ...now, error })));
+    return () => stop.abort();
+  }, [JSON.stringify(ranges), isActive]);
+  return found;
+}
+
+export function DeletionCount({ count, since, error }: Deletions) {
+  if (error !== undefined) return <Unavailable error={error} />;
+  return (
+    <p class="muted">
+      {t("{count|deletion|deletions} found so far. The history begins at revision {since}.", {
+        count,
+        since: String(since),
+      })}{" "}
+      {count > DELETIONS_MAX && t("Only {count} are listed.", { count: DELETIONS_MAX })}
+    </p>
+  );
+}
+
+export function DeletedKeys({ ranges }: { ranges: readonly KeyRange[] }) {
+  const deletions = useDeletions(ranges);
+  return (
+    <>
+      <DeletionCount {...deletions} />
+      {deletions.count > 0 && (
+        <Table head={[t("Key"), t("Deleted at revision"), ""]}>
+          {deletions.newest.map(({ key, modRevision }) => (
+            <tr>
+              <td>
+                <KeyLink name={key} />
+              </td>
+              <td>{modRevision}</td>
+              <td class="right">
+                <button
+                  class="quiet"
+                  onClick={() => setParams({ tab: "undo", to: String(modRevision - 1) })}
+                >
+                  {t("Undo to before this")}
+                </button>
+              </td>
+            </tr>
+          ))}
+        </Table>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,23 @@
+/** Small Kubernetes objects as an API server stores them, as byte strings. */
+
+/** A length-delimited protobuf field, with a number below 16 and less than 16 KiB. */
+export function field(number: number, content: string): string {
+  const { length } = content;
+  const size = length < 128 ? [length] : [(length & 127) | 128, length >> 7];
+  return String.fromCharCode(number * 8 + 2, ...size) + content;
+}
+
+export function stored(kind: string, body: string): string {
+  return `k8s\0${field(1, field(1, "v1") + field(2, kind))}${field(2, body)}`;
+}
+
+export function pod(name: string, image: string): string {
+  const container = field(2, field(1, "web") + field(2, image));
+  return stored("Pod", field(1, field(1, name) + field(3, "shop")) + field(2, container));
+}
+
+/** As after `kubectl apply`, the password is also in an annotation. */
+export function secret(password: string): string {
+  const entry = field(1, "password") + field(2, password);
+  return stored("Secret", field(1, field(1, "db") + field(12, entry)) + field(2, entry));
+}
