@@ -1,0 +1,201 @@
+// Random histories are undone to a random revision, with a concurrent writer and with faults. The
+// expected state is what the server itself returned at that revision.
+
+import assert from "node:assert/strict";
+import { parseArgs } from "node:util";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { Prng } from "../../../src/base/prng.ts";
+import { clientStore, kvOf } from "../../../src/cli/ctl/undo/client-store.ts";
+import { Client, EtcdError, GrpcCode } from "../../../src/client/index.ts";
+import type { KeyRange, Kv, Store } from "../../../src/programs/keyspace/store.ts";
+import { applyUndo } from "../../../src/programs/keyspace/undo-apply.ts";
+import { planUndo } from "../../../src/programs/keyspace/undo-plan.ts";
+import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { oraclePath } from "../../compat/oracles/oracles.ts";
+import { Rig } from "../backup/rig.ts";
+import { ctl } from "./ctl.ts";
+
+/** Low limits, so that a few keys need several transactions. */
+const FLAGS = ["--max-txn-ops=7", "--max-request-bytes=4000", "--unsafe-no-fsync"];
+const LETTERS = ["\0", "a", "b", "\xff"];
+const SELECTIONS: readonly (readonly [string[], KeyRange])[] = [
+  [["--prefix", ""], { start: "", end: "" }],
+  [["--prefix", "a"], { start: "a", end: "b" }],
+  [["--prefix", "a\xff"], { start: "a\xff", end: "b" }],
+  [["--prefix", "\xff"], { start: "\xff", end: "" }],
+  [["--from-key", "ab"], { start: "ab", end: "" }],
+  [["aa", "bb"], { start: "aa", end: "bb" }],
+  [["a"], { start: "a", end: "a\0" }],
+];
+
+interface State {
+  readonly revision: number;
+  readonly kvs: ReadonlyMap<string, Kv>;
+}
+
+class Round {
+  readonly #client: Client;
+  readonly #prng: Prng;
+  readonly #selection: (typeof SELECTIONS)[number];
+  /** What the concurrent writer has left in each key. */
+  readonly #written = new Map<string, string | undefined>();
+
+  constructor(client: Client, prng: Prng) {
+    this.#client = client;
+    this.#prng = prng;
+    this.#selection = this.#pick(SELECTIONS);
+  }
+
+  #pick<T>(items: readonly T[]): T {
+    return items[this.#prng.below(items.length)]!;
+  }
+
+  #key(): Buffer {
+    const length = 1 + this.#prng.below(3);
+    return Buffer.from(Array.from({ length }, () => this.#pick(LETTERS)).join(""), "latin1");
+  }
+
+  async state(): Promise<State> {
+    const { header, kvs } = await this.#client.kv.range("", { prefix: true });
+    return { revision: header.revision, kvs: new Map(kvs.map(kvOf).map((kv) => [kv.key, kv])) };
+  }
+
+  async writeHistory(): Promise<State> {
+    const [{ kv, lease }, prng] = [this.#client, this.#prng];
+    const { id } = await lease.grant(3600);
+    for (let left = prng.below(60); left > 0; left--) {
+      const value = Buffer.alloc(this.#pick([0, 1, 1500]), this.#pick([0, 97, 255]));
+      if (prng.chance(0.15)) await kv.delete(this.#key(), { prefix: prng.chance(0.3) });
+      else await kv.put(this.#key(), value, { lease: prng.chance(0.2) ? id : 0n });
+    }
+    const state = await this.state();
+    if (prng.chance(0.5)) await lease.revoke(id);
+    return state;
+  }
+
+  async #interfere(key: Buffer, mayDelete: boolean): Promise<void> {
+    const value = `other ${this.#prng.uint32()}`;
+    const deletes = mayDelete && this.#prng.chance(0.5);
+    await this.#client.kv.put(key, value);
+    if (deletes) await this.#client.kv.delete(key);
+    this.#written.set(key.toString("latin1"), deletes ? undefined : value);
+  }
+
+  /** Without `reported`, the undo was interrupted, and each key may still be as before. */
+  async #check(before: State, goal: State, reported?: ReadonlyMap<string, string>): Promise<void> {
+    const [after, { start, end }] = [await this.state(), this.#selection[1]];
+    const content = (kv: Kv | undefined): string => JSON.stringify([kv?.value, kv?.lease]);
+    for (const key of new Set([before, goal, after].flatMap(({ kvs }) => [...kvs.keys()]))) {
+      const [was, wanted, is] = [before, goal, after].map(({ kvs }) => kvs.get(key));
+      const [name, reason] = [JSON.stringify(key), reported?.get(key) ?? ""];
+      const isInside = key >= start && (end === "" || key < end);
+      if (this.#written.has(key)) {
+        assert.equal(is?.value, this.#written.get(key), `${name} was overwritten`);
+        if (isInside && reported) assert.match(reason, /changed/, `${name} is not reported`);
+      } else if (!isInside || content(was) === content(wanted)) {
+        assert.deepEqual([is, reason], [was, ""], `${name} was touched`);
+      } else if (wanted?.lease && (await this.#client.lease.timeToLive(BigInt(wanted.lease))).ttl < 0) {
+        assert.deepEqual(is, was, `${name} was written without its lease`);
+        if (reported) assert.match(reason, /lease/, `${name} is not reported`);
+      } else if (reported || content(is) !== content(was)) {
+        assert.deepEqual([content(is), reason], [content(wanted), ""], `${name} is not put back`);
+      }
+    }
+    this.#written.clear();
+  }
+
+  /** Another client writes just before each transaction, and a request or a response is lost. */
+  async undoWithFaults(goal: State): Promise<void> {
+    const [real, prng, before] = [clientStore(this.#client, 60_000), this.#prng, await this.state()];
+    const lost = new EtcdError(GrpcCode.unavailable, "the connection was lost");
+    let applied = 0;
+    const txn: Store["txn"] = async (expected, writes) => {
+      if (writes.length === 0) return real.txn(expected, writes);
+      if (prng.chance(0.3)) await this.#interfere(Buffer.from(this.#pick(writes).key, "latin1"), false);
+      if (prng.chance(0.1)) throw lost;
+      const outcome = await real.txn(expected, writes);
+      if (outcome.succeeded) applied += writes.length;
+      if (prng.chance(0.2)) throw lost;
+      return outcome;
+    };
+    const [keys, stop, reported] = [this.#selection[1], new AbortController(), new Map<string, string>()];
+    const past = () => real.scan(keys, goal.revision);
+    const plan = await planUndo({ store: { ...real, txn }, keys, past, signal: stop.signal }, () => {});
+    const { written, uncertain, error } = await applyUndo(plan, {
+      onStart: () => {},
+      onProgress: () => prng.chance(0.1) && stop.abort(lost),
+      onSkip: (key, reason) => reported.set(key, reason),
+      confirmSplit: () => Promise.resolve(true),
+    });
+    stop.abort();
+    assert.equal(error ?? lost, lost);
+    assert.ok(applied === written || applied === written + uncertain, "the result is not true");
+    await this.#check(before, goal, error === null ? reported : undefined);
+  }
+
+  /** Runs the command. Returns the state that its printed command leads back to, if it wrote. */
+  async undo(endpoint: string, goal: State, flags: readonly string[] = []): Promise<State | undefined> {
+    const before = await this.state();
+    let confirmed: State | undefined;
+    const answer = async (): Promise<string> => {
+      if (confirmed !== undefined) return "y";
+      while (this.#prng.chance(0.7)) await this.#interfere(this.#key(), true);
+      confirmed = await this.state();
+      return "y";
+    };
+    const args = ["undo", ...this.#selection[0], `--to-revision=${goal.revision}`, "--hex", ...flags];
+    const { code, text } = await ctl(endpoint, args, { answer });
+    const reported = [...text.matchAll(/^! (\S+) skipped: (.*)/gm)].map(([, hex, reason]) => {
+      return [Buffer.from(hex!.replaceAll("\\x", ""), "hex").toString("latin1"), reason!] as const;
+    });
+    assert.equal(code, text.includes("changed meanwhile") ? 6 : 0, text);
+    await this.#check(before, goal, new Map(reported));
+    if (confirmed) assert.ok(text.includes(`--to-revision ${confirmed.revision}\n`), text);
+    return confirmed;
+  }
+}
+
+async function runRounds(target: string, prng: Prng, rounds: number): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const version = /^etcd-([\d.]+)/.exec(target)?.[1];
+  const command = version && (oraclePath("etcd", version) ?? assert.fail("run npm run oracles"));
+  const program = command ? { label: target, command, prefix: [] } : skeinProgram();
+  const server = await startServer(program, target.startsWith("shards") ? [...FLAGS, "--shards=3"] : FLAGS);
+  stack.defer(async () => void (await server.stop()));
+  const client = new Client({ endpoints: server.endpoint, timeoutMs: 60_000 });
+  stack.defer(() => client.close());
+  await until("a first write", () => client.kv.put("a", "v"));
+  const rig = target.endsWith("backup") ? new Rig({ after: (step) => stack.defer(step) }) : null;
+  if (rig) rig.keyFile = rig.newKeyFile("key");
+  // Only Skein without shards has a change stream. Other backups consist of snapshots.
+  await rig?.start([server.endpoint], target === "skein-backup" ? {} : { snapshotIntervalMs: 200, retentionMs: 60_000 });
+  for (let at = 0; at < rounds; at++) {
+    const round = new Round(client, prng);
+    const goal = await round.writeHistory();
+    await round.writeHistory();
+    if (prng.chance(0.6)) await round.undoWithFaults(goal);
+    if (rig) await client.kv.compact((await rig.put(client, "z")).end.revision);
+    const undone = await round.undo(server.endpoint, goal, rig ? ["--from", rig.location, ...rig.keyFlags] : []);
+    if (undone && prng.chance(0.3)) await round.undo(server.endpoint, undone);
+  }
+}
+
+/** `--only PATTERN` selects targets, such as `etcd`. */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
+  const targets = ["skein", "skein-backup", "etcd-3.7"];
+  if (size === "full") targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup");
+  const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
+  const prng = new Prng(seed);
+  for (const target of targets.filter((name) => new RegExp(values.only ?? "").test(name))) {
+    try {
+      await runRounds(target, prng.fork(), rounds);
+      result.passed += rounds;
+    } catch (error) {
+      console.log(`FAILED ${target}\n`, error);
+      result.failed++;
+    }
+  }
+  return result;
+}

@@ -1,0 +1,124 @@
+// The cases that random histories (suite.ts) do not reach.
+
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { test, type TestContext } from "node:test";
+import { parseAllDocuments } from "yaml";
+import { testMember } from "../../../src/embed/testing.ts";
+import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
+import { Rig } from "../backup/rig.ts";
+import { ctl, type User } from "./ctl.ts";
+
+/** A member where `p/a` and `p/b` were as `value` at revision 3, and were then deleted. */
+async function afterMistake(t: TestContext, value = "v", flags = {}) {
+  const { client, endpoints } = await testMember(t, { flags });
+  const { id } = await client.lease.grant(3600, { id: 7n });
+  await client.kv.put("p/a", value);
+  await client.kv.put("p/b", value, { lease: id });
+  await client.kv.delete("p/", { prefix: true });
+  const expect = async (line: string, code: number, pattern: RegExp, user?: User) => {
+    const outcome = await ctl(endpoints[0]!, line.split(" "), user);
+    assert.match(outcome.text, pattern);
+    assert.equal(outcome.code, code, outcome.text);
+    return outcome.text;
+  };
+  return { client, endpoints, expect, keys: () => client.kv.keys("p/") };
+}
+
+const UNDO = "undo --prefix p/ --to-revision 3";
+
+function yesAfter(work: () => Promise<unknown>): User {
+  return { answer: () => work().then(() => "y") };
+}
+
+test("nothing is written without consent, or with a wrong goal", async (t) => {
+  const { expect, keys } = await afterMistake(t, "v", { "max-txn-ops": 1 });
+  await expect(`${UNDO} --dry-run --yes`, 0, /^\+ p\/a v\n[^]*too large for one transaction/);
+  await expect(UNDO, 1, /add --yes/);
+  await expect(UNDO, 1, /not confirmed/, { answer: () => Promise.resolve("") });
+  const stop = new AbortController();
+  const answer = () => new Promise<string>(() => stop.abort());
+  await expect(UNDO, 1, /interrupted/, { answer, interruption: stop.signal });
+  await expect("undo p/a --yes --to-revision 0", 128, /at least 1/);
+  await expect("undo p/a --yes --to-revision 9", 1, /future revision/);
+  await expect("undo p/a --yes --to-time 10m", 128, /add --from/);
+  assert.deepEqual(await keys(), []);
+});
+
+test("an undo that was previewed as atomic is split only after a second question", async (t) => {
+  const { expect, keys } = await afterMistake(t, "v".repeat(900), { "max-request-bytes": 1500 });
+  const answers = ["y", "n"];
+  await expect(UNDO, 1, /too large for one/, { answer: () => Promise.resolve(answers.shift()!) });
+  await expect(`${UNDO} --yes --max-request-bytes 900`, 6, /p\/a skipped: too large/);
+  assert.deepEqual(await keys(), []);
+});
+
+test("a lease expires and the history is compacted after the preview", async (t) => {
+  const { client, expect, keys } = await afterMistake(t);
+  const user = yesAfter(() => Promise.all([client.lease.revoke(7n), client.kv.compact(4)]));
+  await expect(UNDO, 6, /p\/b skipped: its lease is gone/, user);
+  assert.deepEqual(await keys(), ["p/a"]);
+  await expect(UNDO, 1, /compacted.*--from/);
+});
+
+test("a plan that does not fit in memory is read again, at the preview's revision", async (t) => {
+  const { client, expect, keys } = await afterMistake(t);
+  for (let at = 0; at < 34; at++) await client.kv.put(`p/${at}`, Buffer.alloc(2 ** 20));
+  await expect(UNDO, 1, /Stopped after 0 keys[^]*compacted/, yesAfter(() => client.kv.compact(4)));
+  const user = yesAfter(() => client.kv.put("p/9", "newer"));
+  await expect("undo --prefix p/ --to-revision 4", 6, /Put back 33 keys/, user);
+  assert.deepEqual(await keys(), ["p/9"]);
+});
+
+test("access to the prefix is enough, and a delete denial refuses the whole transaction", async (t) => {
+  const { expect } = await afterMistake(t, "v", { "bcrypt-cost": 4 });
+  const setup = [
+    "user add root:x",
+    "user add u:x",
+    "role add r",
+    "user grant-role u r",
+    "role grant-permission r readwrite p/ --prefix",
+    "feature enable delete-denial",
+    "role deny-delete r p/a",
+    "auth enable",
+  ];
+  for (const line of setup) await expect(line, 0, /./);
+  await expect(`${UNDO} --user u:x --yes`, 0, /Put back 2 keys/);
+  const back = "undo --prefix p/ --to-revision 4 --user u:x --yes";
+  await expect(back, 1, /Stopped after 0 keys\.\n.*permission denied/);
+});
+
+test("a backup is read by age, and one of another history only if it is named", async (t) => {
+  const rig = new Rig(t);
+  const [source, other] = [await afterMistake(t, "mine"), await afterMistake(t, "theirs")];
+  await rig.start(source.endpoints);
+  const { id } = await rig.put(source.client, "p/c");
+  await rig.stop();
+  await source.client.kv.delete("p/c");
+  const from = `--from ${rig.location} --temp-dir ${rig.dir} --yes`;
+  await source.expect(`undo p/c --to-time 10m ${from}`, 1, /no backup is that old/);
+  await source.expect(`undo p/c --to-time 10 ${from}`, 128, /such as 10m/);
+  await source.expect(`undo p/c --to-time 0s ${from}`, 0, /Using revision 5 [^]*Put back 1 key/);
+  await other.expect(`${UNDO} ${from}`, 1, /of another (cluster|history).* add --backup/);
+  // Both clusters have a lease 7.
+  await other.expect(`${UNDO} ${from} --backup ${id}`, 0, /p\/b skipped: its lease is gone/);
+  assert.deepEqual(await other.client.kv.getAllText("p/"), { "p/a": "mine" });
+  assert.deepEqual(readdirSync(rig.dir), ["target"]);
+});
+
+test("get -w yaml decodes objects, and no command shows a Secret unasked", async (t) => {
+  const { client, expect } = await afterMistake(t);
+  const json = '{"apiVersion":"v1","kind":"Secret","stringData":{"a":"hunter"}}';
+  const values = [pod("web", "on"), "plain", "\xff", secret("hunter"), secret("hunter2").slice(0, -1), json];
+  for (const [at, value] of values.entries()) await client.kv.put(`p/${at}`, Buffer.from(value, "latin1"));
+  const text = await expect("get --prefix p/ -w yaml", 0, /--show-secrets/);
+  const documents = parseAllDocuments(text, { version: "1.1" }).map((each): unknown => each.toJS());
+  const spec = { containers: [{ name: "web", image: "on" }] };
+  assert.deepEqual(documents.slice(0, 3), [
+    { apiVersion: "v1", kind: "Pod", metadata: { name: "web", namespace: "shop" }, spec },
+    { key: "p/1", value: "plain" },
+    { key: "p/2", value: Buffer.of(255) },
+  ]);
+  assert.doesNotMatch(text + (await expect(`${UNDO} --dry-run`, 0, /Secret/)), /hunter|aHVudGVy/);
+  await expect("get p/3 -w yaml --show-secrets", 0, /password: aHVudGVy/);
+});
