@@ -6,7 +6,12 @@ import { rolldown } from "rolldown";
 
 const SOURCES = path.join(import.meta.dirname, "src");
 const DIST = path.join(import.meta.dirname, "dist");
-const STYLES = ["uplot/dist/uPlot.min.css", "./src/styles/base.css", "./src/styles/views.css"];
+const STYLES = [
+  "uplot/dist/uPlot.min.css",
+  "./src/styles/base.css",
+  "./src/styles/views.css",
+  "./src/styles/phone.css",
+];
 
 /** Builds the console. Returns the size of all its compressed files, in bytes. */
 export async function buildConsole(): Promise<number> {

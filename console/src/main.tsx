@@ -2,20 +2,22 @@
 import { render } from "preact";
 import { useEffect } from "preact/hooks";
 import { heartbeat, isConnected, refusal, status } from "./api/cluster.ts";
-import { logIn, login, logOut, needsLogin } from "./api/gateway.ts";
+import { currentUser, logIn, login, logOut, needsLogin } from "./api/gateway.ts";
+import { isReadOnly, isSkeinctl, server } from "./api/server.ts";
 import { Keys } from "./keys/keys.tsx";
 import { language, t, theme } from "./lib/i18n.ts";
 import { link, view } from "./lib/route.ts";
 import { Overlays } from "./ui/dialog.tsx";
 import { useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
-import { Empty, Failure, Field, Loading, Notice } from "./ui/parts.tsx";
+import { Badge, Empty, Failure, Field, Loading, Notice } from "./ui/parts.tsx";
 import { Access } from "./views/access.tsx";
 import { Insight } from "./views/insight.tsx";
 import { Leases } from "./views/leases.tsx";
-import { Locks, Services } from "./views/locks-services.tsx";
+import { Locks } from "./views/locks.tsx";
 import { Operations } from "./views/operations.tsx";
 import { Overview } from "./views/overview.tsx";
+import { Services } from "./views/services.tsx";
 import { Watch } from "./views/watch.tsx";
 
 /** In the order of the navigation. `shortcut` is the key that follows `g`. */
@@ -107,6 +109,9 @@ function Login() {
         <button class="primary" aria-busy={action.isBusy}>
           {t("Log in")}
         </button>
+        {!isSkeinctl.value && (
+          <small class="muted">{t("To log in with a certificate, run: skeinctl console")}</small>
+        )}
       </form>
       <Preferences />
     </main>
@@ -129,16 +134,17 @@ function Sidebar() {
       <footer>
         <p class="muted">
           <span class={`dot ${isConnected.value ? "good" : "bad"}`} />
-          {location.host}
+          {server.value?.endpoints?.join(" ") ?? location.host}
         </p>
-        {login.value && (
-          <div class="tools">
-            <strong class="grow">{login.value.user}</strong>
+        <div class="tools">
+          <strong class="grow">{currentUser.value}</strong>
+          {isReadOnly.value && <Badge tone="warn">{t("Read-only")}</Badge>}
+          {login.value && (
             <button class="quiet" onClick={logOut}>
               {t("Log out")}
             </button>
-          </div>
-        )}
+          )}
+        </div>
         <Preferences />
       </footer>
     </aside>
@@ -146,11 +152,29 @@ function Sidebar() {
 }
 
 function Banner() {
+  if (!isConnected.value && refusal.value.includes("CommonName")) {
+    return (
+      <Notice tone="bad" title={t("This member does not accept your certificate from a browser")}>
+        <p>
+          {t("Any web page could make the browser present it. Run this on your machine instead:")}
+        </p>
+        <pre class="value">
+          skeinctl console --endpoints {location.origin} --cacert CA --cert CERT --key KEY
+        </pre>
+      </Notice>
+    );
+  }
   if (!isConnected.value) {
     return (
       <Notice tone="bad" title={t("Disconnected")}>
-        {refusal.value ||
-          t("The member does not respond, so this page may be out of date. Reconnecting…")}
+        {refusal.value && <p>{refusal.value}</p>}
+        {isSkeinctl.value && refusal.value === "" && (
+          <p>{t("Check that skeinctl console still runs.")}</p>
+        )}
+        {status.value === null && !isSkeinctl.value && (
+          <p>{t("If this page cannot use the member, run: skeinctl console")}</p>
+        )}
+        <p>{t("This page may be out of date. Reconnecting…")}</p>
       </Notice>
     );
   }
@@ -167,7 +191,8 @@ function Content() {
   const title = current === undefined ? t("There is no such page") : t(current.title);
   useEffect(() => void (document.title = `${title} · Skein`), [title]);
   if (current === undefined) return <Empty icon="warning" title={title} />;
-  return status.value === null ? <Loading /> : <current.View />;
+  if (status.value !== null) return <current.View />;
+  return isConnected.value ? <Loading /> : null;
 }
 
 function App() {

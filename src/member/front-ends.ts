@@ -2,7 +2,7 @@ import { ClientPort } from "../edge/client-port.ts";
 import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
-import { consoleMount } from "../edge/http/console.ts";
+import { ConsoleMount } from "../edge/http/console.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
 import {
@@ -51,6 +51,7 @@ export class FrontEnds {
   #refusesGrpc = false;
   readonly #startGate = new StartGate();
   readonly #mounts: HttpMount[];
+  readonly #console: ConsoleMount;
   #gateway: gatewayModule.Gateway | undefined;
   #profiler: Profiler | undefined;
 
@@ -62,7 +63,8 @@ export class FrontEnds {
     mounts: readonly HttpMount[],
   ) {
     this.#platform = platform;
-    this.#mounts = [...mounts, ...consoleMounts(config)];
+    this.#console = new ConsoleMount({ config, platform, readAsset, gzip: new NodeGzip() });
+    this.#mounts = [...mounts, this.#console];
     const { clock, memory, metrics } = platform;
     const gateway: GatewayRoute = {
       isAuthEnabled: () => host.isOpen && host.replica.authStore.isEnabled,
@@ -123,6 +125,7 @@ export class FrontEnds {
   /** Answers the HTTP requests that have waited for the member to be ready. */
   serve(): void {
     this.#startGate.open();
+    this.#console.start();
   }
 
   /** While `isRefused`, closes new HTTP/2 connections to the client port. */
@@ -139,6 +142,7 @@ export class FrontEnds {
   shutdown(drained: () => void): void {
     for (const port of [this.clientPort, this.httpPort, this.metricsPort]) port.close();
     this.#profiler?.close();
+    this.#console.stop();
     let openServers = 2;
     const serverDrained = (): void => {
       if (--openServers === 0) drained();
@@ -188,13 +192,6 @@ function openGrpc(
       pingTimeoutMs: config.grpcKeepaliveTimeoutMs,
     }),
   });
-}
-
-function consoleMounts({ enableConsole, enableGrpcGateway }: MemberConfig): HttpMount[] {
-  if (enableConsole === false || !enableGrpcGateway) return [];
-  const readPacked = (name: string) => readAsset(`console/dist/${name}.gz`);
-  const isLoopbackOnly = enableConsole === "loopback";
-  return [consoleMount({ isLoopbackOnly, readPacked, gzip: new NodeGzip() })];
 }
 
 function httpHandlers(

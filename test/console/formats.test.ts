@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
 import { indentJson, kubernetesObject } from "../../console/src/lib/formats.ts";
-import { increase, parseMetrics, quantile } from "../../console/src/lib/metrics.ts";
+import { increase, parseMetrics, quantile } from "../../src/base/metrics/scrape.ts";
 import { toYaml } from "../../console/src/lib/yaml.ts";
 
 const pieces = fc.oneof(

@@ -1,6 +1,6 @@
 /** Users and roles. */
-import { type KeyRange, singleKey } from "../lib/bytes.ts";
-import { call, login, mapCalls } from "./gateway.ts";
+import { intersect, type KeyRange, singleKey } from "../lib/bytes.ts";
+import { ApiError, call, Code, currentUser, mapCalls } from "./gateway.ts";
 
 export type Access = "READ" | "WRITE" | "READWRITE";
 
@@ -32,14 +32,26 @@ export async function permissionsOf(role: string): Promise<Permission[]> {
  * cannot be read, as without a quorum, the member is left to decide.
  */
 export async function readableRanges(): Promise<readonly KeyRange[]> {
-  const user = login.peek()?.user;
+  const user = currentUser.peek();
   if (user === undefined) return EVERYTHING;
   try {
     const roles = await rolesOf(user);
     if (roles.includes("root")) return EVERYTHING;
+    // skeinctl names a user even while roles have no effect. etcd may refuse this call.
+    const { enabled } = await call<{ enabled?: boolean }>("auth/status").catch(() => ({
+      enabled: true,
+    }));
+    if (!enabled) return EVERYTHING;
     const permissions = (await mapCalls(roles, permissionsOf)).flat();
     return permissions.filter(({ permType }) => permType !== "WRITE").map(rangeOf);
   } catch {
     return EVERYTHING;
   }
+}
+
+/** The parts of `range` that lie in `allowed`. @throws ApiError if there are none. */
+export function readableParts(range: KeyRange, allowed: readonly KeyRange[]): KeyRange[] {
+  const parts = intersect(range, allowed);
+  if (parts.length === 0) throw new ApiError(Code.denied, "permission denied");
+  return parts;
 }

@@ -1,7 +1,17 @@
 /** The state of the cluster, and the heartbeat that keeps all views live. */
 import { signal } from "@preact/signals";
 import { hexId } from "../lib/i18n.ts";
-import { call, Code, hasCode, type Header, needsLogin } from "./gateway.ts";
+import {
+  call,
+  Code,
+  consoleRoute,
+  hasCode,
+  type Header,
+  mapCalls,
+  needsLogin,
+  needsSkein,
+} from "./gateway.ts";
+import { type Server, server } from "./server.ts";
 
 export interface Status {
   readonly header: Header;
@@ -28,7 +38,9 @@ export interface MemberStatus {
   readonly member: Member;
   readonly reachable?: boolean;
   /** Absent if the member is not reachable, or runs etcd. */
-  readonly status?: Status;
+  readonly status?: Status | undefined;
+  /** With etcd: the index of the member in skeinctl's endpoints; -1 if it could not be asked. */
+  readonly endpoint?: number;
 }
 
 /**
@@ -37,6 +49,8 @@ export interface MemberStatus {
  */
 const HEARTBEAT_MS = 1000;
 const HEARTBEAT_TIMEOUT_MS = 8000;
+/** An endpoint that takes longer to tell its status counts as unreachable. */
+const ENDPOINT_TIMEOUT_MS = 3000;
 
 /** The status of the member that served the page; null until the first response. */
 export const status = signal<Status | null>(null);
@@ -56,6 +70,7 @@ function isOtherHistory(before: Header, now: Header): boolean {
 export async function heartbeat(): Promise<void> {
   if (!needsLogin.peek() && (isVisible.peek() || status.peek() === null)) {
     try {
+      server.value ??= await consoleRoute<Server>("server");
       const next = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
       if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
       status.value = next;
@@ -72,16 +87,43 @@ export function memberName({ name, ID }: Pick<Member, "name" | "ID">): string {
   return name ?? hexId(ID);
 }
 
+/** Calls a service that only Skein has. Null if the member runs etcd. @throws ApiError */
+export async function skeinCall<T>(path: string, request: object = {}): Promise<T | null> {
+  try {
+    return await call<T>(`skein/${path}`, request);
+  } catch (error) {
+    if (needsSkein(error)) return null;
+    throw error;
+  }
+}
+
+/** An etcd member does not report on the others, so this asks each of skeinctl's endpoints. */
+async function endpointStatuses(): Promise<MemberStatus[]> {
+  const hosts = server.peek()?.endpoints ?? [];
+  const { members } = await call<{ members: Member[] }>("cluster/member/list");
+  const statuses = await mapCalls([...hosts.keys()], (at) =>
+    call<Status>("maintenance/status", {}, ENDPOINT_TIMEOUT_MS, at).catch(() => undefined),
+  );
+  return members.map((member) => {
+    const endpoint = statuses.findIndex((each) => each?.header.member_id === member.ID);
+    if (endpoint >= 0) return { member, endpoint, reachable: true, status: statuses[endpoint] };
+    const isSilent = (host: string, at: number) =>
+      statuses[at] === undefined && member.clientURLs?.some((url) => url.endsWith(`//${host}`));
+    return { member, endpoint: hosts.findIndex(isSilent) };
+  });
+}
+
 /** Sorted by name. */
 export async function memberStatuses(): Promise<MemberStatus[]> {
-  const { members } = await call<{ members: MemberStatus[] }>("skein/members/statuses");
+  const answer = await skeinCall<{ members: MemberStatus[] }>("members/statuses");
+  const members = answer?.members ?? (await endpointStatuses());
   return members.sort((a, b) => memberName(a.member).localeCompare(memberName(b.member)));
 }
 
 /** The raised alarms. The Alarm call would need a quorum, and write to the log. */
 export function alarmsOf({ errors = [] }: Status): { memberID: string; alarm: string }[] {
   return errors.flatMap((text) => {
-    const [, memberID = "0", alarm] = /^(?:memberID:(\d+) )?alarm:(\w+)/.exec(text) ?? [];
+    const [, memberID = "0", alarm] = /^(?:memberID:(\d+)\s+)?alarm:(\w+)/.exec(text) ?? [];
     return alarm === undefined ? [] : [{ memberID, alarm }];
   });
 }

@@ -1,5 +1,5 @@
 /** The role of this cluster in a federation. */
-import { call } from "./gateway.ts";
+import { skeinCall } from "./cluster.ts";
 
 type Role = "PRIMARY" | "STANDBY";
 
@@ -19,6 +19,6 @@ export interface FederationStatus {
 
 /** Null if the cluster is in no federation. @throws ApiError */
 export async function federationStatus(): Promise<FederationStatus | null> {
-  const status = await call<FederationStatus>("skein/federation/status");
-  return status.role === undefined ? null : status;
+  const status = await skeinCall<FederationStatus>("federation/status");
+  return status?.role === undefined ? null : status;
 }

@@ -1,8 +1,16 @@
-/** Calls to the JSON gateway of the member that served the page, and the user's login. */
-import { signal } from "@preact/signals";
+/** Calls to the JSON gateway of the member or the skeinctl that served the page, and the login. */
+import { computed, signal } from "@preact/signals";
+import { isSkeinctl, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
-export const Code = { network: -1, deadline: 4, denied: 7, range: 11, unavailable: 14 } as const;
+export const Code = {
+  network: -1,
+  deadline: 4,
+  denied: 7,
+  range: 11,
+  unimplemented: 12,
+  unavailable: 14,
+} as const;
 
 export class ApiError extends Error {
   readonly code: number;
@@ -19,6 +27,8 @@ export interface Header {
   readonly revision?: string;
 }
 
+type RequestHeaders = Readonly<Record<string, string>>;
+
 interface Login {
   readonly user: string;
   readonly token: string;
@@ -34,6 +44,8 @@ const LOGIN_ERRORS = /user name is empty|invalid auth token|revision of auth sto
 export const login = signal(
   JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "null") as Login | null,
 );
+/** The user that the calls act as while authentication is enabled. */
+export const currentUser = computed(() => login.value?.user ?? server.value?.user);
 export const needsLogin = signal(false);
 /** The newest revision that the member has reported. */
 export const revision = signal(0);
@@ -44,7 +56,7 @@ let renewal: Promise<void> | null = null;
 
 export async function logIn(user: string, secret: string): Promise<void> {
   const request = { name: user, password: secret };
-  const response = await post("auth/authenticate", request, AbortSignal.timeout(TIMEOUT_MS), null);
+  const response = await post("auth/authenticate", request, AbortSignal.timeout(TIMEOUT_MS), {});
   const { token } = (await response.json()) as { token: string };
   password = secret;
   login.value = { user, token };
@@ -61,16 +73,23 @@ function networkError(): never {
   throw new ApiError(Code.network, "no response");
 }
 
-async function post(path: string, request: object, signal: AbortSignal | null, as: Login | null) {
+function post(path: string, request: object, signal: AbortSignal | null, headers: RequestHeaders) {
   const body = [request]
     .flat()
     .map((each) => JSON.stringify(each))
     .join("\n");
-  const headers = as === null ? {} : { Authorization: as.token };
-  // Relative, so that the console also works below a path of a reverse proxy.
-  const response = await fetch(`../v3/${path}`, { method: "POST", body, headers, signal }).catch(
-    networkError,
-  );
+  return fetchOk(`../v3/${path}`, { method: "POST", body, headers, signal });
+}
+
+/** Calls one of the console's own routes, which need no login. @throws ApiError */
+export async function consoleRoute<T>(name: string, method = "GET"): Promise<T> {
+  const response = await fetchOk(name, { method, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  return (await response.json().catch(networkError)) as T;
+}
+
+/** `url` is relative, so that the console works below a secret path, or that of a reverse proxy. */
+async function fetchOk(url: string, init: RequestInit): Promise<Response> {
+  const response = await fetch(url, init).catch(networkError);
   if (response.ok) return response;
   const text = await response.text().catch(networkError);
   if (!text.startsWith("{")) throw new ApiError(Code.unavailable, `${response.status} ${text}`);
@@ -78,34 +97,57 @@ async function post(path: string, request: object, signal: AbortSignal | null, a
   throw new ApiError((json.error ?? json).code, (json.error ?? json).message);
 }
 
+/** Gets a new token for the page's own login, or else for that of skeinctl. */
+async function renew(): Promise<void> {
+  const user = login.peek()?.user;
+  if (user === undefined) await consoleRoute("login", "POST");
+  else await logIn(user, password!);
+}
+
 /** Runs `attempt`. If its token was refused, logs in again and repeats it once. */
-export async function withLogin<T>(attempt: (as: Login | null) => Promise<T>): Promise<T> {
+async function withLogin<T>(
+  attempt: (headers: RequestHeaders) => Promise<T>,
+  isRepeated = false,
+): Promise<T> {
   const used = login.peek();
   try {
-    return await attempt(used);
+    return await attempt(used === null ? {} : { Authorization: used.token });
   } catch (error) {
     if (!(error instanceof ApiError) || !LOGIN_ERRORS.test(error.message)) throw error;
-    if (used === null || password === null) {
+    // Another change of users or roles has overlapped with the second attempt.
+    if (isRepeated && (used !== null || error.message.includes("is old"))) throw error;
+    if (isRepeated || (used === null ? !isSkeinctl.peek() : password === null)) {
       needsLogin.value = true;
       throw error;
     }
     if (login.peek() === used) {
-      renewal ??= logIn(used.user, password).finally(() => (renewal = null));
+      renewal ??= renew().finally(() => (renewal = null));
       await renewal.catch((failure: Error) => {
         if (/authentication failed/.test(failure.message)) needsLogin.value = true;
         throw failure;
       });
     }
-    return attempt(login.peek());
+    return withLogin(attempt, true);
   }
 }
 
-/** A call with one response. A `timeoutMs` of 0 means none. @throws ApiError */
-export function call<T>(path: string, request: object = {}, timeoutMs = TIMEOUT_MS) {
-  return withLogin(async (as) => {
+/**
+ * A call with one response. A `timeoutMs` of 0 means none. `endpoint` is an index in
+ * `server.endpoints`, for a status or a transfer of leadership. @throws ApiError
+ */
+export function call<T>(
+  path: string,
+  request: object = {},
+  timeoutMs = TIMEOUT_MS,
+  endpoint?: number,
+) {
+  const choice = endpoint === undefined ? {} : { "Grpc-Metadata-Endpoint": String(endpoint) };
+  return withLogin(async (headers) => {
     const signal = timeoutMs === 0 ? null : AbortSignal.timeout(timeoutMs);
-    const response = await post(path, request, signal, as);
+    const response = await post(path, request, signal, { ...headers, ...choice });
     const json = (await response.json().catch(networkError)) as T & { header: Header };
+    // Another member may be ahead of the one that serves the reads.
+    if (endpoint !== undefined) return json;
     revision.value = Math.max(revision.peek(), Number(json.header?.revision ?? 0));
     return json;
   });
@@ -118,8 +160,8 @@ export function stream<T>(
   signal: AbortSignal,
   onMessage: (message: T) => void,
 ): Promise<void> {
-  return withLogin(async (as) => {
-    const response = await post(path, request, signal, as);
+  return withLogin(async (headers) => {
+    const response = await post(path, request, signal, headers);
     const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     try {
@@ -143,6 +185,11 @@ export function stream<T>(
 
 export function hasCode(error: unknown, code: number): boolean {
   return error instanceof ApiError && error.code === code;
+}
+
+/** True for the answer of etcd to a call that only Skein has. */
+export function needsSkein(error: unknown): boolean {
+  return hasCode(error, Code.unimplemented) && /unknown service/.test((error as Error).message);
 }
 
 /** A browser opens six HTTP/1.1 connections to a host. The rest stay free for user actions. */

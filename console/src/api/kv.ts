@@ -111,6 +111,8 @@ export interface Lease {
   readonly id: string;
   /** Seconds left; -1 if it has expired. */
   readonly ttl: number;
+  /** When `ttl` was asked for, by `performance.now()`. */
+  readonly readMs: number;
   readonly grantedTtl: number;
   readonly keys: readonly Bytes[];
 }
@@ -123,7 +125,14 @@ export async function leaseIds(): Promise<string[]> {
 
 export async function lease(id: string, withKeys = true): Promise<Lease> {
   type Result = { TTL?: string; grantedTTL?: string; keys?: string[] };
+  const readMs = performance.now();
   const result = await call<Result>("lease/timetolive", { ID: id, keys: withKeys });
   const keys = (result.keys ?? []).map((key) => atob(key)).sort();
-  return { id, ttl: Number(result.TTL ?? 0), grantedTtl: Number(result.grantedTTL ?? 0), keys };
+  return {
+    id,
+    readMs,
+    ttl: Number(result.TTL ?? 0),
+    grantedTtl: Number(result.grantedTTL ?? 0),
+    keys,
+  };
 }

@@ -1,5 +1,5 @@
 /** The shards of a sharded cluster. */
-import { call } from "./gateway.ts";
+import { skeinCall } from "./cluster.ts";
 
 /** The gateway leaves out fields that are zero, false or empty. */
 export interface ShardStatus {
@@ -31,6 +31,6 @@ export interface Shard {
 
 /** Null if the cluster has no shards. @throws ApiError */
 export async function shardStatus(): Promise<ShardStatus | null> {
-  const status = await call<ShardStatus>("skein/shards/status", { all: true });
-  return status.shard_count === undefined ? null : status;
+  const status = await skeinCall<ShardStatus>("shards/status", { all: true });
+  return status?.shard_count === undefined ? null : status;
 }

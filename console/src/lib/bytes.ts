@@ -116,3 +116,9 @@ export function intersect(range: KeyRange, allowed: readonly KeyRange[]): KeyRan
   }
   return parts;
 }
+
+/** True if every key of `range` lies in one of `parts`. */
+export function covers(parts: readonly KeyRange[], range: KeyRange): boolean {
+  const [first] = intersect(range, parts);
+  return first?.start === range.start && first.end === range.end;
+}

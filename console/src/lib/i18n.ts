@@ -46,15 +46,15 @@ export function number(value: number): string {
 
 export function size(bytes: number): string {
   const power = Math.min(4, Math.max(0, Math.floor(Math.log2(bytes) / 10)));
-  return `${number(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+  return `${number(bytes / 1024 ** power)} ${[t("B"), "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
 export function duration(seconds: number): string {
-  if (seconds === 0) return "0 s";
-  if (seconds < 0.001) return `${number(seconds * 1e6)} µs`;
-  if (seconds < 1) return `${number(seconds * 1000)} ms`;
-  if (seconds < 120) return `${number(seconds)} s`;
-  return seconds < 7200 ? `${number(seconds / 60)} min` : `${number(seconds / 3600)} h`;
+  if (seconds > 0 && seconds < 0.001) return t("{count} µs", { count: seconds * 1e6 });
+  if (seconds > 0 && seconds < 1) return t("{count} ms", { count: seconds * 1000 });
+  if (seconds < 120) return t("{count} s", { count: seconds });
+  if (seconds < 7200) return t("{count} min", { count: seconds / 60 });
+  return t("{count} h", { count: seconds / 3600 });
 }
 
 export function timeOfDay(epochMs: number): string {

@@ -55,7 +55,7 @@ function plotOptions({ labels, format }: ChartOptions, width: number): uPlot.Opt
       },
       {
         ...axis,
-        size: 64,
+        size: 72,
         ...(format === size && { incrs: POWERS_OF_TWO }),
         grid: { stroke: color("--border"), width: 1 },
         values: (_, at) => at.map(format),

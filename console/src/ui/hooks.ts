@@ -17,6 +17,7 @@ export interface QueryOptions {
 }
 
 const CHECK_MS = 100;
+const REDRAW_MS = 200;
 /** After a load, wait this many times as long as it took, to bound the load on the member. */
 const REST_FACTOR = 2;
 
@@ -61,6 +62,34 @@ export function useQuery<T>(
     return () => clearInterval(timer);
   }, [query]);
   return { data: query.data, error: query.error, reload: () => void (query.isDue = true) };
+}
+
+/** Something that follows a watch. Its `version` changes when it has something new to show. */
+export interface Watcher {
+  readonly version: number;
+  run(signal: AbortSignal): Promise<void>;
+}
+
+/** Runs `watcher` while the page can use it, and returns whether it runs. */
+export function useWatch(watcher: Watcher, isPaused = false): boolean {
+  const [, redraw] = useState({});
+  // A hidden tab gives its connection back, because all tabs together have only six.
+  const isActive = !isPaused && isVisible.value && isConnected.value;
+  useEffect(() => {
+    if (!isActive) return undefined;
+    const controller = new AbortController();
+    let drawn = -1;
+    void watcher.run(controller.signal);
+    const timer = setInterval(() => {
+      if (drawn !== watcher.version) redraw({});
+      drawn = watcher.version;
+    }, REDRAW_MS);
+    return () => {
+      controller.abort();
+      clearInterval(timer);
+    };
+  }, [watcher, isActive]);
+  return isActive;
 }
 
 export interface Action {

@@ -1,7 +1,8 @@
 /** The building blocks of all views. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { Code, hasCode, login } from "../api/gateway.ts";
+import { isConnected } from "../api/cluster.ts";
+import { Code, currentUser, hasCode, needsSkein } from "../api/gateway.ts";
 import { type Bytes, escaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
@@ -68,8 +69,13 @@ export function Table({ head, children }: Parent & { head: readonly string[] }) 
       {text.replace(/^>/, "") || <span class="hidden">{t("Actions")}</span>}
     </th>
   ));
+  // On a phone, the style sheet puts these in front of the cells.
+  const labels = head.map((text, at) => [
+    `--label-${at + 1}`,
+    JSON.stringify(text.replace(/^>/, "")),
+  ]);
   return (
-    <div class="table" tabIndex={0}>
+    <div class="table" tabIndex={0} style={Object.fromEntries(labels)}>
       <table>
         <thead>
           <tr>{cells}</tr>
@@ -104,8 +110,10 @@ export function Notice(props: Parent & { tone: Tone; title: string }) {
 
 /** What the user can do about an error. */
 function remedyOf(error: Error, isChange: boolean): string {
+  if (needsSkein(error)) return t("This member runs etcd, which does not provide this data.");
+  if (/console is read-only/.test(error.message)) return "";
   if (hasCode(error, Code.denied)) {
-    const user = login.value?.user ?? "";
+    const user = currentUser.value ?? "";
     return t("The roles of {user} do not allow this. Ask an administrator for access.", { user });
   }
   if (/space exceeded/.test(error.message)) return t("The database is full. See the overview.");
@@ -116,6 +124,7 @@ function remedyOf(error: Error, isChange: boolean): string {
 }
 
 function messageOf(error: Error): string {
+  if (needsSkein(error)) return t("This view needs Skein");
   return hasCode(error, Code.network) ? t("The member does not respond") : error.message;
 }
 
@@ -151,10 +160,13 @@ export function Loading() {
 }
 
 /** Shows a query's data, or else its loading or error state. */
-export function Loaded<T>(props: { query: Query<T>; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>(props: {
+  query: Pick<Query<T>, "data" | "error">;
+  children: (data: T) => ComponentChildren;
+}) {
   const { data, error } = props.query;
   // While the member is unreachable, a banner says that the data is old.
-  const keepsData = data !== undefined && hasCode(error, Code.network);
+  const keepsData = data !== undefined && !isConnected.value;
   if (error !== undefined && !keepsData) return <Unavailable error={error} />;
   return data === undefined ? <Loading /> : <>{props.children(data)}</>;
 }

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { type Permission, permissionsOf, rangeOf, rolesOf } from "../api/auth.ts";
 import { call, mapCalls } from "../api/gateway.ts";
 import { wireRange } from "../api/kv.ts";
+import { isReadOnly } from "../api/server.ts";
 import { prefixRange, singleKey, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { param } from "../lib/route.ts";
@@ -280,7 +281,7 @@ export function Access() {
     const open = () => openDialog({ title: label, action: label, submit, ...options });
     const style = look ?? (text ? "cross" : options.loss ? "quiet danger" : "quiet");
     return (
-      <button class={style} aria-label={label} onClick={open}>
+      <button class={style} disabled={isReadOnly.value} aria-label={label} onClick={open}>
         {text ?? label}
       </button>
     );

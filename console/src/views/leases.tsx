@@ -1,25 +1,30 @@
-import { call, mapCalls } from "../api/gateway.ts";
+import { useMemo, useState } from "preact/hooks";
+import { call } from "../api/gateway.ts";
 import { lease, type Lease, leaseIds } from "../api/kv.ts";
+import { LeaseCache } from "../api/lease-cache.ts";
+import { isReadOnly } from "../api/server.ts";
 import { duration, hexId, t } from "../lib/i18n.ts";
 import { param, setParams } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
-import { useQuery } from "../ui/hooks.ts";
-import { Card, Empty, KeyLink, Loaded, Meter, Page, Search, Table } from "../ui/parts.tsx";
+import { useQuery, useWatch } from "../ui/hooks.ts";
+import { Card, Empty, KeyLink, Loaded, Meter, Notice, Page, Search, Table } from "../ui/parts.tsx";
 
-const REFRESH_MS = 1000;
-/** Each lease takes a call. */
+const REFRESH_MS = 2000;
+/** Each lease takes a call when it first appears. */
 const PAGE_LEASES = 20;
 const SHOWN_KEYS = 3;
-/** Clients renew a lease when two thirds of its time are left, so less means trouble. */
-const LOW_FRACTION = 1 / 3;
+/** A lease that is still listed this long after its time has run out was renewed. */
+const EXPIRY_DELAY_S = 3;
 
-export function TimeLeft({ of }: { of: Lease }) {
-  if (of.ttl < 0) return <span class="muted">{t("Expired")}</span>;
-  const fraction = of.ttl / of.grantedTtl;
+/** No watch reports renewals. They only add time, so the countdown is a lower bound. */
+function TimeLeft({ of, nowMs }: { of: Lease; nowMs: number }) {
+  const seconds = of.ttl - Math.max(0, Math.floor((nowMs - of.readMs) / 1000));
+  const isRenewed = seconds < -EXPIRY_DELAY_S;
   return (
     <span class="nowrap">
-      {duration(of.ttl)} <span class="muted">/ {duration(of.grantedTtl)}</span>
-      <Meter fraction={fraction} tone={fraction < LOW_FRACTION ? "warn" : "good"} />
+      {isRenewed ? t("Still alive") : `≥ ${duration(Math.max(0, seconds))}`}{" "}
+      <span class="muted">/ {duration(of.grantedTtl)}</span>
+      {!isRenewed && <Meter fraction={seconds / of.grantedTtl} />}
     </span>
   );
 }
@@ -51,55 +56,77 @@ function revoke(target: Lease): void {
   });
 }
 
-async function loadLeases(search: string, page: number) {
+function Row({ each, nowMs }: { each: Lease; nowMs: number }) {
+  return (
+    <tr>
+      <td class="mono">{hexId(each.id)}</td>
+      <td>
+        <TimeLeft of={each} nowMs={nowMs} />
+      </td>
+      <td>
+        <SomeKeys of={each} />
+      </td>
+      <td class="right">
+        <button class="quiet danger" disabled={isReadOnly.value} onClick={() => revoke(each)}>
+          {t("Revoke")}
+        </button>
+      </td>
+    </tr>
+  );
+}
+
+async function loadLeases(search: string, page: number, cache: LeaseCache) {
+  if (search === "") {
+    const ids = await leaseIds();
+    const first =
+      Math.min(page, Math.max(0, Math.ceil(ids.length / PAGE_LEASES) - 1)) * PAGE_LEASES;
+    return { count: ids.length, leases: await cache.read(ids.slice(first, first + PAGE_LEASES)) };
+  }
   // One lease can be read without the right to list all.
-  const isId = /^[\da-f]{1,16}$/i.test(search);
-  const ids =
-    search === ""
-      ? await leaseIds()
-      : isId
-        ? [BigInt.asIntN(64, BigInt(`0x${search}`)).toString()]
-        : [];
-  const leases = await mapCalls(ids.slice(page * PAGE_LEASES, (page + 1) * PAGE_LEASES), lease);
-  return { count: ids.length, leases: leases.filter(({ ttl }) => ttl >= 0) };
+  const [, sign, hex] = /^(-?)([\da-f]{1,16})$/i.exec(search) ?? [];
+  const found = hex ? await lease(`${sign}${BigInt.asIntN(64, BigInt(`0x${hex}`))}`) : null;
+  if (found === null || found.ttl < 0) throw new Error(t("There is no lease with this ID"));
+  return { count: 1, leases: [found] };
 }
 
 export function Leases() {
   const search = param("id").trim();
   const page = search === "" ? Number(param("page")) || 0 : 0;
-  const query = useQuery(() => loadLeases(search, page), [search, page], { everyMs: REFRESH_MS });
+  const [refreshes, setRefreshes] = useState(0);
+  const cache = useMemo(() => new LeaseCache(), [search, refreshes]);
+  const query = useQuery(() => loadLeases(search, page, cache), [page, cache], {
+    everyMs: REFRESH_MS,
+  });
+  useWatch(cache, search !== "");
   const count = query.data?.count ?? 0;
   const turn = (by: number) => () => setParams({ page: String(page + by) });
   return (
     <Page
       title={t("Leases")}
       hint={t("When a lease expires, its keys are deleted.")}
-      tools={<Search name="id" label={t("Lease ID in hex")} />}
+      tools={
+        <>
+          <Search name="id" label={t("Lease ID in hex")} />
+          <button onClick={() => setRefreshes(refreshes + 1)}>{t("Refresh")}</button>
+        </>
+      }
     >
+      {!query.error && cache.error && (
+        <Notice tone="warn" title={t("The lists of keys may be out of date")}>
+          {cache.error.message}
+        </Notice>
+      )}
       <Card>
         <Loaded query={query}>
           {({ leases }) =>
-            leases.length === 0 ? (
+            count === 0 ? (
               <Empty icon="leases" title={t("No leases")}>
                 {t("Create one with: skeinctl lease grant 60")}
               </Empty>
             ) : (
               <Table head={[t("Lease"), t("Time left"), t("Keys"), ""]}>
                 {leases.map((each) => (
-                  <tr key={each.id}>
-                    <td class="mono">{hexId(each.id)}</td>
-                    <td>
-                      <TimeLeft of={each} />
-                    </td>
-                    <td>
-                      <SomeKeys of={each} />
-                    </td>
-                    <td class="right">
-                      <button class="quiet danger" onClick={() => revoke(each)}>
-                        {t("Revoke")}
-                      </button>
-                    </td>
-                  </tr>
+                  <Row key={each.id} each={each} nowMs={performance.now()} />
                 ))}
               </Table>
             )

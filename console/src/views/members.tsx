@@ -6,15 +6,26 @@ import { Badge, Meter, Table } from "../ui/parts.tsx";
 /** Above this part of the quota, there is little time left to compact and defragment. */
 const QUOTA_WARNING_FRACTION = 0.8;
 
-function Role({ member, reachable }: MemberStatus) {
+/** True for an etcd member that is none of skeinctl's endpoints, so that its state is unknown. */
+export function isUnasked({ endpoint }: MemberStatus): boolean {
+  return endpoint === -1;
+}
+
+function Role(each: MemberStatus) {
+  const { member, reachable } = each;
   if (member.name === undefined) return <Badge tone="warn">{t("Not started")}</Badge>;
-  if (!reachable) return <Badge tone="bad">{t("Unreachable")}</Badge>;
+  if (!reachable && !isUnasked(each)) return <Badge tone="bad">{t("Unreachable")}</Badge>;
   if (member.ID === status.value?.leader) return <Badge tone="accent">{t("Leader")}</Badge>;
+  if (!reachable) return <Badge>{t("Unknown")}</Badge>;
   return <Badge>{member.isLearner ? t("Learner") : t("Follower")}</Badge>;
 }
 
-function Database({ status: own }: MemberStatus) {
+function Database(each: MemberStatus) {
+  const { status: own } = each;
+  if (isUnasked(each)) return <small class="muted">{t("Not reached through --endpoints")}</small>;
   if (own === undefined) return <>–</>;
+  // etcd 3.5 does not report its quota.
+  if (own.dbSizeQuota === undefined) return <>{size(Number(own.dbSize))}</>;
   const [bytes, quota] = [Number(own.dbSize), Number(own.dbSizeQuota)];
   return (
     <>

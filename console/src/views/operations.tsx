@@ -6,14 +6,15 @@ import {
   status,
 } from "../api/cluster.ts";
 import { call, revision, stream } from "../api/gateway.ts";
+import { isReadOnly, isSkeinctl } from "../api/server.ts";
 import { toArray } from "../lib/bytes.ts";
 import { size, t } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Card, download, Field, Loaded, Page } from "../ui/parts.tsx";
-import { MemberTable } from "./members.tsx";
+import { isUnasked, MemberTable } from "./members.tsx";
 
-const REFRESH_MS = 1000;
+const REFRESH_MS = 2000;
 /** Compaction and defragmentation take as long as the database is large. */
 const NO_TIMEOUT = 0;
 
@@ -81,11 +82,21 @@ function addMember(): void {
   openDialog({ title: t("Add member"), body, action: t("Add member"), submit });
 }
 
+/** With etcd, only the leader itself accepts this call. */
+async function moveLeader(targetID: string): Promise<string> {
+  const leader = (await memberStatuses()).find(({ member }) => member.ID === status.peek()?.leader);
+  if (leader?.endpoint === undefined) return perform("skein/members/transfer-leader", { targetID });
+  if (isUnasked(leader)) throw new Error(t("Add the leader to --endpoints of skeinctl console."));
+  await call("maintenance/transfer-leadership", { targetID }, undefined, leader.endpoint);
+  return t("Done");
+}
+
 function MemberActions({ member }: { member: Member }) {
   const { ID } = member;
   const name = memberName(member);
   const ask = (action: string, options: Omit<Parameters<typeof openDialog>[0], "title">) => (
     <button
+      disabled={isReadOnly.value}
       class={options.confirmation ? "quiet danger" : "quiet"}
       onClick={() => openDialog({ title: `${action}: ${name}`, action, ...options })}
     >
@@ -98,7 +109,7 @@ function MemberActions({ member }: { member: Member }) {
         ID !== status.value?.leader &&
         ask(t("Make leader"), {
           body: <p>{t("Writes pause briefly while the leadership moves.")}</p>,
-          submit: () => perform("skein/members/transfer-leader", { targetID: ID }),
+          submit: () => moveLeader(ID),
         })}
       {member.isLearner &&
         ask(t("Promote"), {
@@ -181,7 +192,7 @@ function OtherConsoles({ members }: { members: readonly MemberStatus[] }) {
       </a>,
     ];
   });
-  return links.length === 0 ? null : (
+  return links.length === 0 || isSkeinctl.value ? null : (
     <p class="tools muted">
       {t("Other members:")} {links}
     </p>
@@ -194,7 +205,14 @@ export function Operations() {
   const free = size(Math.max(0, Number(dbSize) - Number(dbSizeInUse)));
   return (
     <Page title={t("Operations")}>
-      <Card title={t("Members")} tools={<button onClick={addMember}>{t("Add member")}</button>}>
+      <Card
+        title={t("Members")}
+        tools={
+          <button disabled={isReadOnly.value} onClick={addMember}>
+            {t("Add member")}
+          </button>
+        }
+      >
         <Loaded query={query}>
           {(members) => (
             <MemberTable
@@ -207,7 +225,9 @@ export function Operations() {
       <div class="grid tasks">
         <Card title={t("History")}>
           <p>{t("Compaction removes old versions of keys, so that their space can be reused.")}</p>
-          <button onClick={compact}>{t("Compact")}</button>
+          <button disabled={isReadOnly.value} onClick={compact}>
+            {t("Compact")}
+          </button>
         </Card>
         <Card title={t("Disk space")}>
           <p>
@@ -216,7 +236,9 @@ export function Operations() {
             })}
           </p>
           <OtherConsoles members={query.data ?? []} />
-          <button onClick={defragment}>{t("Defragment")}</button>
+          <button disabled={isReadOnly.value} onClick={defragment}>
+            {t("Defragment")}
+          </button>
         </Card>
         <Card title={t("Backup")}>
           <p>{t("A snapshot is a consistent copy of the database. Restore it with skeinutl.")}</p>

@@ -1,8 +1,8 @@
-import { useMemo } from "preact/hooks";
-import type uPlot from "uplot";
+import type { Activity } from "../../../src/base/metrics/activity.ts";
 import { backupStatus } from "../api/backup.ts";
 import {
   alarmsOf,
+  isConnected,
   memberName,
   type MemberStatus,
   memberStatuses,
@@ -10,130 +10,20 @@ import {
   status,
 } from "../api/cluster.ts";
 import { type FederationStatus, federationStatus } from "../api/federation.ts";
-import { ApiError, call, Code } from "../api/gateway.ts";
+import { call, consoleRoute } from "../api/gateway.ts";
+import { isReadOnly } from "../api/server.ts";
 import { type ShardStatus, shardStatus } from "../api/shards.ts";
 import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
-import { increase, type Metrics, parseMetrics, quantile, total } from "../lib/metrics.ts";
 import { link } from "../lib/route.ts";
-import { Chart } from "../ui/chart.tsx";
 import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Card, Loaded, Notice, Page } from "../ui/parts.tsx";
-import { MemberTable } from "./members.tsx";
+import { Charts } from "./activity.tsx";
+import { isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 
-const REFRESH_MS = 2000;
+const REFRESH_MS = 3000;
 const BACKUP_REFRESH_MS = 10_000;
-const SCRAPE_TIMEOUT_MS = 10_000;
-/** Five minutes. */
-const HISTORY_S = 300;
-const KEYS_METRIC = "etcd_debugging_mvcc_keys_total";
-
-/** Figures from one scrape. A tile whose metric is absent is not shown. */
-const TILES: readonly (readonly [Text, metric: string, format: (value: number) => string])[] = [
-  ["Keys", KEYS_METRIC, number],
-  ["Revision", "etcd_debugging_mvcc_current_revision", number],
-  ["Watchers", "etcd_debugging_mvcc_watcher_total", number],
-  ["Memory", "process_resident_memory_bytes", size],
-];
-
-/** A line's value, from what the counters gained in `seconds`. */
-type Line = readonly [Text, (gain: Metrics, seconds: number) => number | null];
-const rate =
-  (series: RegExp): Line[1] =>
-  (gain, seconds) =>
-    total(gain, series) / seconds;
-const p99 =
-  (buckets: RegExp): Line[1] =>
-  (gain) =>
-    quantile(gain, buckets, 0.99);
-
-const CHARTS: readonly { title: Text; format: (value: number) => string; lines: Line[] }[] = [
-  {
-    title: "Operations per second",
-    format: number,
-    lines: [
-      ["Reads", rate(/^etcd_mvcc_range_total/)],
-      ["Writes", rate(/^etcd_mvcc_(put|delete)_total/)],
-    ],
-  },
-  {
-    title: "Request latency, 99th percentile",
-    format: duration,
-    lines: [
-      ["Reads", p99(/^etcd_server_request_duration_seconds_bucket.*"(Range|ReadonlyTxn)"/)],
-      ["Writes", p99(/^etcd_server_request_duration_seconds_bucket.*"(Put|Txn|DeleteRange)"/)],
-    ],
-  },
-  {
-    title: "Disk latency, 99th percentile",
-    format: duration,
-    lines: [
-      ["WAL sync", p99(/^etcd_disk_wal_fsync_duration_seconds_bucket/)],
-      ["Database commit", p99(/^etcd_disk_backend_commit_duration_seconds_bucket/)],
-    ],
-  },
-  {
-    title: "Client traffic per second",
-    format: size,
-    lines: [
-      ["Sent", rate(/^etcd_network_client_grpc_sent_bytes_total/)],
-      ["Received", rate(/^etcd_network_client_grpc_received_bytes_total/)],
-    ],
-  },
-];
-
-interface Point {
-  readonly seconds: number;
-  /** By chart and line. */
-  readonly values: (number | null)[][];
-}
-
-/** Outlives the view, so that the charts keep their past. */
-let recorded: readonly Point[] = [];
-let previous: { seconds: number; metrics: Metrics } | null = null;
-
-async function scrape(): Promise<Metrics> {
-  const response = await fetch("../metrics", {
-    signal: AbortSignal.timeout(SCRAPE_TIMEOUT_MS),
-  }).catch(() => null);
-  if (!response?.ok) throw new ApiError(Code.network, "no metrics");
-  const metrics = parseMetrics(await response.text());
-  const seconds = Date.now() / 1000;
-  if (previous !== null) {
-    const [gain, elapsed] = [increase(previous.metrics, metrics), seconds - previous.seconds];
-    const values = CHARTS.map(({ lines }) => lines.map(([, value]) => value(gain, elapsed)));
-    recorded = [
-      ...recorded.filter((point) => point.seconds > seconds - HISTORY_S),
-      { seconds, values },
-    ];
-  }
-  previous = { seconds, metrics };
-  return metrics;
-}
-
-function Charts({ points }: { points: readonly Point[] }) {
-  const data = useMemo(
-    () =>
-      CHARTS.map(({ lines }, chart): uPlot.AlignedData => [
-        points.map(({ seconds }) => seconds),
-        ...lines.map((_, line) => points.map(({ values }) => values[chart]![line])),
-      ]),
-    [points],
-  );
-  return (
-    <div class="grid">
-      {CHARTS.map(({ title, format, lines }, at) => (
-        <Chart
-          title={t(title)}
-          labels={lines.map(([label]) => t(label))}
-          data={data[at]!}
-          format={format}
-        />
-      ))}
-    </div>
-  );
-}
 
 const REMEDIES: Readonly<Record<string, Text>> = {
   NOSPACE: "The database is full. Delete keys, compact, defragment each member, then disarm.",
@@ -159,7 +49,9 @@ function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; m
         <a class="button" href={link("operations")}>
           {t("Operations")}
         </a>
-        <button onClick={disarm}>{t("Disarm alarm")}</button>
+        <button disabled={isReadOnly.value} onClick={disarm}>
+          {t("Disarm alarm")}
+        </button>
       </div>
     </Notice>
   );
@@ -186,8 +78,11 @@ function Health(props: { members: readonly MemberStatus[]; shards: ShardStatus |
   if (lacksLeader) return <Badge tone="bad">{t("No leader")}</Badge>;
   if (alarmsOf(own).length > 0) return <Badge tone="bad">{t("Alarm")}</Badge>;
   if (refusalsOf(own).length > 0) return <Badge tone="bad">{t("Refusing requests")}</Badge>;
-  const isWhole = members.every((each) => each.reachable && refusalsOf(each.status).length === 0);
-  return <Badge tone={isWhole ? "good" : "warn"}>{isWhole ? t("Healthy") : t("Degraded")}</Badge>;
+  const isWell = (each: MemberStatus) => each.reachable && (each.status?.errors ?? []).length === 0;
+  if (members.every(isWell)) return <Badge tone="good">{t("Healthy")}</Badge>;
+  if (members.every((each) => isWell(each) || isUnasked(each)))
+    return <Badge>{t("Has a leader")}</Badge>;
+  return <Badge tone="warn">{t("Degraded")}</Badge>;
 }
 
 function Tile({ label, value }: { label: string; value: string }) {
@@ -226,15 +121,28 @@ function ago(timeMs: number): string {
   return t("{time} ago", { time: duration(Math.max(0, Math.round((Date.now() - timeMs) / 1000))) });
 }
 
+function reachableOf(members: readonly MemberStatus[]): string {
+  const count = members.filter((each) => each.reachable).length;
+  return `${members.some(isUnasked) ? "≥ " : ""}${count} / ${members.length}`;
+}
+
+/** One query, so that the page calls a cluster healthy only if it has all the answers. */
+async function loadCluster() {
+  const [members, federation, shards] = await Promise.all([
+    memberStatuses(),
+    federationStatus(),
+    shardStatus(),
+  ]);
+  return { members, federation, shards };
+}
+
 export function Overview() {
-  const statuses = useQuery(memberStatuses, [], { everyMs: REFRESH_MS });
-  const metrics = useQuery(scrape, [], { everyMs: REFRESH_MS }).data;
+  const cluster = useQuery(loadCluster, [], { everyMs: REFRESH_MS });
+  const activity = useQuery(() => consoleRoute<Activity>("activity"), [], { everyMs: REFRESH_MS });
   // A user that may not read the status key sees nothing about backups.
   const backup = useQuery(backupStatus, [], { everyMs: BACKUP_REFRESH_MS }).data;
-  const federation = useQuery(federationStatus, [], { everyMs: REFRESH_MS }).data;
-  const shards = useQuery(shardStatus, [], { everyMs: REFRESH_MS }).data ?? null;
+  const { members = [], federation, shards = null } = cluster.data ?? {};
   const own = status.value!;
-  const members = statuses.data ?? [];
   const nameOf = (id: string) =>
     memberName(members.find(({ member }) => member.ID === id)?.member ?? { ID: id });
   const hint = t("Cluster {id} · etcd API {version} · term {term}", {
@@ -242,12 +150,11 @@ export function Overview() {
     version: own.version,
     term: own.raftTerm ?? "0",
   });
-  const reachable = members.filter((each) => each.reachable).length;
+  const { keys: ownKeys, watchers, memoryBytes } = (!activity.error && activity.data?.gauges) || {};
   // The metric counts only the keys in this member's shards.
-  const figures = new Map(metrics);
-  const keys = shards?.shards.reduce((sum, each) => sum + Number(each.keys ?? 0), 0);
-  if (keys !== undefined) figures.set(KEYS_METRIC, keys);
-  const health = statuses.data && <Health members={members} shards={shards} />;
+  const keys = shards?.shards.reduce((sum, each) => sum + Number(each.keys ?? 0), 0) ?? ownKeys;
+  const isKnown = isConnected.value && !cluster.error && members.length > 0;
+  const health = isKnown && <Health members={members} shards={shards} />;
   return (
     <Page title={t("Overview")} hint={hint} tools={health}>
       {shards && <ShardNotice status={shards} />}
@@ -273,24 +180,21 @@ export function Overview() {
         </Notice>
       )}
       <dl class="tiles">
-        <Tile label={t("Leader")} value={own.leader && statuses.data ? nameOf(own.leader) : "–"} />
-        <Tile
-          label={t("Members reachable")}
-          value={statuses.data ? `${reachable} / ${members.length}` : "–"}
-        />
-        {TILES.map(
-          ([label, name, format]) =>
-            figures.has(name) && <Tile label={t(label)} value={format(figures.get(name)!)} />,
-        )}
+        <Tile label={t("Leader")} value={own.leader && isKnown ? nameOf(own.leader) : "–"} />
+        <Tile label={t("Members reachable")} value={isKnown ? reachableOf(members) : "–"} />
+        {keys !== undefined && <Tile label={t("Keys")} value={number(keys)} />}
+        <Tile label={t("Revision")} value={number(Number(own.header.revision))} />
+        {watchers !== undefined && <Tile label={t("Watchers")} value={number(watchers)} />}
+        {memoryBytes !== undefined && <Tile label={t("Memory")} value={size(memoryBytes)} />}
         {federation && <FederationTiles federation={federation} />}
         {backup && <Tile label={t("Last backup")} value={ago(backup.timeMs)} />}
       </dl>
       <Card>
-        <Loaded query={statuses}>{(all) => <MemberTable members={all} />}</Loaded>
+        <Loaded query={cluster}>{() => <MemberTable members={members} />}</Loaded>
       </Card>
       {shards && <ShardMap status={shards} />}
       <h2 class="muted">{t("Activity of {member}", { member: nameOf(own.header.member_id) })}</h2>
-      <Charts points={recorded} />
+      <Loaded query={activity}>{(data) => <Charts activity={data} />}</Loaded>
     </Page>
   );
 }

@@ -1,11 +1,12 @@
-import { useEffect, useMemo, useState } from "preact/hooks";
-import { readableRanges } from "../api/auth.ts";
-import { isConnected, isVisible } from "../api/cluster.ts";
-import { ApiError, Code, type Header, hasCode, stream } from "../api/gateway.ts";
-import { decodeKv, type WireKv, wireRange } from "../api/kv.ts";
-import { type Bytes, intersect, prefixRange, unescaped } from "../lib/bytes.ts";
+import { useMemo, useState } from "preact/hooks";
+import { readableParts, readableRanges } from "../api/auth.ts";
+import { Code, hasCode } from "../api/gateway.ts";
+import { decodeKv } from "../api/kv.ts";
+import { keepWatching, watch, type WatchEvent } from "../api/watch.ts";
+import { type Bytes, prefixRange, unescaped } from "../lib/bytes.ts";
 import { t, timeOfDay } from "../lib/i18n.ts";
 import { param } from "../lib/route.ts";
+import { useWatch } from "../ui/hooks.ts";
 import {
   Badge,
   Card,
@@ -21,18 +22,6 @@ import {
 
 const EVENTS_MAX = 200;
 const PREVIEW_BYTES = 160;
-const REDRAW_MS = 200;
-const RETRY_MS = 1000;
-
-interface WatchResponse {
-  readonly header: Header;
-  readonly watch_id?: string;
-  readonly created?: boolean;
-  readonly canceled?: boolean;
-  readonly cancel_reason?: string;
-  readonly compact_revision?: string;
-  readonly events?: readonly { readonly type?: "DELETE"; readonly kv: WireKv }[];
-}
 
 /** The newest events of a prefix. After a pause or a lost connection, it resumes without a gap. */
 class Feed {
@@ -46,6 +35,7 @@ class Feed {
     preview: string;
   }[] = [];
   count = 0;
+  version = 0;
   isLive = false;
   hasGap = false;
   error: Error | null = null;
@@ -57,49 +47,22 @@ class Feed {
     this.#prefix = prefix;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      try {
-        await this.#watch(signal);
-      } catch (error) {
-        const isTransient = [Code.network, Code.unavailable, Code.range].some((code) =>
-          hasCode(error, code),
-        );
-        if (!isTransient) return void (this.error = error as Error);
-      } finally {
-        this.isLive = false;
-      }
-      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    }
+  run(signal: AbortSignal): Promise<void> {
+    const attempt = async (): Promise<void> => {
+      this.isLive = false;
+      const ranges = readableParts(prefixRange(this.#prefix), await readableRanges());
+      await watch(ranges, this.#next, signal, (events) => this.#receive(events));
+    };
+    return keepWatching(signal, attempt, (error) => {
+      if (hasCode(error, Code.range)) this.hasGap = true;
+      else this.error = error;
+      this.isLive = false;
+      this.version += 1;
+    });
   }
 
-  /** All ranges share one stream, and so one connection. */
-  async #watch(signal: AbortSignal): Promise<void> {
-    const ranges = intersect(prefixRange(this.#prefix), await readableRanges());
-    if (ranges.length === 0) throw new ApiError(Code.denied, "permission denied");
-    const requests = ranges.map((keys, at) => ({
-      create_request: {
-        ...wireRange(keys),
-        watch_id: at + 1,
-        start_revision: this.#next.get(keys.start),
-      },
-    }));
-    await stream<WatchResponse>("watch", requests, signal, (response) =>
-      this.#receive(ranges[Number(response.watch_id) - 1]?.start ?? "", response),
-    );
-  }
-
-  #receive(start: Bytes, response: WatchResponse): void {
-    const { header, events = [], cancel_reason: reason = "" } = response;
-    if (response.compact_revision !== undefined) {
-      this.hasGap = true;
-      this.#next.set(start, Number(response.compact_revision));
-      throw new ApiError(Code.range, "compacted");
-    }
-    if (response.canceled)
-      throw new ApiError(/permission denied/.test(reason) ? Code.denied : 0, reason);
-    if (response.created && !this.#next.has(start))
-      this.#next.set(start, Number(header.revision) + 1);
+  #receive(events: readonly WatchEvent[]): void {
+    this.version += 1;
     [this.isLive, this.error] = [true, null];
     this.count += events.length;
     const fresh = events
@@ -122,13 +85,13 @@ class Feed {
           preview: shortened(value, PREVIEW_BYTES),
         };
       });
-    if (fresh.length > 0) this.#next.set(start, fresh[0]!.revision + 1);
     this.events = [...fresh, ...this.events].slice(0, EVENTS_MAX);
   }
 }
 
 function Events({ events, error }: Pick<Feed, "events" | "error">) {
-  if (error !== null) return <Unavailable error={error} />;
+  const keepsEvents = events.length > 0 && hasCode(error, Code.network);
+  if (error !== null && !keepsEvents) return <Unavailable error={error} />;
   if (events.length === 0) {
     return (
       <Empty icon="watch" title={t("Waiting for events")}>
@@ -161,23 +124,7 @@ export function Watch() {
   const prefix = unescaped(param("prefix"));
   const feed = useMemo(() => new Feed(prefix), [prefix]);
   const [isPaused, setPaused] = useState(false);
-  const [, redraw] = useState("");
-  // A hidden tab gives its connection back, because all tabs together have only six.
-  const isActive = !isPaused && isVisible.value && isConnected.value;
-  useEffect(() => {
-    if (!isActive) return undefined;
-    const controller = new AbortController();
-    void feed.run(controller.signal);
-    const timer = setInterval(
-      () => redraw([prefix, feed.count, feed.isLive, feed.hasGap, feed.error].join()),
-      REDRAW_MS,
-    );
-    return () => {
-      controller.abort();
-      clearInterval(timer);
-    };
-  }, [feed, isActive]);
-  const isLive = isActive && feed.isLive;
+  const isLive = useWatch(feed, isPaused) && feed.isLive;
   const tools = (
     <>
       <Badge tone={isLive ? "good" : "plain"}>

@@ -81,6 +81,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 
       "cli/common",
       "cli/utl",
+      "cli/programs",
     ],
   },
   "cli/utl": {

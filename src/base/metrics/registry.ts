@@ -114,10 +114,10 @@ export class MetricsRegistry {
     return this.#labelled("histogram", options, () => new HistogramCell(options.buckets));
   }
 
-  /** Everything registered, families by name, series by label text, in text format 0.0.4. */
-  expose(): string {
+  /** All families, or `only` these, sorted by name and label text, in text format 0.0.4. */
+  expose(only?: ReadonlySet<string>): string {
     const lines: string[] = [];
-    const names = [...this.#families.keys()].sort();
+    const names = [...this.#families.keys()].filter((name) => only?.has(name) ?? true).sort();
     for (const name of names) {
       const family = this.#families.get(name)!;
       lines.push(`# HELP ${name} ${escapeHelp(family.help)}`, `# TYPE ${name} ${family.type}`);

@@ -164,7 +164,9 @@ function printBanner(members: readonly LocalMember[], { options, security }: Run
       (command) => `  ${tool} ${standbyFlags} federation ${command}`,
     ),
     // With TLS, a browser would need a client certificate.
-    ...(scheme === "http" ? ["", `Web console: http://${endpoints[0]}/console/`] : []),
+    ...(scheme === "http"
+      ? ["", `Web console: http://${endpoints[0]}/console/`]
+      : [`  ${tool} ${flags.join(" ")} console`]),
   ];
   process.stdout.write(`${lines.join("\n")}\n\n`);
 }

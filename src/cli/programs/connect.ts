@@ -1,6 +1,9 @@
 // How a tool connects to its cluster.
 
+import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import type { TlsOptions } from "../../client/platform.ts";
+import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
@@ -19,6 +22,14 @@ export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
     ...(flags.flag("insecure-skip-tls-verify") ? { insecureSkipVerify: true } : {}),
   };
   return Object.keys(tls).length === 0 ? {} : { tls };
+}
+
+/** The common name of the client certificate, if it has one. @throws TlsConfigError */
+export function commonNameOf(tls: TlsOptions): string | undefined {
+  const { cert } = loadCertificates(tls);
+  if (cert === undefined) return undefined;
+  // Node has no `subject` for an empty one.
+  return /^CN=(.+)$/m.exec(`${new X509Certificate(cert).subject}`)?.[1];
 }
 
 /** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */

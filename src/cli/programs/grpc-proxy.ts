@@ -1,10 +1,9 @@
 // `skein grpc-proxy start`: puts the server's gRPC front end before the proxy's handlers.
 
-import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
 import { nodePlatform } from "../../client/node-socket.ts";
 import type { TlsOptions } from "../../client/platform.ts";
-import { loadCertificates, TlsConfigError } from "../../client/tls.ts";
+import { TlsConfigError } from "../../client/tls.ts";
 import { parseEndpoint } from "../../client/transport/endpoint.ts";
 import { Pool } from "../../client/transport/pool.ts";
 import { ClientPort } from "../../edge/client-port.ts";
@@ -20,7 +19,13 @@ import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import type { ProgramCommand } from "./command.ts";
-import { clientOptions, clientTls, PING_INTERVAL_MIN_MS, warnOfPlainEndpoints } from "./connect.ts";
+import {
+  clientOptions,
+  clientTls,
+  commonNameOf,
+  PING_INTERVAL_MIN_MS,
+  warnOfPlainEndpoints,
+} from "./connect.ts";
 import { discover } from "./discover.ts";
 import { GRPC_PROXY_FLAGS, problemOf } from "./grpc-proxy-flags.ts";
 import {
@@ -157,10 +162,7 @@ async function openPool(
 
 /** A cluster could take the name in the proxy's certificate for the user of every client. */
 function refuseCommonName(tls: TlsOptions): void {
-  const { cert } = loadCertificates(tls);
-  if (cert === undefined) return;
-  // Node has no `subject` for an empty one.
-  const name = /^CN=(.+)$/m.exec(`${new X509Certificate(cert).subject}`)?.[1];
+  const name = commonNameOf(tls);
   if (name === undefined) return;
   const remedy = "Use a certificate without one, or all clients would act as that user.";
   throw new TlsConfigError(`cert has non empty Common Name (${name}): ${tls.certFile}. ${remedy}`);

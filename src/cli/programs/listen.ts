@@ -2,10 +2,12 @@
 
 import { joinHostPort, type MemberUrl, parseUrl } from "../../base/address.ts";
 import { ClientPort } from "../../edge/client-port.ts";
+import { containFaults } from "../../edge/http/faults.ts";
 import { Http1Server } from "../../edge/http/http1-server.ts";
 import { errorReply, methodNotAllowed, notFound, textReply } from "../../wire/http1/reply.ts";
 import { METRICS_CONTENT_TYPE } from "../../edge/http/routes.ts";
-import type { HttpHandler, HttpReply } from "../../platform/http.ts";
+import type { HttpHandler, HttpReply, HttpRequest } from "../../platform/http.ts";
+import { logRequestFault } from "../../platform/logger.ts";
 import type { ByteSocket, Listener } from "../../platform/network.ts";
 import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../platform/tls.ts";
 import { Exit, ToolError } from "../common/exit.ts";
@@ -149,14 +151,17 @@ export function drainOnStop(
   });
 }
 
-/** The only way to an `HttpHandler` in a tool: `handler` behind the defences of all listeners. */
+/** The response for a web page that may not use the tool; null for all other requests. */
+function pageRefusal({ pages }: ProgramContext, request: HttpRequest): HttpReply | null {
+  // A tool does not know whether the cluster has authentication, so it assumes none.
+  const verdict = judgePage(request, pages, () => false);
+  return verdict === "refused" ? originRefused(request, "proxy") : null;
+}
+
+/** Puts `handler` behind the defences of all listeners. */
 export function defended(context: ProgramContext, handler: ExchangeHandler): HttpHandler {
-  const checked: ExchangeHandler = (exchange) => {
-    const { request } = exchange;
-    // A tool does not know whether the cluster has authentication, so it assumes none.
-    const verdict = judgePage(request, context.pages, () => false);
-    return verdict === "refused" ? originRefused(request, "proxy") : handler(exchange);
-  };
+  const checked: ExchangeHandler = (exchange) =>
+    pageRefusal(context, exchange.request) ?? handler(exchange);
   return (request, response) => context.exchanges.serve(checked, request, response);
 }
 
@@ -167,7 +172,31 @@ export function serveHttp(
   handler: ExchangeHandler,
   tls?: TlsEndpoint,
 ): Promise<string> {
-  const guarded = defended(context, handler);
+  return listenHttp(context, address, defended(context, handler), tls);
+}
+
+/** Like `serveHttp`, for a handler that bounds its memory and work, as the JSON gateway does. */
+export function serveStreamingHttp(
+  context: ProgramContext,
+  address: string,
+  handler: HttpHandler,
+): Promise<string> {
+  const checked: HttpHandler = (request, response) => {
+    const refusal = pageRefusal(context, request);
+    if (refusal === null) return handler(request, response);
+    response.send(refusal);
+    return null;
+  };
+  const onFault = (error: unknown): void => logRequestFault(context.platform.logger, error);
+  return listenHttp(context, address, containFaults(checked, onFault));
+}
+
+function listenHttp(
+  context: ProgramContext,
+  address: string,
+  guarded: HttpHandler,
+  tls?: TlsEndpoint,
+): Promise<string> {
   const server = new Http1Server(context.platform);
   drainOnStop(context, server);
   const port = new ClientPort({

@@ -34,7 +34,12 @@ function consoleLine({ config, clientUrls }: BannerOptions): string {
     const address = addressOf(each);
     return address?.kind === "tcp" && (config.enableConsole === true || isLoopback({ address }));
   });
-  return url === undefined ? "" : `  console  ${url}${CONSOLE_PATH}\n`;
+  if (url === undefined) return "";
+  // A browser has no client certificate, and a failed handshake cannot say what to do.
+  if (tlsFlags(url, config).includes("--cert=")) {
+    return "  console  skeinctl console, with the same flags as below\n";
+  }
+  return `  console  ${url}${CONSOLE_PATH}\n`;
 }
 
 /** The startup banner: addresses, data directory and commands to try. */

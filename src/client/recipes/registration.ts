@@ -14,6 +14,8 @@ const TTL_S = 10;
 const CHECK_INTERVAL_MS = 3000;
 /** A single failed check is often only a pause of the instance. */
 const FAILURES_MAX = 2;
+/** The message of a failed check may contain a whole response. */
+const REASON_CHARACTERS_MAX = 300;
 
 export interface HealthOptions extends BackgroundOptions {
   /** Seconds after which the instance is removed when this process has died. Default: 10. */
@@ -35,6 +37,9 @@ export type RegistrationStatus = "registered" | "unhealthy" | "reconnecting" | "
 interface Entry {
   readonly key: string;
   readonly value: string;
+  /** Holds `{"address":…,"error":…}` while the instance is unhealthy. */
+  readonly failureKey: string;
+  readonly address: string;
 }
 
 /**
@@ -52,7 +57,11 @@ export class Registration implements AsyncDisposable {
   readonly #closing = new AbortController();
   #running: Promise<void> = Promise.resolve();
   #session: Session | null = null;
-  #isListed = false;
+  /** The key for which `#session` was opened. */
+  #sessionKey = "";
+  /** The value that was written with `#session`, if any. */
+  #written: string | null = null;
+  #reason = "";
   #failures: number;
 
   private constructor(client: ClientView, entry: Entry, options: HealthOptions) {
@@ -100,7 +109,7 @@ export class Registration implements AsyncDisposable {
   get status(): RegistrationStatus {
     if (this.#closing.signal.aborted || this.#client.closed.aborted) return "closed";
     if (!this.#isHealthy) return "unhealthy";
-    return this.#isListed && this.#session?.signal.aborted === false
+    return this.#written === this.#entry.value && this.#session?.signal.aborted === false
       ? "registered"
       : "reconnecting";
   }
@@ -131,8 +140,7 @@ export class Registration implements AsyncDisposable {
       if (signal.aborted) return;
       try {
         await this.#check(signal);
-        if (this.#isHealthy) await this.#publish({ signal, timeoutMs: ATTEMPT_MS });
-        else await this.#withdraw();
+        await this.#publish({ signal, timeoutMs: ATTEMPT_MS });
       } catch (error) {
         if (!signal.aborted) report(this.#client, this.#options, error);
       }
@@ -150,30 +158,41 @@ export class Registration implements AsyncDisposable {
           signal,
         );
         if (result === false || (result as { ok?: unknown } | null)?.ok === false) {
-          throw new Error(`the health check of ${this.key} failed`);
+          const { status } = result as { status?: unknown };
+          const detail = typeof status === "number" ? ` with status ${status}` : "";
+          throw new Error(`the health check of ${this.key} failed${detail}`);
         }
       });
       this.#failures = 0;
     } catch (error) {
       parent.throwIfAborted();
       this.#failures += 1;
+      this.#reason = reasonOf(error);
       report(this.#client, this.#options, error);
     }
   }
 
-  /** Makes sure that the key exists. A key that a successor has overwritten is left alone. */
+  /**
+   * Makes sure that the instance's key exists, or its failure key while it is unhealthy. A key that
+   * a successor has overwritten is left alone.
+   */
   async #publish(options: CallOptions): Promise<void> {
-    const { key, value } = this.#entry;
+    const { failureKey, address } = this.#entry;
+    const { key, value } = this.#isHealthy
+      ? this.#entry
+      : { key: failureKey, value: JSON.stringify({ address, error: this.#reason }) };
     const { kv } = this.#client;
+    if (key !== this.#sessionKey) await this.#withdraw();
     if (this.#session?.signal.aborted !== false) {
-      this.#isListed = false;
+      this.#written = null;
+      this.#sessionKey = key;
       this.#session = await Session.open(this.#client, { ...options, ttl: this.#ttl });
     }
-    if (this.#isListed && (await kv.exists(key, options))) return;
-    this.#isListed = false;
+    if (this.#written === value && (await kv.exists(key, options))) return;
+    this.#written = null;
     try {
       await kv.put(key, value, { ...options, lease: this.#session });
-      this.#isListed = true;
+      this.#written = value;
     } catch (error) {
       if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#session.release();
       throw error;
@@ -185,6 +204,16 @@ export class Registration implements AsyncDisposable {
     this.#session = null;
     await session?.[Symbol.asyncDispose]();
   }
+}
+
+/** `fetch` says only "fetch failed", and has the reason in `cause`. */
+function reasonOf(error: unknown): string {
+  const parts = error instanceof Error ? [error, error.cause] : [error];
+  return parts
+    .map((part) => (part instanceof Error ? part.message : part))
+    .filter((part) => typeof part === "string" && part !== "")
+    .join(": ")
+    .slice(0, REASON_CHARACTERS_MAX);
 }
 
 /** Only the limits: a registration's `id` and `ttl` mean something else to `grant` and `put`. */

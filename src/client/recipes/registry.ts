@@ -12,6 +12,8 @@ import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
 import { type HealthOptions, Registration } from "./registration.ts";
 
 const PREFIX_DEFAULT = "services/";
+/** The directory, beside the services, in which unhealthy instances say why their check fails. */
+const FAILING = ".failing";
 
 /** One registered instance of a service. `M` is the type of its metadata, and is not checked. */
 export interface Instance<M = unknown> {
@@ -53,12 +55,13 @@ export class Registry<M = unknown> {
       { Op: 0, Addr: address, Metadata: options.metadata ?? null },
       "metadata",
     );
-    return Registration.open(this.client, { key, value }, options);
+    const failureKey = `${this.#prefix}${FAILING}/${key.slice(this.#prefix.length)}`;
+    return Registration.open(this.client, { key, value, failureKey, address }, options);
   }
 
   /** The sorted names of the services that have an instance. */
-  services(options: CallOptions = {}): Promise<string[]> {
-    return children(this.client, this.#prefix, options);
+  async services(options: CallOptions = {}): Promise<string[]> {
+    return (await children(this.client, this.#prefix, options)).filter((name) => name !== FAILING);
   }
 
   /** The instances of a service, sorted by id. */

@@ -14,7 +14,10 @@ import { follow, keysUnder } from "./follow.ts";
 
 const HEX = 16;
 const READERS = "read/";
-const WRITERS = "write/";
+/** By these marks, the web console tells the keys from those of a mutex or an election. */
+const PERMIT = "permit-";
+const READER = `${READERS}rw-`;
+const WRITER = "write/rw-";
 
 /** One attempt to take a lock. */
 interface LockRequest {
@@ -95,7 +98,7 @@ export class Semaphore {
       );
     };
     const options = { ...this.#options, ...call };
-    return acquire(this.#client, { name, kind: "", value, waits, options, isGranted });
+    return acquire(this.#client, { name, kind: PERMIT, value, waits, options, isGranted });
   }
 }
 
@@ -117,29 +120,29 @@ export class ReadWriteLock {
 
   /** Waits for a shared lock; there is no default timeout. */
   async readLock(options: CallOptions = {}): Promise<Lock> {
-    return (await this.#acquire(READERS, true, options))!;
+    return (await this.#acquire(READER, true, options))!;
   }
 
   /** Waits for the exclusive lock; there is no default timeout. */
   async writeLock(options: CallOptions = {}): Promise<Lock> {
-    return (await this.#acquire(WRITERS, true, options))!;
+    return (await this.#acquire(WRITER, true, options))!;
   }
 
   /** A shared lock if no writer holds the lock or waits for it, else null. */
   tryReadLock(options: CallOptions = {}): Promise<Lock | null> {
-    return this.#acquire(READERS, false, options);
+    return this.#acquire(READER, false, options);
   }
 
   /** The exclusive lock if it is free, else null. */
   tryWriteLock(options: CallOptions = {}): Promise<Lock | null> {
-    return this.#acquire(WRITERS, false, options);
+    return this.#acquire(WRITER, false, options);
   }
 
   #acquire(kind: string, waits: boolean, call: CallOptions): Promise<Lock | null> {
     const name = this.#name;
     const isReader = (kv: KeyValue): boolean => kv.keyText().startsWith(`${name}/${READERS}`);
     const isGranted = (older: readonly KeyValue[]): boolean =>
-      kind === READERS ? older.every(isReader) : older.length === 0;
+      kind === READER ? older.every(isReader) : older.length === 0;
     const options = { ...this.#options, ...call };
     return acquire(this.#client, { name, kind, value: "", waits, options, isGranted });
   }

@@ -31,8 +31,8 @@ export interface GatewayOptions extends Resources {
   readonly counters: GrpcCounters;
   /** All gateway calls share one `maxConcurrentStreams`; further calls wait. */
   readonly limits: Pick<GrpcLimits, "maxMessageBytes" | "maxConcurrentStreams">;
-  /** See `platform/node/websocket.ts`. */
-  readonly overWebSocket: (inner: HttpHandler, messageBytesMax: number) => HttpHandler;
+  /** See `platform/node/websocket.ts`. Null turns WebSockets off. */
+  readonly overWebSocket: ((inner: HttpHandler, messageBytesMax: number) => HttpHandler) | null;
 }
 
 /** Routes requests to methods. The `gateway` account bounds its memory. */
@@ -78,7 +78,7 @@ export class Gateway {
     cors: HttpHeaders,
   ): HttpListener | null {
     const context = this.#context;
-    if (response.upgrade !== undefined && isWebSocket(request.headers)) {
+    if (this.#overWebSocket && response.upgrade !== undefined && isWebSocket(request.headers)) {
       const inner: HttpHandler = (handshake, tunnel) =>
         this.handle(path, tunneledRequest(handshake), tunnel, cors);
       return this.#overWebSocket(inner, context.jsonBytesMax)(request, response);

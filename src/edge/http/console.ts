@@ -1,10 +1,18 @@
 /** Serves the files of the web console. They hold no data: the page uses the JSON gateway. */
+import {
+  ACTIVITY_INTERVAL_MS,
+  ACTIVITY_METRICS,
+  ActivityRecorder,
+} from "../../base/metrics/activity.ts";
+import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
-import type { HttpHeaders, HttpReply, HttpRequest } from "../../platform/http.ts";
+import type { HttpHeaders, HttpReply, HttpRequest, HttpResponse } from "../../platform/http.ts";
 import { isLocalClient } from "./origin.ts";
 import {
   acceptsGzip,
   errorReply,
+  jsonReply,
   methodNotAllowed,
   notFound,
   redirect,
@@ -13,6 +21,10 @@ import type { HttpMount } from "./routes.ts";
 
 /** The path of the page. */
 export const CONSOLE_PATH = "/console/";
+/** The member's `Activity` as JSON. */
+export const ACTIVITY_PATH = `${CONSOLE_PATH}activity`;
+/** Tells the page what serves it. A member answers with an empty object. */
+export const SERVER_PATH = `${CONSOLE_PATH}server`;
 
 /** The largest file has about 200 KB. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
@@ -50,35 +62,92 @@ const HEADERS: HttpHeaders = [
   ["Vary", "Accept-Encoding"],
 ];
 
-export interface ConsoleOptions {
-  /** Whether only clients on this machine get the console. */
-  readonly isLoopbackOnly: boolean;
-  /** Returns a file of the console's build, compressed with gzip; undefined if there is none. */
-  readonly readPacked: (name: string) => Uint8Array | undefined;
+/** Where the files of the console's build come from. */
+export interface ConsoleFiles {
+  /** See `platform/node/assets.ts`. */
+  readonly readAsset: (name: string) => Uint8Array | undefined;
   readonly gzip: Pick<Gzip, "unpack">;
 }
 
-/** The route of `/console`. It keeps nothing in memory, and ignores `--cors`. */
-export function consoleMount(options: ConsoleOptions): HttpMount {
-  return {
-    path: CONSOLE_PATH.slice(0, -1),
-    handle: (request, response) => {
-      response.send(consoleReply(options, request));
-      return null;
-    },
+export interface ConsoleOptions extends ConsoleFiles {
+  readonly platform: { readonly clock: Clock; readonly metrics: MetricsRegistry };
+  readonly config: {
+    readonly enableConsole: boolean | "loopback";
+    readonly enableGrpcGateway: boolean;
   };
 }
 
-function consoleReply(options: ConsoleOptions, request: HttpRequest): HttpReply {
-  const path = request.target.split("?", 1)[0]!;
-  if (options.isLoopbackOnly && !isLocalClient(request)) {
-    return errorReply(404, "The console is served to loopback only. See --enable-console.");
+/** A member's route of `/console`. It keeps no file in memory, and ignores `--cors`. */
+export class ConsoleMount implements HttpMount {
+  readonly path = CONSOLE_PATH.slice(0, -1);
+  readonly #options: ConsoleOptions;
+  #recorder: ActivityRecorder | null = null;
+  #timer: TimerHandle = 0;
+  #isStopped = false;
+
+  constructor(options: ConsoleOptions) {
+    this.#options = options;
   }
+
+  /** Records the member's activity from now on, unless the console is turned off. */
+  start(): void {
+    const { config, platform } = this.#options;
+    if (config.enableConsole === false || this.#isStopped) return;
+    this.#timer = platform.clock.startTimer(ACTIVITY_INTERVAL_MS, () => this.start());
+    try {
+      this.#record();
+    } catch {
+      // The memory gauge throws while no file can be opened. The next point covers this interval.
+    }
+  }
+
+  /** Ends the recording. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#options.platform.clock.cancelTimer(this.#timer);
+  }
+
+  handle(request: HttpRequest, response: HttpResponse): null {
+    response.send(this.#reply(request));
+    return null;
+  }
+
+  #record(): ActivityRecorder {
+    const { clock, metrics } = this.#options.platform;
+    this.#recorder ??= new ActivityRecorder();
+    this.#recorder.record(clock.monotonicMs(), () => metrics.expose(ACTIVITY_METRICS));
+    return this.#recorder;
+  }
+
+  #reply(request: HttpRequest): HttpReply {
+    const { config, platform } = this.#options;
+    if (config.enableConsole === false) return notServed("is turned off by --enable-console=false");
+    // This is as public as `/metrics`, and `skeinctl console` reads it from other machines.
+    if (request.target === ACTIVITY_PATH) {
+      return jsonReply(200, JSON.stringify(this.#record().report(platform.clock.monotonicMs())));
+    }
+    if (!config.enableGrpcGateway) return notServed("needs --enable-grpc-gateway");
+    if (config.enableConsole === "loopback" && !isLocalClient(request)) {
+      return notServed("is served to loopback only. See --enable-console");
+    }
+    if (request.target === SERVER_PATH) return jsonReply(200, "{}");
+    return consoleFile(this.#options, request);
+  }
+}
+
+function notServed(reason: string): HttpReply {
+  const remedy = 'Run "skeinctl console" on your own machine instead. It works with any member.';
+  return errorReply(404, `The console ${reason}.\n${remedy}`);
+}
+
+/** Answers a request for one of the console's files. */
+export function consoleFile(options: ConsoleFiles, request: HttpRequest): HttpReply {
+  const path = request.target.split("?", 1)[0]!;
   if (request.method !== "GET") return methodNotAllowed();
   if (!path.startsWith(CONSOLE_PATH)) return redirect(CONSOLE_PATH, request.method);
   const name = path.slice(CONSOLE_PATH.length) || "index.html";
   const type = CONTENT_TYPES[/^[\w-]+\.(html|js|css|svg)$/.exec(name)?.[1] ?? ""];
-  const packed = type === undefined ? undefined : options.readPacked(name);
+  const packed = type === undefined ? undefined : options.readAsset(`console/dist/${name}.gz`);
   if (packed === undefined) {
     if (name !== "index.html") return notFound();
     return errorReply(503, 'The console is not built. Run "npm run build:console" and reload.');

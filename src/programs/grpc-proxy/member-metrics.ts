@@ -15,13 +15,14 @@ const TIMEOUT_MS = 10_000;
 export async function memberMetrics(
   endpoint: Endpoint | undefined,
   tls: TlsOptions,
+  path = "/metrics",
 ): Promise<HttpReply> {
   try {
     if (endpoint === undefined) throw new Error("no member is reachable");
     const { target } = endpoint;
     const { host, port } = target.kind === "tcp" ? target : { host: "localhost", port: 0 };
     const where = target.kind === "unix" ? { socketPath: target.path } : { host, port };
-    const options = { ...where, path: "/metrics", signal: AbortSignal.timeout(TIMEOUT_MS) };
+    const options = { ...where, path, signal: AbortSignal.timeout(TIMEOUT_MS) };
     const request = endpoint.tls
       ? https.get({ ...options, ...httpsOptions(tls) })
       : http.get(options);

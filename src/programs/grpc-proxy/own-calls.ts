@@ -43,6 +43,20 @@ export class OwnCalls {
     this.#logger = logger;
   }
 
+  /** A new token; undefined without a user or without authentication. Rejects with EtcdError. */
+  async logIn(): Promise<string | undefined> {
+    if (this.#login === undefined) return undefined;
+    const { username: name, password } = this.#login;
+    const request = pb.encodeAuthenticateRequestToBytes({ name, password });
+    try {
+      const reply = await this.#send("etcdserverpb.Auth/Authenticate", request, undefined);
+      return pb.decodeAuthenticateResponse(reply, 0, reply.length).token;
+    } catch (error) {
+      if ((error as EtcdError).code === "AuthNotEnabled") return undefined;
+      throw error;
+    }
+  }
+
   /** Null if a linearizable read gets an answer, else the reason in etcd's form. */
   async health(): Promise<string | null> {
     const request = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: toBytes("a") });
@@ -134,11 +148,8 @@ export class OwnCalls {
     } catch (error) {
       if (this.#login === undefined || !isTokenError(error)) throw error;
     }
-    const { username: name, password } = this.#login;
-    const login = pb.encodeAuthenticateRequestToBytes({ name, password });
     this.#token = undefined;
-    const reply = await this.#send("etcdserverpb.Auth/Authenticate", login, undefined);
-    this.#token = pb.decodeAuthenticateResponse(reply, 0, reply.length).token;
+    this.#token = await this.logIn();
     return this.#send(path, request, this.#token);
   }
 

@@ -46,6 +46,8 @@ export interface GrpcProxyOptions {
   /** If not empty, MemberList shows the proxies that are registered under it. */
   readonly resolverPrefix: string;
   readonly login: Login | undefined;
+  /** See `UpstreamOptions`. */
+  readonly lendsCertificate?: boolean;
 }
 
 /** Serves etcd's API from a cluster. Attach it to the dispatcher that it was created with. */
@@ -71,7 +73,15 @@ export class GrpcProxy implements RpcService {
     const prefix = new TextEncoder().encode(options.namespace);
     const namespace = prefix.length === 0 ? null : new Namespace(prefix);
     const responses = new ResponseMemory(platform);
-    this.#upstream = new Upstream({ clock, logger, responses, pool, namespace, maxSendBytes });
+    this.#upstream = new Upstream({
+      clock,
+      logger,
+      responses,
+      pool,
+      namespace,
+      maxSendBytes,
+      lendsCertificate: options.lendsCertificate,
+    });
     this.own = new OwnCalls(this.#upstream, options.login, logger);
     this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replyBuffers"));
     this.#hub = new WatchHub(this.#upstream, metrics);
@@ -81,6 +91,11 @@ export class GrpcProxy implements RpcService {
       this.#cache = new RangeCache({ hub: this.#hub, metrics, memory: account, ...limits });
     }
     this.handlers = dispatcher.methods.map((method) => this.#handlerOf(method));
+  }
+
+  /** Starts calls to the cluster. */
+  get upstream(): Upstream {
+    return this.#upstream;
   }
 
   userOf(token: string | undefined): string | null {

@@ -118,6 +118,8 @@ export interface UpstreamOptions {
   readonly pool: Pool;
   readonly namespace: Namespace | null;
   readonly maxSendBytes: number;
+  /** Calls without a token act as the user in our certificate. Only for its owner's own calls. */
+  readonly lendsCertificate?: boolean | undefined;
 }
 
 /** Starts calls on the connections to the cluster. Requests and responses have clients' keys. */
@@ -184,8 +186,9 @@ export class Upstream {
     const url = `${scheme}://${authority}/${path}`;
     const methodBlock = this.#blocks.get(url) ?? encodeMethodBlock(`/${path}`, authority, scheme);
     this.#blocks.set(url, methodBlock);
+    const extraFields: [string, string][] = [];
     // With this field, a member never takes the name in the proxy's certificate for the user.
-    const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
+    if (!this.options.lendsCertificate) extraFields.push(["grpcgateway-accept", "*/*"]);
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);

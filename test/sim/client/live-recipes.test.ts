@@ -68,6 +68,7 @@ scenario("registry: only an instance whose check passes is listed", async ({ wor
     return `${registration.status} ${ids(await registry.list("web"))}`;
   };
   assert.equal(await after(0), "unhealthy ");
+  const failureKey = "services/.failing/web/a:1";
   const failures = [
     () => ({ ok: false }),
     () => Promise.reject(new Error("down")),
@@ -76,6 +77,7 @@ scenario("registry: only an instance whose check passes is listed", async ({ wor
   for (const failure of failures) {
     check = () => {};
     assert.equal(await after(3000), "registered a:1");
+    assert.equal(await registry.client.kv.exists(failureKey), false);
     const passing = check;
     check = () => {
       check = passing;
@@ -86,7 +88,12 @@ scenario("registry: only an instance whose check passes is listed", async ({ wor
     assert.deepEqual(seen.map(ids), ["a:1"], "one failure is tolerated");
     check = failure;
     assert.equal(await after(5000), "unhealthy ");
+    const failed = JSON.stringify({ address: "a:1", error: errors.at(-1) });
+    assert.deepEqual(await registry.client.kv.getAllText("services/"), { [failureKey]: failed });
+    assert.deepEqual(await registry.services(), []);
   }
+  await registration.close();
+  assert.equal(await registry.client.kv.exists(failureKey), false);
   assert.ok(errors.includes("down"));
   assert.match(errors.at(-1)!, /1000 ms waiting for the health check of services\/web\/a:1/);
 });

@@ -21,6 +21,7 @@ const COMMANDS: readonly Command[] = [
   extension("history", async () => (await import("../explore/history.ts")).HISTORY),
   extension("tree", async () => (await import("../explore/tree.ts")).TREE),
   lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
+  extension("console", async () => (await import("../explore/console.ts")).CONSOLE),
   lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
   lazy("endpoint", async () => (await import("./endpoint.ts")).ENDPOINT),

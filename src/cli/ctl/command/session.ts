@@ -1,5 +1,5 @@
 import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.ts";
-import type { RetryNotice } from "../../../client/index.ts";
+import type { ClientOptions, RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
@@ -24,6 +24,8 @@ export interface Session {
   readonly endpoints: readonly string[];
   /** Time limit for short commands, ms. */
   readonly timeoutMs: number;
+  /** The options of `client`, for a command that makes its own connections. */
+  readonly clientOptions: ClientOptions;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
    * With `logsInNow: false`, it logs in at its first call instead.
@@ -84,22 +86,26 @@ export async function withSession(
   const printer = newPrinter(flags.text("write-out"), io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
+  const clientOptions = {
+    ...login,
+    endpoints: endpoints.map(fromByteString),
+    ...(tls === undefined ? {} : { tls }),
+    ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
+    ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
+    // As in etcdctl, a command without a time limit waits for the cluster.
+    timeoutMs: Infinity,
+    connectTimeoutMs: flags.durationMs("dial-timeout"),
+    keepalive: {
+      timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
+      timeoutMs: flags.durationMs("keepalive-timeout"),
+      withoutStream: false,
+    },
+  };
   const opened: Client[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
-      ...login,
+      ...clientOptions,
       endpoints: wanted.map(fromByteString),
-      ...(tls === undefined ? {} : { tls }),
-      ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
-      ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
-      // As in etcdctl, a command without a time limit waits for the cluster.
-      timeoutMs: Infinity,
-      connectTimeoutMs: flags.durationMs("dial-timeout"),
-      keepalive: {
-        timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
-        timeoutMs: flags.durationMs("keepalive-timeout"),
-        withoutStream: false,
-      },
       onRetry: (notice) => warnOfRetry(io, notice),
     });
     opened.push(made);
@@ -113,7 +119,7 @@ export async function withSession(
   const timeoutMs = flags.durationMs("command-timeout");
   let exitCode: number = Exit.error;
   try {
-    exitCode = await body({ printer, endpoints, timeoutMs, client });
+    exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
   } finally {
     for (const each of opened) {

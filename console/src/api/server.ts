@@ -1,0 +1,17 @@
+/** What serves the page: a member, or `skeinctl console`. */
+import { computed, signal } from "@preact/signals";
+
+/** A member sets none of the fields. */
+export interface Server {
+  /** `host:port` of each of skeinctl's endpoints. */
+  readonly endpoints?: readonly string[];
+  /** The user of the calls that have no token. */
+  readonly user?: string;
+  readonly isReadOnly?: boolean;
+}
+
+/** Null until the first heartbeat. */
+export const server = signal<Server | null>(null);
+export const isSkeinctl = computed(() => server.value?.endpoints !== undefined);
+/** Only for disabling buttons. The server refuses the changes. */
+export const isReadOnly = computed(() => server.value?.isReadOnly === true);

@@ -1,0 +1,94 @@
+/**
+ * Reads locks, elections and semaphores from their keys. Each waiter has a key that ends in the id
+ * of its own lease, and the oldest keys are the holders.
+ *
+ *   NAME/LEASE                                  a lock without a value, an election with one
+ *   NAME/permit-LEASE                           a semaphore; the value is the number of permits
+ *   NAME/read/rw-LEASE, NAME/write/rw-LEASE     a read-write lock
+ *
+ * Invariant: where the keys allow two readings, the kind or the number of holders is unknown.
+ */
+import type { Bytes } from "./bytes.ts";
+
+export interface WaiterKey {
+  readonly key: Bytes;
+  readonly value: Bytes;
+  readonly createRevision: number;
+  /** Decimal. */
+  readonly lease: string | null;
+}
+
+export interface WaitQueue {
+  /** The name, with a slash at its end. */
+  readonly folder: Bytes;
+  readonly kind: "Lock" | "Election" | "Semaphore" | "Read-write lock" | "Unknown";
+  /** Oldest first. */
+  readonly waiters: readonly WaiterKey[];
+  /** How many of the first waiters may proceed; null if the keys do not show it. */
+  readonly holders: number | null;
+}
+
+const NAME_END = /\/(permit-|read\/rw-|write\/rw-|)(-?[1-9a-f][\da-f]{0,18})$/;
+
+/** The end of the name, if it could be the id of a lease. */
+export function leaseInName(key: Bytes): string | undefined {
+  return NAME_END.exec(key)?.[2];
+}
+
+/** The ways in which clients write a lease id into a name: in hex, or in decimal. */
+export function spellingsOf(lease: string): [hex: string, decimal: string] {
+  return [BigInt(lease).toString(16), lease];
+}
+
+export function isWaiter({ key, lease }: WaiterKey): boolean {
+  return lease !== null && spellingsOf(lease).includes(leaseInName(key) ?? "");
+}
+
+function markOf({ key }: WaiterKey): string {
+  return NAME_END.exec(key)![1]!;
+}
+
+export function isWriter(waiter: WaiterKey): boolean {
+  return markOf(waiter) === "write/rw-";
+}
+
+function interpret(
+  folder: Bytes,
+  waiters: readonly WaiterKey[],
+): Pick<WaitQueue, "kind" | "holders"> {
+  const unknown = { kind: "Unknown", holders: null } as const;
+  const { value } = waiters[0]!;
+  const hasOneValue = waiters.every((each) => each.value === value);
+  const hasOneNumber = hasOneValue && /^[1-9]\d*$/.test(value);
+  if (waiters.every((each) => markOf(each) === "permit-")) {
+    return { kind: "Semaphore", holders: hasOneNumber ? Number(value) : null };
+  }
+  if (waiters.every((each) => markOf(each).endsWith("rw-"))) {
+    const writer = waiters.findIndex(isWriter);
+    return { kind: "Read-write lock", holders: writer < 0 ? waiters.length : Math.max(1, writer) };
+  }
+  // Registries and elections of other libraries both use decimal ids.
+  if (waiters.some(({ key, lease }) => key !== folder + spellingsOf(lease!)[0])) return unknown;
+  // Barriers look like this, and so do semaphores and read-write locks without marks.
+  if (hasOneNumber || /\/(read|write)\/$/.test(folder)) return unknown;
+  if (hasOneValue && value === "") return { kind: "Lock", holders: 1 };
+  return waiters.every((each) => each.value !== "") ? { kind: "Election", holders: 1 } : unknown;
+}
+
+/**
+ * Groups keys that pass `isWaiter`, sorted by name. A waiter waits for every older key in its
+ * folder, so `countBelow` must give the number of all keys there, if that is known.
+ */
+export function waitQueues(
+  kvs: readonly WaiterKey[],
+  countBelow: (folder: Bytes) => number | undefined,
+): WaitQueue[] {
+  const oldestFirst = kvs.toSorted((a, b) => a.createRevision - b.createRevision);
+  return [...Map.groupBy(oldestFirst, ({ key }) => key.replace(NAME_END, "/"))]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([folder, waiters]) => {
+      const { kind, holders } = interpret(folder, waiters);
+      const isAlone = countBelow(folder) === waiters.length;
+      return { folder, waiters, kind, holders: isAlone ? holders : null };
+    });
+}

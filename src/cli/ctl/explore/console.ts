@@ -1,0 +1,51 @@
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { EtcdError } from "../../../client/index.ts";
+import { withErrorTexts, withSession } from "../command/session.ts";
+import type { Command, Invocation } from "../io.ts";
+
+async function runConsole(invocation: Invocation): Promise<number> {
+  const { flags, io } = invocation;
+  // Other local users can read the command line, which may contain a password or a token.
+  process.title = "skeinctl console";
+  return withSession(invocation, async (session) => {
+    // Wrong endpoints, certificates and passwords fail as in every other command.
+    const client = await session.client();
+    await withErrorTexts(() =>
+      client.cluster
+        .memberList({ serializable: true, timeoutMs: session.timeoutMs })
+        .catch(ignoreRefusal),
+    );
+    client.close();
+    // `skeinctl help` loads this file, and should not load a server.
+    const { serveConsole } = await import("../../programs/console.ts");
+    return serveConsole({
+      client: session.clientOptions,
+      listenAddress: fromByteString(flags.text("listen-addr")),
+      isReadOnly: flags.flag("read-only"),
+      print: (text) => io.out(toByteString(text)),
+    });
+  });
+}
+
+/** A refusal proves that a member answers. The page explains it, or asks for a login. */
+function ignoreRefusal(error: unknown): void {
+  if (!(error instanceof EtcdError && error.isEtcd)) throw error;
+}
+
+/** The command `console`. */
+export const CONSOLE: Command = {
+  name: "console",
+  summary: "Serves the web console on this machine, for a Skein or etcd cluster",
+  group: "Cluster maintenance commands",
+  argCount: 0,
+  flags: [
+    {
+      name: "listen-addr",
+      type: "string",
+      fallback: "127.0.0.1:0",
+      usage: "host:port for the browser; port 0 is any free port",
+    },
+    { name: "read-only", type: "bool", fallback: "false", usage: "refuse every change" },
+  ],
+  run: runConsole,
+};

@@ -1,0 +1,114 @@
+// The process of `skeinctl console`.
+
+import { isLoopback } from "../../base/address.ts";
+import { ACTIVITY_INTERVAL_MS } from "../../base/metrics/activity.ts";
+import type { ClientOptions } from "../../client/index.ts";
+import { nodePlatform } from "../../client/node-socket.ts";
+import { parseEndpoint } from "../../client/transport/endpoint.ts";
+import type { PoolOptions } from "../../client/transport/pool.ts";
+import { CONSOLE_PATH } from "../../edge/http/console.ts";
+import { ClusterAccess } from "../../programs/console/cluster-access.ts";
+import { ConsoleRoutes } from "../../programs/console/routes.ts";
+import { behindSecretPath } from "../../programs/console/secret-path.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { FlagSet } from "../common/flags.ts";
+import { commonNameOf } from "./connect.ts";
+import { parseAddress, serveStreamingHttp } from "./listen.ts";
+import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+
+/** The defaults of skeinctl's --max-request-bytes and --max-recv-bytes. */
+const SEND_BYTES_MAX = 2 * 1024 * 1024;
+const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
+
+export interface ConsoleSettings {
+  /** skeinctl's endpoints, certificates and user. `keepalive` and `connectTimeoutMs` are set. */
+  readonly client: ClientOptions;
+  readonly listenAddress: string;
+  readonly isReadOnly: boolean;
+  /** Writes to standard output. The address must not reach a log. */
+  print(text: string): void;
+}
+
+/** Serves the console until SIGINT or SIGTERM. @returns the exit code. @throws ToolError */
+export function serveConsole(settings: ConsoleSettings): Promise<number> {
+  const flags = new FlagSet(PROCESS_FLAGS);
+  flags.set("log-level", "warn");
+  flags.set("log-format", "console");
+  return runUntilSignal(flags, (context) => start(context, settings));
+}
+
+async function start(context: ProgramContext, settings: ConsoleSettings): Promise<void> {
+  const { platform, exchanges } = context;
+  const { client, isReadOnly } = settings;
+  const { tls = {}, auth, token } = client;
+  const listenAddress = checkedAddress(context, settings.listenAddress);
+  const endpoints = [client.endpoints!]
+    .flat()
+    .map((text) => parseEndpoint(text, client.tls !== undefined));
+  const cluster = new ClusterAccess(platform, {
+    platform: nodePlatform(),
+    endpoints,
+    tls,
+    login: auth,
+    keepalive: client.keepalive as PoolOptions["keepalive"],
+    connectTimeoutMs: client.connectTimeoutMs!,
+    maxSendBytes: client.maxSendBytes ?? SEND_BYTES_MAX,
+    maxReceiveBytes: client.maxReceiveBytes ?? RECEIVE_BYTES_MAX,
+    trustsPeer: true,
+  });
+  context.onStop(() => cluster.close());
+  const routes = new ConsoleRoutes({
+    platform,
+    exchanges,
+    cluster,
+    endpoints: endpoints.map(({ authority }) => authority),
+    user: token === undefined ? (auth?.username ?? commonNameOf(tls)) : userOfJwt(token),
+    token,
+    isReadOnly,
+  });
+  await new Promise((resolve) => {
+    cluster.pool.whenReady(resolve);
+    setTimeout(resolve, client.connectTimeoutMs);
+  });
+  await routes.logIn().catch((error: Error) => {
+    throw new ToolError(Exit.badConnection, error.message);
+  });
+  const { path, handler } = behindSecretPath(routes.handle);
+  const bound = await serveStreamingHttp(context, listenAddress, handler);
+  context.onStop(() => cluster.proxy.endLongLivedCalls());
+  void cluster.activity();
+  const recording = setInterval(() => void cluster.activity(), ACTIVITY_INTERVAL_MS);
+  context.onStop(() => clearInterval(recording));
+  const host = bound.replace(/^(0\.0\.0\.0|\[::\]):/, "127.0.0.1:");
+  const rights = isReadOnly ? "read what you can read" : "do what you can do";
+  settings.print(
+    `Paste this address into your browser:\n\n  http://${host}${path}${CONSOLE_PATH}\n\n` +
+      `Keep it secret: with it, anyone can ${rights}. Press Ctrl-C to stop.\n`,
+  );
+  await context.serve();
+}
+
+/** A port without a host means loopback here, unlike in other programs. @throws ToolError */
+function checkedAddress({ platform }: ProgramContext, given: string): string {
+  const text = given.replace(/^:?(?=\d+$)/, "127.0.0.1:");
+  const url = parseAddress(text);
+  if (url.scheme !== "http") {
+    throw new ToolError(Exit.badArgs, "--listen-addr must be host:port, such as 127.0.0.1:8080");
+  }
+  if (!isLoopback(url)) {
+    platform.logger.log(
+      "warn",
+      "the console is not on loopback, and its traffic is not encrypted",
+      {
+        remedy: "Do this only in a container whose port is published on 127.0.0.1.",
+      },
+    );
+  }
+  return text;
+}
+
+/** Only for display and for the choice of key ranges. The members verify the token. */
+function userOfJwt(token: string): string | undefined {
+  const claims = Buffer.from(token.split(".")[1] ?? "", "base64url").toString();
+  return /"username": *"([^"\\]+)"/.exec(claims)?.[1];
+}

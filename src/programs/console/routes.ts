@@ -1,0 +1,94 @@
+// What `skeinctl console` serves: the console's files and the JSON gateway, as a member does.
+
+import { EtcdError } from "../../client/errors.ts";
+import { Gateway } from "../../edge/gateway/gateway.ts";
+import { errorResponse } from "../../edge/gateway/mapping.ts";
+import { GrpcCounters } from "../../edge/grpc/counters.ts";
+import { grpcLimits } from "../../edge/grpc/limits.ts";
+import { ACTIVITY_PATH, CONSOLE_PATH, consoleFile, SERVER_PATH } from "../../edge/http/console.ts";
+import type { ExchangeHandler, Exchanges } from "../../edge/http/exchange.ts";
+import type { HttpHandler, HttpReply } from "../../platform/http.ts";
+import { readAsset } from "../../platform/node/assets.ts";
+import { NodeGzip } from "../../platform/node/gzip.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { Code } from "../../rpc/rpc.ts";
+import { jsonReply, notFound } from "../../wire/http1/reply.ts";
+import type { ClusterAccess } from "./cluster-access.ts";
+import { READ_ONLY } from "./read-only.ts";
+
+/** The page posts here when the cluster has refused the token. */
+const LOGIN_PATH = `${CONSOLE_PATH}login`;
+
+export interface ConsoleRoutesOptions {
+  readonly platform: ProcessPlatform;
+  readonly exchanges: Exchanges;
+  readonly cluster: ClusterAccess;
+  /** `host:port` of each endpoint. */
+  readonly endpoints: readonly string[];
+  /** The name in the login, the token or the certificate. */
+  readonly user: string | undefined;
+  /** `--auth-jwt-token`. */
+  readonly token: string | undefined;
+  readonly isReadOnly: boolean;
+}
+
+/**
+ * Answers requests with skeinctl's identity, so it must be behind `behindSecretPath`.
+ *
+ * Invariant: skeinctl's password and token never reach the browser.
+ */
+export class ConsoleRoutes {
+  readonly #options: ConsoleRoutesOptions;
+  readonly #gateway: Gateway;
+  #token: string | undefined;
+
+  constructor(options: ConsoleRoutesOptions) {
+    const { dispatcher, proxy } = options.cluster;
+    this.#options = options;
+    if (options.isReadOnly) dispatcher.intercept(READ_ONLY);
+    this.#gateway = new Gateway({
+      ...options.platform,
+      dispatcher,
+      counters: new GrpcCounters(dispatcher.methods),
+      limits: grpcLimits({ maxRequestBytes: proxy.upstream.options.maxSendBytes }),
+      overWebSocket: null,
+    });
+  }
+
+  /** Gets a new token, if skeinctl has a password. Rejects with EtcdError. */
+  async logIn(): Promise<void> {
+    this.#token = this.#options.token ?? (await this.#options.cluster.proxy.own.logIn());
+  }
+
+  readonly handle: HttpHandler = (request, response) => {
+    if (!request.target.startsWith("/v3/")) {
+      return this.#options.exchanges.serve(this.#answer, request, response);
+    }
+    const headers = new Map(request.headers);
+    // The page has a token of its own if the user has logged in there.
+    if (this.#token && !headers.has("authorization")) headers.set("authorization", this.#token);
+    return this.#gateway.handle(request.target, { ...request, headers }, response, []);
+  };
+
+  readonly #answer: ExchangeHandler = ({ request }) => {
+    const { target, method } = request;
+    const { cluster, endpoints, user, isReadOnly } = this.#options;
+    if (target === LOGIN_PATH && method === "POST") return this.#loginReply();
+    if (target === ACTIVITY_PATH) return cluster.activity();
+    if (target === SERVER_PATH) {
+      return jsonReply(200, JSON.stringify({ endpoints, user, isReadOnly }));
+    }
+    if (!target.startsWith(CONSOLE_PATH)) return notFound();
+    return consoleFile({ readAsset, gzip: new NodeGzip() }, request);
+  };
+
+  async #loginReply(): Promise<HttpReply> {
+    try {
+      await this.logIn();
+      return jsonReply(200, "{}");
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      return errorResponse({ code: error.grpcCode as Code, message: error.message }, []);
+    }
+  }
+}
