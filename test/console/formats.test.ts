@@ -3,8 +3,8 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
 import { indentJson } from "../../console/src/lib/formats.ts";
-import { kubernetesObject } from "../../src/programs/keyspace/kubernetes.ts";
-import { increase, parseMetrics, quantile } from "../../console/src/lib/metrics.ts";
+import { increase, parseMetrics, quantile } from "../../src/base/metrics/scrape.ts";
+import { formatted, problemOf, syntaxOf } from "../../console/src/keys/syntax.ts";
 import { toYaml } from "../../console/src/lib/yaml.ts";
 
 const pieces = fc.oneof(
@@ -31,16 +31,16 @@ test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML
   assert.equal(toYaml('{"id":9007199254740993}', true), "id: 9007199254740993\n");
 });
 
-test("a custom resource is recognized, and damaged protobuf does no harm", () => {
-  const json = '{"apiVersion":"a.io/v1","kind":"Widget","metadata":{"name":"w","namespace":"n"}}';
-  assert.deepEqual(kubernetesObject(json), {
-    apiVersion: "a.io/v1",
-    kind: "Widget",
-    name: "n/w",
-    encoding: "json",
-    body: json,
-  });
-  fc.assert(fc.property(bytes, (any) => void kubernetesObject(`k8s\0${any}`)));
+test("the editor tells formats apart, and formatting keeps what YAML means", () => {
+  const texts = ['{"a":1,,}', "[1,", "# note\na: [", "- a", "[section]", "http://a", "{{ a }}"];
+  assert.equal(
+    texts.map((text) => syntaxOf("k", text)).join(),
+    "json,json,yaml,yaml,text,text,text",
+  );
+  for (const text of ["a: 1\na: 2", "a: *b", "a:\n\tb: 1"])
+    assert.ok(problemOf(text, "yaml"), text);
+  const yaml = `# note\na: 0755\nb: 1.10\nc: "1"\nd:\ne: ~\nf: !!int 1\n---\ng: 9007199254740993\n`;
+  assert.equal(formatted(yaml.replaceAll(": ", ":   "), "yaml"), yaml);
 });
 
 test("a quantile covers only what was observed between two scrapes", () => {

@@ -1,7 +1,84 @@
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import type { Page } from "playwright-core";
+import { parse } from "yaml";
+import { withTempDir } from "../integration/program.ts";
 import { pod, secret } from "../../src/programs/keyspace/testing/objects.ts";
 import { lookTwice } from "./undo-scenarios.ts";
-import { go, press, type Scenario, see, type World } from "./world.ts";
+import { eventually, go, press, type Scenario, see, type World } from "./world.ts";
+
+const METADATA = { name: "compared", namespace: "default", labels: { app: "web", canary: "yes" } };
+const POD_SPEC = {
+  serviceAccountName: METADATA.name,
+  terminationGracePeriodSeconds: 0,
+  volumes: [{ name: "cache", emptyDir: {} }],
+  containers: [
+    {
+      name: "web",
+      image: "web:1.10",
+      env: [{ name: "GREETING", value: "你好" }],
+      resources: { limits: { cpu: "500m", memory: "1Gi" } },
+      livenessProbe: { httpGet: { port: 8080 } },
+      readinessProbe: { tcpSocket: { port: "http" } },
+    },
+  ],
+};
+const SCHEMA = {
+  openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true },
+};
+/** By resource as it appears in keys, in the order of their creation. */
+const OBJECTS = {
+  serviceaccounts: { apiVersion: "v1", kind: "ServiceAccount" },
+  pods: { apiVersion: "v1", kind: "Pod", spec: POD_SPEC },
+  deployments: {
+    apiVersion: "apps/v1",
+    kind: "Deployment",
+    spec: {
+      replicas: 0,
+      selector: { matchLabels: METADATA.labels },
+      template: { metadata: { labels: METADATA.labels }, spec: POD_SPEC },
+    },
+  },
+  "example.com/widgets": {
+    apiVersion: "example.com/v1",
+    kind: "Widget",
+    spec: { size: 1.5, modes: ["on", "010"] },
+  },
+};
+const DEFINITION = {
+  apiVersion: "apiextensions.k8s.io/v1",
+  kind: "CustomResourceDefinition",
+  metadata: { name: "widgets.example.com" },
+  spec: {
+    group: "example.com",
+    scope: "Namespaced",
+    names: { kind: "Widget", plural: "widgets" },
+    versions: [{ name: "v1", served: true, storage: true, schema: SCHEMA }],
+  },
+};
+
+/** Creates objects through a real API server, whose store `page` shows, and compares their YAML. */
+export async function compareWithKubectl(
+  page: Page,
+  kubectl: (...args: string[]) => Promise<string>,
+): Promise<void> {
+  const apply = (object: object) =>
+    withTempDir((dir) => {
+      writeFileSync(`${dir}/object.json`, JSON.stringify(object));
+      return eventually(() => kubectl("apply", "--validate=false", "-f", `${dir}/object.json`));
+    });
+  await apply(DEFINITION);
+  for (const [resource, object] of Object.entries(OBJECTS)) {
+    await apply({ ...object, metadata: METADATA });
+    await go(page, `keys?key=/registry/${resource}/default/${METADATA.name}`);
+    const shown = page.locator("pre.value", { hasText: `kind: ${object.kind}` });
+    const yaml = await kubectl("get", object.kind, METADATA.name, "-o", "yaml");
+    const expected = parse(yaml) as { metadata: { resourceVersion?: string } };
+    // The API server does not store this field: it is the key's revision.
+    delete expected.metadata.resourceVersion;
+    assert.deepEqual(parse((await shown.textContent())!), expected);
+  }
+}
 
 async function objects(world: World): Promise<void> {
   const name = "checkout-service-canary-eu-west-7d9c6b5f84-x2k9p";

@@ -4,12 +4,13 @@
  */
 import { useEffect, useState } from "preact/hooks";
 import { isConnected, isVisible } from "../api/cluster.ts";
-import type { Kv } from "../api/kv.ts";
+import { Code, hasCode } from "../api/gateway.ts";
+import { decodeKv, type Kv } from "../api/kv.ts";
+import { keepWatching, watch, type WatchEvent } from "../api/watch.ts";
 import type { KeyRange } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { setParams } from "../lib/route.ts";
 import { KeyLink, Table, Unavailable } from "../ui/parts.tsx";
-import { watchFrom } from "./gateway-store.ts";
 
 /** As many rows as a browser draws without delay. */
 const DELETIONS_MAX = 200;
@@ -23,33 +24,32 @@ export interface Deletions {
   readonly error?: Error;
 }
 
+const NONE: Deletions = { newest: [], count: 0, since: 1 };
+
 /** The deletions in `ranges` since the last compaction. A hidden tab gives its connection back. */
 export function useDeletions(ranges: readonly KeyRange[]): Deletions {
-  const [found, setFound] = useState<Deletions>({ newest: [], count: 0, since: 1 });
+  const [found, setFound] = useState(NONE);
   const isActive = isVisible.value && isConnected.value && ranges.length > 0;
   useEffect(() => {
     if (!isActive) return undefined;
     const stop = new AbortController();
-    const add = (kvs: Kv[]): void =>
+    const next = new Map(ranges.map(({ start }) => [start, 1]));
+    const add = (events: readonly WatchEvent[]): void =>
       setFound(({ newest, count, since }) => ({
-        newest: [...kvs, ...newest]
+        newest: [...events.map(({ kv }) => decodeKv(kv)), ...newest]
           .sort((a, b) => b.modRevision - a.modRevision)
           .slice(0, DELETIONS_MAX),
-        count: count + kvs.length,
+        count: count + events.length,
         since,
       }));
-    const follow = async (): Promise<void> => {
-      for (let since = 1; ;) {
-        setFound({ newest: [], count: 0, since });
-        since = await watchFrom(
-          ranges,
-          { start_revision: since, filters: ["NOPUT"] },
-          stop.signal,
-          add,
-        );
-      }
+    const onError = (error: Error): void => {
+      if (!hasCode(error, Code.range)) return setFound((now) => ({ ...now, error }));
+      const since = Math.max(...next.values());
+      for (const { start } of ranges) next.set(start, since);
+      setFound({ ...NONE, since });
     };
-    follow().catch((error: Error) => stop.signal.aborted || setFound((now) => ({ ...now, error })));
+    setFound(NONE);
+    void keepWatching(stop.signal, () => watch(ranges, next, stop.signal, add, ["NOPUT"]), onError);
     return () => stop.abort();
   }, [JSON.stringify(ranges), isActive]);
   return found;

@@ -4,6 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
+import { isReadOnly } from "../api/server.ts";
 import {
   type Bytes,
   escaped,
@@ -138,7 +139,7 @@ export function KeyDetail({ name }: { name: Bytes }) {
           <button onClick={() => download("value.bin", [toArray(kv.value)])}>
             {t("Download")}
           </button>
-          <button class="danger" onClick={() => deleteKey(kv)}>
+          <button class="danger" disabled={isReadOnly.value} onClick={() => deleteKey(kv)}>
             {t("Delete")}
           </button>
           {belongsToKubernetes(kv) ? (
@@ -146,6 +147,7 @@ export function KeyDetail({ name }: { name: Bytes }) {
           ) : (
             <button
               class="primary"
+              disabled={isReadOnly.value}
               onClick={() => setEdit({ base: kv, key: name, value: kv.value })}
             >
               {t("Edit")}
@@ -201,7 +203,11 @@ function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly Key
               {t("Export")}
             </button>
             {prefix !== "" && count > 0 && (
-              <button class="danger" onClick={() => deleteAll(count, revision)}>
+              <button
+                class="danger"
+                disabled={isReadOnly.value}
+                onClick={() => deleteAll(count, revision)}
+              >
                 {t("Delete prefix")}
               </button>
             )}
@@ -216,7 +222,7 @@ function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly Key
 }
 
 export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: readonly KeyRange[] }) {
-  const ranges = intersect(prefixRange(prefix), allowed);
+  const ranges = rangesToRead(prefix, allowed);
   const tabs = [
     ["", t("Summary")],
     ["deleted", t("Deleted keys")],
@@ -234,13 +240,14 @@ export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: read
         />
       </div>
       {tab === "" && <PrefixSummary prefix={prefix} ranges={ranges} />}
-      {tab === "deleted" && <DeletedKeys ranges={orRefused(prefix, ranges)} />}
+      {tab === "deleted" && <DeletedKeys ranges={ranges} />}
       {tab === "undo" && <UndoPrefix key={prefix} prefix={prefix} />}
     </>
   );
 }
 
-/** Without a readable range, the member is asked for all of `prefix`, so that its refusal shows. */
-export function orRefused(prefix: Bytes, readable: readonly KeyRange[]): readonly KeyRange[] {
+/** The readable parts of `prefix`. Without any, all of it, so that the member's refusal is shown. */
+export function rangesToRead(prefix: Bytes, allowed: readonly KeyRange[]): readonly KeyRange[] {
+  const readable = intersect(prefixRange(prefix), allowed);
   return readable.length > 0 ? readable : [prefixRange(prefix)];
 }

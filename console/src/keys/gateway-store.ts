@@ -1,8 +1,9 @@
 /** The cluster as `src/programs/keyspace` sees it, which the console shares with skeinctl. */
 import { scanPages } from "../../../src/programs/keyspace/scan.ts";
 import type { Store, Write } from "../../../src/programs/keyspace/store.ts";
-import { ApiError, call, Code, stream } from "../api/gateway.ts";
+import { ApiError, call } from "../api/gateway.ts";
 import { decodeKv, type Kv, lease, type WireKv, wireRange } from "../api/kv.ts";
+import { watch } from "../api/watch.ts";
 import type { KeyRange } from "../lib/bytes.ts";
 
 /** A browser cannot refuse a large response, and large values may follow small ones. */
@@ -21,34 +22,6 @@ export function scan(keys: KeyRange, revision: number, keysOnly = false): AsyncG
   });
 }
 
-/** Watches until `signal` aborts. Resolves with the oldest revision if the start is compacted. */
-export async function watchFrom(
-  ranges: readonly KeyRange[],
-  options: { start_revision: number; filters?: readonly string[] },
-  signal: AbortSignal,
-  onEvents: (kvs: Kv[]) => void,
-): Promise<number> {
-  type Response = {
-    canceled?: boolean;
-    cancel_reason?: string;
-    compact_revision?: string;
-    events?: { kv: WireKv }[];
-  };
-  const requests = ranges.map((keys) => ({ create_request: { ...wireRange(keys), ...options } }));
-  let oldest = 0;
-  try {
-    await stream<Response>("watch", requests, signal, (response) => {
-      oldest = Number(response.compact_revision ?? 0);
-      if (response.canceled) throw new Error(response.cancel_reason);
-      onEvents((response.events ?? []).map(({ kv }) => decodeKv(kv)));
-    });
-  } catch (error) {
-    if (oldest > 0) return oldest;
-    throw error;
-  }
-  throw new ApiError(Code.network, "no response");
-}
-
 function operationOf({ key, past }: Write): object {
   if (past === undefined) return { request_delete_range: { key: btoa(key) } };
   return { request_put: { key: btoa(key), value: btoa(past.value), lease: past.lease ?? "0" } };
@@ -59,9 +32,10 @@ export const STORE: Store = {
     return Number((await call("kv/range", { key: btoa(key), count_only: true })).header.revision);
   },
   scan,
-  async watch(keys, revision, signal, onEvents) {
-    await watchFrom([keys], { start_revision: revision }, signal, onEvents);
-  },
+  watch: (keys, revision, signal, onEvents) =>
+    watch([keys], new Map([[keys.start, revision]]), signal, (events) =>
+      onEvents(events.map(({ kv }) => decodeKv(kv))),
+    ),
   hasLease: async (id) => (await lease(id, false)).ttl >= 0,
   async txn(expected, writes) {
     type Result = { succeeded?: boolean; responses?: { response_range?: { kvs?: WireKv[] } }[] };

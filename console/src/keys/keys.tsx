@@ -1,19 +1,13 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { readableRanges } from "../api/auth.ts";
 import { range } from "../api/kv.ts";
-import {
-  type Bytes,
-  escaped,
-  intersect,
-  type KeyRange,
-  prefixRange,
-  unescaped,
-} from "../lib/bytes.ts";
+import { isReadOnly } from "../api/server.ts";
+import { type Bytes, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { mayLeave, param, setParams } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Loaded, Page, Search } from "../ui/parts.tsx";
-import { KeyDetail, LazyEditor, orRefused, PrefixDetail } from "./detail.tsx";
+import { KeyDetail, LazyEditor, PrefixDetail, rangesToRead } from "./detail.tsx";
 import { SearchResults } from "./search.tsx";
 import { importPrefix } from "./transfer.tsx";
 import { type Child, KeyTree } from "./tree-model.ts";
@@ -21,7 +15,7 @@ import { Tree } from "./tree.tsx";
 
 /** A tree in which the folders that lead to `selected` are open. */
 function newTree(prefix: Bytes, allowed: readonly KeyRange[], selected: Bytes): KeyTree {
-  const tree = new KeyTree(prefix, allowed, (keys, more) =>
+  const tree = new KeyTree(prefix, rangesToRead(prefix, allowed), (keys, more) =>
     range(keys, { ...more, keys_only: true }),
   );
   for (const { index } of selected.matchAll(/\//g)) tree.open.add(selected.slice(0, index + 1));
@@ -69,8 +63,14 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
   };
   const tools = (
     <>
-      <button onClick={() => importPrefix(here)}>{t("Import")}</button>
-      <button class="primary" onClick={() => setCreating(isCreating || mayLeave())}>
+      <button disabled={isReadOnly.value} onClick={() => importPrefix(here)}>
+        {t("Import")}
+      </button>
+      <button
+        class="primary"
+        disabled={isReadOnly.value}
+        onClick={() => setCreating(isCreating || mayLeave())}
+      >
         {t("New key")}
       </button>
     </>
@@ -86,7 +86,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
             <Tree tree={tree} isSelected={isSelected} onSelect={select} />
           ) : (
             <SearchResults
-              ranges={orRefused(prefix, intersect(prefixRange(prefix), allowed))}
+              ranges={rangesToRead(prefix, allowed)}
               text={unescaped(param("find"))}
               inValues={param("in") === "values"}
               selected={key}

@@ -13,6 +13,7 @@ import {
 } from "../../../src/programs/keyspace/undo-plan.ts";
 import { revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
+import { isReadOnly } from "../api/server.ts";
 import { type Bytes, type KeyRange, prefixRange, singleKey } from "../lib/bytes.ts";
 import { hexId, t } from "../lib/i18n.ts";
 import { mayLeave, param, setParams, useLeaveWarning } from "../lib/route.ts";
@@ -174,7 +175,12 @@ function Undo(props: {
       <Preview plan={plan} listed={listed} />
       <div class="tools">
         {plan.writes > 0 && (
-          <button class="danger solid" aria-busy={work.isBusy} onClick={() => work.run(run)}>
+          <button
+            class="danger solid"
+            disabled={isReadOnly.value}
+            aria-busy={work.isBusy}
+            onClick={() => work.run(run)}
+          >
             {props.action}
           </button>
         )}

@@ -4,6 +4,8 @@ import type { Bytes, KeyRange, KeyRevision, Store, TxnOutcome } from "./store.ts
 const KEYS_BYTES_MAX = 32 * 2 ** 20;
 /** The memory of a set's entry, without the key's bytes. */
 const ENTRY_BYTES = 100;
+/** A watch reconnects for ever. This is enough for a change of member and an election. */
+const OWN_EVENT_TIMEOUT_MS = 20_000;
 
 /**
  * The keys that other clients change during an undo, from a watch. A transaction's comparisons miss
@@ -20,13 +22,12 @@ export class ConcurrentWrites {
 
   /** Watches the revisions after `revision`, until `signal` aborts. */
   constructor(store: Store, keys: KeyRange, revision: number, signal: AbortSignal) {
-    const fail = (error: Error): void => {
-      this.#failure ??= error;
-      this.#wake();
-    };
     store
       .watch(keys, revision + 1, signal, (events) => this.#receive(events))
-      .then(() => fail(new Error("the watch for concurrent changes has ended")), fail);
+      .then(
+        () => this.#fail(new Error("the watch for concurrent changes has ended")),
+        (error: Error) => this.#fail(error),
+      );
   }
 
   /** Records that another client has changed `key`. */
@@ -54,9 +55,7 @@ export class ConcurrentWrites {
       const outcome = await commit();
       const revision = outcome.succeeded ? outcome.revision : 0;
       isOwn = ({ modRevision }) => modRevision === revision;
-      while (this.#seenRevision < revision && this.#failure === null) {
-        await new Promise<void>((resolve) => (this.#wake = resolve));
-      }
+      await this.#reach(revision);
       return outcome;
     } finally {
       this.#held = null;
@@ -64,7 +63,22 @@ export class ConcurrentWrites {
     }
   }
 
+  async #reach(revision: number): Promise<void> {
+    const giveUp = () => this.#fail(new Error("the watch for concurrent changes does not respond"));
+    const timer = setTimeout(giveUp, OWN_EVENT_TIMEOUT_MS);
+    while (this.#seenRevision < revision && this.#failure === null) {
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+    clearTimeout(timer);
+  }
+
+  #fail(error: Error): void {
+    this.#failure ??= error;
+    this.#wake();
+  }
+
   #receive(events: readonly KeyRevision[]): void {
+    if (this.#failure !== null) return;
     for (const { key, modRevision } of events) {
       if (this.#held === null) this.add(key);
       else this.#held.push({ key, modRevision });

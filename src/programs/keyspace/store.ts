@@ -51,6 +51,11 @@ export interface Store {
     signal: AbortSignal,
     onEvents: (events: readonly KeyRevision[]) => void,
   ): Promise<void>;
+  /**
+   * Waits, for a limited time, until `watch` has reported all events up to `revision`. A browser
+   * cannot do this, because it cannot send a progress request on an open stream.
+   */
+  syncWatch?(revision: number): Promise<void>;
   hasLease(id: string): Promise<boolean>;
   /** Applies `writes` if all keys are as `expected`. It is never repeated after a time-out. */
   txn(expected: readonly KeyRevision[], writes: readonly Write[]): Promise<TxnOutcome>;

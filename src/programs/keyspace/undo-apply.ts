@@ -65,8 +65,10 @@ class UndoWriter {
       if (revision < this.#plan.revision) {
         throw new Error("the cluster was restored or replaced after the preview");
       }
+      if (revision > this.#plan.revision) await store.syncWatch?.(revision);
       this.#observer.onStart(revision);
       for await (const batch of this.#batches()) await this.#write(batch);
+      concurrent.check();
     } catch (error) {
       this.#result.error = error as Error;
     }

@@ -95,7 +95,10 @@ class Round {
         if (isInside && reported) assert.match(reason, /changed/, `${name} is not reported`);
       } else if (!isInside || content(was) === content(wanted)) {
         assert.deepEqual([is, reason], [was, ""], `${name} was touched`);
-      } else if (wanted?.lease && (await this.#client.lease.timeToLive(BigInt(wanted.lease))).ttl < 0) {
+      } else if (
+        wanted?.lease &&
+        (await this.#client.lease.timeToLive(BigInt(wanted.lease))).ttl < 0
+      ) {
         assert.deepEqual(is, was, `${name} was written without its lease`);
         if (reported) assert.match(reason, /lease/, `${name} is not reported`);
       } else if (reported || content(is) !== content(was)) {
@@ -107,21 +110,33 @@ class Round {
 
   /** Another client writes just before each transaction, and a request or a response is lost. */
   async undoWithFaults(goal: State): Promise<void> {
-    const [real, prng, before] = [clientStore(this.#client, 60_000), this.#prng, await this.state()];
+    const [real, prng, before] = [
+      clientStore(this.#client, 60_000),
+      this.#prng,
+      await this.state(),
+    ];
     const lost = new EtcdError(GrpcCode.unavailable, "the connection was lost");
     let applied = 0;
     const txn: Store["txn"] = async (expected, writes) => {
       if (writes.length === 0) return real.txn(expected, writes);
-      if (prng.chance(0.3)) await this.#interfere(Buffer.from(this.#pick(writes).key, "latin1"), false);
+      if (prng.chance(0.3))
+        await this.#interfere(Buffer.from(this.#pick(writes).key, "latin1"), false);
       if (prng.chance(0.1)) throw lost;
       const outcome = await real.txn(expected, writes);
       if (outcome.succeeded) applied += writes.length;
       if (prng.chance(0.2)) throw lost;
       return outcome;
     };
-    const [keys, stop, reported] = [this.#selection[1], new AbortController(), new Map<string, string>()];
+    const [keys, stop, reported] = [
+      this.#selection[1],
+      new AbortController(),
+      new Map<string, string>(),
+    ];
     const past = () => real.scan(keys, goal.revision);
-    const plan = await planUndo({ store: { ...real, txn }, keys, past, signal: stop.signal }, () => {});
+    const plan = await planUndo(
+      { store: { ...real, txn }, keys, past, signal: stop.signal },
+      () => {},
+    );
     const { written, uncertain, error } = await applyUndo(plan, {
       onStart: () => {},
       onProgress: () => prng.chance(0.1) && stop.abort(lost),
@@ -135,7 +150,11 @@ class Round {
   }
 
   /** Runs the command. Returns the state that its printed command leads back to, if it wrote. */
-  async undo(endpoint: string, goal: State, flags: readonly string[] = []): Promise<State | undefined> {
+  async undo(
+    endpoint: string,
+    goal: State,
+    flags: readonly string[] = [],
+  ): Promise<State | undefined> {
     const before = await this.state();
     let confirmed: State | undefined;
     const answer = async (): Promise<string> => {
@@ -144,7 +163,13 @@ class Round {
       confirmed = await this.state();
       return "y";
     };
-    const args = ["undo", ...this.#selection[0], `--to-revision=${goal.revision}`, "--hex", ...flags];
+    const args = [
+      "undo",
+      ...this.#selection[0],
+      `--to-revision=${goal.revision}`,
+      "--hex",
+      ...flags,
+    ];
     const { code, text } = await ctl(endpoint, args, { answer });
     const reported = [...text.matchAll(/^! (\S+) skipped: (.*)/gm)].map(([, hex, reason]) => {
       return [Buffer.from(hex!.replaceAll("\\x", ""), "hex").toString("latin1"), reason!] as const;
@@ -161,7 +186,10 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
   const version = /^etcd-([\d.]+)/.exec(target)?.[1];
   const command = version && (oraclePath("etcd", version) ?? assert.fail("run npm run oracles"));
   const program = command ? { label: target, command, prefix: [] } : skeinProgram();
-  const server = await startServer(program, target.startsWith("shards") ? [...FLAGS, "--shards=3"] : FLAGS);
+  const server = await startServer(
+    program,
+    target.startsWith("shards") ? [...FLAGS, "--shards=3"] : FLAGS,
+  );
   stack.defer(async () => void (await server.stop()));
   const client = new Client({ endpoints: server.endpoint, timeoutMs: 60_000 });
   stack.defer(() => client.close());
@@ -169,14 +197,21 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
   const rig = target.endsWith("backup") ? new Rig({ after: (step) => stack.defer(step) }) : null;
   if (rig) rig.keyFile = rig.newKeyFile("key");
   // Only Skein without shards has a change stream. Other backups consist of snapshots.
-  await rig?.start([server.endpoint], target === "skein-backup" ? {} : { snapshotIntervalMs: 200, retentionMs: 60_000 });
+  await rig?.start(
+    [server.endpoint],
+    target === "skein-backup" ? {} : { snapshotIntervalMs: 200, retentionMs: 60_000 },
+  );
   for (let at = 0; at < rounds; at++) {
     const round = new Round(client, prng);
     const goal = await round.writeHistory();
     await round.writeHistory();
     if (prng.chance(0.6)) await round.undoWithFaults(goal);
     if (rig) await client.kv.compact((await rig.put(client, "z")).end.revision);
-    const undone = await round.undo(server.endpoint, goal, rig ? ["--from", rig.location, ...rig.keyFlags] : []);
+    const undone = await round.undo(
+      server.endpoint,
+      goal,
+      rig ? ["--from", rig.location, ...rig.keyFlags] : [],
+    );
     if (undone && prng.chance(0.3)) await round.undo(server.endpoint, undone);
   }
 }
@@ -185,7 +220,8 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
   const targets = ["skein", "skein-backup", "etcd-3.7"];
-  if (size === "full") targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup");
+  if (size === "full")
+    targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup");
   const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
   const prng = new Prng(seed);
   for (const target of targets.filter((name) => new RegExp(values.only ?? "").test(name))) {

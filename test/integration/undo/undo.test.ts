@@ -9,9 +9,17 @@ import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
 
+/** A cluster's id is derived from these flags. Nothing connects to the URL. */
+const SAME_CLUSTER_ID = {
+  name: "m",
+  "initial-cluster-token": "undo",
+  "initial-advertise-peer-urls": "http://127.0.0.1:1",
+  "initial-cluster": "m=http://127.0.0.1:1",
+};
+
 /** A member where `p/a` and `p/b` were as `value` at revision 3, and were then deleted. */
 async function afterMistake(t: TestContext, value = "v", flags = {}) {
-  const { client, endpoints } = await testMember(t, { flags });
+  const { client, endpoints } = await testMember(t, { flags: { ...SAME_CLUSTER_ID, ...flags } });
   const { id } = await client.lease.grant(3600, { id: 7n });
   await client.kv.put("p/a", value);
   await client.kv.put("p/b", value, { lease: id });
@@ -64,7 +72,12 @@ test("a lease expires and the history is compacted after the preview", async (t)
 test("a plan that does not fit in memory is read again, at the preview's revision", async (t) => {
   const { client, expect, keys } = await afterMistake(t);
   for (let at = 0; at < 34; at++) await client.kv.put(`p/${at}`, Buffer.alloc(2 ** 20));
-  await expect(UNDO, 1, /Stopped after 0 keys[^]*compacted/, yesAfter(() => client.kv.compact(4)));
+  await expect(
+    UNDO,
+    1,
+    /Stopped after 0 keys[^]*compacted/,
+    yesAfter(() => client.kv.compact(4)),
+  );
   const user = yesAfter(() => client.kv.put("p/9", "newer"));
   await expect("undo --prefix p/ --to-revision 4", 6, /Put back 33 keys/, user);
   assert.deepEqual(await keys(), ["p/9"]);
@@ -99,7 +112,9 @@ test("a backup is read by age, and one of another history only if it is named", 
   await source.expect(`undo p/c --to-time 10m ${from}`, 1, /no backup is that old/);
   await source.expect(`undo p/c --to-time 10 ${from}`, 128, /such as 10m/);
   await source.expect(`undo p/c --to-time 0s ${from}`, 0, /Using revision 5 [^]*Put back 1 key/);
-  await other.expect(`${UNDO} ${from}`, 1, /of another (cluster|history).* add --backup/);
+  await other.expect(`${UNDO} ${from}`, 1, /of another history.* add --backup/);
+  const stranger = await afterMistake(t, "mine", { "initial-cluster-token": "other" });
+  await stranger.expect(`${UNDO} ${from}`, 1, /of another cluster/);
   // Both clusters have a lease 7.
   await other.expect(`${UNDO} ${from} --backup ${id}`, 0, /p\/b skipped: its lease is gone/);
   assert.deepEqual(await other.client.kv.getAllText("p/"), { "p/a": "mine" });
@@ -109,8 +124,16 @@ test("a backup is read by age, and one of another history only if it is named", 
 test("get -w yaml decodes objects, and no command shows a Secret unasked", async (t) => {
   const { client, expect } = await afterMistake(t);
   const json = '{"apiVersion":"v1","kind":"Secret","stringData":{"a":"hunter"}}';
-  const values = [pod("web", "on"), "plain", "\xff", secret("hunter"), secret("hunter2").slice(0, -1), json];
-  for (const [at, value] of values.entries()) await client.kv.put(`p/${at}`, Buffer.from(value, "latin1"));
+  const values = [
+    pod("web", "on"),
+    "plain",
+    "\xff",
+    secret("hunter"),
+    secret("hunter2").slice(0, -1),
+    json,
+  ];
+  for (const [at, value] of values.entries())
+    await client.kv.put(`p/${at}`, Buffer.from(value, "latin1"));
   const text = await expect("get --prefix p/ -w yaml", 0, /--show-secrets/);
   const documents = parseAllDocuments(text, { version: "1.1" }).map((each): unknown => each.toJS());
   const spec = { containers: [{ name: "web", image: "on" }] };

@@ -22,6 +22,7 @@ const COMMANDS: readonly Command[] = [
   extension("tree", async () => (await import("../explore/tree.ts")).TREE),
   extension("undo", async () => (await import("../undo/undo.ts")).UNDO),
   lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
+  extension("console", async () => (await import("../explore/console.ts")).CONSOLE),
   lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
   lazy("endpoint", async () => (await import("./endpoint.ts")).ENDPOINT),

@@ -1,8 +1,12 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, compare, EtcdError, ops } from "../../../client/index.ts";
 import { scanPages } from "../../../programs/keyspace/scan.ts";
 import type { KeyRange, Kv, Store, Write } from "../../../programs/keyspace/store.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { byteText } from "../print/simple.ts";
+
+/** A member ignores a progress request while the watch is behind, so the request is repeated. */
+const PROGRESS_INTERVAL_MS = 20;
 
 /** A key as the client or a database returns it. */
 interface RawKv extends Pick<Kv, "createRevision" | "modRevision" | "version"> {
@@ -38,6 +42,7 @@ function operationOf({ key, past }: Write) {
 /** The cluster of `client`. `timeoutMs` applies to each request. Its errors are EtcdErrors. */
 export function clientStore(client: Client, timeoutMs: number): Store {
   const { kv, lease } = client;
+  let watchedRevision = 0;
   return {
     async revision(key) {
       return (await kv.range(rawBytes(key), { countOnly: true, timeoutMs })).header.revision;
@@ -50,8 +55,15 @@ export function clientStore(client: Client, timeoutMs: number): Store {
       }),
     async watch(keys, startRevision, signal, onEvents) {
       const { key, rangeEnd } = wireRange(keys);
-      for await (const { events } of client.watch(key, { rangeEnd, startRevision, signal })) {
-        onEvents(events.map((event) => kvOf(event.kv)));
+      for await (const batch of client.watch(key, { rangeEnd, startRevision, signal })) {
+        onEvents(batch.events.map((event) => kvOf(event.kv)));
+        watchedRevision = batch.revision;
+      }
+    },
+    async syncWatch(revision) {
+      for (let ms = 0; watchedRevision < revision && ms < timeoutMs; ms += PROGRESS_INTERVAL_MS) {
+        client.requestWatchProgress();
+        await sleep(PROGRESS_INTERVAL_MS);
       }
     },
     hasLease: async (id) => (await lease.timeToLive(BigInt(id), { timeoutMs })).ttl >= 0,
