@@ -185,8 +185,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   console: {
     module: "test/console/suite.ts",
-    what: "the web console in Chromium against three members; --only REGEX, --screenshots DIR",
-    inCi: false,
+    what: "the console in Chromium, on Skein and etcd; --on REGEX, --only REGEX, --screenshots DIR",
+    inCi: true,
+    isPartlyInCi: true,
+    isLoadSensitive: true,
   },
   rebinding: {
     module: "test/integration/programs/rebinding-suite.ts",

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import type { Page } from "playwright-core";
+import { Mutex } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
 import { testCluster } from "../../src/embed/testing.ts";
 import type { Process } from "../compat/cluster/processes.ts";
@@ -17,11 +18,11 @@ import {
   type Scenario,
   see,
   submit,
+  VIEWS,
   type World,
 } from "./world.ts";
 
 const SHA256_BYTES = 32;
-const VIEWS = "overview keys watch leases locks services insight access operations".split(" ");
 
 function voters(world: World): Process[] {
   return world.cluster.members.slice(0, 3).filter(({ child }) => child !== null);
@@ -73,6 +74,10 @@ async function overview(world: World, isFull: boolean): Promise<void> {
       await page.locator(`[aria-current][href="#/${view}"]`).waitFor();
       await world.look(page, `chinese-dark-${width}-${view}`);
       assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width, view);
+      const cut = `[...document.querySelectorAll(".table")]
+        .some((each) => each.scrollWidth > each.clientWidth)`;
+      assert.equal(await page.evaluate(cut), false, `a table of ${view} is cut off`);
+      assert.doesNotMatch(await page.locator("main").innerText(), /\d (µs|ms|s|min|h|B)\b/, view);
     }
   }
 }
@@ -237,6 +242,10 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   await see(page, "Healthy");
   if (isFull) await page.locator("td i.follower").first().waitFor();
   await world.look(page, "shards");
+  await new Mutex(cluster.client, "sharded", { ttl: 600 }).lock();
+  await go(page, "locks");
+  await see(page, "Holder");
+  await go(page, "overview");
   // Of any three out of six members, two share some shards.
   for (const member of cluster.members.slice(1, isFull ? 4 : 2)) await member.stop();
   await see(page, "shards have no leader");

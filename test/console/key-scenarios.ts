@@ -228,12 +228,13 @@ async function leasesLocksServices(world: World): Promise<void> {
 export const KEY_SCENARIOS: readonly Scenario[] = [
   {
     name: "browse, see a change, edit with a conflict, read history",
-    isAlwaysRun: true,
+    isPortable: true,
+    isInCi: true,
     run: browseAndEdit,
   },
-  { name: "create and delete, by keyboard too", run: createAndDelete },
-  { name: "export and import", run: exportAndImport },
-  { name: "watch feed", run: watchFeed },
-  { name: "leases, locks and services", run: leasesLocksServices },
+  { name: "create and delete, by keyboard too", isPortable: true, run: createAndDelete },
+  { name: "export and import", isPortable: true, run: exportAndImport },
+  { name: "watch feed", isPortable: true, run: watchFeed },
+  { name: "leases, locks and services", isPortable: true, run: leasesLocksServices },
   { name: "paging through many keys", run: paging },
 ];

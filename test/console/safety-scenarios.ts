@@ -147,7 +147,7 @@ async function permissions(world: World): Promise<void> {
 
 export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "HTML, invalid UTF-8 and a megabyte", run: hostileData },
-  { name: "a page of another origin", isAlwaysRun: true, run: otherOrigin },
+  { name: "a page of another origin", run: otherOrigin },
   { name: "another site and a member without authentication", run: withoutAuthentication },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

@@ -1,25 +1,38 @@
 import assert from "node:assert/strict";
 import { buildConsole } from "../../console/build.ts";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
+import { noteFailure } from "../../scripts/test/time-outs.ts";
 import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
+import { type Deployment, DEPLOYMENTS, ETCD_SCENARIOS } from "./deployments.ts";
 import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
-import { confirm, eventually, go, logIn, PASSWORD, press, see, World } from "./world.ts";
+import { TRUTH_SCENARIOS } from "./truth-scenarios.ts";
+import {
+  confirm,
+  eventually,
+  go,
+  launchChromium,
+  logIn,
+  PASSWORD,
+  press,
+  type Scenario,
+  see,
+  World,
+} from "./world.ts";
 
-/** All files of the console together, compressed. */
-const ASSET_BYTES_MAX = 150_000;
-/** CI runs one in this many scenarios, because Chromium needs several CPU seconds for each. */
-const CI_SHARE = 7;
+/** All that the browser loads for the first view, compressed. */
+const FIRST_VIEW_BYTES_MAX = 150_000;
 const SCENARIOS = [
   ...KEY_SCENARIOS,
+  ...TRUTH_SCENARIOS,
   ...INSIGHT_SCENARIOS,
   ...SAFETY_SCENARIOS,
   ...CLUSTER_SCENARIOS,
 ];
 
 /** Starts with an empty cluster, and leaves authentication enabled for all other scenarios. */
-async function firstVisit(world: World, isFull: boolean): Promise<void> {
+async function firstVisit(world: World): Promise<void> {
   await eventually(() => world.call("kv/range", { key: "AA==" }));
   const page = await world.open("keys", null);
   const empty = {
@@ -31,7 +44,7 @@ async function firstVisit(world: World, isFull: boolean): Promise<void> {
   for (const [view, text] of Object.entries(empty)) {
     await go(page, view);
     await see(page, text);
-    if (isFull) await world.look(page, `empty-${view}`);
+    await world.look(page, `empty-${view}`);
   }
   await page.keyboard.type("gu");
   await press(page, "Add user");
@@ -51,39 +64,76 @@ async function firstVisit(world: World, isFull: boolean): Promise<void> {
   assert.equal(await page.evaluate("sessionStorage.length"), 0);
 }
 
-/** Drives the console in Chromium against three real members. */
-export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+async function firstViewSize(world: World): Promise<void> {
+  const page = await world.open("overview");
+  await see(page, "WAL sync");
+  const bytes = await page.evaluate<number>(`performance.getEntries()
+    .reduce((sum, { encodedBodySize = 0, initiatorType }) =>
+      sum + (initiatorType === "fetch" ? 0 : encodedBodySize), 0)`);
+  console.log(`the first view has ${bytes} bytes, compressed`);
+  assert.ok(bytes > 0 && bytes <= FIRST_VIEW_BYTES_MAX);
+}
+
+const PORTABLE: readonly Scenario[] = [
+  { name: "the size of the first view", isInCi: true, run: firstViewSize },
+  ...SCENARIOS.filter(({ isPortable }) => isPortable),
+];
+
+/** Each deployment, and the scenarios that run there after its own. */
+const PARTS: readonly (readonly [string, Deployment, readonly Scenario[]])[] = [
+  ["secure", DEPLOYMENTS.secure, PORTABLE],
+  ["kubernetes", DEPLOYMENTS.kubernetes, PORTABLE],
+  ["older", (_, runAll) => runAll([]), ETCD_SCENARIOS],
+  [
+    "built-in",
+    (world, runAll) => world.withMembers(() => firstVisit(world).then(() => runAll([]))),
+    SCENARIOS,
+  ],
+];
+
+/** Drives the console in Chromium. `--on` selects deployments, and `--only` scenarios. */
+export async function run({ size, args }: LongOptions): Promise<LongResult> {
   const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
-  const only = new RegExp(option("--only") ?? "");
   const isFull = size === "full";
-  const scenarios = SCENARIOS.filter(
-    ({ name, isAlwaysRun }, at) =>
-      only.test(name) && (isFull || isAlwaysRun || (at + seed) % CI_SHARE === 0),
-  );
-  const bytes = await buildConsole();
-  console.log(`assets: ${bytes} bytes compressed`);
-  assert.ok(bytes <= ASSET_BYTES_MAX, "the console is too large");
-  const world = await World.start();
+  const only = new RegExp(option("--only") ?? "");
+  const on = new RegExp(option("--on") ?? (isFull ? "" : "secure"));
+  await buildConsole();
+  await using browser = await launchChromium();
+  const world = new World(browser);
   world.screenshots = option("--screenshots");
-  let failed = 0;
-  try {
-    await firstVisit(world, isFull);
+  const result = { passed: 0, failed: 0 };
+  const fail = (name: string, error: unknown): void => {
+    result.failed += 1;
+    noteFailure(error);
+    console.log(`FAILED ${world.label}: ${name}\n`, error, world.problems.splice(0));
+  };
+  const runAll = async (scenarios: readonly Scenario[]): Promise<void> => {
     for (const scenario of scenarios) {
-      await world.closePages();
+      if (!only.test(scenario.name) || !(isFull || scenario.isInCi)) continue;
       const startMs = performance.now();
       try {
         await scenario.run(world, isFull);
         assert.deepEqual(world.problems.splice(0), []);
-        console.log(
-          `ok     ${scenario.name} (${Math.round((performance.now() - startMs) / 1000)} s)`,
-        );
+        result.passed += 1;
+        const seconds = Math.round((performance.now() - startMs) / 1000);
+        console.log(`ok     ${world.label}: ${scenario.name} (${seconds} s)`);
       } catch (error) {
-        failed += 1;
-        console.log(`FAILED ${scenario.name}\n`, error, world.problems.splice(0));
+        fail(scenario.name, error);
+        const page = browser.contexts().at(-1)?.pages()[0];
+        console.log(
+          "The page shows:",
+          await page?.evaluate("document.body.innerText.slice(0, 900)"),
+        );
       }
+      await world.closePages();
     }
-  } finally {
-    await world.stop();
+  };
+  for (const [label, deployment, shared] of PARTS) {
+    if (!on.test(label)) continue;
+    world.label = label;
+    await deployment(world, (own) => runAll([...own, ...shared]), isFull).catch((error: unknown) =>
+      fail("the deployment", error),
+    );
   }
-  return { passed: 1 + scenarios.length - failed, failed };
+  return result;
 }

@@ -1,17 +1,23 @@
-/** Three members with authentication, and a Chromium to look at them. */
+/** A cluster, and a Chromium to look at it. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import axe from "axe-core";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
+import { Client, type ClientOptions } from "../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../compat/cluster/processes.ts";
+import { startConsole } from "./skeinctl.ts";
 
 /** Only a failing test waits this long. */
-const WAIT_MS = 45_000;
+export const WAIT_MS = 45_000;
 /** The default of --max-txn-ops. */
 const TXN_OPS = 128;
 export const PASSWORD = "secret";
+export const MEMBER_FLAGS = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--election-timeout=2000"];
+export const VIEWS = "overview keys watch leases locks services insight access operations".split(
+  " ",
+);
 
 /** A response of the gateway, with the fields that the tests read. */
 export interface Answer {
@@ -60,38 +66,55 @@ export function launchChromium(...flags: string[]): Promise<Browser> {
 }
 
 export class World {
-  readonly cluster: ProcessCluster;
+  /** Like `home`, it is set only within `withMembers`. */
+  cluster!: ProcessCluster;
   /** Errors of scripts and violations of the content security policy, on any page. */
   readonly problems: string[] = [];
   /** Where `look` saves screenshots, if anywhere. */
   screenshots: string | undefined;
   /** The member that pages and calls use. */
-  home: Process;
-  readonly #browser: Browser;
+  home!: Process;
+  /** The start of the names of screenshots. */
+  label = "";
+  readonly browser: Browser;
+  /** Set while pages and calls go through `skeinctl console`. */
+  #skeinctl: { readonly base: string; readonly access: ClientOptions } | null = null;
   #token = "";
 
-  private constructor(cluster: ProcessCluster, browser: Browser) {
-    this.cluster = cluster;
-    this.home = cluster.members[0]!;
-    this.#browser = browser;
+  constructor(browser: Browser) {
+    this.browser = browser;
   }
 
-  static async start(): Promise<World> {
-    const browser = await launchChromium();
-    const flags = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--election-timeout=2000"];
-    const cluster = await ProcessCluster.start(["skein", "skein", "skein"], {
-      flags,
-      newcomers: 1,
-    });
-    return new World(cluster, browser);
+  /** Runs `work` with three new members, whose built-in console the pages use. */
+  async withMembers(work: () => Promise<void>): Promise<void> {
+    const options = { flags: MEMBER_FLAGS, newcomers: 1 };
+    this.cluster = await ProcessCluster.start(["skein", "skein", "skein"], options);
+    this.home = this.cluster.members[0]!;
+    await work().finally(() => this.cluster.stop());
   }
 
-  async stop(): Promise<void> {
-    await Promise.all([this.#browser.close(), this.cluster.stop()]);
+  /** Runs `work` with pages and calls that go through a new `skeinctl console`. */
+  async through(access: ClientOptions, work: () => Promise<void>, ...flags: string[]) {
+    const { endpoints, tls, auth } = access;
+    if (tls) flags.push(`--cacert=${tls.caFile}`, `--cert=${tls.certFile}`, `--key=${tls.keyFile}`);
+    if (auth) flags.push(`--user=${auth.username}:${auth.password}`);
+    await using running = await startConsole(`--endpoints=${String(endpoints)}`, ...flags);
+    const outer = this.#skeinctl;
+    this.#skeinctl = { base: running.base, access };
+    this.#token = "";
+    await work().finally(() => (this.#skeinctl = outer));
+    await this.closePages();
   }
 
+  /** The URL below which the console and the gateway are. */
   get origin(): string {
-    return `http://${this.home.endpoint}`;
+    return this.#skeinctl?.base ?? `http://${this.home.endpoint}`;
+  }
+
+  /** A new client of the cluster that the pages show. */
+  connect(): Client {
+    const auth = { username: "root", password: PASSWORD };
+    return new Client(this.#skeinctl?.access ?? { endpoints: [this.home.endpoint], auth });
   }
 
   /** Runs `work` with a new single member, without authentication, as `home`. */
@@ -109,7 +132,8 @@ export class World {
 
   /** Calls the gateway as root, as another client would. */
   async call(method: string, request: object = {}, member = this.home): Promise<Answer> {
-    const response = await fetch(`http://${member.endpoint}/v3/${method}`, {
+    const base = this.#skeinctl?.base ?? `http://${member.endpoint}`;
+    const response = await fetch(`${base}/v3/${method}`, {
       method: "POST",
       body: JSON.stringify(request),
       headers: this.#token === "" ? {} : { authorization: this.#token },
@@ -173,7 +197,7 @@ export class World {
     user: string | null = "root",
     context?: BrowserContext,
   ): Promise<Page> {
-    context ??= await this.#browser.newContext({
+    context ??= await this.browser.newContext({
       viewport: { width: 1280, height: 860 },
       locale: "en-US",
     });
@@ -185,7 +209,7 @@ export class World {
         this.problems.push(message.text());
     });
     await page.goto(`${this.origin}/console/#/${address}`);
-    if (user !== null) {
+    if (user !== null && this.#skeinctl === null) {
       await logIn(page, user, PASSWORD);
       await page.getByRole("navigation").waitFor();
     }
@@ -193,14 +217,14 @@ export class World {
   }
 
   async closePages(): Promise<void> {
-    await Promise.all(this.#browser.contexts().map((context) => context.close()));
+    await Promise.all(this.browser.contexts().map((context) => context.close()));
   }
 
   /** Checks the accessibility of what the page shows, and saves a screenshot if so configured. */
   async look(page: Page, name: string): Promise<void> {
     await page.locator(".loading").first().waitFor({ state: "detached" });
     if (this.screenshots !== undefined)
-      await page.screenshot({ path: path.join(this.screenshots, `${name}.png`) });
+      await page.screenshot({ path: path.join(this.screenshots, `${this.label}-${name}.png`) });
     if (await page.evaluate("window.axe === undefined")) await page.evaluate(axe.source);
     const { violations } = await page.evaluate<axe.AxeResults>(
       "axe.run({ preload: false, resultTypes: ['violations'] })",
@@ -222,9 +246,10 @@ export async function see(page: Page, text: string | RegExp): Promise<void> {
   await page.getByText(text).first().waitFor();
 }
 
-/** Goes to another address without loading the page again. */
+/** Goes to another address without loading the page again, and waits until it is drawn. */
 export async function go(page: Page, address: string): Promise<void> {
   await page.evaluate(`location.hash = ${JSON.stringify(`#/${address}`)}`);
+  await page.evaluate("new Promise((done) => requestAnimationFrame(() => setTimeout(done)))");
 }
 
 /** Clicks a button, in the table row with the text `row` if that is given. */
@@ -255,7 +280,9 @@ export async function downloaded(page: Page): Promise<string> {
 
 export interface Scenario {
   readonly name: string;
-  /** Without it, CI runs the scenario only for some seeds. */
-  readonly isAlwaysRun?: true;
-  run(world: World, isFull: boolean): Promise<void>;
+  /** It needs only etcd's API and one user, so it runs in every deployment. */
+  readonly isPortable?: true;
+  /** CI runs it on the secure cluster. It must wait only for outcomes, and need no lease. */
+  readonly isInCi?: true;
+  run(world: World, isFull: boolean): Promise<unknown>;
 }

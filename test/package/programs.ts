@@ -5,6 +5,7 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
+import { Program } from "../integration/program.ts";
 import { freePorts } from "../integration/server-process.ts";
 
 /** Ends a process that hangs. A whole release build takes far less, even on a busy machine. */
@@ -30,8 +31,8 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     output(cwd, [path.join(bin, name), ...args], env);
   const [client, peer] = await freePorts(2);
   const url = `http://127.0.0.1:${client}`;
-  const ctl = (...args: string[]) =>
-    tool("skeinctl", `--endpoints=${url}`, "--dial-timeout=60s", "--command-timeout=60s", ...args);
+  const ctlFlags = [`--endpoints=${url}`, "--dial-timeout=60s", "--command-timeout=60s"];
+  const ctl = (...args: string[]) => tool("skeinctl", ...ctlFlags, ...args);
   const config = [
     `listen-client-urls: ${url}`,
     `advertise-client-urls: ${url}`,
@@ -54,6 +55,9 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     assert.equal(await ctl("get", "a"), "a\n1\n");
     await useHttp(url);
     await loadConsole(url);
+    await useConsoleCommand(
+      new Program([path.join(bin, "skeinctl"), "console", ...ctlFlags], env, cwd),
+    );
     await ctl("snapshot", "save", "saved.db");
     const status = await tool("skeinutl", "snapshot", "status", "saved.db", "-w", "json");
     assert.match(status, /"revision":2\b/);
@@ -91,6 +95,18 @@ async function useHttp(url: string): Promise<void> {
   })) as [MessageEvent];
   socket.close();
   assert.match(String(message.data), /"created":true/);
+}
+
+async function useConsoleCommand(program: Program): Promise<void> {
+  try {
+    await program.saw(/\/console\//);
+    const base = /(http:\S+)\/console\//.exec(program.stdout)![1]!;
+    await loadConsole(base);
+    const response = await fetch(`${base}/v3/kv/range`, { method: "POST", body: '{"key":"YQ=="}' });
+    assert.match(await response.text(), /"value":"MQ=="/);
+  } finally {
+    program.kill("SIGKILL");
+  }
 }
 
 /** Fetches the console's page, and every file that the page or one of its scripts names. */

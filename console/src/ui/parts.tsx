@@ -86,9 +86,9 @@ export function Table({ head, children }: Parent & { head: readonly string[] }) 
   );
 }
 
-export function Empty(props: Parent & { icon: IconName; title: string }) {
+export function Empty(props: Parent & { icon: IconName; title: string; isError?: boolean }) {
   return (
-    <div class="empty">
+    <div class={props.isError ? "empty unavailable" : "empty"}>
       <Icon name={props.icon} />
       <strong>{props.title}</strong>
       <p>{props.children}</p>
@@ -143,6 +143,7 @@ export function Unavailable({ error }: { error: Error }) {
   const isDenied = hasCode(error, Code.denied);
   return (
     <Empty
+      isError
       icon={isDenied ? "locks" : "warning"}
       title={isDenied ? t("Permission denied") : messageOf(error)}
     >

@@ -2,7 +2,6 @@
 
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { TlsOptions } from "../../client/platform.ts";
 import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
