@@ -80,6 +80,6 @@ async function search(world: World): Promise<void> {
 }
 
 export const EDITOR_SCENARIOS: readonly Scenario[] = [
-  { name: "the editor warns of broken values and unsaved changes", run: editor },
-  { name: "search in keys and values", run: search },
+  { name: "the editor warns of broken values and unsaved changes", isPortable: true, run: editor },
+  { name: "search in keys and values", isPortable: true, run: search },
 ];

@@ -119,5 +119,5 @@ async function objects(world: World): Promise<void> {
 }
 
 export const KUBERNETES_SCENARIOS: readonly Scenario[] = [
-  { name: "Kubernetes objects as YAML, with hidden Secrets", run: objects },
+  { name: "Kubernetes objects as YAML, with hidden Secrets", isPortable: true, run: objects },
 ];

@@ -83,6 +83,6 @@ async function restoreDeleted(world: World): Promise<void> {
 }
 
 export const UNDO_SCENARIOS: readonly Scenario[] = [
-  { name: "undo of a prefix, with a concurrent writer", run: undoPrefix },
-  { name: "restore versions of a deleted key", run: restoreDeleted },
+  { name: "undo of a prefix, with a concurrent writer", isPortable: true, run: undoPrefix },
+  { name: "restore versions of a deleted key", isPortable: true, run: restoreDeleted },
 ];
