@@ -1,4 +1,4 @@
-import { Barrier, Client } from "skein/client";
+import { Barrier, Client } from "skeindb/client";
 
 const client = new Client();
 const barrier = new Barrier(client, "barriers/import", 3);

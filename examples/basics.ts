@@ -1,4 +1,4 @@
-import { Client, compare, ops } from "skein/client";
+import { Client, compare, ops } from "skeindb/client";
 
 const client = new Client(); // 127.0.0.1:2379
 

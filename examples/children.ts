@@ -1,4 +1,4 @@
-import { children, Client, watchChildren } from "skein/client";
+import { children, Client, watchChildren } from "skeindb/client";
 
 const client = new Client();
 await client.kv.put("sites/berlin/rack-1/host-1", "up");

@@ -1,4 +1,4 @@
-import { Client, Config } from "skein/client";
+import { Client, Config } from "skeindb/client";
 
 const client = new Client();
 const config = await Config.open(client, "config/web/", {

@@ -1,4 +1,4 @@
-import { children, Client, createEphemeral, createSequential, Session } from "skein/client";
+import { children, Client, createEphemeral, createSequential, Session } from "skeindb/client";
 
 const client = new Client();
 const session = await Session.open(client, { ttl: 10 });

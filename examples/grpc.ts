@@ -1,6 +1,6 @@
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
-import { Client, registerGrpcResolver, Registry } from "skein/client";
+import { Client, registerGrpcResolver, Registry } from "skeindb/client";
 
 const client = new Client();
 const registry = new Registry(client);

@@ -1,4 +1,4 @@
-import { Client, Election } from "skein/client";
+import { Client, Election } from "skeindb/client";
 
 const client = new Client();
 const election = new Election(client, "leader/scheduler");

@@ -1,4 +1,4 @@
-import { Client, Mutex, ops } from "skein/client";
+import { Client, Mutex, ops } from "skeindb/client";
 
 const client = new Client();
 

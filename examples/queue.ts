@@ -1,4 +1,4 @@
-import { Client, Queue } from "skein/client";
+import { Client, Queue } from "skeindb/client";
 
 const client = new Client();
 const mails = new Queue<{ to: string }>(client, "queues/mail", { ttl: 10 });

@@ -1,4 +1,4 @@
-import { Client, ReadWriteLock } from "skein/client";
+import { Client, ReadWriteLock } from "skeindb/client";
 
 const client = new Client();
 const catalog = new ReadWriteLock(client, "locks/catalog");

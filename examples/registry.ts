@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { Client, Registry } from "skein/client";
+import { Client, Registry } from "skeindb/client";
 
 const client = new Client();
 const registry = new Registry(client);

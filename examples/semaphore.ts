@@ -1,4 +1,4 @@
-import { Client, Semaphore } from "skein/client";
+import { Client, Semaphore } from "skeindb/client";
 
 const client = new Client();
 const uploads = new Semaphore(client, "limits/uploads", 2);

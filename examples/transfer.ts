@@ -1,4 +1,4 @@
-import { Client, transact } from "skein/client";
+import { Client, transact } from "skeindb/client";
 
 const client = new Client();
 await client.kv.put("accounts/ann", 100);

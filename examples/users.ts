@@ -1,4 +1,4 @@
-import { Client } from "skein/client";
+import { Client } from "skeindb/client";
 
 const endpoints = ["https://127.0.0.1:2379"];
 const tls = { caFile: "ca.crt", certFile: "client.crt", keyFile: "client.key" };

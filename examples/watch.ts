@@ -1,4 +1,4 @@
-import { Client } from "skein/client";
+import { Client } from "skeindb/client";
 
 const client = new Client();
 // Closing the client ends the loop below.

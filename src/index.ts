@@ -1,4 +1,4 @@
-/** A member inside your process: `import { startMember } from "skein"`. See docs/embedding.md. */
+/** A member inside your process: `import { startMember } from "skeindb"`. See docs/embedding.md. */
 export { startMember } from "./embed/embedded-member.ts";
 export type { EmbeddedMember } from "./embed/embedded-member.ts";
 export type { FlagValue, LogEntry, MemberOptions } from "./embed/options.ts";

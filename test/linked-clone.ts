@@ -16,7 +16,7 @@ export function linkClone(dir: string): NodeJS.ProcessEnv {
   const manifest = readFileSync(path.join(ROOT, "package.json"), "utf8");
   const { bin } = JSON.parse(manifest) as { bin: Record<string, string> };
   mkdirSync(path.join(dir, "node_modules/.bin"), { recursive: true });
-  symlinkSync(ROOT, path.join(dir, "node_modules/skein"));
+  symlinkSync(ROOT, path.join(dir, "node_modules/skeindb"));
   for (const [name, file] of Object.entries(bin)) {
     symlinkSync(path.join(ROOT, file), path.join(dir, "node_modules/.bin", name));
   }

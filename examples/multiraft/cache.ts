@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { crc32 } from "node:zlib";
-import { type SnapshotSink, startNode, type StateMachine, type TcpNode } from "skein/multiraft";
+import { type SnapshotSink, startNode, type StateMachine, type TcpNode } from "skeindb/multiraft";
 
 const SHARDS = 16;
 const shardOf = (key: string) => crc32(key) % SHARDS;

@@ -1,4 +1,4 @@
-/** The client library: `import { Client } from "skein/client"`. See docs/client.md. */
+/** The client library: `import { Client } from "skeindb/client"`. See docs/client.md. */
 export { PERMISSION_TYPES } from "./auth.ts";
 export type {
   Auth,

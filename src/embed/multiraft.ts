@@ -1,4 +1,4 @@
-/** Many Raft groups in one process: `import { startNode } from "skein/multiraft"`. */
+/** Many Raft groups in one process: `import { startNode } from "skeindb/multiraft"`. */
 import { addressOf, joinHostPort, type SocketAddress } from "../base/address.ts";
 import {
   type Done,

@@ -1,4 +1,4 @@
-/** Throw-away members and clusters: `import { testMember } from "skein/testing"`. */
+/** Throw-away members and clusters: `import { testMember } from "skeindb/testing"`. */
 
 import type { Client } from "../client/client.ts";
 import { type EmbeddedMember, startMember } from "./embedded-member.ts";

@@ -1,4 +1,4 @@
-/** Raft as a library: `import { RawNode } from "skein/raft"`. See docs/raft.md. */
+/** Raft as a library: `import { RawNode } from "skeindb/raft"`. See docs/raft.md. */
 export type { Peer } from "./bootstrap.ts";
 export {
   asV2,

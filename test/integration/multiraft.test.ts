@@ -1,4 +1,4 @@
-// `skein/multiraft` on real sockets and files, with the example of docs/multiraft.md.
+// `skeindb/multiraft` on real sockets and files, with the example of docs/multiraft.md.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

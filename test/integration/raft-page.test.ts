@@ -76,9 +76,9 @@ test("another project that links the clone can import all three libraries", asyn
       stdio: "pipe",
     });
     const program = `
-      import { startMember } from "skein";
-      import { Client } from "skein/client";
-      import { RawNode } from "skein/raft";
+      import { startMember } from "skeindb";
+      import { Client } from "skeindb/client";
+      import { RawNode } from "skeindb/raft";
       console.log(startMember.name, Client.name, RawNode.name);`;
     const output = execFileSync(process.execPath, ["-e", program], { cwd, encoding: "utf8" });
     assert.equal(output, "startMember Client RawNode\n");

@@ -1,10 +1,10 @@
 // A user's program. The suite copies it into another project, and there compiles and runs it.
 import assert from "node:assert/strict";
-import { startMember } from "skein";
-import { Client } from "skein/client";
-import { startNode } from "skein/multiraft";
-import { RawNode } from "skein/raft";
-import { testMember } from "skein/testing";
+import { startMember } from "skeindb";
+import { Client } from "skeindb/client";
+import { startNode } from "skeindb/multiraft";
+import { RawNode } from "skeindb/raft";
+import { testMember } from "skeindb/testing";
 
 async function main(): Promise<void> {
   const member = await startMember({ dataDir: process.argv[2]! });

@@ -31,7 +31,7 @@ async function releaseAndInstall(dir: string): Promise<Setting> {
   symlinkSync(path.join(ROOT, "node_modules"), path.join(clone, "node_modules"));
   await output(clone, ["npm", "run", "release"]);
   const release = path.join(clone, "release");
-  const tarball = path.join(release, `skein-${version}.tgz`);
+  const tarball = path.join(release, `skeindb-${version}.tgz`);
   mkdirSync(project);
   writeFileSync(path.join(project, "package.json"), "{}");
   await output(project, [...NPM_INSTALL, tarball]);
@@ -41,7 +41,7 @@ async function releaseAndInstall(dir: string): Promise<Setting> {
 /** A script that checks that `import` and `require` give the same objects for these exports. */
 function loadExports(names: readonly string[]): string {
   return `(async () => {
-    for (const name of ${JSON.stringify(names.map((name) => path.posix.join("skein", name)))}) {
+    for (const name of ${JSON.stringify(names.map((name) => path.posix.join("skeindb", name)))}) {
       const [imported, required] = [await import(name), require(name)];
       assert.notEqual(Object.keys(required).length, 0, name);
       for (const key of Object.keys(required)) assert.equal(imported[key], required[key], key);
@@ -65,7 +65,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     const names = await output(setting.project, ["tar", "-tzf", setting.tarball]);
     assert.match(names, /dist\/index\.cjs\.map|chunk-.*\.cjs\.map/);
     assert.doesNotMatch(names, /\.test\.|^package\/(src|test|scripts)\//m);
-    const installed = readManifest(path.join(setting.project, "node_modules/skein"));
+    const installed = readManifest(path.join(setting.project, "node_modules/skeindb"));
     assert.ok(!("scripts" in installed) && !("dependencies" in installed));
     assert.deepEqual(readManifest(setting.clone), readManifest(ROOT), "package.json is restored");
     assert.match(names, /^package\/console\/dist\/index\.html\.gz$/m);
@@ -93,10 +93,10 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     const run = (...args: string[]) => output(project, [node, ...args]);
     await run("-e", loadExports(["client", "raft"]));
     await assert.rejects(run("node_modules/.bin/skein"), /needs Node 24\.12 or newer/);
-    const embed = 'require("skein").startMember({ dataDir: "old" })';
+    const embed = 'require("skeindb").startMember({ dataDir: "old" })';
     await assert.rejects(run("-e", embed), /needs Node 24\.12 or newer/);
     const useOldCtl = `(async () => {
-      const server = await require("skein/testing").testMember();
+      const server = await require("skeindb/testing").testMember();
       const execFile = util.promisify(child_process.execFile);
       const ctl = ["node_modules/.bin/skeinctl", "--command-timeout=60s", "--dial-timeout=60s"];
       ctl.push("--endpoints", server.endpoints[0]);

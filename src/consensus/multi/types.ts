@@ -1,4 +1,4 @@
-// The public types of `skein/multiraft`. See docs/multiraft.md.
+// The public types of `skeindb/multiraft`. See docs/multiraft.md.
 
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";

@@ -224,7 +224,7 @@ test("the example of users and roles works", OPTIONS, async (t) => {
   const { tlsAddress } = await serve(t);
   const program = readFileSync(new URL("../../../examples/users.ts", import.meta.url), "utf8")
     .replace("127.0.0.1:2379", tlsAddress)
-    .replace("skein/client", import.meta.resolve("../../../src/client/index.ts"));
+    .replace("skeindb/client", import.meta.resolve("../../../src/client/index.ts"));
   writeFileSync(file("users.mts"), program);
   const output = execFileSync(process.execPath, ["users.mts"], {
     cwd: DIR,
