@@ -173,6 +173,16 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ["a map of the module", "state", { "src/base/a.ts": "const a = new Map();" }],
   ["a constant map", null, { "src/base/a.ts": "const a: ReadonlyMap<1, 1> = new Map();" }],
   ["an empty array", "state", { "src/base/a.ts": "const a: number[] = [];" }],
+  [
+    "two classes of one name",
+    "class-name",
+    { "src/base/a.ts": `${doc}export class A {}`, "src/raft/a.ts": `${doc}export class A {}` },
+  ],
+  [
+    "the client has its own class names",
+    null,
+    { "src/base/a.ts": `${doc}export class A {}`, "src/client/a.ts": `${doc}export class A {}` },
+  ],
   ["a scratch buffer", "state", { "src/base/a.ts": "const scratch = new Uint8Array(64);" }],
   ["a constant table", null, { "src/base/a.ts": "const CRC_TABLE = new Uint32Array(256);" }],
   ["a static field", "state", { "src/base/a.ts": "class A { static count = 0; }" }],

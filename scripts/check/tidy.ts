@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { globSync } from "node:fs";
 import path from "node:path";
+import { checkClassNames } from "./tidy/class-names.ts";
 import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkImports } from "./tidy/imports.ts";
@@ -25,6 +26,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkSizes(project),
     ...checkNames(project),
     ...checkExports(project),
+    ...checkClassNames(project),
     ...checkMarkdown(project),
     ...checkCitations(project),
   ];

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { crc32c, crc32cOfView, crc32cUpdate } from "./crc32c.ts";
+import { utf8 } from "./testing/bytes.ts";
 
 /** Bit by bit, straight from the definition. */
 function slow(crc: number, bytes: Uint8Array): number {
@@ -14,9 +15,8 @@ function slow(crc: number, bytes: Uint8Array): number {
 }
 
 test("known values", () => {
-  const ascii = (s: string): Uint8Array => new TextEncoder().encode(s);
-  assert.equal(crc32c(ascii("123456789")), 0xe3069283);
-  assert.equal(crc32c(ascii("")), 0);
+  assert.equal(crc32c(utf8("123456789")), 0xe3069283);
+  assert.equal(crc32c(utf8("")), 0);
   // RFC 3720 B.4: 32 bytes of zeros, of ones, ascending, descending.
   assert.equal(crc32c(new Uint8Array(32)), 0x8a9136aa);
   assert.equal(crc32c(new Uint8Array(32).fill(0xff)), 0x62a8ab43);

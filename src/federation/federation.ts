@@ -26,7 +26,7 @@ import { Follower } from "./follower.ts";
 import { Installer } from "./install.ts";
 import { FederatedKeeper, LessorDuty } from "./leases.ts";
 import { HELLO_INTERVAL_MS, Links } from "./links.ts";
-import { Outbox } from "./outbox.ts";
+import { RequestOutbox } from "./outbox.ts";
 import { PeerService } from "./peer-service.ts";
 import { FederatedReads } from "./reads.ts";
 import { leaveLineage, readLeft, writeLeft } from "./records.ts";
@@ -58,7 +58,7 @@ export class Federation implements ReplicaFederation {
   readonly #lease: WitnessLease;
   readonly #duties: PrimaryDuties;
   readonly #enrolment: Enrolment;
-  readonly #outbox: Outbox;
+  readonly #outbox: RequestOutbox;
   readonly #reads: FederatedReads;
   readonly #follower: Follower;
   readonly #installer: Installer;
@@ -106,7 +106,7 @@ export class Federation implements ReplicaFederation {
     const hasAsked = (): boolean => this.#hasAsked;
     const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
     this.#refusals = refusals;
-    const outbox = (this.#outbox = new Outbox(context, links, local, refusals));
+    const outbox = (this.#outbox = new RequestOutbox(context, links, local, refusals));
     this.#enrolment = new Enrolment(context);
     this.#reads = new FederatedReads(context, links, data.reads);
     this.#follower = new Follower(context, links);

@@ -37,7 +37,7 @@ interface Batch {
  *
  * Invariant: a request is sent again only if it certainly had no effect in the surviving history.
  */
-export class Outbox {
+export class RequestOutbox {
   readonly #context: Context;
   readonly #links: Links;
   readonly #local: Consensus;

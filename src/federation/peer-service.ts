@@ -9,7 +9,7 @@ import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
 import type { Refusals } from "./refusals.ts";
-import type { Outbox } from "./outbox.ts";
+import type { RequestOutbox } from "./outbox.ts";
 import { findSite } from "./shared.ts";
 
 /** A text refuses the request, which then certainly had no effect. */
@@ -25,7 +25,7 @@ export interface PeerServiceOptions {
   readonly problem: () => string;
   /** True if the feature is enabled. */
   readonly isEnabled: () => boolean;
-  readonly outbox: Outbox;
+  readonly outbox: RequestOutbox;
   readonly duties: PrimaryDuties;
 }
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../base/testing/bytes.ts";
 import { DiskError, SCAN_BYTES_MAX } from "./disk.ts";
 import type { Disk, DiskOp } from "./disk.ts";
 
@@ -14,8 +15,6 @@ export interface DiskUnderTest {
 }
 
 export type NewDisk = () => Promise<DiskUnderTest>;
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 function code(wanted: string): (error: unknown) => boolean {
   return (error) => error instanceof DiskError && error.code === wanted;

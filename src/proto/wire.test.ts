@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytesOf, hexOf, textBytes } from "./testing/hex.ts";
+import { fromHex, toHex, utf8 } from "../base/testing/bytes.ts";
 import * as api from "./gen/etcdserverpb.ts";
 import * as mvccpb from "./gen/mvccpb.ts";
 import * as raftpb from "./gen/raftpb.ts";
@@ -27,7 +27,7 @@ function plainVarint(value: bigint): string {
   const bytes: number[] = [];
   let rest = BigInt.asUintN(64, value);
   for (; rest >= 128n; rest >>= 7n) bytes.push(Number(rest & 127n) | 128);
-  return hexOf(Uint8Array.from([...bytes, Number(rest)]));
+  return toHex(Uint8Array.from([...bytes, Number(rest)]));
 }
 
 const MAX = 2n ** 53n;
@@ -38,7 +38,7 @@ test("varints of numbers, both signs, at every power of two", () => {
   for (const value of [...edges, ...edges.map((v) => -v)]) {
     const into = new Uint8Array(12);
     const end = writeVarint(Number(value), into, 1);
-    assert.equal(hexOf(into.slice(1, end)), plainVarint(value), `${value}`);
+    assert.equal(toHex(into.slice(1, end)), plainVarint(value), `${value}`);
     assert.equal(varintSize(Number(value)), end - 1, `${value}`);
   }
   for (const bad of [Infinity, -Infinity, 2 ** 53 + 2, -(2 ** 53) - 2]) {
@@ -52,18 +52,18 @@ test("varints of bigints, to the ends of 64 bits", () => {
   for (const value of [...edges, ...edges.map((v) => -v), ...more]) {
     const into = new Uint8Array(12);
     const end = writeVarint64(value, into, 1);
-    assert.equal(hexOf(into.slice(1, end)), plainVarint(value), `${value}`);
+    assert.equal(toHex(into.slice(1, end)), plainVarint(value), `${value}`);
     assert.equal(varint64Size(value), end - 1, `${value}`);
   }
 });
 
 test("64-bit fields: revisions saturate, ids are exact", () => {
   const revision = (value: bigint): number => {
-    const bytes = bytesOf(`10${plainVarint(value)}`);
+    const bytes = fromHex(`10${plainVarint(value)}`);
     return mvccpb.decodeKeyValue(bytes, 0, bytes.length).createRevision;
   };
   const lease = (value: bigint): bigint => {
-    const bytes = bytesOf(`30${plainVarint(value)}`);
+    const bytes = fromHex(`30${plainVarint(value)}`);
     return mvccpb.decodeKeyValue(bytes, 0, bytes.length).lease;
   };
   const top = 2n ** 63n - 1n;
@@ -84,14 +84,14 @@ test("64-bit fields: revisions saturate, ids are exact", () => {
     assert.equal(revision(value), expected);
     assert.equal(lease(value), value);
   }
-  const member = bytesOf(`10${plainVarint(2n ** 64n - 1n)} 20${plainVarint(2n ** 64n - 1n)}`);
+  const member = fromHex(`10${plainVarint(2n ** 64n - 1n)} 20${plainVarint(2n ** 64n - 1n)}`);
   const header = api.decodeResponseHeader(member, 0, member.length);
   assert.equal(header.memberId, 2n ** 64n - 1n);
   assert.equal(header.raftTerm, 2 ** 53);
 });
 
 const refused = (hex: string): void => {
-  const bytes = bytesOf(hex);
+  const bytes = fromHex(hex);
   assert.throws(() => api.decodePutRequest(bytes, 0, bytes.length), ProtoError, hex);
 };
 
@@ -114,11 +114,11 @@ test("refused as Go refuses", () => {
 });
 
 test("nothing is read behind the end, be it of the call or of a nested message", () => {
-  const put = bytesOf("0a0161 0a0162");
+  const put = fromHex("0a0161 0a0162");
   assert.throws(() => api.decodePutRequest(put, 0, 2), ProtoError);
-  assert.equal(hexOf(api.decodePutRequest(put, 0, 3).key), "61");
+  assert.equal(toHex(api.decodePutRequest(put, 0, 3).key), "61");
   // An op of 4 bytes, whose put claims 3 bytes where 2 are left; one more follows the op.
-  const txn = bytesOf("1204 1203 0a01 61");
+  const txn = fromHex("1204 1203 0a01 61");
   assert.throws(() => api.decodeTxnRequest(txn, 0, txn.length), ProtoError);
 });
 
@@ -134,17 +134,17 @@ test("skipped as Go skips", () => {
     "8880808000 00", // key, tag in five bytes, wrong wire type
   ];
   for (const hex of skipped) {
-    const bytes = bytesOf(`${hex} 8a00 01 6b`);
+    const bytes = fromHex(`${hex} 8a00 01 6b`);
     const put = api.decodePutRequest(bytes, 0, bytes.length);
-    assert.deepEqual(put, { ...api.createPutRequest(), key: textBytes("k") }, hex);
+    assert.deepEqual(put, { ...api.createPutRequest(), key: utf8("k") }, hex);
   }
 });
 
 test("strings that are not UTF-8 are refused, short and long", () => {
   const bad = ["ff", "c080", "eda080", "f4908080", "e282", `${"61".repeat(40)}80`];
   for (const hex of bad) {
-    const text = bytesOf(hex);
-    const bytes = bytesOf(`0a${hexOf(Uint8Array.of(text.length))}${hex}`);
+    const text = fromHex(hex);
+    const bytes = fromHex(`0a${toHex(Uint8Array.of(text.length))}${hex}`);
     const decode = (): unknown => api.decodeAuthRoleAddRequest(bytes, 0, bytes.length);
     assert.throws(decode, { name: "ProtoError", message: /invalid UTF-8/ }, hex);
   }
@@ -152,10 +152,10 @@ test("strings that are not UTF-8 are refused, short and long", () => {
 
 test("strings: byte order mark kept, lone surrogates replaced, size exact", () => {
   for (const text of ["\ufeffa", "é", "😀", "a\ud800b", "\udc00", "\ud800", "x".repeat(100)]) {
-    const expected = textBytes(text);
+    const expected = utf8(text);
     assert.equal(textSize(text), expected.length);
     const bytes = api.encodeAuthRoleAddRequestToBytes({ name: text });
-    assert.equal(hexOf(bytes.subarray(2)), hexOf(expected));
+    assert.equal(toHex(bytes.subarray(2)), toHex(expected));
     const again = api.decodeAuthRoleAddRequest(bytes, 0, bytes.length).name;
     assert.equal(again, new TextDecoder("utf-8", { ignoreBOM: true }).decode(expected));
   }
@@ -163,18 +163,18 @@ test("strings: byte order mark kept, lone surrogates replaced, size exact", () =
 
 test("merging: last scalar wins, messages merge, a oneof keeps its last member", () => {
   const header = (hex: string): api.ResponseHeader | undefined => {
-    const bytes = bytesOf(hex);
+    const bytes = fromHex(hex);
     return api.decodePutResponse(bytes, 0, bytes.length).header;
   };
   const merged = header("0a020801 0a021805 0a021806");
   assert.deepEqual(merged, { clusterId: 1n, memberId: 0n, revision: 6, raftTerm: 0 });
   const op = (hex: string): api.RequestOpRequest => {
-    const bytes = bytesOf(hex);
+    const bytes = fromHex(hex);
     return api.decodeRequestOp(bytes, 0, bytes.length).request;
   };
-  const put = { ...api.createPutRequest(), key: textBytes("a"), value: textBytes("b") };
+  const put = { ...api.createPutRequest(), key: utf8("a"), value: utf8("b") };
   assert.deepEqual(op("12030a0161 1203120162"), { case: "requestPut", value: put });
-  const replaced = { ...api.createPutRequest(), value: textBytes("b") };
+  const replaced = { ...api.createPutRequest(), value: utf8("b") };
   assert.deepEqual(op("12030a0161 0a00 1203120162"), { case: "requestPut", value: replaced });
 });
 
@@ -185,12 +185,12 @@ test("repeated numbers: packed, unpacked and mixed", () => {
     `2a0c 00 01 ${minusOne}`,
     `2800 2a0b 01 ${minusOne}`,
   ]) {
-    const bytes = bytesOf(hex);
+    const bytes = fromHex(hex);
     assert.deepEqual(api.decodeWatchCreateRequest(bytes, 0, bytes.length).filters, [0, 1, -1]);
   }
-  const cut = bytesOf("2a018001");
+  const cut = fromHex("2a018001");
   assert.throws(() => api.decodeWatchCreateRequest(cut, 0, cut.length), ProtoError);
-  const states = bytesOf("0a0301ff01 0802");
+  const states = fromHex("0a0301ff01 0802");
   assert.deepEqual(raftpb.decodeConfState(states, 0, states.length).voters, [1n, 255n, 2n]);
 });
 
@@ -240,12 +240,12 @@ test("deep messages: what is put aside still merges in order and is still checke
   wrong[wrong.length - 1] = 1;
   assert.throws(() => api.decodeTxnRequest(wrong, 0, wrong.length), ProtoError);
   const bytes = api.encodeTxnRequestToBytes(api.decodeTxnRequest(deep, 0, deep.length));
-  assert.equal(hexOf(bytes), hexOf(deep));
+  assert.equal(toHex(bytes), toHex(deep));
 });
 
 /** An op with a txn in a txn … `levels` times around an op whose txn comes in two pieces. */
 function nestPieces(levels: number): Uint8Array {
-  let bytes = bytesOf("2207 1205 0a03 0a0161 2207 1205 0a03 0a0162");
+  let bytes = fromHex("2207 1205 0a03 0a0161 2207 1205 0a03 0a0162");
   for (let i = 0; i < levels; i++) {
     for (const tag of [0x12, 0x22]) {
       const into = new Uint8Array(bytes.length + 8);
@@ -267,14 +267,14 @@ test("deep messages: pieces of a txn keep their order wherever they are put asid
       ops = request?.case === "requestTxn" ? request.value.success : [];
     }
     const keys = ops.map((op) => (op.request?.case === "requestRange" ? op.request.value.key : op));
-    assert.deepEqual(keys, [textBytes("a"), textBytes("b")], `${levels} levels`);
+    assert.deepEqual(keys, [utf8("a"), utf8("b")], `${levels} levels`);
   }
 });
 
 test("encoders refuse what would not fit the stack", () => {
   const fits = nest(ENCODE_DEPTH_MAX + 1);
   const txn = api.decodeTxnRequest(fits, 0, fits.length);
-  assert.equal(hexOf(api.encodeTxnRequestToBytes(txn)), hexOf(fits));
+  assert.equal(toHex(api.encodeTxnRequestToBytes(txn)), toHex(fits));
   const deep = nest(ENCODE_DEPTH_MAX + 2);
   const deeper = api.decodeTxnRequest(deep, 0, deep.length);
   assert.throws(() => api.sizeTxnRequest(deeper), ProtoError);
@@ -289,38 +289,38 @@ test("unknown groups are skipped to Go's depth without recursion", () => {
 });
 
 test("bytes are views of the input", () => {
-  const bytes = bytesOf("0a0161 120162");
+  const bytes = fromHex("0a0161 120162");
   const put = api.decodePutRequest(bytes, 0, bytes.length);
   assert.equal(put.key.buffer, bytes.buffer);
   bytes[2] = 0x7a;
-  assert.equal(hexOf(put.key), "7a");
+  assert.equal(toHex(put.key), "7a");
 });
 
 test("encoders assert that the output fits", () => {
-  const put = { ...api.createPutRequest(), key: textBytes("key") };
+  const put = { ...api.createPutRequest(), key: utf8("key") };
   assert.throws(() => api.encodePutRequest(put, new Uint8Array(4), 0), { name: "AssertionError" });
 });
 
 test("helpers for hand-written paths", () => {
   const into = new Uint8Array(80);
   let at = writeTag(1302, 2, into, 0);
-  assert.equal(hexOf(into.slice(0, at)), "b251");
+  assert.equal(toHex(into.slice(0, at)), "b251");
   at = writeText("abc", into, at);
   const c = new Cursor(into, 0, at);
   assert.equal(readTag(c), 1302 * 8 + 2);
-  assert.equal(hexOf(readBytes(c)), "616263");
+  assert.equal(toHex(readBytes(c)), "616263");
   const source = Uint8Array.from({ length: 60 }, (_, i) => i);
   for (const length of [0, 5, 50]) {
     const from = new Cursor(source, 3, 60);
     assert.equal(copyBytes(from, length, into, 4), 4 + length);
     assert.equal(from.pos, 3 + length);
-    assert.equal(hexOf(into.slice(4, 4 + length)), hexOf(source.slice(3, 3 + length)));
+    assert.equal(toHex(into.slice(4, 4 + length)), toHex(source.slice(3, 3 + length)));
   }
   assert.throws(() => copyBytes(new Cursor(source, 0, 9), 10, into, 0), ProtoError);
 });
 
 test("payloads of the v2 era are told apart", () => {
-  const bare = bytesOf(
+  const bare = fromHex(
     "0805 1203505554 1a0a 2f302f76657273696f6e 2205 332e352e30 2800 3200 3800 4800 5000 5800 " +
       "6000 6800 7000 7800 800100",
   );
@@ -328,9 +328,9 @@ test("payloads of the v2 era are told apart", () => {
   assert.throws(() => api.decodeInternalRaftRequest(bare, 0, bare.length), ProtoError);
   const request = api.decodeV2Request(bare, 0, bare.length);
   assert.equal(request.id, 5n);
-  assert.equal(hexOf(request.val), hexOf(textBytes("3.5.0")));
+  assert.equal(toHex(request.val), toHex(utf8("3.5.0")));
   assert.equal(request.prevExist, undefined);
-  assert.equal(hexOf(api.encodeV2RequestToBytes(request)), hexOf(bare));
-  const now = bytesOf("220a0a03666f6f1203626172a2060b0881f681e682b9e6d1b101");
+  assert.equal(toHex(api.encodeV2RequestToBytes(request)), toHex(bare));
+  const now = fromHex("220a0a03666f6f1203626172a2060b0881f681e682b9e6d1b101");
   assert.equal(peekV2Method(now, 0, now.length), undefined);
 });

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { utf8Text } from "../../src/base/testing/bytes.ts";
 import {
   Client,
   Election,
@@ -34,8 +35,6 @@ function etcdctl(t: TestContext, server: RunningServer, args: readonly string[])
   t.after(() => program.kill("SIGKILL"));
   return program;
 }
-
-const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
 async function oneOwner(t: TestContext, server: RunningServer): Promise<void> {
   const clients = [connect(t, server), connect(t, server)];
@@ -81,15 +80,15 @@ async function contended(t: TestContext, server: RunningServer): Promise<void> {
     const session = await Session.open(client, { ttl: TTL_S });
     for (let times = 0; times < 5; times += 1) {
       await using lock = await new Mutex(session, "counter").lock();
-      const before = Number(text((await client.kv.get("count"))?.value ?? new Uint8Array(0)));
+      const before = Number(utf8Text((await client.kv.get("count"))?.value ?? new Uint8Array(0)));
       await client.kv.put("count", String(before + 1));
       const owner = await client.kv.range("counter/", { prefix: true, sortTarget: "create" });
-      assert.equal(text(owner.kvs[0]!.key), lock.key);
+      assert.equal(utf8Text(owner.kvs[0]!.key), lock.key);
     }
     await session.close();
   };
   await Promise.all(clients.flatMap((client) => [1, 2, 3, 4].map(() => count(client))));
-  assert.equal(text((await clients[0]!.kv.get("count"))!.value), "60");
+  assert.equal(utf8Text((await clients[0]!.kv.get("count"))!.value), "60");
 }
 
 async function leaders(t: TestContext, server: RunningServer): Promise<void> {
@@ -98,7 +97,7 @@ async function leaders(t: TestContext, server: RunningServer): Promise<void> {
   let last = "";
   const observing = (async () => {
     for await (const { kv } of new Election(connect(t, server), "e").observe()) {
-      last = text(kv.value);
+      last = utf8Text(kv.value);
       if (last === "b2") break;
     }
   })();
@@ -108,7 +107,7 @@ async function leaders(t: TestContext, server: RunningServer): Promise<void> {
   const a = await election.campaign(one, "a");
   const following = election.campaign(two, "b");
   await a.proclaim("a2");
-  assert.equal(text((await election.leader())!.kv.value), "a2");
+  assert.equal(utf8Text((await election.leader())!.kv.value), "a2");
   await one.close();
   const b = await following;
   await b.proclaim("b2");
@@ -133,7 +132,7 @@ async function lockWithGo(t: TestContext, server: RunningServer): Promise<void> 
   await lock.unlock();
   await go.saw(KEY_LINE);
   const [own] = await client.kv.getAll("shared/");
-  assert.equal(KEY_LINE.exec(go.stdout)![1], text(own!.key));
+  assert.equal(KEY_LINE.exec(go.stdout)![1], utf8Text(own!.key));
   assert.equal(await new Mutex(session, "shared").tryLock(), null);
   const again = new Mutex(session, "shared").lock();
   await until(async () => (await client.kv.getAll("shared/")).length === 2);
@@ -147,7 +146,7 @@ async function electWithGo(t: TestContext, server: RunningServer): Promise<void>
   const election = new Election(client, "board");
   const go = etcdctl(t, server, ["elect", "board", "from go"]);
   await go.saw(KEY_LINE);
-  assert.equal(text((await election.leader())!.kv.value), "from go");
+  assert.equal(utf8Text((await election.leader())!.kv.value), "from go");
   const listener = etcdctl(t, server, ["elect", "board", "--listen"]);
   await listener.saw(/^from go$/m);
   const leading = election.campaign(session, "from node");

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import * as pb from "../../src/proto/gen/etcdserverpb.ts";
 import { encodeLockRequestToBytes } from "../../src/proto/gen/v3lockpb.ts";
 import { AuditLog } from "../../src/rpc/audit/audit-log.ts";
 import { RateLimiter } from "../../src/rpc/rate-limiter.ts";
 import { Code } from "../../src/rpc/rpc.ts";
 import { auditRig, parseLines } from "../../src/rpc/testing/audit-rig.ts";
-import { LeaseWorld, utf8 } from "./lease/world.ts";
+import { LeaseWorld } from "./lease/world.ts";
 
 const key = utf8("k");
 const PUT = { ...pb.createPutRequest(), key };

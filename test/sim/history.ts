@@ -1,3 +1,4 @@
+import { utf8Text } from "../../src/base/testing/bytes.ts";
 import type { KvStore } from "../../src/state/mvcc/store/store.ts";
 import { newSpan } from "../../src/base/span.ts";
 import { decodeKeyValue } from "../../src/proto/gen/mvccpb.ts";
@@ -14,7 +15,7 @@ export interface Write {
 }
 
 /** The changes in a store, read through a client or directly. */
-export interface Shown {
+export interface StoredChanges {
   readonly currentRevision: number;
   changesAt(revision: number): readonly Change[];
 }
@@ -25,8 +26,6 @@ export interface Change {
   /** The new value; null for a deletion. */
   readonly value: string | null;
 }
-
-const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 
 /** Records what clients did, and checks it against the store after a restart. */
 export class History {
@@ -52,7 +51,7 @@ export class History {
    * Checks the revisions from `from` on and returns the problems: acknowledged writes that are
    * missing, and changes that nobody requested.
    */
-  check(shownNow: Shown, from = 2): string[] {
+  check(shownNow: StoredChanges, from = 2): string[] {
     const problems: string[] = [];
     const last = shownNow.currentRevision;
     for (const [revision, write] of this.#acked) {
@@ -121,7 +120,7 @@ function matches(write: Write, changes: readonly Change[]): boolean {
 }
 
 /** Reads the changes directly from a store. */
-export function shownByStore(store: KvStore): Shown {
+export function shownByStore(store: KvStore): StoredChanges {
   return {
     currentRevision: store.currentRevision,
     changesAt: (revision) => readChanges(store, revision),
@@ -135,7 +134,7 @@ function readChanges(store: KvStore, revision: number): Change[] {
     const kind = store.readChange(revision, sub, span);
     if (kind === null) return changes;
     const kv = decodeKeyValue(span.bytes, span.start, span.end);
-    changes.push({ key: text(kv.key), value: kind === "put" ? text(kv.value) : null });
+    changes.push({ key: utf8Text(kv.key), value: kind === "put" ? utf8Text(kv.value) : null });
   }
 }
 

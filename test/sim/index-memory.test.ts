@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import {
   createDeleteRangeRequest,
   createPutRequest,
@@ -25,8 +26,6 @@ const CALL_MS = 60_000;
  * the hash table and the current piece of memory take about 8 MiB.
  */
 const INDEX_BYTES_MAX = 13 * 1024 * 1024;
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 test(`the index of a running member gives up the memory of removed keys (seed ${SEED})`, () => {
   const clock = new VirtualClock();

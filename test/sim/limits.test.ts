@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import {
   createDeleteRangeRequest,
   createPutRequest,
@@ -17,7 +18,6 @@ import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { type Outcome, SimMember } from "./sim-member.ts";
 
 const READY_LIMIT_MS = 60_000;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 function putBytes(key: string, valueBytes: number): Uint8Array {
   const request = { ...createPutRequest(), key: utf8(key), value: new Uint8Array(valueBytes) };

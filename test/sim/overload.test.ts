@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import * as pb from "../../src/proto/gen/etcdserverpb.ts";
 import { DEFAULT_FEATURE_GATES } from "../../src/replica/config.ts";
 import { methodIdOf } from "../../src/rpc/methods.ts";
 import { anonymousCaller } from "../../src/rpc/rpc.ts";
 import { SILENT_SINK } from "../../src/rpc/testing/silent-sink.ts";
-import { LeaseWorld, utf8 } from "./lease/world.ts";
+import { LeaseWorld } from "./lease/world.ts";
 import { WatchWorld } from "./watch/world.ts";
 
 const RENEWAL = pb.encodeLeaseKeepAliveRequestToBytes({ id: 1n });

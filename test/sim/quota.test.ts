@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import { AlarmType } from "../../src/state/membership/alarms.ts";
 import { DISK_RESERVE_BYTES, DISK_RESERVE_PART } from "../../src/platform/disk-reserve.ts";
 import {
@@ -44,7 +45,6 @@ const GET = 0;
 const ACTIVATE = 1;
 const DEACTIVATE = 2;
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const fields = (key: string, valueBytes: number) => ({
   ...createPutRequest(),
   key: utf8(key),

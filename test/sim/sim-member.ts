@@ -174,7 +174,7 @@ export interface SimMemberOptions {
    */
   readonly beforeRun?: (
     replica: Replica,
-    surroundings: { readonly platform: Platform; readonly config: MemberConfig },
+    context: { readonly platform: Platform; readonly config: MemberConfig },
     run: () => void,
   ) => void;
 }

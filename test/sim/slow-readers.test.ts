@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/testing/bytes.ts";
 import { MemoryBudget } from "../../src/platform/sched/memory-budget.ts";
 import { Scheduler } from "../../src/platform/sched/scheduler.ts";
 import type { KeySpace } from "../../src/state/mvcc/store/key-space.ts";
@@ -30,7 +31,6 @@ const VALUE_BYTES = 10_000;
  */
 const COMPACTION_LIMIT_MS = 60_000;
 const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** What the client of one call has received so far. */
 class Reader {

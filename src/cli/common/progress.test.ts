@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
-import { Progress } from "./progress.ts";
+import { ProgressBar } from "./progress.ts";
 
 /** A terminal or pipe whose clock advances only in `sleep`. */
 function newOutput(isTerminal: boolean) {
@@ -19,7 +19,7 @@ function newOutput(isTerminal: boolean) {
 /** The lines shown for a hundred steps of 50 ms. */
 async function shown(isTerminal: boolean): Promise<string[]> {
   const output = newOutput(isTerminal);
-  const progress = new Progress(output);
+  const progress = new ProgressBar(output);
   for (let step = 1; step <= 100; step++) {
     await output.sleep(50);
     progress.show("copying", step, 100);
@@ -39,7 +39,7 @@ test("the bar is redrawn five times a second, and removed at the end", async () 
 test("work without progress shows its elapsed time until it fails", async () => {
   const output = newOutput(true);
   const work = Promise.withResolvers<void>();
-  const waiting = new Progress(output).during("waiting", work.promise);
+  const waiting = new ProgressBar(output).during("waiting", work.promise);
   while (!output.lines().includes("waiting 1:05")) await nextIteration();
   work.reject(new Error("failed"));
   await assert.rejects(waiting, /failed/);
@@ -50,6 +50,6 @@ test("work without progress shows its elapsed time until it fails", async () => 
 test("a pipe gets nothing", async () => {
   assert.deepEqual(await shown(false), []);
   const output = newOutput(false);
-  await new Progress(output).during("waiting", output.sleep(500).then(nextIteration));
+  await new ProgressBar(output).during("waiting", output.sleep(500).then(nextIteration));
   assert.deepEqual(output.lines(), []);
 });

@@ -21,7 +21,7 @@ export interface ProgressOutput {
 }
 
 /** A progress bar in one line of standard error. It writes nothing unless that is a terminal. */
-export class Progress {
+export class ProgressBar {
   readonly #output: ProgressOutput;
   #shownMs: number;
   #isShown = false;

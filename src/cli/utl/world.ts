@@ -1,6 +1,6 @@
 import type { CommandNode } from "../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
-import { Progress } from "../common/progress.ts";
+import { ProgressBar } from "../common/progress.ts";
 import { fromByteString } from "../../base/go/go-text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Crypto } from "../../platform/crypto.ts";
@@ -45,8 +45,8 @@ export const TIMEOUT_FLAG: FlagSpec = {
 };
 
 /** A progress bar on the tool's standard error. */
-export function newProgress(world: World): Progress {
-  return new Progress({ ...world, nowMs: () => world.clock.monotonicMs() });
+export function newProgress(world: World): ProgressBar {
+  return new ProgressBar({ ...world, nowMs: () => world.clock.monotonicMs() });
 }
 
 /** The value of a string flag, decoded from its byte string. */

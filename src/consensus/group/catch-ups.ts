@@ -6,7 +6,7 @@ import type { LogStorage } from "../state-machine.ts";
 import type { TransferThrottleOptions } from "../../platform/sched/transfer-throttle.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import { ReadAhead } from "./read-ahead.ts";
+import { EntryReadAhead } from "./read-ahead.ts";
 import type { RecentLog } from "./recent-log.ts";
 
 /**
@@ -50,7 +50,7 @@ export interface CatchUpOptions extends TransferThrottleOptions, Resources {
 export class CatchUps {
   readonly #options: CatchUpOptions;
   readonly #memory: MemoryAccount;
-  readonly #ahead: ReadAhead;
+  readonly #ahead: EntryReadAhead;
   readonly #snapshots = new Map<bigint, SentSnapshot>();
   #checkedMs = Number.NEGATIVE_INFINITY;
   /** Entries before this one can no longer be read from the log. */
@@ -60,7 +60,7 @@ export class CatchUps {
     const { recent, logger, onFetched } = options;
     this.#options = options;
     this.#memory = options.memory.account("raftLog");
-    this.#ahead = new ReadAhead({
+    this.#ahead = new EntryReadAhead({
       ...options,
       onRead: onFetched,
       onFailure: ({ message }) => {

@@ -48,7 +48,7 @@ export interface ReadAheadOptions extends Resources {
  * immediately sends all entries that it can get, so this class limits the rate by reading them as a
  * throttled task.
  */
-export class ReadAhead implements Task {
+export class EntryReadAhead implements Task {
   readonly #options: ReadAheadOptions;
   readonly #scheduler: Scheduler;
   /** By member id, the one that has waited longest first. */

@@ -10,7 +10,7 @@ import { type Context, Payload, TAG_BYTES } from "./context.ts";
 import { FormatError, Reader } from "./encoding.ts";
 import type { Base } from "./group-log.ts";
 import { afterChange, type Membership, type Position } from "./membership.ts";
-import type { Requests } from "./requests.ts";
+import type { GroupRequests } from "./requests.ts";
 import { SnapshotReader } from "./snapshot-files.ts";
 import type { SnapshotSink, StateMachine } from "./types.ts";
 
@@ -21,7 +21,7 @@ export interface ApplierOptions {
   readonly context: Context;
   readonly node: RawNode;
   readonly machine: StateMachine;
-  readonly requests: Requests;
+  readonly requests: GroupRequests;
   readonly base: Base;
   /** The machine's own storage has everything up to this index. */
   readonly storedIndex: number;
@@ -37,7 +37,7 @@ interface Restore {
 }
 
 /** Applies entries in order. A restore holds them back until it is complete. */
-export class Applier {
+export class GroupApplier {
   /** The index of the last entry that the machine reflects. */
   applied = 0;
   /** The index of the machine's last `apply` or `restore`. */

@@ -3,7 +3,7 @@ import type { Logger } from "../../platform/logger.ts";
 import type { Random } from "../../platform/random.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { uint32At, type Directory } from "./files.ts";
-import type { Links } from "./links.ts";
+import type { NodeLinks } from "./links.ts";
 import type { SharedLog } from "./shared-log.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 import type { Tuning } from "./types.ts";
@@ -19,7 +19,7 @@ export interface Context {
   readonly dir: Directory;
   readonly log: SharedLog;
   readonly snapshots: SnapshotFiles;
-  readonly links: Links;
+  readonly links: NodeLinks;
   readonly tags: Tags;
   /** The memory of unanswered requests, and the number of replicas. */
   readonly usage: { pendingBytes: number; replicas: number };

@@ -10,13 +10,13 @@ import { type Context, Tags } from "./context.ts";
 import { damaged, Directory, StateLostError } from "./files.ts";
 import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
 import { Incarnations, UNKNOWN } from "./incarnations.ts";
-import { Links } from "./links.ts";
+import { NodeLinks } from "./links.ts";
 import { firstMembership, hasRemoved, type Membership, replicaOn } from "./membership.ts";
 import { Kind, type Notice, type Packet, reversed, type Route } from "./packets.ts";
-import { Replica, type ReplicaEvents } from "./replica.ts";
+import { GroupReplica, type ReplicaEvents } from "./replica.ts";
 import { SharedLog } from "./shared-log.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
-import { SnapshotReceiver, SnapshotSender } from "./snapshot-transfers.ts";
+import { GroupSnapshotReceiver, GroupSnapshotSender } from "./snapshot-transfers.ts";
 import { Truncation } from "./truncation.ts";
 import type { MultiRaftOptions, StateMachine, Tuning } from "./types.ts";
 
@@ -25,11 +25,11 @@ const SILENT: Logger = { enabled: () => false, log: () => {}, with: () => SILENT
 /** Everything behind `MultiRaft`, which checks the arguments. */
 export class Host implements ReplicaEvents {
   readonly context: Context;
-  readonly replicas = new Map<number, Replica>();
+  readonly replicas = new Map<number, GroupReplica>();
   isStopped = false;
   readonly #options: MultiRaftOptions<StateMachine>;
-  readonly #sender: SnapshotSender;
-  readonly #receiver: SnapshotReceiver;
+  readonly #sender: GroupSnapshotSender;
+  readonly #receiver: GroupSnapshotReceiver;
   readonly #truncation: Truncation;
   /** The nodes that share a group with this one; null if that must be computed again. */
   #peers: Set<bigint> | null = null;
@@ -45,8 +45,8 @@ export class Host implements ReplicaEvents {
     const dir = new Directory(options.platform.disk, options.dir, (error) => this.#fail(error));
     try {
       this.context = this.#contextOf(dir, tuning);
-      this.#sender = new SnapshotSender(this.context);
-      this.#receiver = new SnapshotReceiver(this.context, (...args) => this.#install(...args));
+      this.#sender = new GroupSnapshotSender(this.context);
+      this.#receiver = new GroupSnapshotReceiver(this.context, (...args) => this.#install(...args));
       this.#truncation = new Truncation(this.context, this.replicas);
       for (const state of this.context.log.states()) {
         if (state instanceof GroupLog) this.#reopen(state);
@@ -82,12 +82,12 @@ export class Host implements ReplicaEvents {
     log.whenDurable(group, () => end(true));
   }
 
-  onChange({ group }: Replica): void {
+  onChange({ group }: GroupReplica): void {
     this.#peers = null;
     this.#options.onChange?.(group);
   }
 
-  onRemoved(replica: Replica, membership: Membership): void {
+  onRemoved(replica: GroupReplica, membership: Membership): void {
     const { log, snapshots, logger, usage, clock } = this.context;
     const { group } = replica;
     this.replicas.delete(group);
@@ -105,7 +105,7 @@ export class Host implements ReplicaEvents {
     });
   }
 
-  onSnapshotNeeded(replica: Replica, to: bigint): void {
+  onSnapshotNeeded(replica: GroupReplica, to: bigint): void {
     this.#sender.add(replica, to);
   }
 
@@ -146,7 +146,7 @@ export class Host implements ReplicaEvents {
     const log = new SharedLog(dir, clock, tuning.segmentBytes);
     const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
     const incarnations = new Incarnations(dir, id, random);
-    const links = new Links({
+    const links = new NodeLinks({
       ...{ id, clock, random, logger, transport },
       electionTicks: tuning.electionTicks,
       incarnations,
@@ -184,7 +184,7 @@ export class Host implements ReplicaEvents {
     replica.campaignIfEager();
   }
 
-  #add(group: number, replicaId: bigint, base: Base): Replica {
+  #add(group: number, replicaId: bigint, base: Base): GroupReplica {
     const lastId = this.context.log.get(group)?.replicaId ?? NONE;
     assert(replicaId > lastId, "host: the id of a replica is used again");
     const hardState = { term: base.term, vote: NONE, commit: base.index };
@@ -195,8 +195,14 @@ export class Host implements ReplicaEvents {
     return replica;
   }
 
-  #open(log: GroupLog, machine: StateMachine, storedIndex: number): Replica {
-    const replica = new Replica({ context: this.context, events: this, log, machine, storedIndex });
+  #open(log: GroupLog, machine: StateMachine, storedIndex: number): GroupReplica {
+    const replica = new GroupReplica({
+      context: this.context,
+      events: this,
+      log,
+      machine,
+      storedIndex,
+    });
     this.replicas.set(log.group, replica);
     this.context.usage.replicas = this.replicas.size;
     this.#peers = null;

@@ -66,7 +66,7 @@ class Link {
 }
 
 /** The links of one node. */
-export class Links {
+export class NodeLinks {
   readonly #options: LinksOptions;
   readonly #links = new Map<bigint, Link>();
   #isFlushScheduled = false;

@@ -54,7 +54,7 @@ function readHardState(input: Reader): HardState {
 }
 
 /** The contents of the log. */
-export class Replay {
+export class LogReplay {
   readonly segments: Segment[] = [];
   /** By group: its state, and the segment of its last `state` or `tombstone` record. */
   readonly groups = new Map<number, { state: GroupState; segment: number }>();

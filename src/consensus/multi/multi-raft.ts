@@ -5,7 +5,7 @@ import { written } from "./encoding.ts";
 import { Host } from "./host.ts";
 import { ascending, isMoving, replicaOn, writeNodes } from "./membership.ts";
 import { Kind } from "./packets.ts";
-import type { Replica } from "./replica.ts";
+import type { GroupReplica } from "./replica.ts";
 import {
   type Done,
   type ErrorCode,
@@ -226,7 +226,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
   #requestOf<T>(
     group: number,
     done: Done<T> | undefined,
-    start: (replica: Replica, end: Done<T>) => MultiRaftError | void,
+    start: (replica: GroupReplica, end: Done<T>) => MultiRaftError | void,
   ): Promise<T> | void {
     return this.#request(done, (end) => {
       const { usage, tuning } = this.#host.context;

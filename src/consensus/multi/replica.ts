@@ -11,13 +11,13 @@ import type { Ready } from "../../raft/output/ready.ts";
 import { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, NONE, StateType } from "../../raft/types.ts";
 import { needsDurability } from "../group/durable-log.ts";
-import { Applier } from "./applier.ts";
+import { GroupApplier } from "./applier.ts";
 import { type Context, serialOf } from "./context.ts";
 import { type Base, FIRST_TERM, type GroupLog, snapshotAt } from "./group-log.ts";
 import { continueMove, isQuiet, replicatedIndex } from "./leader.ts";
 import { ascending, hasRemoved, isMoving, type Membership } from "./membership.ts";
 import { type Body, Kind, type Notice, type Packet } from "./packets.ts";
-import { IN_FLIGHT_BYTES_MAX, MESSAGE_BYTES, Requests } from "./requests.ts";
+import { IN_FLIGHT_BYTES_MAX, MESSAGE_BYTES, GroupRequests } from "./requests.ts";
 import type { ErrorCode, GroupStatus, StateMachine } from "./types.ts";
 
 /** Appends in flight to one follower. Each holds the proposals of one event-loop iteration. */
@@ -27,9 +27,9 @@ const LOG_FULL_FACTOR = 2;
 
 /** What a replica asks of its node. */
 export interface ReplicaEvents {
-  onChange(replica: Replica): void;
-  onRemoved(replica: Replica, membership: Membership): void;
-  onSnapshotNeeded(replica: Replica, to: bigint): void;
+  onChange(replica: GroupReplica): void;
+  onRemoved(replica: GroupReplica, membership: Membership): void;
+  onSnapshotNeeded(replica: GroupReplica, to: bigint): void;
   /** This node has less state than a peer remembers of it, and must stop. */
   onStateLost(proof: string): void;
 }
@@ -44,14 +44,14 @@ export interface ReplicaOptions {
 }
 
 /** A replica. It does its work as a task of the scheduler. */
-export class Replica implements Task {
+export class GroupReplica implements Task {
   readonly group: number;
   readonly id: bigint;
   readonly log: GroupLog;
   readonly machine: StateMachine;
   readonly node: RawNode;
-  readonly requests: Requests;
-  readonly applier: Applier;
+  readonly requests: GroupRequests;
+  readonly applier: GroupApplier;
   /** The newest membership known, which may come from a peer and not be applied yet. */
   newest: Membership;
   /** Campaigns without waiting for a timeout, while the group has never had an election. */
@@ -95,10 +95,10 @@ export class Replica implements Task {
       preVote: true,
       stepDownOnRemoval: true,
     }));
-    const requests = (this.requests = new Requests(context));
+    const requests = (this.requests = new GroupRequests(context));
     const onMembership = (before: Membership): void => this.#membershipChanged(before);
     const { base } = log;
-    this.applier = new Applier({
+    this.applier = new GroupApplier({
       context,
       node,
       machine,

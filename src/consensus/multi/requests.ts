@@ -44,7 +44,7 @@ export interface Goal extends Request<void> {
 }
 
 /** Proposals, reads and goals, with their retries and deadlines. */
-export class Requests {
+export class GroupRequests {
   readonly #context: Context;
   /** By id, in order of arrival and thus of deadlines. */
   readonly #proposals = new Map<number, Proposal>();

@@ -11,7 +11,13 @@ import type { DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry } from "../../raft/types.ts";
 import { type Directory, HEADER_BYTES, sealFrame } from "./files.ts";
 import { GroupLog } from "./group-log.ts";
-import { type GroupState, Replay, type Segment, writeAppend, writeState } from "./log-records.ts";
+import {
+  type GroupState,
+  LogReplay,
+  type Segment,
+  writeAppend,
+  writeState,
+} from "./log-records.ts";
 
 /** More than a `state` record takes without its entries. */
 const STATE_BYTES = 1024;
@@ -57,7 +63,7 @@ export class SharedLog {
     this.#dir = dir;
     this.#clock = clock;
     this.#segmentBytes = segmentBytes;
-    const { segments, groups } = new Replay(dir);
+    const { segments, groups } = new LogReplay(dir);
     this.#segments = segments.length > 0 ? segments : [{ number: 1, bytes: 0 }];
     for (const { state, segment } of groups.values()) this.#place(state, segment, null);
   }

@@ -7,7 +7,7 @@ import type { Context } from "./context.ts";
 import type { Base } from "./group-log.ts";
 import type { Position } from "./membership.ts";
 import { type Block, type BlockAck, Kind, reversed, type Route } from "./packets.ts";
-import type { Replica } from "./replica.ts";
+import type { GroupReplica } from "./replica.ts";
 import { BlockSource, isLastBlock, type SnapshotWriter } from "./snapshot-files.ts";
 
 /** Snapshots that a node sends at a time, each to another node. Each pins an old state. */
@@ -16,7 +16,7 @@ const SENDS_MAX = 2;
 const STALLED_TIMEOUTS = 3;
 
 interface Send {
-  readonly replica: Replica;
+  readonly replica: GroupReplica;
   readonly to: bigint;
   readonly node: bigint;
   readonly term: number;
@@ -33,7 +33,7 @@ interface ActiveSend extends Send {
 }
 
 /** The snapshots that this node sends. */
-export class SnapshotSender {
+export class GroupSnapshotSender {
   readonly #context: Context;
   readonly #queue = new Set<Send>();
   /** By receiving node. */
@@ -43,7 +43,7 @@ export class SnapshotSender {
     this.#context = context;
   }
 
-  add(replica: Replica, to: bigint): void {
+  add(replica: GroupReplica, to: bigint): void {
     const node = replica.nodeOf(to);
     const { term } = replica.node.core;
     const isSame = (send: Send): boolean =>
@@ -142,7 +142,7 @@ interface Receipt {
 export type Install = (node: bigint, route: Route, term: number, base: Base) => boolean;
 
 /** The snapshots that this node receives, at most one from each node. */
-export class SnapshotReceiver {
+export class GroupSnapshotReceiver {
   readonly #context: Context;
   readonly #install: Install;
   readonly #receipts = new Map<bigint, Receipt>();

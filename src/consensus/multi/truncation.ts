@@ -3,7 +3,7 @@
 
 import type { Context } from "./context.ts";
 import type { Position } from "./membership.ts";
-import type { Replica } from "./replica.ts";
+import type { GroupReplica } from "./replica.ts";
 import { BlockSource, isLastBlock } from "./snapshot-files.ts";
 
 /** One group may use this share of `logBytes`. Reclaiming a segment rewrites its log in one go. */
@@ -12,10 +12,10 @@ const GROUP_SHARE_MAX = 1 / 4;
 /** Truncates one group at a time. */
 export class Truncation {
   readonly #context: Context;
-  readonly #replicas: ReadonlyMap<number, Replica>;
+  readonly #replicas: ReadonlyMap<number, GroupReplica>;
   #isBusy = false;
 
-  constructor(context: Context, replicas: ReadonlyMap<number, Replica>) {
+  constructor(context: Context, replicas: ReadonlyMap<number, GroupReplica>) {
     this.#context = context;
     this.#replicas = replicas;
   }
@@ -26,7 +26,7 @@ export class Truncation {
     const share = log.liveBytes > tuning.logBytes ? 1 / this.#replicas.size : 1;
     const limitBytes = tuning.logBytes * Math.min(share, GROUP_SHARE_MAX);
     let tailBytes = 0;
-    let longest: Replica | null = null;
+    let longest: GroupReplica | null = null;
     for (const replica of this.#replicas.values()) {
       const { bytes, base } = replica.log;
       if (replica.log.tailBytes > 0) {
@@ -42,7 +42,7 @@ export class Truncation {
     if (longest !== null && !this.#isBusy) this.#truncate(longest, longest.applier.position()!);
   }
 
-  #truncate(replica: Replica, position: Position): void {
+  #truncate(replica: GroupReplica, position: Position): void {
     const { interrupts, machineIndex } = replica.applier;
     const interrupt = (): void => {
       interrupts.delete(interrupt);

@@ -2,7 +2,7 @@ import { copyOf, joinBytes } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Network } from "../../platform/network.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { type IdleConnections, ReusableConnection } from "./idle-connections.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
 import { CAPABILITIES_FIELD } from "./identity.ts";
@@ -90,7 +90,7 @@ function exchange(
   const parts: Uint8Array[] = [];
   let bytes = 0;
   let head: Pick<PeerResponse, "status" | "fields"> | null = null;
-  const reader = new MessageReader(
+  const reader = new Http1Reader(
     {
       onHead: ({ line, fields: answered }) => {
         head = { status: Number(line[1]), fields: answered };

@@ -2,7 +2,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, Network } from "../../platform/network.ts";
 import type { Message } from "../../raft/message.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
@@ -105,7 +105,7 @@ export class Pipeline {
       socket.destroy();
       if (this.#isBusy) this.#finish(false, reason);
     };
-    const reader = new MessageReader(
+    const reader = new Http1Reader(
       {
         onHead: ({ line }) => {
           status = line[1];

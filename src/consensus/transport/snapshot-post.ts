@@ -4,7 +4,7 @@ import type { ByteSocket, Network } from "../../platform/network.ts";
 import { Message } from "../../raft/message.ts";
 import type { Snapshot } from "../../raft/types.ts";
 import { encodeHead } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { lengthFramed } from "./frames.ts";
 import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
@@ -90,7 +90,7 @@ export class SnapshotPost {
     const { identity, urls, message, database } = this.#options;
     this.#socket = socket;
     let status = "";
-    const reader = new MessageReader(
+    const reader = new Http1Reader(
       {
         onHead: ({ line }) => (status = line[1]),
         onBody: () => {},

@@ -2,7 +2,7 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../platform/network.ts";
 import type { Message } from "../../raft/message.ts";
 import { encodeHead, type Head } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
 import { capabilityRefusal, type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
@@ -108,7 +108,7 @@ export class StreamDialer {
       reader.stop();
       socket.destroy();
     };
-    const reader = new MessageReader(
+    const reader = new Http1Reader(
       {
         onHead: (head) => this.#answered(head, abort),
         onBody: (bytes, start, end) => {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fromHex } from "../../base/testing/bytes.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
@@ -24,12 +25,8 @@ const PUT_BAZ = "220a0a03666f6f120362617a a2060b0884f681e682b9e6d1b101";
 /** A frame in etcd's format, and its message; null for a heartbeat of the stream. */
 type Frame = readonly [hex: string, message: Message | null];
 
-function bytesOf(hex: string): Uint8Array {
-  return Uint8Array.from(Buffer.from(hex.replaceAll(" ", ""), "hex"));
-}
-
 function entry(term: number, index: number, data: string): Entry {
-  return { type: EntryType.normal, term, index, data: bytesOf(data) };
+  return { type: EntryType.normal, term, index, data: fromHex(data) };
 }
 
 function sent(from: bigint, type: MessageType, fields: Partial<Message>): Message {
@@ -64,7 +61,7 @@ const MESSAGES: readonly Frame[] = [
   ],
   [
     `0000000000000026 0808 ${A_TO_B} 2002 4009 6208 0100000000000000`,
-    sent(A, MessageType.heartbeat, { term: 2, commit: 9, context: bytesOf("0100000000000000") }),
+    sent(A, MessageType.heartbeat, { term: 2, commit: 9, context: fromHex("0100000000000000") }),
   ],
   ["0000000000000002 0808", null],
   [
@@ -106,7 +103,7 @@ function encode(encoder: StreamEncoder, message: Message): Uint8Array {
 
 /** Decodes `hex` in pieces that end at `cuts`. */
 function decode(decoder: StreamDecoder, hex: string, cuts: readonly number[] = []): Message[] {
-  const bytes = bytesOf(hex);
+  const bytes = fromHex(hex);
   const messages: Message[] = [];
   let start = 0;
   for (const end of [...cuts, bytes.length]) {
@@ -126,7 +123,7 @@ for (const [name, Encoder, frames] of [
     const encoder = new Encoder();
     for (const [hex, message] of frames) {
       const written = message === null ? encoder.heartbeat : encode(encoder, message);
-      assert.deepEqual(written, bytesOf(hex), hex);
+      assert.deepEqual(written, fromHex(hex), hex);
     }
   });
 }
@@ -138,7 +135,7 @@ for (const [name, open, frames] of [
   test(`etcd's ${name} are read, wherever the stream is cut`, () => {
     const stream = frames.map(([hex]) => hex).join("");
     const expected = frames.flatMap(([, message]) => message ?? []);
-    const cuts = [...bytesOf(stream).keys()];
+    const cuts = [...fromHex(stream).keys()];
     for (const cut of cuts) assert.deepEqual(decode(open(), stream, [cut]), expected, `at ${cut}`);
     assert.deepEqual(decode(open(), stream, cuts), expected, "byte by byte");
   });

@@ -5,7 +5,7 @@ import { hostOf } from "../../base/address.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Call, CallConnection } from "./call.ts";
+import type { GrpcCall, CallConnection } from "./call.ts";
 import {
   LARGE_REQUEST_BYTES,
   MODEST_CONNECTION_BYTES,
@@ -32,7 +32,7 @@ const TIMEOUT_CHECKS = 50;
 
 /** A request that needs admission, from its first frame until its call ends. */
 interface Upload {
-  readonly call: Call;
+  readonly call: GrpcCall;
   readonly sender: Sender;
   /** Its user, or else its host. */
   readonly client: string;
@@ -71,8 +71,8 @@ export interface AdmissionOptions {
   readonly memory: MemoryAccount;
   readonly connectionMemoryBytes: number;
   /** Must end the call. */
-  readonly onStalled: (call: Call) => void;
-  readonly partyOf: (call: Call) => Party;
+  readonly onStalled: (call: GrpcCall) => void;
+  readonly partyOf: (call: GrpcCall) => Party;
 }
 
 /**
@@ -86,7 +86,7 @@ export interface AdmissionOptions {
  */
 export class Admission {
   readonly #options: AdmissionOptions;
-  readonly #uploads = new Map<Call, Upload>();
+  readonly #uploads = new Map<GrpcCall, Upload>();
   readonly #senders = new Map<CallConnection, Sender>();
   /** Senders with waiting uploads, in the order of their next admission. */
   readonly #queue = new Set<Sender>();
@@ -107,7 +107,7 @@ export class Admission {
   }
 
   /** Call when `bytes` of an incomplete request of `messageBytes` have arrived. */
-  received(call: Call, messageBytes: number, bytes: number): void {
+  received(call: GrpcCall, messageBytes: number, bytes: number): void {
     const { sender } = this.#uploads.get(call) ?? this.#begin(call, messageBytes);
     sender.progressBytes += bytes;
     // A pause could last long enough for the leases of this connection to expire.
@@ -117,7 +117,7 @@ export class Admission {
   }
 
   /** Call when the request is complete. Its initial window may have sufficed without admission. */
-  dispatched(call: Call, messageBytes: number): void {
+  dispatched(call: GrpcCall, messageBytes: number): void {
     let upload = this.#uploads.size === 0 ? undefined : this.#uploads.get(call);
     if (upload === undefined) {
       if (messageBytes <= THROTTLED_WINDOW_BYTES || !this.#isUnderPressure(call.connection!))
@@ -133,7 +133,7 @@ export class Admission {
   }
 
   /** Releases the reservation of a call, if it has one. */
-  release(call: Call): void {
+  release(call: GrpcCall): void {
     const upload = this.#uploads.size === 0 ? undefined : this.#uploads.get(call);
     if (upload === undefined) return;
     const { sender } = upload;
@@ -172,7 +172,7 @@ export class Admission {
     return reservedBytes > MODEST_CONNECTION_BYTES && this.#isUnderPressure(connection);
   }
 
-  #begin(call: Call, bytes: number): Upload {
+  #begin(call: GrpcCall, bytes: number): Upload {
     const connection = call.connection!;
     const sender = this.#senders.get(connection) ?? new Sender(connection);
     const { user, address } = this.#options.partyOf(call);

@@ -31,7 +31,7 @@ export interface Refusal {
 export interface CallConnection {
   readonly h2: H2Connection;
   readonly caller: Caller;
-  readonly streams: { add(call: Call): void; remove(call: Call): void };
+  readonly streams: { add(call: GrpcCall): void; remove(call: GrpcCall): void };
   readonly plain: PlainReceiver;
   readonly share: FairShare;
   memoryUsedBytes: number;
@@ -47,7 +47,7 @@ export interface CallConnection {
  *
  * Invariant: `connection` is null and `callId` is NO_CALL exactly while the record is free.
  */
-export class Call {
+export class GrpcCall {
   callId: CallId = NO_CALL;
   connection: CallConnection | null = null;
   streamId = 0;

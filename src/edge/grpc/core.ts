@@ -17,7 +17,7 @@ import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
 import { HttpDate } from "../../wire/http1/head.ts";
 import { Admission } from "./admission.ts";
-import { Call, type CallConnection } from "./call.ts";
+import { GrpcCall, type CallConnection } from "./call.ts";
 import { GrpcCounters } from "./counters.ts";
 import { Flusher } from "./flusher.ts";
 import { Intake } from "./intake.ts";
@@ -51,7 +51,7 @@ export class ServerCore {
   readonly logger: Logger;
   readonly plain: HttpHandler | null;
   /** Indexed by the slot of the call id; null for slots that only other front ends have used. */
-  readonly #calls: (Call | null)[] = [];
+  readonly #calls: (GrpcCall | null)[] = [];
   /** Calls in flight on this server. */
   liveCalls = 0;
   readonly counters: GrpcCounters;
@@ -77,7 +77,7 @@ export class ServerCore {
   /** `onStalled` must end a call whose client has stopped in the middle of its request. */
   constructor(
     options: GrpcServerOptions,
-    onStalled: (call: Call) => void,
+    onStalled: (call: GrpcCall) => void,
     holdings: () => Holding[],
   ) {
     const { clock, scheduler } = options;
@@ -86,7 +86,7 @@ export class ServerCore {
     this.memory = memory;
     this.clients = options.memory.clients;
     this.#share = new FairShare(clock, holdings, () => memory.usedBytes);
-    const partyOf = (call: Call): Party => options.dispatcher.partyOfCall(call.callId);
+    const partyOf = (call: GrpcCall): Party => options.dispatcher.partyOfCall(call.callId);
     this.admission = new Admission({ clock, memory, connectionMemoryBytes, onStalled, partyOf });
     this.#allowanceBytes = Math.max(0, maxMessageBytes - DEFAULT_GRPC_LIMITS.maxMessageBytes);
     this.clock = options.clock;
@@ -154,7 +154,7 @@ export class ServerCore {
   }
 
   /** Sets how much memory `call`, which must be live, uses besides its record, bytes. */
-  charge(call: Call, bytes: number): void {
+  charge(call: GrpcCall, bytes: number): void {
     const more = bytes - call.chargedBytes;
     this.memory.take(more);
     (call.connection as CallConnection).memoryUsedBytes += more;
@@ -171,23 +171,23 @@ export class ServerCore {
   }
 
   /** Returns a record for a call that has just begun in the dispatcher. */
-  addCall(callId: CallId): Call {
+  addCall(callId: CallId): GrpcCall {
     const slot = slotOf(callId);
     while (this.#calls.length <= slot) this.#calls.push(null);
-    const call = (this.#calls[slot] ??= new Call());
+    const call = (this.#calls[slot] ??= new GrpcCall());
     call.callId = callId;
     this.liveCalls++;
     return call;
   }
 
   /** Returns the record of a call, or null if it was released. */
-  findCall(callId: CallId): Call | null {
+  findCall(callId: CallId): GrpcCall | null {
     const call = this.#calls[slotOf(callId)] ?? null;
     return call !== null && call.callId === callId ? call : null;
   }
 
   /** Counts a call that has ended, and frees its record. */
-  release(call: Call, code: Code): void {
+  release(call: GrpcCall, code: Code): void {
     const { connection } = call;
     if (connection === null) return;
     const counts = this.counters.handled;

@@ -9,7 +9,7 @@ import {
   type ReplyParts,
   type SourceParts,
 } from "../../wire/h2/types.ts";
-import type { Call, CallConnection } from "./call.ts";
+import type { GrpcCall, CallConnection } from "./call.ts";
 import type { ServerCore } from "./core.ts";
 
 const NOTHING = new Uint8Array(0);
@@ -134,7 +134,7 @@ export class Replies implements FrontEnd {
   }
 
   /** Ends a live call with a status, in trailers; when nothing was sent, as trailers only. */
-  end(call: Call, code: Code, message: string): void {
+  end(call: GrpcCall, code: Code, message: string): void {
     const connection = call.connection as CallConnection;
     const { streamId, clientEnded, headersSent } = call;
     this.#core.release(call, code);
@@ -147,14 +147,14 @@ export class Replies implements FrontEnd {
     connection.scheduleFlush();
   }
 
-  #openReply(call: Call): void {
+  #openReply(call: GrpcCall): void {
     if (call.headersSent) return;
     call.headersSent = true;
     call.connection?.h2.sendHeaders(call.streamId, call.headerBlock, false);
   }
 
   /** To be called when a reply from a source was sent: the producer may go on, or the call ends. */
-  sourceDone(call: Call): void {
+  sourceDone(call: GrpcCall): void {
     call.source = null;
     const { callId } = call;
     if (!call.lastMessage) return this.#core.dispatcher.writable(callId);
@@ -180,7 +180,7 @@ export class Replies implements FrontEnd {
     connection.scheduleFlush();
   }
 
-  #sendSource(call: Call, totalBytes: number, source: ByteSource): void {
+  #sendSource(call: GrpcCall, totalBytes: number, source: ByteSource): void {
     const connection = call.connection as CallConnection;
     this.#countSent(call);
     this.#openReply(call);
@@ -192,7 +192,7 @@ export class Replies implements FrontEnd {
     connection.scheduleFlush();
   }
 
-  #fill(call: Call, bytes: Uint8Array, start: number, end: number): void {
+  #fill(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {
     const parts = this.#parts;
     const isSmall = end > start && end - start <= PACK_MAX_BYTES;
     // Once the time slice is used up, replies are sent uncompressed.
@@ -210,7 +210,7 @@ export class Replies implements FrontEnd {
     parts.end = end;
   }
 
-  #countSent(call: Call, messages = 1): void {
+  #countSent(call: GrpcCall, messages = 1): void {
     const counts = this.#core.counters.messagesSent;
     counts[call.methodId] = (counts[call.methodId] as number) + messages;
   }

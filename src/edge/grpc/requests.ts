@@ -13,7 +13,7 @@ import { badBinaryOffset } from "../../wire/grpc/metadata.ts";
 import { quoteHeader } from "../../wire/grpc/quote.ts";
 import { describeBadTimeout } from "../../wire/grpc/timeout.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
-import type { Call, CallConnection, Refusal } from "./call.ts";
+import type { GrpcCall, CallConnection, Refusal } from "./call.ts";
 import type { ServerCore } from "./core.ts";
 import {
   CALL_RECORD_BYTES,
@@ -51,7 +51,7 @@ export class Requests implements MessageHandler {
   readonly #core: ServerCore;
   readonly #replies: Replies;
   /** The call whose bytes are being read, or null. */
-  #current: Call | null = null;
+  #current: GrpcCall | null = null;
   #currentCallId = 0;
 
   constructor(core: ServerCore, replies: Replies) {
@@ -112,7 +112,7 @@ export class Requests implements MessageHandler {
   }
 
   /** To be called with each piece of a request body. */
-  data(call: Call, bytes: Uint8Array, start: number, end: number, ended: boolean): void {
+  data(call: GrpcCall, bytes: Uint8Array, start: number, end: number, ended: boolean): void {
     if (ended) call.clientEnded = true;
     if (call.kind === "unary" || call.kind === "serverStream") {
       // The usual case: one frame has the whole message and ends the stream.
@@ -137,27 +137,27 @@ export class Requests implements MessageHandler {
   }
 
   /** To be called when the client ends its side with trailers instead of data. */
-  ended(call: Call): void {
+  ended(call: GrpcCall): void {
     call.clientEnded = true;
     this.#ended(call);
   }
 
   /** To be called when the client has reset the call, or the connection is lost. */
-  cancelled(call: Call): void {
+  cancelled(call: GrpcCall): void {
     const { callId } = call;
     this.#core.release(call, Code.canceled);
     this.#core.dispatcher.cancel(callId);
   }
 
   /** Ends a call whose incomplete request holds memory that other requests need. */
-  stalled(call: Call): void {
+  stalled(call: GrpcCall): void {
     this.#core.counters.drop("stalled");
     const text = "skein: the request stalled for 5 s while memory was short; send it again";
     this.#fail(call, Code.resourceExhausted, text);
   }
 
   /** To be called when the source of a reply fails. */
-  sourceFailed(call: Call): void {
+  sourceFailed(call: GrpcCall): void {
     const { source } = call;
     const failure = source?.failure ?? { code: Code.internal, message: "skein: reply broke off" };
     call.source = null;
@@ -231,7 +231,7 @@ export class Requests implements MessageHandler {
     return true;
   }
 
-  #keepFields(call: Call): void {
+  #keepFields(call: GrpcCall): void {
     const { head } = this.#core;
     let bytes = 0;
     for (let i = 0; i < head.fieldCount; i++) {
@@ -244,7 +244,7 @@ export class Requests implements MessageHandler {
     this.#core.charge(call, bytes);
   }
 
-  #feed(call: Call, bytes: Uint8Array, start: number, end: number): void {
+  #feed(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {
     const core = this.#core;
     const { callId } = call;
     const reader = (call.reader ??= new MessageReader(core.limits.maxMessageBytes));
@@ -271,7 +271,7 @@ export class Requests implements MessageHandler {
     }
   }
 
-  #message(call: Call, bytes: Uint8Array, start: number, end: number): void {
+  #message(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {
     if (call.kind === "clientStream" || call.kind === "bidiStream") {
       this.#countReceived(call);
       this.#core.dispatcher.message(call.callId, bytes, start, end);
@@ -288,7 +288,13 @@ export class Requests implements MessageHandler {
     }
   }
 
-  #packedMessage(call: Call, flag: number, bytes: Uint8Array, start: number, end: number): void {
+  #packedMessage(
+    call: GrpcCall,
+    flag: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
     if (flag !== 1) {
       return this.#fail(call, Code.internal, `grpc: received unexpected payload format ${flag}`);
     }
@@ -314,7 +320,7 @@ export class Requests implements MessageHandler {
     this.#message(call, unpacked, 0, unpacked.length);
   }
 
-  #ended(call: Call): void {
+  #ended(call: GrpcCall): void {
     if (call.kind === "unary" || call.kind === "serverStream") return this.#complete(call);
     if (call.reader !== null && call.reader.midBody) {
       return this.#fail(call, Code.internal, "unexpected EOF");
@@ -323,7 +329,7 @@ export class Requests implements MessageHandler {
   }
 
   /** To be called when the request of a call with one request message is complete. */
-  #complete(call: Call): void {
+  #complete(call: GrpcCall): void {
     const unary = call.kind === "unary";
     const { request } = call;
     if (call.reader !== null && call.reader.midBody) {
@@ -339,7 +345,7 @@ export class Requests implements MessageHandler {
     this.#fail(call, Code.internal, text);
   }
 
-  #dispatch(call: Call, bytes: Uint8Array, start: number, end: number): void {
+  #dispatch(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {
     if (call.badVersion) {
       const text = decodeError(this.#core.dispatcher.methods[call.methodId]!, bytes, start, end);
       if (text === null) this.#failVersion(call);
@@ -351,22 +357,22 @@ export class Requests implements MessageHandler {
   }
 
   /** Charges the memory of a request that the service keeps, as it has not answered at once. */
-  #chargeKept(call: Call, messageBytes: number): void {
+  #chargeKept(call: GrpcCall, messageBytes: number): void {
     if (messageBytes <= SMALL_REQUEST_BYTES) return;
     this.#core.charge(call, call.chargedBytes + messageBytes);
     this.#core.admission.dispatched(call, messageBytes);
   }
 
-  #countReceived(call: Call): void {
+  #countReceived(call: GrpcCall): void {
     const counts = this.#core.counters.messagesReceived;
     counts[call.methodId] = (counts[call.methodId] as number) + 1;
   }
 
-  #failVersion(call: Call): void {
+  #failVersion(call: GrpcCall): void {
     this.#fail(call, Code.invalidArgument, "etcdserver: invalid client api version");
   }
 
-  #fail(call: Call, code: Code, message: string): void {
+  #fail(call: GrpcCall, code: Code, message: string): void {
     const { callId } = call;
     this.#replies.end(call, code, message);
     this.#core.dispatcher.cancel(callId, code, message);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { Call } from "./call.ts";
+import { GrpcCall } from "./call.ts";
 import { StreamIndex } from "./stream-index.ts";
 
 test("stream index: like a map, whatever lives how long", () => {
@@ -10,11 +10,11 @@ test("stream index: like a map, whatever lives how long", () => {
       fc.array(fc.nat({ max: 60 }), { minLength: 1, maxLength: 400, size: "max" }),
       (picks) => {
         const index = new StreamIndex();
-        const twin = new Map<number, Call>();
+        const twin = new Map<number, GrpcCall>();
         let nextId = 1;
         for (const pick of picks) {
           if (pick < 30) {
-            const call = new Call();
+            const call = new GrpcCall();
             // Ids only rise, with gaps of any size.
             nextId += 2 * (pick < 3 ? 1 + pick * 500 : 1);
             call.streamId = nextId;

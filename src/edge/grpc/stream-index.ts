@@ -1,5 +1,5 @@
 import { IdMap } from "../../base/id-map.ts";
-import type { Call } from "./call.ts";
+import type { GrpcCall } from "./call.ts";
 
 /** The initial number of slots. Stream ids rise by two, so consecutive streams never collide. */
 const PLACES_FIRST = 16;
@@ -12,29 +12,29 @@ const SLOTS_MAX = 4096;
  * Invariant: a call is in its slot or in `#elsewhere`, never in both.
  */
 export class StreamIndex {
-  #slots: (Call | null)[] = new Array<Call | null>(PLACES_FIRST).fill(null);
+  #slots: (GrpcCall | null)[] = new Array<GrpcCall | null>(PLACES_FIRST).fill(null);
   #mask = PLACES_FIRST - 1;
-  readonly #elsewhere = new IdMap<Call>();
+  readonly #elsewhere = new IdMap<GrpcCall>();
   #size = 0;
 
   get size(): number {
     return this.#size;
   }
 
-  get(streamId: number): Call | null {
-    const call = this.#slots[(streamId >>> 1) & this.#mask] as Call | null;
+  get(streamId: number): GrpcCall | null {
+    const call = this.#slots[(streamId >>> 1) & this.#mask] as GrpcCall | null;
     if (call !== null && call.streamId === streamId) return call;
     return this.#elsewhere.size === 0 ? null : (this.#elsewhere.get(streamId) ?? null);
   }
 
   /** Adds a call under its `streamId`, which must not be in the index. */
-  add(call: Call): void {
+  add(call: GrpcCall): void {
     if (++this.#size > this.#mask && this.#mask + 1 < SLOTS_MAX) this.#grow();
     this.#put(call);
   }
 
   /** Removes a call that is in the index; its `streamId` must be the same as when it was added. */
-  remove(call: Call): void {
+  remove(call: GrpcCall): void {
     const place = (call.streamId >>> 1) & this.#mask;
     if (this.#slots[place] === call) this.#slots[place] = null;
     else this.#elsewhere.delete(call.streamId);
@@ -42,15 +42,15 @@ export class StreamIndex {
   }
 
   /** All calls, in a new array. */
-  all(): Call[] {
+  all(): GrpcCall[] {
     const found = [...this.#elsewhere.values()];
     for (const call of this.#slots) if (call !== null) found.push(call);
     return found;
   }
 
-  #put(call: Call): void {
+  #put(call: GrpcCall): void {
     const place = (call.streamId >>> 1) & this.#mask;
-    const settled = this.#slots[place] as Call | null;
+    const settled = this.#slots[place] as GrpcCall | null;
     // The newer call is more likely to be looked up soon.
     if (settled !== null) this.#elsewhere.set(settled.streamId, settled);
     this.#slots[place] = call;
@@ -60,7 +60,7 @@ export class StreamIndex {
     const calls = this.all();
     const size = 4 * (this.#mask + 1);
     this.#mask = size - 1;
-    this.#slots = new Array<Call | null>(size).fill(null);
+    this.#slots = new Array<GrpcCall | null>(size).fill(null);
     this.#elsewhere.clear();
     for (const call of calls) this.#put(call);
   }

@@ -18,7 +18,7 @@ import {
   requestOf,
   statusLine,
 } from "../../wire/http1/head.ts";
-import { HEAD_TOO_LONG, MessageReader } from "../../wire/http1/message-reader.ts";
+import { HEAD_TOO_LONG, Http1Reader } from "../../wire/http1/message-reader.ts";
 
 /** Reading stops above this much unparsed input. Below it, a disconnect is still noticed. */
 const UNPARSED_BYTES_MAX = 16 * 1024;
@@ -52,7 +52,7 @@ export class Http1Connection implements SocketHandler {
   chargedBytes = 0;
   readonly #socket: ByteSocket;
   readonly #handler: HttpHandler;
-  readonly #reader: MessageReader;
+  readonly #reader: Http1Reader;
   /** The response that has not ended yet. */
   #response: Http1Response | null = null;
   #listener: HttpListener | null = null;
@@ -75,7 +75,7 @@ export class Http1Connection implements SocketHandler {
     this.#socket = socket;
     this.#handler = handler;
     this.idleSinceMs = owner.clock.monotonicMs();
-    this.#reader = new MessageReader(
+    this.#reader = new Http1Reader(
       {
         onHead: (head) => this.#begin(head),
         onBody: (bytes, start, end) => this.#listener?.onBody(bytes, start, end),

@@ -1,5 +1,5 @@
 import { type Backup, type Catalog, randomId, retained } from "./catalog.ts";
-import { DamagedFileError, ifDamaged } from "./envelope.ts";
+import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
 import { BackupError, TargetError } from "./target.ts";
@@ -42,7 +42,7 @@ export class CatalogWriter {
         (await repository.readCatalog())?.backups ?? [],
       );
     } catch (error) {
-      if (!(error instanceof DamagedFileError)) throw error;
+      if (!(error instanceof DamagedBackupError)) throw error;
       writer.backups = await recoverBackups(repository);
       writer.isRebuilt = true;
     }
@@ -118,7 +118,7 @@ export class CatalogWriter {
   async #checkOwner(): Promise<void> {
     const { location } = this.#repository.target;
     const content = await this.#repository.read(CATALOG).catch(async (error: unknown) => {
-      if (!(error instanceof DamagedFileError)) throw error;
+      if (!(error instanceof DamagedBackupError)) throw error;
       const copy = await this.#copyIfIntact();
       if (copy !== null) return copy;
       // The other files may be gone too, so a new catalog could promise too much.

@@ -26,13 +26,13 @@ const NONCE = Buffer.alloc(12);
 export type BackupKeys = readonly Uint8Array[] | null;
 
 /** A file is missing, or is not what was written. */
-export class DamagedFileError extends BackupError {
-  override readonly name = "DamagedFileError";
+export class DamagedBackupError extends BackupError {
+  override readonly name = "DamagedBackupError";
 }
 
-/** A rejection handler that turns a DamagedFileError into null. */
+/** A rejection handler that turns a DamagedBackupError into null. */
 export function ifDamaged(error: unknown): null {
-  if (error instanceof DamagedFileError) return null;
+  if (error instanceof DamagedBackupError) return null;
   throw error;
 }
 
@@ -46,12 +46,12 @@ export async function seal(name: string, content: Uint8Array, keys: BackupKeys):
 
 /**
  * The inverse of `seal`.
- * @throws DamagedFileError; BackupError if `keys` are not those of the file.
+ * @throws DamagedBackupError; BackupError if `keys` are not those of the file.
  */
 export async function unseal(name: string, file: Uint8Array, keys: BackupKeys): Promise<Buffer> {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length).subarray(0, -CHECKSUM_BYTES);
   if (!checksum(name, [bytes]).equals(file.subarray(bytes.length))) {
-    throw new DamagedFileError(`${name} is damaged or truncated: its checksum does not match`);
+    throw new DamagedBackupError(`${name} is damaged or truncated: its checksum does not match`);
   }
   if (!MAGIC.equals(bytes.subarray(0, MAGIC.length))) {
     throw new BackupError(`${name} has an unknown format; use the version of Skein that wrote it`);
@@ -88,7 +88,7 @@ function decrypt(name: string, body: Buffer, keys: BackupKeys): Buffer {
     decipher.setAuthTag(body.subarray(-TAG_BYTES));
     return Buffer.concat([decipher.update(body.subarray(start, -TAG_BYTES)), decipher.final()]);
   } catch {
-    throw new DamagedFileError(`${name} was changed by someone without the key`);
+    throw new DamagedBackupError(`${name} was changed by someone without the key`);
   }
 }
 

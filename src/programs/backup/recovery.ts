@@ -2,7 +2,7 @@
 
 import { crc32c } from "../../base/crc32c.ts";
 import { type Backup, type Catalog, changesFile, manifestFile, type Point } from "./catalog.ts";
-import { DamagedFileError, ifDamaged } from "./envelope.ts";
+import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { CATALOG_COPY, decodeBatches, type Repository } from "./repository.ts";
 
 /** Consecutive files of one run that no catalog lists. */
@@ -19,7 +19,7 @@ interface Tail {
 /**
  * The backups in a target, the oldest first, each as far as its files follow each other without a
  * gap. Nothing shows whether later files have been lost too.
- * @throws DamagedFileError if the target has folders of backups, and nothing describes one.
+ * @throws DamagedBackupError if the target has folders of backups, and nothing describes one.
  */
 export async function recoverBackups(repository: Repository): Promise<Backup[]> {
   const copy = await repository.read(CATALOG_COPY).catch(ifDamaged);
@@ -31,7 +31,7 @@ export async function recoverBackups(repository: Repository): Promise<Backup[]> 
     if (backup !== null) backups.push(await extend(repository, backup));
   }
   if (copy === null && backups.length === 0 && folders.length > 0) {
-    throw new DamagedFileError(
+    throw new DamagedBackupError(
       "the catalog, its copy and all manifests are lost; use a new target",
     );
   }
@@ -62,8 +62,8 @@ async function readManifest(repository: Repository, id: string): Promise<Backup 
   const name = manifestFile({ id });
   if ((await repository.target.get(name)) === null) return null;
   const content = await repository.read(name).catch((error: unknown) => {
-    if (!(error instanceof DamagedFileError)) throw error;
-    throw new DamagedFileError(`${error.message}; move ${id} out of the target`);
+    if (!(error instanceof DamagedBackupError)) throw error;
+    throw new DamagedBackupError(`${error.message}; move ${id} out of the target`);
   });
   return JSON.parse(content.toString()) as Backup;
 }

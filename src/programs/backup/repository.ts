@@ -4,7 +4,7 @@ import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
 import { type Backup, BACKUP_ID, type Catalog, changesFiles, snapshotFiles } from "./catalog.ts";
 import { DirectoryTarget } from "./directory-target.ts";
-import { type BackupKeys, DamagedFileError, seal, unseal } from "./envelope.ts";
+import { type BackupKeys, DamagedBackupError, seal, unseal } from "./envelope.ts";
 import type { Environment } from "./s3-target.ts";
 import { BackupError, type Target } from "./target.ts";
 
@@ -107,7 +107,7 @@ export class Repository {
 
   async read(name: string): Promise<Buffer> {
     const file = await this.target.get(name);
-    if (file === null) throw new DamagedFileError(`${name} is missing`);
+    if (file === null) throw new DamagedBackupError(`${name} is missing`);
     return unseal(name, file, this.#keys);
   }
 
@@ -128,11 +128,11 @@ export class Repository {
     try {
       return JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
     } catch (error) {
-      if (!(error instanceof DamagedFileError)) throw error;
+      if (!(error instanceof DamagedBackupError)) throw error;
       const hasCopy = (await this.target.get(CATALOG_COPY)) !== null;
       if (!hasCopy && (await this.backupFolders()).length === 0) return null;
       const remedy = "run skeinutl backup rebuild-catalog";
-      throw new DamagedFileError(`${error.message}; ${remedy}`);
+      throw new DamagedBackupError(`${error.message}; ${remedy}`);
     }
   }
 

@@ -2,11 +2,11 @@
 
 import { fromByteString, goJsonString, toByteString } from "../../base/go/go-text.ts";
 import {
-  CallError,
+  ArgumentError,
   func,
   type Functions,
   isNil,
-  Slice,
+  GoSlice,
   sortedEntries,
   Struct,
   typeName,
@@ -16,14 +16,14 @@ import {
 /** By name. */
 export const ENCODING_FUNCTIONS: Functions = {
   json: func(["string"], (text) => parseJson(text, new Map())),
-  jsonArray: func(["string"], (text) => parseJson(text, new Slice("[]interface {}", []))),
+  jsonArray: func(["string"], (text) => parseJson(text, new GoSlice("[]interface {}", []))),
   toJson: func(["any"], toJson),
   toYaml: func(["any"], toYaml),
   base64Encode: func(["string"], (text) => btoa(text)),
   base64Decode: func(["string"], (text) => {
     const digits = text.replace(/[\r\n]/g, "");
     if (digits.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(digits)) return atob(digits);
-    throw new CallError("illegal base64 data");
+    throw new ArgumentError("illegal base64 data");
   }),
 };
 
@@ -34,17 +34,17 @@ function parseJson(text: string, empty: Value): Value {
     parsed = JSON.parse(fromByteString(text));
   } catch {
     // V8's message quotes the text, which may be a secret.
-    throw new CallError("the text is not valid JSON");
+    throw new ArgumentError("the text is not valid JSON");
   }
   const value = fromJson(parsed) ?? empty;
   if (typeName(value) === typeName(empty)) return value;
-  throw new CallError(`cannot unmarshal ${typeName(value)} into ${typeName(empty)}`);
+  throw new ArgumentError(`cannot unmarshal ${typeName(value)} into ${typeName(empty)}`);
 }
 
 function fromJson(json: unknown): Value {
   if (typeof json === "string") return toByteString(json);
   if (typeof json !== "object" || json === null) return json as Value;
-  if (Array.isArray(json)) return new Slice("[]interface {}", json.map(fromJson));
+  if (Array.isArray(json)) return new GoSlice("[]interface {}", json.map(fromJson));
   return new Map(Object.entries(json).map(([key, item]) => [toByteString(key), fromJson(item)]));
 }
 
@@ -52,7 +52,7 @@ function toJson(value: Value): string {
   if (isNil(value)) return "null";
   if (typeof value === "string") return goJsonString(value);
   if (typeof value !== "object") return Object.is(value, -0) ? "-0" : String(value);
-  if (value instanceof Slice) return `[${value.items.map(toJson).join(",")}]`;
+  if (value instanceof GoSlice) return `[${value.items.map(toJson).join(",")}]`;
   if (value instanceof Struct && value.text() !== undefined) return toJson(scalarOf(value));
   const entries = value instanceof Struct ? [...value.fields] : sortedEntries(value);
   return `{${entries.map(([key, item]) => `${toJson(key)}:${toJson(item)}`).join(",")}}`;
@@ -76,7 +76,7 @@ function toPlain(value: Value): unknown {
   if (isNil(value)) return null;
   if (typeof value === "string") return fromByteString(value);
   if (typeof value !== "object") return value;
-  if (value instanceof Slice) return value.items.map(toPlain);
+  if (value instanceof GoSlice) return value.items.map(toPlain);
   if (value instanceof Struct && value.text() !== undefined) return toPlain(scalarOf(value));
   const entries =
     value instanceof Struct

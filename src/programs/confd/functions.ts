@@ -8,11 +8,11 @@ import { ENCODING_FUNCTIONS } from "./encodings.ts";
 import { baseName, cleanPath, compileRegExp, keyFunctions } from "./key-functions.ts";
 import { type Dialect, numberFunctions } from "./number-functions.ts";
 import {
-  CallError,
+  ArgumentError,
   func,
   type Functions,
   runes,
-  Slice,
+  GoSlice,
   strings,
   Struct,
   type TemplateFunction,
@@ -37,7 +37,7 @@ const POSIX_CLASSES: Readonly<Record<string, string>> = {
 };
 
 const ENCRYPTED = func(["string"], () => {
-  throw new CallError("PGP-encrypted values are not supported; protect the keys with a role");
+  throw new ArgumentError("PGP-encrypted values are not supported; protect the keys with a role");
 });
 
 const COMMON: Functions = {
@@ -61,7 +61,7 @@ const COMMON: Functions = {
   filter: func(["string", "slice"], filter),
   // As in confd, these three change their argument.
   reverse: func(["any"], (list) => {
-    if (list instanceof Slice) list.items.reverse();
+    if (list instanceof GoSlice) list.items.reverse();
     return list;
   }),
   sortByLength: lengthSorter(asString),
@@ -97,12 +97,12 @@ export function templateFunctions(
 }
 
 function unwrap<T>(parsed: Parsed<T>): T {
-  if ("error" in parsed) throw new CallError(parsed.error);
+  if ("error" in parsed) throw new ArgumentError(parsed.error);
   return parsed.value;
 }
 
 function asString(value: Value): string {
-  if (typeof value !== "string") throw new CallError(`expected string; got ${typeName(value)}`);
+  if (typeof value !== "string") throw new ArgumentError(`expected string; got ${typeName(value)}`);
   return value;
 }
 
@@ -132,27 +132,28 @@ function replace(text: string, old: string, replacement: string, count: bigint):
 }
 
 function makeMap(...pairs: Value[]): Value {
-  if (pairs.length % 2 !== 0) throw new CallError("every key needs a value");
+  if (pairs.length % 2 !== 0) throw new ArgumentError("every key needs a value");
   const dict = new Map<string, Value>();
   for (let at = 0; at < pairs.length; at += 2) dict.set(asString(pairs[at]), pairs[at + 1] ?? null);
   return dict;
 }
 
-function sequence(first: bigint, last: bigint): Slice {
+function sequence(first: bigint, last: bigint): GoSlice {
   const length = Math.max(0, Number(last - first) + 1);
-  if (length > SEQUENCE_LENGTH_MAX) throw new CallError(`more than ${SEQUENCE_LENGTH_MAX} numbers`);
+  if (length > SEQUENCE_LENGTH_MAX)
+    throw new ArgumentError(`more than ${SEQUENCE_LENGTH_MAX} numbers`);
   const numbers = Array.from({ length }, (_, index) => first + BigInt(index));
-  return new Slice("[]int", numbers);
+  return new GoSlice("[]int", numbers);
 }
 
 /** Keeps the strings that match, and the pairs whose value matches. */
-function filter(pattern: string, list: Slice): Slice {
+function filter(pattern: string, list: GoSlice): GoSlice {
   const expression = translateRegExp(fromByteString(pattern));
   const kept = list.items.filter((item) => {
     const text = fieldOf(item, "Value");
     return typeof text === "string" && expression.test(fromByteString(text));
   });
-  return new Slice("[]interface {}", kept);
+  return new GoSlice("[]interface {}", kept);
 }
 
 /** Rewrites the parts of Go's syntax that JavaScript lacks. */
@@ -180,7 +181,7 @@ function addressLookup(family: 0 | 4 | 6): TemplateFunction {
   });
 }
 
-async function lookupServices(service: string, protocol: string, domain: string): Promise<Slice> {
+async function lookupServices(service: string, protocol: string, domain: string): Promise<GoSlice> {
   const name = service === "" && protocol === "" ? domain : `_${service}._${protocol}.${domain}`;
   const records = await resolveSrv(fromByteString(name)).catch(() => []);
   const sortKey = (record: (typeof records)[number]): string =>
@@ -195,5 +196,5 @@ async function lookupServices(service: string, protocol: string, domain: string)
         Weight: BigInt(record.weight),
       }),
   );
-  return new Slice("[]*net.SRV", items);
+  return new GoSlice("[]*net.SRV", items);
 }

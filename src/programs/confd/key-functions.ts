@@ -2,7 +2,14 @@
 
 import { posix } from "node:path";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
-import { CallError, func, type Functions, Slice, strings, Struct } from "./template/values.ts";
+import {
+  ArgumentError,
+  func,
+  type Functions,
+  GoSlice,
+  strings,
+  Struct,
+} from "./template/values.ts";
 
 /** A wildcard, a character class, an escaped character or a plain one. */
 const PATTERN_PART = /\[(?:\\[^]|[^\]\\])*\]|\\?[^]/gu;
@@ -23,7 +30,7 @@ export function keyFunctions(values: ReadonlyMap<string, string>): Functions {
   const keys = [...values.keys()].sort();
   const valueOf = (key: string): string => {
     const value = values.get(key);
-    if (value === undefined) throw new CallError(`key does not exist: ${key}`);
+    if (value === undefined) throw new ArgumentError(`key does not exist: ${key}`);
     return value;
   };
   const pair = (key: string): Struct =>
@@ -37,12 +44,12 @@ export function keyFunctions(values: ReadonlyMap<string, string>): Functions {
     const prefix = cleanPath(path).replace(/\/?$/, "/");
     return startingWith(keys, prefix).map((key) => key.slice(prefix.length).split("/"));
   };
-  const names = (paths: string[][]): Slice =>
+  const names = (paths: string[][]): GoSlice =>
     strings([...new Set(paths.map(([name]) => name!))].sort());
   return {
     exists: func(["string"], (key) => values.has(key)),
     get: func(["string"], pair),
-    gets: func(["string"], (pattern) => new Slice("memkv.KVPairs", matching(pattern).map(pair))),
+    gets: func(["string"], (pattern) => new GoSlice("memkv.KVPairs", matching(pattern).map(pair))),
     getv: func(
       ["string"],
       (key, fallback) => values.get(key) ?? fallback ?? valueOf(key),
@@ -74,7 +81,7 @@ function startingWith(sorted: readonly string[], prefix: string): string[] {
 /** Translates a pattern of Go's `path.Match`. */
 function compilePattern(pattern: string): RegExp {
   const refuse = (): never => {
-    throw new CallError(`syntax error in pattern: ${pattern}`);
+    throw new ArgumentError(`syntax error in pattern: ${pattern}`);
   };
   const literal = (char: string): string =>
     `\\u{${char.codePointAt(char.startsWith("\\") ? 1 : 0)!.toString(16)}}`;
@@ -99,6 +106,6 @@ export function compileRegExp(source: string, flags: string): RegExp {
   try {
     return new RegExp(source, flags);
   } catch (error) {
-    throw new CallError(toByteString((error as Error).message));
+    throw new ArgumentError(toByteString((error as Error).message));
   }
 }

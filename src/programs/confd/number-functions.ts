@@ -5,7 +5,7 @@ import { goQuote } from "../../base/go/go-text.ts";
 import { BUILTINS } from "./template/builtins.ts";
 import { sprint, sprintf } from "./template/fmt.ts";
 import {
-  CallError,
+  ArgumentError,
   func,
   type Functions,
   lengthOf,
@@ -32,7 +32,7 @@ export function numberFunctions(dialect: Dialect): Functions {
     mul: arithmetic((a, b) => a * b),
     div: arithmetic((a, b) => a / divisor(b)),
     mod: arithmetic((a, b) => {
-      if (typeof a !== "bigint") throw new CallError("both arguments must be integers");
+      if (typeof a !== "bigint") throw new ArgumentError("both arguments must be integers");
       return a % divisor(b);
     }),
     max: func(["any", "any"], (a, b) => Math.max(Number(operand(a)), Number(operand(b)))),
@@ -56,7 +56,7 @@ function strictOr(
   try {
     return strict.call(a, b) as boolean;
   } catch (error) {
-    if (!(error instanceof CallError)) throw error;
+    if (!(error instanceof ArgumentError)) throw error;
     return lenient(a, b);
   }
 }
@@ -72,12 +72,12 @@ function toNumber(value: Value): bigint | number | undefined {
 
 function operand(value: Value): bigint | number {
   const number = toNumber(value);
-  if (number === undefined) throw new CallError(`${goQuote(sprint([value]))} is not a number`);
+  if (number === undefined) throw new ArgumentError(`${goQuote(sprint([value]))} is not a number`);
   return number;
 }
 
 function divisor(value: bigint): bigint {
-  if (Number(value) === 0) throw new CallError("division by zero");
+  if (Number(value) === 0) throw new ArgumentError("division by zero");
   return value;
 }
 

@@ -8,7 +8,7 @@ import type { Handler } from "../../rpc/call.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
-import { Outbox, type Outboxes } from "./outbox.ts";
+import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import {
   type Metadata,
   metadataOf,
@@ -85,21 +85,25 @@ export function streamHandler(open: (callId: CallId, request: Uint8Array) => Str
 }
 
 /** Forwards a server-streaming method. A slow client slows the member down. */
-export function forwardStream(outboxes: Outboxes, upstream: Upstream, path: MethodPath): Handler {
+export function forwardStream(
+  responseQueues: ResponseQueues,
+  upstream: Upstream,
+  path: MethodPath,
+): Handler {
   return streamHandler((callId, request) => {
-    const outbox = new Outbox(outboxes, callId);
-    const call = upstream.start(path, request, metadataOf(outboxes.calls, callId), {
-      onMessage: (message) => outbox.push([message]),
-      wantsMore: () => !outbox.isBlocked,
-      onEnd: (status) => outbox.finish(status),
+    const responses = new ResponseQueue(responseQueues, callId);
+    const call = upstream.start(path, request, metadataOf(responseQueues.calls, callId), {
+      onMessage: (message) => responses.push([message]),
+      wantsMore: () => !responses.isBlocked,
+      onEnd: (status) => responses.finish(status),
     });
     return {
       writable() {
-        if (outbox.writable()) call.release();
+        if (responses.writable()) call.release();
       },
       close() {
         call.cancel();
-        outbox.close();
+        responses.close();
       },
     };
   });
@@ -112,7 +116,7 @@ interface Renewal {
 
 /** What all LeaseKeepAlive calls share. */
 export interface KeepAliveContext {
-  readonly outboxes: Outboxes;
+  readonly responseQueues: ResponseQueues;
   readonly renew: Responder;
   readonly memory: MemoryAccount;
   /** The number of renewals in flight, by client. */
@@ -121,34 +125,34 @@ export interface KeepAliveContext {
 
 /** One LeaseKeepAlive call. As on a member, responses are in order, and an error ends the call. */
 export class KeepAliveStream implements Stream {
-  readonly #outboxes: Outboxes;
+  readonly #responseQueues: ResponseQueues;
   readonly #callId: CallId;
   readonly #renew: Responder;
   readonly #memory: MemoryAccount;
   readonly #metadata: Metadata;
   readonly #counts: Map<string, number>;
   readonly #client: string;
-  readonly #outbox: Outbox;
+  readonly #responses: ResponseQueue;
   readonly #waiting = new Queue<bigint>();
   readonly #inFlight = new Queue<Renewal>();
   #isHalfClosed = false;
   #isHeld = false;
 
-  constructor({ outboxes, renew, memory, counts }: KeepAliveContext, callId: CallId) {
-    this.#outboxes = outboxes;
+  constructor({ responseQueues, renew, memory, counts }: KeepAliveContext, callId: CallId) {
+    this.#responseQueues = responseQueues;
     this.#callId = callId;
     this.#renew = renew;
     this.#memory = memory;
-    this.#metadata = metadataOf(outboxes.calls, callId);
+    this.#metadata = metadataOf(responseQueues.calls, callId);
     this.#counts = counts;
     this.#client = clientOf(this.#metadata.caller ?? PROXY);
-    this.#outbox = new Outbox(outboxes, callId);
+    this.#responses = new ResponseQueue(responseQueues, callId);
   }
 
   message(bytes: Uint8Array): void {
     const { id } = pb.decodeLeaseKeepAliveRequest(bytes, 0, bytes.length);
     if (!this.#memory.tryTakeFor(this.#callId, WAITING_RENEWAL_BYTES)) {
-      return this.#outbox.abort(TOO_MANY_REQUESTS);
+      return this.#responses.abort(TOO_MANY_REQUESTS);
     }
     this.#waiting.push(id);
     this.#advance();
@@ -160,11 +164,11 @@ export class KeepAliveStream implements Stream {
   }
 
   writable(): void {
-    if (this.#outbox.writable()) this.#advance();
+    if (this.#responses.writable()) this.#advance();
   }
 
   close(): void {
-    this.#outbox.close();
+    this.#responses.close();
     this.#memory.releaseFor(this.#callId, this.#waiting.size * WAITING_RENEWAL_BYTES);
     this.#waiting.clear();
     this.#count(-this.#inFlight.size);
@@ -178,14 +182,14 @@ export class KeepAliveStream implements Stream {
   }
 
   #advance(): void {
-    const [inFlight, waiting, outbox] = [this.#inFlight, this.#waiting, this.#outbox];
+    const [inFlight, waiting, responses] = [this.#inFlight, this.#waiting, this.#responses];
     while (inFlight.peek()?.reply) {
       const reply = inFlight.shift()!.reply!;
       this.#count(-1);
-      if (reply instanceof Uint8Array) outbox.push([reply]);
-      else return outbox.finish(reply);
+      if (reply instanceof Uint8Array) responses.push([reply]);
+      else return responses.finish(reply);
     }
-    while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !outbox.isBlocked) {
+    while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !responses.isBlocked) {
       if (inFlight.size > 0 && this.#counts.get(this.#client)! >= CLIENT_RENEWALS_MAX) break;
       this.#memory.releaseFor(this.#callId, WAITING_RENEWAL_BYTES);
       const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
@@ -193,7 +197,7 @@ export class KeepAliveStream implements Stream {
         reply: null,
         cancel: this.#renew(request, this.#metadata, (reply) => {
           // A second answer is the fault that the first one has caused.
-          if (renewal.reply !== null) return outbox.finish(reply as WireError);
+          if (renewal.reply !== null) return responses.finish(reply as WireError);
           renewal.reply = reply;
           this.#advance();
         }),
@@ -203,9 +207,9 @@ export class KeepAliveStream implements Stream {
     }
     if (this.#isHeld !== waiting.size > 0) {
       this.#isHeld = !this.#isHeld;
-      this.#outboxes.calls.holdInput(this.#callId, this.#isHeld);
+      this.#responseQueues.calls.holdInput(this.#callId, this.#isHeld);
     }
     const isDone = this.#isHalfClosed && waiting.size + inFlight.size === 0;
-    if (isDone) outbox.finish({ code: Code.ok, message: "" });
+    if (isDone) responses.finish({ code: Code.ok, message: "" });
   }
 }

@@ -5,14 +5,14 @@ import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { CallTable } from "../../rpc/call-table.ts";
 import { methodIdOf, METHODS } from "../../rpc/methods.ts";
 import { anonymousCaller, type ByteSource, Code, type FrontEnd } from "../../rpc/rpc.ts";
-import { Outbox, Outboxes } from "./outbox.ts";
+import { ResponseQueue, ResponseQueues } from "./response-queue.ts";
 
 const MIB = 1024 * 1024;
 
 test("a shared message counts once; over the limit, the slowest call ends and frees it", () => {
   const memory = new MemoryBudget(Infinity, { replies: 3 * MIB }).account("replies");
   const calls = new CallTable(new NodeClock());
-  const outboxes = new Outboxes(calls, memory);
+  const responseQueues = new ResponseQueues(calls, memory);
   const sources: ByteSource[] = [];
   const frontEnd = { sendFrom: (_id, _bytes, source) => void sources.push(source) } as FrontEnd;
   const canceled: string[] = [];
@@ -20,8 +20,8 @@ test("a shared message counts once; over the limit, the slowest call ends and fr
     const watch = METHODS[methodIdOf("etcdserverpb.Watch/Watch")]!;
     const callId = calls.begin(frontEnd, watch, anonymousCaller(name));
     calls.find(callId)!.handler = { cancel: () => canceled.push(name) };
-    return new Outbox(outboxes, callId);
-  }) as [Outbox, Outbox];
+    return new ResponseQueue(responseQueues, callId);
+  }) as [ResponseQueue, ResponseQueue];
   const shared = new Uint8Array(2 * MIB);
   slow.push([shared]);
   other.push([shared]);

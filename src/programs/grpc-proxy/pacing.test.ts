@@ -8,7 +8,7 @@ import { methodIdOf, type MethodPath, METHODS } from "../../rpc/methods.ts";
 import { anonymousCaller, Code, type FrontEnd } from "../../rpc/rpc.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { CLIENT_RENEWALS_MAX, KeepAliveStream } from "./handlers.ts";
-import { Outboxes } from "./outbox.ts";
+import { ResponseQueues } from "./response-queue.ts";
 import { SLOT_HOLD_MS, SLOTS_MAX, WAITING_RESETS_MAX } from "./pacing.ts";
 import { Upstream, type UpstreamOptions } from "./upstream.ts";
 
@@ -86,7 +86,12 @@ test("the streams of one client share a bound on renewals, and each of them adva
   const frontEnd: unknown = { metadata() {}, holdInput() {} };
   let renewals = 0;
   const renew = () => ((renewals += 1), () => {});
-  const context = { outboxes: new Outboxes(calls, memory), renew, memory, counts: new Map() };
+  const context = {
+    responseQueues: new ResponseQueues(calls, memory),
+    renew,
+    memory,
+    counts: new Map(),
+  };
   const streams = Array.from({ length: CLIENT_RENEWALS_MAX / 256 + 3 }, (_, port) => {
     const callId = calls.begin(frontEnd as FrontEnd, method, anonymousCaller(`10.0.0.1:${port}`));
     const stream = new KeepAliveStream(context, callId);

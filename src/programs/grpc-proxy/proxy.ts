@@ -11,12 +11,12 @@ import { Code } from "../../rpc/rpc.ts";
 import { coalesce } from "./coalesce.ts";
 import { forwardStream, KeepAliveStream, streamHandler, unaryHandler } from "./handlers.ts";
 import { Namespace } from "./namespace.ts";
-import { Outboxes } from "./outbox.ts";
+import { ResponseQueues } from "./response-queue.ts";
 import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
 import { isRead, isReadOnlyTxn, metadataOf, type Responder, Upstream } from "./upstream.ts";
-import { WatchHub } from "./watch-hub.ts";
-import { WatchStream } from "./watch-stream.ts";
+import { ProxyWatchHub } from "./watch-hub.ts";
+import { ProxyWatchStream } from "./watch-stream.ts";
 import { ResponseMemory } from "./response-memory.ts";
 
 /** What a member adds to its request limit for the size of a watch fragment. */
@@ -55,8 +55,8 @@ export class GrpcProxy implements RpcService {
   readonly #platform: ProcessPlatform;
   readonly #options: GrpcProxyOptions;
   readonly #upstream: Upstream;
-  readonly #outboxes: Outboxes;
-  readonly #hub: WatchHub;
+  readonly #responseQueues: ResponseQueues;
+  readonly #hub: ProxyWatchHub;
   readonly #cache: RangeCache | null = null;
   /** The users of the tokens that members have issued through this proxy, oldest first. */
   readonly #users = new Map<string, string>();
@@ -73,8 +73,8 @@ export class GrpcProxy implements RpcService {
     const responses = new ResponseMemory(platform);
     this.#upstream = new Upstream({ clock, logger, responses, pool, namespace, maxSendBytes });
     this.own = new OwnCalls(this.#upstream, options.login, logger);
-    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replyBuffers"));
-    this.#hub = new WatchHub(this.#upstream, metrics);
+    this.#responseQueues = new ResponseQueues(dispatcher.calls, memory.account("replyBuffers"));
+    this.#hub = new ProxyWatchHub(this.#upstream, metrics);
     if (entriesMax > 0) {
       const limits = { entriesMax, stalenessMaxMs: options.cacheStalenessMaxMs };
       const account = memory.account("ranges");
@@ -89,7 +89,7 @@ export class GrpcProxy implements RpcService {
 
   /** Refuses nothing. It names the user for fair shares; members decide about access. */
   admit(call: Call): null {
-    const user = this.userOf(metadataOf(this.#outboxes.calls, call.id).token);
+    const user = this.userOf(metadataOf(this.#responseQueues.calls, call.id).token);
     if (user === null) return null;
     call.caller = { ...call.caller, user };
     this.#platform.memory.clients.identify(call.caller.address, user);
@@ -98,7 +98,7 @@ export class GrpcProxy implements RpcService {
 
   /** Ends the calls that a graceful shutdown cannot wait for, so that their clients move on. */
   endLongLivedCalls(): void {
-    const { calls } = this.#outboxes;
+    const { calls } = this.#responseQueues;
     for (const callId of calls.select(({ method }) => method.isLongLived)) {
       if (!calls.pulled.has(callId)) calls.abort(callId, WIRE_ERRORS.stopped);
     }
@@ -106,25 +106,25 @@ export class GrpcProxy implements RpcService {
 
   #handlerOf(method: RpcMethod): Handler | null {
     const { memory, metrics } = this.#platform;
-    const outboxes = this.#outboxes;
+    const responseQueues = this.#responseQueues;
     const path = method.path as MethodPath;
     if (method.kind === "unary") {
       return unaryHandler(
-        outboxes.calls,
+        responseQueues.calls,
         this.#upstream.options.responses,
         this.#responderOf(path),
       );
     }
-    if (method.kind === "serverStream") return forwardStream(outboxes, this.#upstream, path);
+    if (method.kind === "serverStream") return forwardStream(responseQueues, this.#upstream, path);
     if (path === "etcdserverpb.Watch/Watch") {
       const fragmentBytes = this.#options.maxSendBytes + FRAGMENT_EXTRA_BYTES;
       const context = {
         hub: this.#hub,
-        outboxes,
+        responseQueues,
         memory: memory.account("watchers"),
         fragmentBytes,
       };
-      return streamHandler((callId) => new WatchStream(context, callId));
+      return streamHandler((callId) => new ProxyWatchStream(context, callId));
     }
     if (path !== "etcdserverpb.Lease/LeaseKeepAlive") return null;
     const merged = metrics.counter({
@@ -132,7 +132,12 @@ export class GrpcProxy implements RpcService {
       help: "Lease renewals that shared the call of another renewal.",
     });
     const renew = coalesce(this.#upstream, this.#upstream.responder(path), () => merged.add(1));
-    const context = { outboxes, renew, memory: memory.account("keepAlives"), counts: new Map() };
+    const context = {
+      responseQueues,
+      renew,
+      memory: memory.account("keepAlives"),
+      counts: new Map(),
+    };
     return streamHandler((callId) => new KeepAliveStream(context, callId));
   }
 

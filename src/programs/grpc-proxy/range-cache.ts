@@ -13,7 +13,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { coalesce } from "./coalesce.ts";
 import type { Metadata, Reply, Responder } from "./upstream.ts";
-import type { Subscriber, Subscription, WatchHub } from "./watch-hub.ts";
+import type { Subscriber, FeedSubscription, ProxyWatchHub } from "./watch-hub.ts";
 
 /** The memory of an entry and its feed, without request and response. */
 const ENTRY_BYTES = 4096;
@@ -25,7 +25,7 @@ const PROGRESS_WAIT_MS = 100;
 const CHECKS_MAX = 8192;
 
 export interface RangeCacheOptions {
-  readonly hub: WatchHub;
+  readonly hub: ProxyWatchHub;
   readonly metrics: Metrics;
   readonly memory: MemoryAccount;
   readonly entriesMax: number;
@@ -177,13 +177,13 @@ class Entry implements Subscriber {
   readonly body: Uint8Array;
   /** A transaction with the range in the branch that is not taken. Both branches are authorized. */
   readonly checkRequest: Uint8Array;
-  readonly #hub: WatchHub;
-  readonly #subscription: Subscription;
+  readonly #hub: ProxyWatchHub;
+  readonly #subscription: FeedSubscription;
   readonly #waiters = new Set<() => void>();
   #onDrop: (() => void) | null;
 
   constructor(
-    hub: WatchHub,
+    hub: ProxyWatchHub,
     read: { request: Uint8Array; response: Uint8Array; metadata: Metadata },
     onDrop: () => void,
   ) {

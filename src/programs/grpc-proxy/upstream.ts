@@ -293,7 +293,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
     this.#isAnswered = true;
     if (this.#handler === null) return this.abandon();
     const { namespace } = this.#upstream.options;
-    // The outbox of a stream counts the message from here on.
+    // The response queue of a stream counts the message from here on.
     if (this.#handler.wantsMore !== undefined) this.#releaseMemory();
     try {
       this.#handler.onMessage(namespace?.response(this.#request.path, message) ?? message);

@@ -49,12 +49,12 @@ export interface Subscriber {
   onCanceled(response: pb.WatchResponse): void;
   /** The call to the member has ended. */
   onLost(error: WireError): void;
-  /** False holds back a feed that is not shared, until `Subscription.release`. */
+  /** False holds back a feed that is not shared, until `FeedSubscription.release`. */
   wantsMore(): boolean;
 }
 
 /** The feeds of a proxy. */
-export class WatchHub {
+export class ProxyWatchHub {
   readonly upstream: Upstream;
   readonly clock: Clock;
   readonly coalescedEvents: Counter;
@@ -81,13 +81,13 @@ export class WatchHub {
     startRevision: number,
     caller: Metadata,
     subscriber: Subscriber,
-  ): Subscription {
-    return new Subscription(new Feed(this, spec, startRevision, caller), subscriber);
+  ): FeedSubscription {
+    return new FeedSubscription(new Feed(this, spec, startRevision, caller), subscriber);
   }
 }
 
 /** One watch, on its own feed or on a shared one. */
-export class Subscription {
+export class FeedSubscription {
   readonly subscriber: Subscriber;
   /** Null after the end. */
   feed: Feed | null;
@@ -127,11 +127,11 @@ export class Subscription {
 
 /** One watcher at a member, on a call of its own, with the subscriptions that it serves. */
 class Feed implements UpstreamHandler {
-  readonly subscriptions = new Set<Subscription>();
+  readonly subscriptions = new Set<FeedSubscription>();
   readonly call: UpstreamCall;
   /** The first revision that the member has not reported on. */
   next: number;
-  readonly #hub: WatchHub;
+  readonly #hub: ProxyWatchHub;
   readonly #key: string;
   readonly #startRevision: number;
   /** The member's revision when it created the watcher; null before that. */
@@ -142,7 +142,7 @@ class Feed implements UpstreamHandler {
   #wasHeldBack = false;
   #wasShared = false;
 
-  constructor(hub: WatchHub, spec: WatchSpec, startRevision: number, caller: Metadata) {
+  constructor(hub: ProxyWatchHub, spec: WatchSpec, startRevision: number, caller: Metadata) {
     const { key, rangeEnd, prevKv } = spec;
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));

@@ -7,14 +7,14 @@ import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
-import { Outbox, type Outboxes } from "./outbox.ts";
+import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import { type Metadata, metadataOf } from "./upstream.ts";
 import {
   type Events,
   NO_WATCH_ID,
   type Subscriber,
-  type Subscription,
-  type WatchHub,
+  type FeedSubscription,
+  type ProxyWatchHub,
 } from "./watch-hub.ts";
 
 /** The memory of a watcher with a feed of its own, or of a waiting request, without its keys. */
@@ -31,18 +31,18 @@ const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStrea
 
 /** What all Watch calls share. */
 export interface WatchContext {
-  readonly hub: WatchHub;
-  readonly outboxes: Outboxes;
+  readonly hub: ProxyWatchHub;
+  readonly responseQueues: ResponseQueues;
   readonly memory: MemoryAccount;
   /** A larger response is split, if the client asked for fragments. */
   readonly fragmentBytes: number;
 }
 
 /** Handles the requests of a Watch call one at a time, because clients match answers by order. */
-export class WatchStream implements Stream {
+export class ProxyWatchStream implements Stream {
   readonly context: WatchContext;
   readonly metadata: Metadata;
-  readonly outbox: Outbox;
+  readonly responses: ResponseQueue;
   /** Watchers that wait for the client to catch up. */
   readonly held = new Set<Watcher>();
   readonly #callId: CallId;
@@ -59,8 +59,8 @@ export class WatchStream implements Stream {
   constructor(context: WatchContext, callId: CallId) {
     this.context = context;
     this.#callId = callId;
-    this.metadata = metadataOf(context.outboxes.calls, callId);
-    this.outbox = new Outbox(context.outboxes, callId);
+    this.metadata = metadataOf(context.responseQueues.calls, callId);
+    this.responses = new ResponseQueue(context.responseQueues, callId);
   }
 
   message(message: Uint8Array): void {
@@ -69,7 +69,7 @@ export class WatchStream implements Stream {
     const filters = union?.case === "createRequest" ? union.value.filters.length : 0;
     const bytes = WATCHER_BYTES + KEY_COPIES * message.length + FILTER_BYTES * filters;
     if (!this.context.memory.tryTakeFor(this.#callId, bytes)) {
-      return this.outbox.abort(TOO_MANY_REQUESTS);
+      return this.responses.abort(TOO_MANY_REQUESTS);
     }
     this.#chargedBytes += bytes;
     this.#requests.push({ bytes, request });
@@ -77,7 +77,7 @@ export class WatchStream implements Stream {
   }
 
   writable(): void {
-    if (!this.outbox.writable()) return;
+    if (!this.responses.writable()) return;
     const held = [...this.held];
     this.held.clear();
     for (const watcher of held) watcher.resume();
@@ -85,7 +85,7 @@ export class WatchStream implements Stream {
   }
 
   close(): void {
-    this.outbox.close();
+    this.responses.close();
     this.#requests.clear();
     this.#creating?.stop();
     for (const watcher of this.#watchers.values()) watcher.stop();
@@ -96,7 +96,7 @@ export class WatchStream implements Stream {
   /** Sends a response. `body` holds its encoded events. */
   send(fields: Partial<pb.WatchResponse>, body?: Uint8Array): void {
     const head = pb.encodeWatchResponseToBytes({ ...pb.createWatchResponse(), ...fields });
-    this.outbox.push(body === undefined ? [head] : [head, body]);
+    this.responses.push(body === undefined ? [head] : [head, body]);
   }
 
   /** A member has answered the create request in progress; `refusal` is its reason, if any. */
@@ -133,7 +133,7 @@ export class WatchStream implements Stream {
   }
 
   #advance(): void {
-    while (this.#creating === null && !this.outbox.isBlocked && this.#requests.size > 0) {
+    while (this.#creating === null && !this.responses.isBlocked && this.#requests.size > 0) {
       const { bytes, request } = this.#requests.shift()!;
       const { requestUnion: union } = request;
       if (union?.case === "createRequest") this.#creating = new Watcher(this, union.value, bytes);
@@ -143,7 +143,7 @@ export class WatchStream implements Stream {
     }
     if (this.#isInputHeld === this.#requests.size > 0) return;
     this.#isInputHeld = !this.#isInputHeld;
-    this.context.outboxes.calls.holdInput(this.#callId, this.#isInputHeld);
+    this.context.responseQueues.calls.holdInput(this.#callId, this.#isInputHeld);
   }
 
   #cancel(watchId: bigint): void {
@@ -190,13 +190,13 @@ class Watcher implements Subscriber {
   header = pb.createResponseHeader();
   /** The revision of the last event or progress notification that the client got. */
   reportedRevision = 0;
-  readonly #stream: WatchStream;
+  readonly #stream: ProxyWatchStream;
   readonly #request: pb.WatchCreateRequest;
-  #subscription: Subscription;
+  #subscription: FeedSubscription;
   #state: "creating" | "running" | "parked" | "stopped" = "creating";
   #timer: TimerHandle = 0;
 
-  constructor(stream: WatchStream, request: pb.WatchCreateRequest, bytes: number) {
+  constructor(stream: ProxyWatchStream, request: pb.WatchCreateRequest, bytes: number) {
     this.#stream = stream;
     this.#request = request;
     this.id = request.watchId;
@@ -238,9 +238,9 @@ class Watcher implements Subscriber {
   }
 
   wantsMore(): boolean {
-    const { outbox, held } = this.#stream;
-    if (outbox.isBlocked) held.add(this);
-    return !outbox.isBlocked;
+    const { responses, held } = this.#stream;
+    if (responses.isBlocked) held.add(this);
+    return !responses.isBlocked;
   }
 
   onCreated(header: pb.ResponseHeader): void {
@@ -262,7 +262,7 @@ class Watcher implements Subscriber {
       start = end;
     }
     stream.send({ header, watchId: this.id }, body.subarray(start));
-    if (this.#state !== "running" || stream.outbox.queuedBytes <= PARK_BYTES) return;
+    if (this.#state !== "running" || stream.responses.queuedBytes <= PARK_BYTES) return;
     this.#subscription.cancel();
     this.#state = "parked";
     stream.held.add(this);
@@ -271,7 +271,7 @@ class Watcher implements Subscriber {
   onProgress(header: pb.ResponseHeader, isPeriodic: boolean): void {
     this.header = header;
     if (!isPeriodic) return this.#stream.progressed(this);
-    const isWanted = this.#request.progressNotify && !this.#stream.outbox.isBlocked;
+    const isWanted = this.#request.progressNotify && !this.#stream.responses.isBlocked;
     if (isWanted && this.canReportProgress) this.reportProgress();
   }
 
@@ -283,15 +283,15 @@ class Watcher implements Subscriber {
     if (!response.created) return this.#stream.send({ ...response, watchId: this.id });
     // As after the loss of a direct connection, the client watches again with its current token.
     const message = `skein: the proxy could not resume a watch: ${response.cancelReason}`;
-    this.#stream.outbox.finish({ code: Code.unavailable, message });
+    this.#stream.responses.finish({ code: Code.unavailable, message });
   }
 
   onLost(error: WireError): void {
-    const { metadata, outbox, context } = this.#stream;
+    const { metadata, responses, context } = this.#stream;
     const isAwaited = metadata.needsLeader && error.message === WIRE_ERRORS.noLeader.message;
     if (isAwaited || error.code !== Code.unavailable) {
       this.stop();
-      return outbox.finish(error);
+      return responses.finish(error);
     }
     this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, () => {
       this.#subscription = this.#subscribe(
@@ -300,7 +300,7 @@ class Watcher implements Subscriber {
     });
   }
 
-  #subscribe(startRevision: number): Subscription {
+  #subscribe(startRevision: number): FeedSubscription {
     const { context, metadata } = this.#stream;
     return context.hub.subscribe(this.#request, startRevision, metadata, this);
   }

@@ -1,7 +1,7 @@
 import { mayBeRebound, type PagePolicy } from "../../edge/http/origin.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { requestOf } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 
 /** Members accept no longer first line. */
 const REQUEST_LINE_BYTES_MAX = 8192;
@@ -14,14 +14,14 @@ const REQUEST_LINE_BYTES_MAX = 8192;
 export class PageFilter {
   #verdict: "open" | "passed" | "refused" = "open";
   #hasBegun = false;
-  readonly #reader: MessageReader;
+  readonly #reader: Http1Reader;
 
   constructor(client: ByteSocket, policy: PagePolicy) {
     const decide = (isRefused: boolean): void => {
       this.#verdict = isRefused ? "refused" : "passed";
       this.#reader.stop();
     };
-    this.#reader = new MessageReader(
+    this.#reader = new Http1Reader(
       {
         onHead: (head) => decide(mayBeRebound(requestOf(head, client), policy)),
         onBody() {},

@@ -20,8 +20,8 @@ const ERRORS = {
 } as const;
 
 /** An error of `/v2/keys`. `cause` is a byte string. */
-export class KeyError extends Error {
-  override readonly name = "KeyError";
+export class V2KeyError extends Error {
+  override readonly name = "V2KeyError";
   override readonly cause: string;
   readonly errorCode: number;
   readonly status: number;

@@ -4,7 +4,7 @@ import { type Client, EtcdError, type WatchEvent } from "../../client/index.ts";
 import { WatchCompactedError } from "../../client/index.ts";
 import { pause } from "../../client/transport/pause.ts";
 import type { Expirer } from "./expirer.ts";
-import type { History } from "./history.ts";
+import type { EventHistory } from "./history.ts";
 import { decodeNode, parentOf, REMOVAL_KEY, RESERVED_PREFIX, ROOT, textOf } from "./layout.ts";
 import { hasCode, Snapshot } from "./snapshot.ts";
 
@@ -23,7 +23,7 @@ const NO_PATHS: ReadonlySet<string> = new Set();
 export interface FollowerOptions {
   /** May read the whole reserved prefix. */
   readonly client: Client;
-  readonly history: History;
+  readonly history: EventHistory;
   readonly expirer: Expirer;
   /** One removal can cause a batch of events that is as large as the whole tree. */
   readonly maxBatchBytes: number;
@@ -32,7 +32,7 @@ export interface FollowerOptions {
 }
 
 /** Runs until `signal` aborts. After a compaction or an error, it scans the tree again. */
-export class Follower {
+export class TreeFollower {
   readonly #options: FollowerOptions;
   /** The next revision that the history needs; 0 before the first scan; Infinity to skip ahead. */
   #next = 0;

@@ -1,4 +1,4 @@
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import { isBelow, parentOf, ROOT, type TreeEvent } from "./layout.ts";
 
 /** As in etcd. */
@@ -25,7 +25,7 @@ export function bytesOf({ path, node, previous }: TreeEvent): number {
 }
 
 /** The latest events of the tree, and the watchers that wait for more. Checks no permissions. */
-export class History {
+export class EventHistory {
   readonly #bytesMax: number;
   #events: TreeEvent[] = [];
   #bytes = 0;
@@ -84,7 +84,7 @@ export class History {
     if (this.#isClosed) watcher.onEnd();
     else if (since < this.#firstIndex) {
       const cause = `the requested history has been cleared [${this.#firstIndex}/${since}]`;
-      throw new KeyError("indexCleared", cause, startIndex);
+      throw new V2KeyError("indexCleared", cause, startIndex);
     }
     this.#watchers.set(path, (this.#watchers.get(path) ?? new Set()).add(watcher));
     return this.#events.filter((event) => matches(watcher, event, true));

@@ -1,6 +1,6 @@
 // The JSON of `/v2/keys`, with etcd's order of fields and Go's escapes.
 
-import type { KeyError } from "./errors.ts";
+import type { V2KeyError } from "./errors.ts";
 import { modifiedIndexOf, ROOT, type TreeEvent, type TreeNode } from "./layout.ts";
 import type { Listing } from "./store.ts";
 import { quoted, unicodeEscape } from "../common/pieces.ts";
@@ -97,6 +97,6 @@ export function eventJson(event: TreeEvent, nowMs: number): Iterable<string> {
 }
 
 /** The body of an error response. */
-export function errorJson({ errorCode, message, cause, index }: KeyError): Iterable<string> {
+export function errorJson({ errorCode, message, cause, index }: V2KeyError): Iterable<string> {
   return linePieces({ errorCode, message, cause: cause || undefined, index });
 }

@@ -1,6 +1,6 @@
 // Parses the parameters of `/v2/keys`, with etcd's errors in etcd's order. Texts are byte strings.
 
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { DEPTH_MAX, isTooDeep } from "./layout.ts";
 
@@ -76,7 +76,10 @@ function* unescapeInPlace(bytes: Buffer, plus: number): Sliced<string> {
 function escapedByte(bytes: Buffer, at: number): number {
   const byte = 16 * HEX_VALUES[bytes[at + 1] ?? 0]! + HEX_VALUES[bytes[at + 2] ?? 0]!;
   if (!Number.isNaN(byte)) return byte;
-  throw new KeyError("invalidForm", `invalid URL escape "${bytes.toString("latin1", at, at + 3)}"`);
+  throw new V2KeyError(
+    "invalidForm",
+    `invalid URL escape "${bytes.toString("latin1", at, at + 3)}"`,
+  );
 }
 
 /**
@@ -87,11 +90,11 @@ export function* parseForms(forms: readonly Buffer[]): Sliced<Map<string, string
   const values = new Map<string, string>();
   for (const form of forms) {
     for (let start = 0, count = 1; start < form.length; count++) {
-      if (count > PARAMETERS_MAX) throw new KeyError("invalidForm", "too many parameters");
+      if (count > PARAMETERS_MAX) throw new V2KeyError("invalidForm", "too many parameters");
       const pair = before("&", form.subarray(start));
       start += pair.length + 1;
       if (pair.includes(";")) {
-        throw new KeyError("invalidForm", "invalid semicolon separator in query");
+        throw new V2KeyError("invalidForm", "invalid semicolon separator in query");
       }
       const escapedName = before("=", pair);
       const name = yield* unescapeInPlace(escapedName, SPACE);
@@ -118,13 +121,13 @@ export function parseKeyRequest(
   const number = (name: string, kind: "indexNotNumber" | "ttlNotNumber"): bigint => {
     const text = (form.get(name) ?? "0").replace(/^0+(?=\d)/, "");
     if (/^\d{1,20}$/.test(text) && BigInt(text) < UINT64_END) return BigInt(text);
-    throw new KeyError(kind, `invalid value for "${name}"`);
+    throw new V2KeyError(kind, `invalid value for "${name}"`);
   };
   const flag = (name: string, shown = `"${name}"`): boolean => {
     const text = form.get(name) ?? "0";
     if (/^(1|t|T|TRUE|true|True)$/.test(text)) return true;
     if (/^(0|f|F|FALSE|false|False)$/.test(text)) return false;
-    throw new KeyError("invalidField", `invalid value for ${shown}`);
+    throw new V2KeyError("invalidField", `invalid value for ${shown}`);
   };
   const prevIndex = number("prevIndex", "indexNotNumber");
   const waitIndex = Number(number("waitIndex", "indexNotNumber"));
@@ -133,10 +136,10 @@ export function parseKeyRequest(
   flag("sorted");
   const [wait, dir, quorum, stream] = [flag("wait"), flag("dir"), flag("quorum"), flag("stream")];
   if (wait && method !== "GET") {
-    throw new KeyError("invalidField", '"wait" can only be used with GET requests');
+    throw new V2KeyError("invalidField", '"wait" can only be used with GET requests');
   }
   if (form.get("prevValue") === "") {
-    throw new KeyError("prevValueRequired", '"prevValue" cannot be empty');
+    throw new V2KeyError("prevValueRequired", '"prevValue" cannot be empty');
   }
   const noValueOnSuccess = flag("noValueOnSuccess");
   const ttl = form.get("ttl") ? Math.min(Number(number("ttl", "ttlNotNumber")), TTL_MAX_S) : null;
@@ -144,11 +147,11 @@ export function parseKeyRequest(
   const refresh = flag("refresh", "refresh");
   const [value, prevValue] = [form.get("value") ?? "", form.get("prevValue") ?? ""];
   if (refresh && value !== "") {
-    throw new KeyError("refreshValue", "A value was provided on a refresh");
+    throw new V2KeyError("refreshValue", "A value was provided on a refresh");
   }
-  if (refresh && ttl === null) throw new KeyError("refreshTtlRequired", "No TTL value set");
+  if (refresh && ttl === null) throw new V2KeyError("refreshTtlRequired", "No TTL value set");
   if (isTooDeep(path)) {
-    throw new KeyError("invalidField", `a key can have at most ${DEPTH_MAX} path elements`);
+    throw new V2KeyError("invalidField", `a key can have at most ${DEPTH_MAX} path elements`);
   }
   const action = actionOf(method, prevExist, prevValue !== "" || prevIndex !== 0n);
   const flags = {

@@ -3,7 +3,7 @@
 import { hash, randomBytes } from "node:crypto";
 import { isTokenError } from "../../client/errors.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import { type Access, hasCode } from "./snapshot.ts";
 import { within } from "../../client/transport/within.ts";
 import type { Exchange } from "../../edge/http/exchange.ts";
@@ -76,7 +76,8 @@ export class Logins {
         const needsLogin = isTokenError(error);
         if (needsLogin && basic !== undefined && logins < LOGINS_PER_REQUEST_MAX) continue;
         const isRefused = hasCode(error, ...REFUSALS) || isLoginRefused(error);
-        if (needsLogin || isRefused) throw new KeyError("unauthorized", "Insufficient credentials");
+        if (needsLogin || isRefused)
+          throw new V2KeyError("unauthorized", "Insufficient credentials");
         throw error;
       }
     }

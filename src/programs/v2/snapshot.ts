@@ -7,7 +7,7 @@ import {
   type RangeResult,
   type ResponseHeader,
 } from "../../client/index.ts";
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import { decodeNode, descendantsOf, keyOf, parentOf, ROOT, type TreeNode } from "./layout.ts";
 import { Pager } from "../common/pager.ts";
 
@@ -60,8 +60,8 @@ export class Snapshot {
   }
 
   /** An error at the index of this snapshot. */
-  error(kind: ConstructorParameters<typeof KeyError>[0], cause: string): KeyError {
-    return new KeyError(kind, cause, this.header.revision);
+  error(kind: ConstructorParameters<typeof V2KeyError>[0], cause: string): V2KeyError {
+    return new V2KeyError(kind, cause, this.header.revision);
   }
 
   /** One node; null if it does not exist. @throws KeyError if a v3 client has overwritten it. */

@@ -8,10 +8,10 @@ import type { HttpHeaders, HttpReply } from "../../platform/http.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Metrics } from "../../platform/metrics.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import { Expirer } from "./expirer.ts";
-import { Follower } from "./follower.ts";
-import { History } from "./history.ts";
+import { TreeFollower } from "./follower.ts";
+import { EventHistory } from "./history.ts";
 import { errorJson, eventJson, jsonLine, listingJson } from "./json.ts";
 import { type KeyRequest, parseForms, parseKeyRequest, unescape } from "./key-request.ts";
 import { RESERVED_PREFIX } from "./layout.ts";
@@ -64,8 +64,8 @@ export class V2Api {
   readonly #stopping = new AbortController();
   readonly #logins: Logins;
   readonly #store: Store;
-  readonly #history: History;
-  readonly #follower: Follower;
+  readonly #history: EventHistory;
+  readonly #follower: TreeFollower;
   readonly #stats: Stats;
   readonly #startMs: number;
   #clusterId = "";
@@ -80,14 +80,14 @@ export class V2Api {
     this.#logins = new Logins(callers);
     this.#store = new Store(clock);
     this.#stats = new Stats(options.metrics);
-    const history = new History(memory.capBytes("v2") / 4);
+    const history = new EventHistory(memory.capBytes("v2") / 4);
     this.#history = history;
     const onError = (error: Error): void => this.#warn(error);
     const onExpired = (): void => void this.#stats.expireCount++;
     const expirer = new Expirer({ client, clock, onExpired, onError });
     const { signal } = this.#stopping;
     const maxBatchBytes = memory.capBytes("v2") / 2;
-    this.#follower = new Follower({ client, history, expirer, maxBatchBytes, signal, onError });
+    this.#follower = new TreeFollower({ client, history, expirer, maxBatchBytes, signal, onError });
     this.#refreshStatus();
   }
 
@@ -156,7 +156,7 @@ export class V2Api {
     if (body === null) {
       await checkRead(this.#logins, exchange, key, { prefix: false, serializable: false });
       body = await exchange.body(FORM_BYTES_MAX);
-      if (body === null) throw new KeyError("invalidForm", "http: POST too large");
+      if (body === null) throw new V2KeyError("invalidForm", "http: POST too large");
     }
     const hasForm = method.startsWith("P") && FORM_TYPE.test(headers.get("content-type") ?? "");
     const forms = [Buffer.from(query, "latin1")];
@@ -181,7 +181,7 @@ export class V2Api {
     // Without the follower, no event would arrive and a TTL might never end.
     if (request.wait || request.ttl !== null) {
       const problem = await this.problem();
-      if (problem !== null) throw new KeyError("internal", problem);
+      if (problem !== null) throw new V2KeyError("internal", problem);
     }
     if (request.wait) return this.#watch(exchange, request);
     try {
@@ -194,7 +194,7 @@ export class V2Api {
       return reply;
     } catch (error) {
       this.#stats.count(action, false);
-      if (error instanceof KeyError) this.#store.observe(error.index);
+      if (error instanceof V2KeyError) this.#store.observe(error.index);
       throw error;
     }
   }
@@ -293,11 +293,11 @@ function causeOf(error: EtcdError): string {
   return error.code === "DeadlineExceeded" ? "etcdserver: request timed out" : error.message;
 }
 
-function keyErrorOf(error: unknown): KeyError {
-  if (error instanceof KeyError) return error;
-  if (error instanceof EtcdError) return new KeyError("internal", causeOf(error));
+function keyErrorOf(error: unknown): V2KeyError {
+  if (error instanceof V2KeyError) return error;
+  if (error instanceof EtcdError) return new V2KeyError("internal", causeOf(error));
   if (!(error instanceof HttpError)) throw error;
-  return new KeyError(error.status < 500 ? "invalidForm" : "internal", error.message);
+  return new V2KeyError(error.status < 500 ? "invalidForm" : "internal", error.message);
 }
 
 function keyErrorReply(thrown: unknown): Answer {
@@ -313,7 +313,7 @@ function httpErrorReply(error: unknown): HttpReply {
   const reply = (status: number, message: string): HttpReply =>
     jsonReply(status, JSON.stringify({ message }));
   if (error instanceof HttpError) return reply(error.status, error.message);
-  if (error instanceof KeyError) return reply(error.status, error.cause);
+  if (error instanceof V2KeyError) return reply(error.status, error.cause);
   if (error instanceof EtcdError) return reply(500, causeOf(error));
   throw error;
 }

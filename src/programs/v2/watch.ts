@@ -3,9 +3,9 @@
 
 import { EtcdError, ops, type ResponseHeader } from "../../client/index.ts";
 import type { HttpHeaders } from "../../platform/http.ts";
-import { KeyError } from "./errors.ts";
+import { V2KeyError } from "./errors.ts";
 import type { Exchange } from "../../edge/http/exchange.ts";
-import { bytesOf, type History, type Watcher } from "./history.ts";
+import { bytesOf, type EventHistory, type Watcher } from "./history.ts";
 import { eventJson } from "./json.ts";
 import type { KeyRequest } from "./key-request.ts";
 import { isBelow, keyOf, type TreeEvent } from "./layout.ts";
@@ -17,7 +17,7 @@ const BACKLOG_MAX = 2000;
 
 /** What a watch needs from its server. */
 export interface WatchParts {
-  readonly history: History;
+  readonly history: EventHistory;
   readonly logins: Logins;
   readonly headersOf: (header: ResponseHeader) => HttpHeaders;
   readonly wallMs: () => number;
@@ -66,7 +66,7 @@ export async function serveWatch(
       }
     } while (stream);
   } catch (error) {
-    if (!(error instanceof KeyError || error instanceof EtcdError)) throw error;
+    if (!(error instanceof V2KeyError || error instanceof EtcdError)) throw error;
   } finally {
     parts.history.remove(watcher);
   }

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../base/testing/bytes.ts";
 import * as api from "../gen/etcdserverpb.ts";
 import * as mvccpb from "../gen/mvccpb.ts";
-import { textBytes } from "../testing/hex.ts";
 import { fromBase64 } from "./base64.ts";
 import { JSON_DEPTH_MAX, JsonError, JsonReader } from "./parse.ts";
 import { parse, print } from "../testing/json.ts";
@@ -14,7 +14,7 @@ test("answers as the gateway prints them", () => {
   const header = { clusterId: 14841639068965178418n, memberId: 2n ** 64n - 1n, revision: 5 };
   const event = {
     ...mvccpb.createEvent(),
-    kv: { ...mvccpb.createKeyValue(), key: textBytes("a") },
+    kv: { ...mvccpb.createKeyValue(), key: utf8("a") },
   };
   const watch = {
     ...api.createWatchResponse(),
@@ -39,13 +39,13 @@ test("answers as the gateway prints them", () => {
 });
 
 test("requests as the gateway reads them", () => {
-  const key = textBytes("a?>");
+  const key = utf8("a?>");
   for (const text of [
     '{"key":"YT8+","range_end":"YQ"}',
     '{"key":"YT8-","rangeEnd":"YQ=="}',
     ' { "key" : "YT8\\u002b" , "rangeEnd" : "YQ", "unknown": [{"a": 1.5e3}, "x"], "limit": null }',
   ]) {
-    const expected = { ...api.createRangeRequest(), key, rangeEnd: textBytes("a") };
+    const expected = { ...api.createRangeRequest(), key, rangeEnd: utf8("a") };
     assert.deepEqual(range(text), expected, text);
   }
   for (const five of ["5", '"5"', "5.0", "50e-1", "0.5e1", '"5.00"']) {
@@ -123,9 +123,9 @@ test("a body with several values", () => {
 
 test("base64 with line ends and with bits left over, as Go reads it", () => {
   // The length with the line ends decides about padding.
-  assert.deepEqual(fromBase64("YW\nJj"), textBytes("abc"));
-  assert.deepEqual(fromBase64("YW\r\nJjZA\n"), textBytes("abcd"));
+  assert.deepEqual(fromBase64("YW\nJj"), utf8("abc"));
+  assert.deepEqual(fromBase64("YW\r\nJjZA\n"), utf8("abcd"));
   assert.equal(fromBase64("YWJ\n"), undefined);
-  assert.deepEqual(fromBase64("YR=="), textBytes("a"));
+  assert.deepEqual(fromBase64("YR=="), utf8("a"));
   assert.deepEqual(fromBase64("YQ=a"), undefined);
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../base/testing/bytes.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import {
   encodeHashAnswer,
@@ -11,25 +12,23 @@ import {
 import type { PeerHash } from "./peer-hashes.ts";
 import { judgeCompaction, type Round, suspectOf, WHOLE_CLUSTER } from "./verdicts.ts";
 
-const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-
 test("requests and responses are byte for byte etcd's", () => {
-  assert.deepEqual(encodePeerHashRequest(5), bytes('{"revision":5}'));
-  assert.deepEqual(encodePeerHashRequest(0), bytes("{}"));
+  assert.deepEqual(encodePeerHashRequest(5), utf8('{"revision":5}'));
+  assert.deepEqual(encodePeerHashRequest(0), utf8("{}"));
   const hash = { hash: 2804068566, compactRevision: -1, hashRevision: 5, hasKeys: true };
   const text =
     '{"header":{"revision":6},"hash":2804068566,"compact_revision":-1,"hash_revision":5}';
   assert.equal(encodeHashAnswer(6, hash), text);
-  assert.deepEqual(readHashAnswer(bytes(text)), {
+  assert.deepEqual(readHashAnswer(utf8(text)), {
     ...{ revision: 6, hash: 2804068566, compactRevision: -1 },
   });
-  assert.equal(readPeerHashRequest(bytes('{"revision":5}')), 5);
-  assert.equal(readPeerHashRequest(bytes("{}")), 0);
+  assert.equal(readPeerHashRequest(utf8('{"revision":5}')), 5);
+  assert.equal(readPeerHashRequest(utf8("{}")), 0);
 });
 
 test("malformed requests and responses are rejected", () => {
   for (const text of ["", "5", "[]", "null", '{"revision":"5"}', '{"revision":1.5}', "{"]) {
-    assert.equal(readPeerHashRequest(bytes(text)), null, text);
+    assert.equal(readPeerHashRequest(utf8(text)), null, text);
   }
   for (const text of [
     "",
@@ -39,7 +38,7 @@ test("malformed requests and responses are rejected", () => {
     '{"header":{}}',
     '{"header":{},"hash":"1"}',
   ]) {
-    assert.equal(readHashAnswer(bytes(text)), null, text);
+    assert.equal(readHashAnswer(utf8(text)), null, text);
   }
 });
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { utf8Text } from "../../base/testing/bytes.ts";
 import type { Client } from "../../client/index.ts";
 import * as insight from "../../client/insight.ts";
 import { testMember } from "../../embed/testing.ts";
@@ -13,8 +14,6 @@ import { methodIdOf, METHODS } from "../../rpc/methods.ts";
 import { anonymousCaller, type FrontEnd } from "../../rpc/rpc.ts";
 import { HeavyHitters } from "./heavy-hitters.ts";
 import { TrafficSampler } from "./traffic-sampler.ts";
-
-const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
 const sizes = (client: Client, prefix: string) => insight.sizes(client, Buffer.from(prefix));
 const { activity } = insight;
@@ -38,7 +37,7 @@ test("one hot key among 100,000 is named with its client, at 50,000 requests a s
   const { keys, prefixes, clients, requests, windowMs } = sampler.report();
   const [hot] = keys;
   assert.deepEqual(
-    [text(hot!.key), hot!.client, hot!.address],
+    [utf8Text(hot!.key), hot!.client, hot!.address],
     ["/hot/key", "10.0.1.1", "10.0.1.1:7"],
   );
   assert.ok(Math.abs(hot!.reads / 15_000 - 1) < 0.2, `${hot!.reads} reads`);
@@ -46,12 +45,12 @@ test("one hot key among 100,000 is named with its client, at 50,000 requests a s
   assert.equal(windowMs, 15_000);
   assert.ok(keys.slice(1).every(({ reads }) => reads < hot!.reads / 20));
   assert.deepEqual(
-    prefixes.map(({ key }) => text(key)),
+    prefixes.map(({ key }) => utf8Text(key)),
     ["/cold/", "/hot/"],
   );
-  assert.equal(text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
+  assert.equal(utf8Text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
   // The other ten clients read all keys evenly.
-  assert.deepEqual([prefixes[0]!.client, text(clients[0]!.key)], ["", ""]);
+  assert.deepEqual([prefixes[0]!.client, utf8Text(clients[0]!.key)], ["", ""]);
   nowMs += 20_000;
   assert.deepEqual(sampler.report().keys, []);
 });
@@ -60,7 +59,7 @@ test("a client has a main key only if one stands out", async (t) => {
   const { client } = await testMember(t);
   const mainKeyAfter = async (keys: string): Promise<string> => {
     for (const key of keys) await client.kv.get(key);
-    return text((await activity(client)).clients[0]?.key ?? new Uint8Array());
+    return utf8Text((await activity(client)).clients[0]?.key ?? new Uint8Array());
   };
   await activity(client);
   assert.equal(await mainKeyAfter("abcabcabca"), "");
@@ -100,14 +99,14 @@ test("root sees users, writes, transactions and slow requests; others see nothin
   await assert.rejects(ann.kv.put("c", "VALUE"), /permission denied/);
   const { keys, slowRequests } = await activity(root);
   assert.deepEqual(
-    keys.map(({ key, client, reads, writes }) => [text(key), client, reads, writes]),
+    keys.map(({ key, client, reads, writes }) => [utf8Text(key), client, reads, writes]),
     [
       ["a/b", "root@in-process", 1, 2],
       ["c", "ann@in-process", 0, 1],
     ],
   );
   const { method, key, client: name, error } = slowRequests[0]!;
-  assert.deepEqual([method, text(key), name], ["etcdserverpb.KV/Put", "c", "ann@in-process"]);
+  assert.deepEqual([method, utf8Text(key), name], ["etcdserverpb.KV/Put", "c", "ann@in-process"]);
   assert.match(error, /permission denied/);
 });
 
@@ -126,7 +125,9 @@ test("sizes lists the largest children of a prefix", async (t) => {
   for (const [key, bytes] of Object.entries(values)) await client.kv.put(key, "x".repeat(bytes));
   await client.kv.delete("/r/gone");
   const children = async (prefix: string): Promise<string[]> =>
-    (await sizes(client, prefix)).children.map((child) => `${text(child.prefix)} ${child.keys}`);
+    (await sizes(client, prefix)).children.map(
+      (child) => `${utf8Text(child.prefix)} ${child.keys}`,
+    );
   assert.deepEqual(await children(""), ["/r/ 3004", "/s 1"]);
   assert.deepEqual(await children("/r/"), [
     ...["/r/a/ 1", "/r/a 1", "/r/many/ 3000"],
@@ -149,5 +150,5 @@ test("a watcher whose client does not read is listed as lagging", async (t) => {
     [lagging] = (await activity(client)).laggingWatchers;
   }
   const { key, rangeEnd, revisionsBehind } = lagging!;
-  assert.deepEqual([text(key), text(rangeEnd), revisionsBehind], ["w/", "w0", 3]);
+  assert.deepEqual([utf8Text(key), utf8Text(rangeEnd), revisionsBehind], ["w/", "w0", 3]);
 });

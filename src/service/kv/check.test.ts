@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { utf8 } from "../../base/testing/bytes.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import {
   createCompare,
@@ -15,19 +16,17 @@ import { txnCost } from "../../state/kv/gate.ts";
 import { checkPut, checkRange, checkTxn } from "./check.ts";
 import { hasOverlap } from "./overlap.ts";
 
-const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-
 const put = (key: string): RequestOp => ({
-  request: { case: "requestPut", value: { ...createPutRequest(), key: bytes(key) } },
+  request: { case: "requestPut", value: { ...createPutRequest(), key: utf8(key) } },
 });
 const del = (key: string, end = ""): RequestOp => ({
   request: {
     case: "requestDeleteRange",
-    value: { ...createDeleteRangeRequest(), key: bytes(key), rangeEnd: bytes(end) },
+    value: { ...createDeleteRangeRequest(), key: utf8(key), rangeEnd: utf8(end) },
   },
 });
 const get = (key: string): RequestOp => ({
-  request: { case: "requestRange", value: { ...createRangeRequest(), key: bytes(key) } },
+  request: { case: "requestRange", value: { ...createRangeRequest(), key: utf8(key) } },
 });
 const txn = (success: RequestOp[], failure: RequestOp[] = []): RequestOp => ({
   request: { case: "requestTxn", value: { ...createTxnRequest(), success, failure } },
@@ -74,7 +73,7 @@ test("txn check: the operation limit shrinks by the level's longest list (TXN10)
   const plain = Array.from({ length: 129 }, (_, at) => put(`k${at}`));
   assert.equal(checkTxn(top(plain.slice(0, 128)), 128), null);
   assert.equal(checkTxn(top(plain), 128), "tooManyOps");
-  const compares = Array.from({ length: 129 }, () => ({ ...createCompare(), key: bytes("a") }));
+  const compares = Array.from({ length: 129 }, () => ({ ...createCompare(), key: utf8("a") }));
   assert.equal(checkTxn({ ...top([]), compare: compares }, 128), "tooManyOps");
 });
 
@@ -86,14 +85,14 @@ test("txn check: nesting beyond what the stack bears is refused, whatever the li
 });
 
 test("range and put checks name the first thing wrong", () => {
-  const range = { ...createRangeRequest(), key: bytes("a") };
+  const range = { ...createRangeRequest(), key: utf8("a") };
   assert.equal(checkRange(range), null);
-  assert.equal(checkRange({ ...range, key: bytes("") }), "emptyKey");
+  assert.equal(checkRange({ ...range, key: utf8("") }), "emptyKey");
   for (const sort of [{ sortOrder: 3 }, { sortOrder: -1 }, { sortTarget: 5 }]) {
     assert.equal(checkRange({ ...range, ...sort }), "invalidSortOption");
   }
-  const one = { ...createPutRequest(), key: bytes("a") };
-  assert.equal(checkPut({ ...one, ignoreValue: true, value: bytes("v") }), "valueProvided");
+  const one = { ...createPutRequest(), key: utf8("a") };
+  assert.equal(checkPut({ ...one, ignoreValue: true, value: utf8("v") }), "valueProvided");
   assert.equal(checkPut({ ...one, ignoreLease: true, lease: 5n }), "leaseProvided");
   assert.equal(checkPut({ ...one, ignoreLease: true, ignoreValue: true }), null);
 });

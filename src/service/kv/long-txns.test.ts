@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { inOneGo } from "../../base/sliced.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
@@ -20,7 +21,6 @@ import { checkLongTxn, checkTxn } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
 
 const PLENTY = { freeBytes: Number.POSITIVE_INFINITY, isShort: false };
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 const key = fc.constantFrom("", "a", "ab", "b", "c", "d", "e").map(utf8);
 const rangeEnd = fc.constantFrom("", "b", "d", "\0").map(utf8);

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
@@ -25,7 +26,6 @@ import { ReadTxns } from "./read-txns.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const KEYS = 3000;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Rig {
   readonly clock: BusyClock;

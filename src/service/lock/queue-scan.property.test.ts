@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { newSpan } from "../../base/span.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { prefixOf } from "./key-names.ts";
 import { QueueScan } from "./queue-scan.ts";
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const SEED = 5;
 
 /** The keys below "l/" by age, as they are kept beside the store. */

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
@@ -9,8 +10,6 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { prefixOf } from "./key-names.ts";
 import { LocalLockStore } from "./lock-store.ts";
 import { WaitQueue } from "./wait-queue.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 test("a waiter is notified even if the watcher of the oldest key was compacted", () => {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });

@@ -7,7 +7,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { HeaderWriter } from "../header.ts";
 import { type ReplySink, sendEach } from "../../rpc/rpc.ts";
-import { Outbox } from "./outbox.ts";
+import { ResponseBatch } from "./response-batch.ts";
 import { watchIdOf, WatchResponses } from "./responses.ts";
 
 const IDS = [
@@ -46,7 +46,7 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
       return true;
     },
   } as unknown as ReplySink;
-  const outbox = new Outbox(
+  const batch = new ResponseBatch(
     {
       ...sink,
       sendFramed: (callId, bytes, start, end) => {
@@ -67,13 +67,13 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
     for (const owner of owners) {
       const body = bodyOf(revision, valueBytes);
       for (const id of IDS) {
-        outbox.events(owner, revision, watchIdOf(id), body);
+        batch.events(owner, revision, watchIdOf(id), body);
         wanted.push([owner.callId, id, revision, revision, valueBytes].join(" "));
       }
     }
   }
-  outbox.flush();
-  outbox.flush();
+  batch.flush();
+  batch.flush();
   assert.deepEqual(sent, wanted);
   assert.ok(batches.length < wanted.length, "some went together");
 });
@@ -81,10 +81,10 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
 test("a full stream is notified of backpressure", () => {
   let refusals = 0;
   const sink = { sendFramed: () => false } as unknown as ReplySink;
-  const outbox = new Outbox(sink, new WatchResponses(HEADER));
+  const batch = new ResponseBatch(sink, new WatchResponses(HEADER));
   const owner = { callId: 1, noCapacity: () => (refusals += 1) };
-  outbox.events(owner, 5, watchIdOf(1n), bodyOf(5, 10));
+  batch.events(owner, 5, watchIdOf(1n), bodyOf(5, 10));
   assert.equal(refusals, 0);
-  outbox.flush();
+  batch.flush();
   assert.equal(refusals, 1);
 });

@@ -8,7 +8,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Handler } from "../../rpc/call.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
-import { Outbox } from "./outbox.ts";
+import { ResponseBatch } from "./response-batch.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
 import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
@@ -66,9 +66,9 @@ export class WatchService implements Handler {
       intervalMs: progressIntervalMs,
     });
     const responses = new WatchResponses(options.header);
-    const outbox = new Outbox(sink, responses);
+    const batch = new ResponseBatch(sink, responses);
     this.#context = {
-      ...{ clock, store, hub, sink, scheduler, responses, outbox },
+      ...{ clock, store, hub, sink, scheduler, responses, batch },
       access: options.access,
       buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
@@ -166,7 +166,7 @@ export class WatchService implements Handler {
         isBusy = work(nowMs);
         this.#progress.advanced();
       }
-      this.#context.outbox.flush();
+      this.#context.batch.flush();
       return !isBusy;
     };
     return { step };

@@ -10,7 +10,7 @@ import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etc
 import type { CallTable } from "../../rpc/call-table.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { LargeDelivery } from "./large-delivery.ts";
-import type { Outbox, OutboxOwner } from "./outbox.ts";
+import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
 import { readSpec, watchedKey } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
@@ -57,7 +57,7 @@ export interface WatchStreamContext {
   readonly access: ReadAccess;
   readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
   readonly responses: WatchResponses;
-  readonly outbox: Outbox;
+  readonly batch: ResponseBatch;
   readonly scheduler: Scheduler;
   /** A response of this size is split, if the client asked for fragments. */
   readonly fragmentBytes: number;
@@ -68,7 +68,7 @@ export interface WatchStreamContext {
 }
 
 /** One Watch call: its watchers and its unsent responses. */
-export class WatchStream implements WatchOwner, OutboxOwner {
+export class WatchStream implements WatchOwner, BatchOwner {
   liveWatchers = 0;
   readonly callId: CallId;
   readonly #context: WatchStreamContext;
@@ -187,8 +187,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
    * now, because the next store may have compacted them. Returns null if they cannot be kept.
    */
   suspend(reserve: (bytes: number) => boolean): SuspendedStream | null {
-    const { hub, outbox } = this.#context;
-    outbox.flush();
+    const { hub, batch } = this.#context;
+    batch.flush();
     const isBlocked = this.#large?.awaitsWritable ?? !this.#hasCapacity;
     const fragments = this.#large === null ? [] : this.#large.drain(reserve);
     if (fragments === null || this.#refusal !== null) return null;
@@ -323,7 +323,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {
-    const { store, outbox, onEvents } = this.#context;
+    const { store, batch, onEvents } = this.#context;
     watcher.isQuiet = false;
     watcher.deliveredRevision = delivery.last;
     onEvents(delivery.events);
@@ -334,12 +334,12 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       for (const bytes of responses.fragments(revision, watcher, delivery.body, fragmentBytes)) {
         this.#send(bytes, bytes.length);
       }
-    } else outbox.events(this, revision, watcher, delivery.body);
+    } else batch.events(this, revision, watcher, delivery.body);
   }
 
   #deliverLarge(watcher: StreamWatcher, delivery: Delivery, revision: number): void {
-    const { clock, store, sink, responses, outbox, scheduler, fragmentBytes } = this.#context;
-    outbox.flush();
+    const { clock, store, sink, responses, batch, scheduler, fragmentBytes } = this.#context;
+    batch.flush();
     this.#fillUp();
     this.#large = new LargeDelivery({
       ...{ clock, store, watcher, delivery },
@@ -402,7 +402,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
 
   #send(bytes: Uint8Array, length: number): void {
     // Events that were gathered before have to be sent first.
-    this.#context.outbox.flush();
+    this.#context.batch.flush();
     if (!this.#context.sink.send(this.callId, bytes, 0, length)) this.#fillUp();
   }
 

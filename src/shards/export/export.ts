@@ -24,7 +24,7 @@ import type { Flow } from "../api/flows.ts";
 import { indexing } from "../protocol/shard-index.ts";
 import { ShardKeys } from "../protocol/shard-keys.ts";
 import { DatabaseStream, metaPages } from "../snapshot/database-stream.ts";
-import { History, type HistorySource } from "../snapshot/history.ts";
+import { MergedHistory, type HistorySource } from "../snapshot/history.ts";
 import { ControlReplay, type LedgerView, type Machine } from "./control-replay.ts";
 import { newestOf, splitAtCommit } from "./logs.ts";
 import { type Holder, type Ledgers, type Reach, ShardReplay } from "./shard-replay.ts";
@@ -294,7 +294,7 @@ function refuseDiverged(members: readonly StoppedMember[], newest: StoppedMember
 }
 
 /** Fails at a revision that no shard has. That shows logs which contradict each other. */
-class DenseHistory extends History {
+class DenseHistory extends MergedHistory {
   readonly #last: number;
   #seen: number;
 

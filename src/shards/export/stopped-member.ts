@@ -4,7 +4,7 @@ import { newSpan } from "../../base/span.ts";
 import { FormatError } from "../../consensus/multi/encoding.ts";
 import { damaged, DamagedFileError, Directory } from "../../consensus/multi/files.ts";
 import { GroupLog } from "../../consensus/multi/group-log.ts";
-import { Replay } from "../../consensus/multi/log-records.ts";
+import { LogReplay } from "../../consensus/multi/log-records.ts";
 import { SnapshotReader } from "../../consensus/multi/snapshot-files.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { type Entry, NONE } from "../../raft/types.ts";
@@ -131,7 +131,7 @@ export class StoppedMember implements Disposable {
           copyFile(this.#disk, `${from}/${name}`, `${to}/${name}`);
       }
     }
-    const states = Array.from(new Replay(this.#logDir).groups.values(), ({ state }) => state);
+    const states = Array.from(new LogReplay(this.#logDir).groups.values(), ({ state }) => state);
     return states.filter((state) => state instanceof GroupLog);
   }
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { Routing } from "./routing.ts";
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const routing = new Routing(128);
 
 test("routing never changes, because stored data depend on it", () => {

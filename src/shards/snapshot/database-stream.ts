@@ -12,7 +12,7 @@ import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
 import { pagedBucket } from "../../storage/bolt/tree/bucket-trees.ts";
 import { TreeCopy } from "../../storage/restore/tree-copy.ts";
 import type { Flow } from "../api/flows.ts";
-import type { History } from "./history.ts";
+import type { MergedHistory } from "./history.ts";
 
 const PAGE_BYTES = 4096;
 /** bbolt writes transaction n to the meta page n % 2. */
@@ -48,7 +48,7 @@ export class DatabaseStream implements PageAllocator {
   }
 
   /** Takes leases, users and the like from `control`, and the keys from `history`. */
-  *write(control: BackendReader, history: History): Flow<Meta> {
+  *write(control: BackendReader, history: MergedHistory): Flow<Meta> {
     const top = new TreeCopy(this);
     for (const name of [...PLAIN_BUCKETS, KEY_BUCKET as typeof KEY_BUCKET].sort()) {
       const tree = new TreeCopy(this);

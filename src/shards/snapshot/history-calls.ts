@@ -22,7 +22,7 @@ import type { ShardClient } from "../api/shard-client.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { DatabaseStream, metaPages, revisionKeyOf } from "./database-stream.ts";
-import { History, type HistorySource, keyOf } from "./history.ts";
+import { MergedHistory, type HistorySource, keyOf } from "./history.ts";
 
 /** Calls of each kind that run at once. Each holds up to some 20 MB; the others wait. */
 const CALLS_MAX = 2;
@@ -212,12 +212,12 @@ export class HistoryCalls {
       const source = call.hold(context.store.currentRevision);
       const meta = yield* new DatabaseStream(() => call.pause()).write(
         control,
-        new History(source),
+        new MergedHistory(source),
       );
       const sender = new SnapshotSender(context, call, meta.endPage * meta.pageBytes);
       yield* sender.send(metaPages(meta));
       const stream = new DatabaseStream((pages) => sender.send(pages));
-      const { endPage, rootPage } = yield* stream.write(control, new History(source));
+      const { endPage, rootPage } = yield* stream.write(control, new MergedHistory(source));
       if (endPage !== meta.endPage || rootPage !== meta.rootPage) throw replicasDiffer();
       sender.finish();
     } finally {
@@ -240,7 +240,7 @@ export class HistoryCalls {
     if (error !== null) throw new CallFailure(revisionError(error));
     const source = call.hold(hashRevision);
     const { compactRevision } = source;
-    const history = new History(source);
+    const history = new MergedHistory(source);
     let ofAll = crc32c(KEY_BUCKET_NAME);
     let ofCurrent = ofAll;
     let hasKeys = false;

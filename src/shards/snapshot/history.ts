@@ -34,7 +34,7 @@ interface Part {
  *
  * Invariant: the result depends only on `compactRevision` and `last`, not on replicas or pages.
  */
-export class History {
+export class MergedHistory {
   readonly #source: HistorySource;
   readonly #parts = new Heap<Part>((a, b) => this.#compare(a, b));
   #previous = { revision: 0, sub: 0 };

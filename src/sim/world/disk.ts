@@ -7,7 +7,7 @@ import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/di
 import type { LockKind, OpenOptions } from "../../platform/disk.ts";
 import { SECTOR_BYTES, VirtualFile } from "./disk/file.ts";
 import { VirtualScan } from "./disk/scan.ts";
-import { Tree, VirtualDir } from "./disk/tree.ts";
+import { FileTree, VirtualDir } from "./disk/tree.ts";
 import { FaultPlan } from "./faults.ts";
 import type { FaultPoint } from "./faults.ts";
 import { SlabCopier } from "./slab-copier.ts";
@@ -47,7 +47,7 @@ interface List {
 /** The state that survives a process crash. */
 interface Machine {
   readonly options: VirtualDiskOptions;
-  readonly tree: Tree;
+  readonly tree: FileTree;
   readonly faults: FaultPlan;
   readonly prng: Prng;
   usedBytes: number;
@@ -70,7 +70,7 @@ export class VirtualDisk implements Disk {
   constructor(options: VirtualDiskOptions, machine?: Machine) {
     this.#machine = machine ?? {
       options,
-      tree: new Tree(),
+      tree: new FileTree(),
       faults: new FaultPlan(),
       prng: new Prng(options.seed),
       usedBytes: 0,

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { AuthStore } from "../auth/auth-store.ts";
@@ -33,7 +34,6 @@ import { Authorizer } from "../kv/authorizer.ts";
 
 const NO_QUOTA = -1;
 const PLENTY = { freeBytes: Number.POSITIVE_INFINITY, isShort: false };
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Machine {
   readonly applier: Applier;

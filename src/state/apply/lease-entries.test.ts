@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inOneGo } from "../../base/sliced.ts";
 import { type ByteSpan, newSpan } from "../../base/span.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { Lessor } from "../lease/lessor.ts";
 import { openStore } from "../mvcc/store/kv-store.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -9,8 +10,6 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { type LeaseRecord, readLeases } from "../../storage/schema/leases.ts";
 import { LeaseEntries } from "./lease-entries.ts";
 import { STEP_KEYS } from "../kv/steps.ts";
-
-const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 function rig(storesCheckpoints = true) {
   const backend = openMemoryBackend();
@@ -34,7 +33,7 @@ function rig(storesCheckpoints = true) {
   });
   const put = (key: string, lease: bigint): void => {
     store.begin();
-    store.put(newSpan(bytes(key)), newSpan(bytes("v")), lease);
+    store.put(newSpan(utf8(key)), newSpan(utf8("v")), lease);
     store.end();
   };
   const stored = (): LeaseRecord[] => {

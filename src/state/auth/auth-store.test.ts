@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fromHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Permission } from "../../proto/gen/authpb.ts";
-import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { readEntry } from "../../storage/schema/entry.ts";
 import { AuthStore } from "./auth-store.ts";
 
-const hash = (): Uint8Array => textBytes("$2a$10$xxx");
+const hash = (): Uint8Array => utf8("$2a$10$xxx");
 
 function permission(permType: number, key: string, rangeEnd: string): Permission {
-  return { permType, key: textBytes(key), rangeEnd: textBytes(rangeEnd) };
+  return { permType, key: utf8(key), rangeEnd: utf8(rangeEnd) };
 }
 
 /** The user alice, who holds the role r1, at revision 4. */
@@ -29,7 +29,7 @@ test("users, roles and their revision are stored in etcd's bytes", () => {
     ["authRoles", "r1", "0a027231120a080212022f611a022f62"],
     ["auth", "authRevision", "0000000000000005"],
   ] as const) {
-    assert.deepEqual(readEntry(backend, { bucket, key }), bytesOf(hex));
+    assert.deepEqual(readEntry(backend, { bucket, key }), fromHex(hex));
   }
 });
 

@@ -2,11 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { toHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend, BackendReader, PlainBucket } from "./backend.ts";
 import { newChangeBatch, PLAIN_BUCKETS } from "./backend.ts";
-
-const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-const hex = (b: Uint8Array): string => Buffer.from(b).toString("hex");
 
 /** The suite that every Backend must pass; `open` makes an empty one. */
 export function runAll(name: string, open: () => Backend): void {
@@ -28,37 +26,37 @@ type Check = (title: string, run: (backend: Backend) => void) => void;
 function checkPlainBuckets(check: Check): void {
   check("an open batch is visible, a delete too", (backend) => {
     const out = newSpan();
-    assert.equal(backend.get("meta", bytes("a"), out), false);
-    backend.put("meta", bytes("a"), bytes("1"));
-    assert.ok(backend.get("meta", bytes("a"), out));
-    assert.equal(hex(copyOfSpan(out)), hex(bytes("1")));
-    assert.equal(backend.get("lease", bytes("a"), out), false);
-    assert.equal(backend.delete("meta", bytes("a")), true);
-    assert.equal(backend.delete("meta", bytes("a")), false);
-    assert.equal(backend.get("meta", bytes("a"), out), false);
+    assert.equal(backend.get("meta", utf8("a"), out), false);
+    backend.put("meta", utf8("a"), utf8("1"));
+    assert.ok(backend.get("meta", utf8("a"), out));
+    assert.equal(toHex(copyOfSpan(out)), toHex(utf8("1")));
+    assert.equal(backend.get("lease", utf8("a"), out), false);
+    assert.equal(backend.delete("meta", utf8("a")), true);
+    assert.equal(backend.delete("meta", utf8("a")), false);
+    assert.equal(backend.get("meta", utf8("a"), out), false);
   });
   check("keys and values are copied, an empty value is kept", (backend) => {
-    const key = bytes("k");
-    const value = bytes("v");
+    const key = utf8("k");
+    const value = utf8("v");
     backend.put("auth", key, value);
-    backend.put("auth", bytes("empty"), new Uint8Array(0));
+    backend.put("auth", utf8("empty"), new Uint8Array(0));
     key[0] = 0;
     value[0] = 0;
     assert.deepEqual(plain(backend, "auth"), [
-      [hex(bytes("empty")), ""],
-      [hex(bytes("k")), hex(bytes("v"))],
+      [toHex(utf8("empty")), ""],
+      [toHex(utf8("k")), toHex(utf8("v"))],
     ]);
   });
   check("keys are in unsigned bytewise order, a prefix first", (backend) => {
     const keys = [[255], [0], [0, 0], [1], [127], [128], [1, 255], [1, 0]];
-    for (const key of keys) backend.put("cluster", Uint8Array.from(key), bytes("x"));
+    for (const key of keys) backend.put("cluster", Uint8Array.from(key), utf8("x"));
     const order = plain(backend, "cluster").map(([key]) => key);
     assert.deepEqual(order, ["00", "0000", "01", "0100", "01ff", "7f", "80", "ff"]);
   });
   check("large entries and many entries", (backend) => {
-    backend.put("authRoles", bytes("big"), new Uint8Array(100_000).fill(7));
+    backend.put("authRoles", utf8("big"), new Uint8Array(100_000).fill(7));
     for (let i = 0; i < 2000; i++) {
-      backend.put("lease", bytes(String((i * 7919) % 2000).padStart(8, "0")), bytes(`v${i}`));
+      backend.put("lease", utf8(String((i * 7919) % 2000).padStart(8, "0")), utf8(`v${i}`));
     }
     const keys = plain(backend, "lease").map(([key]) => key);
     assert.equal(keys.length, 2000);
@@ -66,23 +64,23 @@ function checkPlainBuckets(check: Check): void {
     assert.equal(plain(backend, "authRoles")[0][1].length, 200_000);
   });
   check("a cursor keeps its place by key while entries come and go", (backend) => {
-    for (const key of ["b", "d", "f"]) backend.put("meta", bytes(key), bytes(key));
+    for (const key of ["b", "d", "f"]) backend.put("meta", utf8(key), utf8(key));
     const cursor = backend.cursor("meta");
-    cursor.seek(bytes("c"));
+    cursor.seek(utf8("c"));
     assert.ok(cursor.next());
-    assert.equal(hex(copyOfSpan(cursor.key)), hex(bytes("d")));
-    backend.put("meta", bytes("a"), bytes("a"));
-    backend.put("meta", bytes("e"), bytes("e"));
-    backend.delete("meta", bytes("d"));
+    assert.equal(toHex(copyOfSpan(cursor.key)), toHex(utf8("d")));
+    backend.put("meta", utf8("a"), utf8("a"));
+    backend.put("meta", utf8("e"), utf8("e"));
+    backend.delete("meta", utf8("d"));
     assert.ok(cursor.next());
-    assert.equal(hex(copyOfSpan(cursor.key)), hex(bytes("e")));
-    backend.delete("meta", bytes("f"));
+    assert.equal(toHex(copyOfSpan(cursor.key)), toHex(utf8("e")));
+    backend.delete("meta", utf8("f"));
     assert.equal(cursor.next(), false);
-    backend.put("meta", bytes("g"), bytes("g"));
+    backend.put("meta", utf8("g"), utf8("g"));
     assert.ok(cursor.next());
   });
   check("commit numbers rise and become durable", (backend) => {
-    backend.put("meta", bytes("a"), bytes("12"));
+    backend.put("meta", utf8("a"), utf8("12"));
     assert.equal(backend.pendingOps, 1);
     assert.ok(backend.pendingBytes >= 3);
     const first = backend.commit();
@@ -100,7 +98,7 @@ function checkChanges(check: Check): void {
     append(backend, 7, 0, "");
     const out = newSpan();
     assert.ok(backend.getChange(2, 1, out));
-    assert.equal(hex(copyOfSpan(out)), hex(bytes("two and one")));
+    assert.equal(toHex(copyOfSpan(out)), toHex(utf8("two and one")));
     assert.ok(backend.getChange(7, 0, out));
     assert.equal(out.end - out.start, 0);
     for (const [main, sub] of [
@@ -210,16 +208,16 @@ function checkBatches(check: Check): void {
 
 function checkRoots(check: Check): void {
   check("a root shows its moment, the present goes on", (backend) => {
-    backend.put("meta", bytes("a"), bytes("1"));
+    backend.put("meta", utf8("a"), utf8("1"));
     for (let main = 2; main < 10_000; main++) append(backend, main, 0, `v${main}`);
     backend.deleteChange(3, 0);
     const first = backend.openRoot();
-    backend.put("meta", bytes("a"), bytes("2"));
-    backend.put("meta", bytes("b"), bytes("2"));
+    backend.put("meta", utf8("a"), utf8("2"));
+    backend.put("meta", utf8("b"), utf8("2"));
     for (let main = 2; main < 9_000; main++) backend.deleteChange(main, 0);
     append(backend, 10_000, 0, "later");
     const second = backend.openRoot();
-    backend.delete("meta", bytes("a"));
+    backend.delete("meta", utf8("a"));
     backend.deleteChange(9_500, 0);
     backend.commit();
     while (backend.maintain(1 << 20));
@@ -234,7 +232,7 @@ function checkRoots(check: Check): void {
     assert.deepEqual(plain(backend, "meta"), [["62", "32"]]);
     const out = newSpan();
     assert.ok(first.getChange(2, 0, out));
-    assert.equal(hex(copyOfSpan(out)), hex(bytes("v2")));
+    assert.equal(toHex(copyOfSpan(out)), toHex(utf8("v2")));
     assert.equal(first.getChange(10_000, 0, out), false);
     assert.equal(second.getChange(2, 0, out), false);
     assert.ok(second.getChange(9_500, 0, out));
@@ -259,21 +257,21 @@ function randomWork(backend: Backend, seed: number): void {
   const mains: [number, number][] = [];
   const message = `seed ${seed}`;
   for (let step = 0; step < 3000; step++) {
-    const key = bytes(`k${below(300)}`);
+    const key = utf8(`k${below(300)}`);
     const dice = below(100);
     if (dice < 25) {
-      const value = bytes("v".repeat(below(200)));
+      const value = utf8("v".repeat(below(200)));
       backend.put("lease", key, value);
-      twin.plain.set(hex(key), hex(value));
+      twin.plain.set(toHex(key), toHex(value));
     } else if (dice < 40) {
-      assert.equal(backend.delete("lease", key), twin.plain.delete(hex(key)), message);
+      assert.equal(backend.delete("lease", key), twin.plain.delete(toHex(key)), message);
     } else if (dice < 75) {
       if (below(3) === 0) sub += 1;
       else [main, sub] = [main + 1 + below(3), 0];
       const isTombstone = below(5) === 0;
       const value = String(below(1e9)).repeat(below(below(10) === 0 ? 3000 : 20));
       append(backend, main, sub, value, isTombstone);
-      twin.log.set(`${main}.${sub}${isTombstone ? "t" : ""}`, hex(bytes(value)));
+      twin.log.set(`${main}.${sub}${isTombstone ? "t" : ""}`, toHex(utf8(value)));
       mains.push([main, sub]);
     } else if (dice < 96) {
       const [m, s] = mains[below(mains.length + 1)] ?? [1, 0];
@@ -317,7 +315,7 @@ function append(
   isTombstone = false,
 ): void {
   const out = newSpan();
-  const data = bytes(value);
+  const data = utf8(value);
   backend.appendChange({ main, sub, isTombstone }, data.length, out);
   assert.equal(out.end - out.start, data.length);
   out.bytes.set(data, out.start);
@@ -328,10 +326,10 @@ function plain(reader: BackendReader, bucket: PlainBucket): [string, string][] {
   const found: [string, string][] = [];
   const cursor = reader.cursor(bucket);
   while (cursor.next()) {
-    found.push([hex(copyOfSpan(cursor.key)), hex(copyOfSpan(cursor.value))]);
+    found.push([toHex(copyOfSpan(cursor.key)), toHex(copyOfSpan(cursor.value))]);
     const out = newSpan();
     assert.ok(reader.get(bucket, copyOfSpan(cursor.key), out));
-    assert.equal(hex(copyOfSpan(out)), hex(copyOfSpan(cursor.value)));
+    assert.equal(toHex(copyOfSpan(out)), toHex(copyOfSpan(cursor.value)));
   }
   return found;
 }
@@ -341,7 +339,7 @@ function changes(reader: BackendReader): [string, string][] {
   const cursor = reader.changes();
   while (cursor.next()) {
     const id = `${cursor.main}.${cursor.sub}${cursor.isTombstone ? "t" : ""}`;
-    found.push([id, hex(copyOfSpan(cursor.value))]);
+    found.push([id, toHex(copyOfSpan(cursor.value))]);
   }
   return found;
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOfSpan } from "../../base/span.ts";
-import { bytesOf, hexOf, textBytes } from "../../proto/testing/hex.ts";
+import { fromHex, toHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { readAlarms, removeAlarm, writeAlarm } from "./alarms.ts";
@@ -22,12 +22,12 @@ function pairs(backend: Backend, bucket: PlainBucket): [string, string][] {
   const found: [string, string][] = [];
   const cursor = backend.cursor(bucket);
   while (cursor.next()) {
-    found.push([hexOf(copyOfSpan(cursor.key)), hexOf(copyOfSpan(cursor.value))]);
+    found.push([toHex(copyOfSpan(cursor.key)), toHex(copyOfSpan(cursor.value))]);
   }
   return found;
 }
 
-const hex = (text: string): string => hexOf(textBytes(text));
+const hex = (text: string): string => toHex(utf8(text));
 
 function refused(read: () => unknown, bucket: PlainBucket, problem: RegExp): void {
   assert.throws(read, (error) => {
@@ -84,7 +84,7 @@ test("the configuration is stored in etcd's JSON and read again", () => {
 test("a configuration without auto_leave or with null lists is one, too", () => {
   for (const json of [`{"voters":[1]}`, `{"voters":[1],"learners":null,"auto_leave":null}`]) {
     const backend = openMemoryBackend();
-    backend.put("meta", textBytes("confState"), textBytes(json));
+    backend.put("meta", utf8("confState"), utf8(json));
     assert.deepEqual(readConfState(backend), { ...NO_LISTS, voters: [1n], autoLeave: false });
   }
 });
@@ -103,7 +103,7 @@ test("hostile configurations are refused", () => {
   ];
   for (const [json, problem] of cases) {
     const backend = openMemoryBackend();
-    backend.put("meta", textBytes("confState"), textBytes(json));
+    backend.put("meta", utf8("confState"), utf8(json));
     refused(() => readConfState(backend), "meta", problem);
   }
 });
@@ -151,7 +151,7 @@ test("keys that are not alarms, or not in the form that clears them, are refused
   ];
   for (const [name, key] of cases) {
     const backend = openMemoryBackend();
-    backend.put("alarm", bytesOf(key), new Uint8Array(0));
+    backend.put("alarm", fromHex(key), new Uint8Array(0));
     refused(() => readAlarms(backend), "alarm", /key is not an alarm/u);
     assert.throws(() => readAlarms(backend), { key: `0x${key}` }, name);
   }
@@ -188,12 +188,12 @@ test("hostile cluster versions and downgrades are refused", () => {
   const versions = ["", "3.7", "v3.7.0", "3.7.0 ", "3.7.x", "3.7.0.0", "-3.7.0", "1e1.0.0"];
   for (const version of [...versions, "9999999999.0.0", "3.7.0-", "3.7.0\n"]) {
     const backend = openMemoryBackend();
-    backend.put("cluster", textBytes("clusterVersion"), textBytes(version));
+    backend.put("cluster", utf8("clusterVersion"), utf8(version));
     refused(() => readClusterVersion(backend), "cluster", /not a version/u);
     assert.throws(() => writeClusterVersion(backend, version), /not a cluster version/u);
   }
   const backend = openMemoryBackend();
-  backend.put("cluster", textBytes("clusterVersion"), bytesOf("ff"));
+  backend.put("cluster", utf8("clusterVersion"), fromHex("ff"));
   refused(() => readClusterVersion(backend), "cluster", /not UTF-8/u);
   const downgrades: [string, RegExp][] = [
     ["", /not JSON/u],
@@ -204,7 +204,7 @@ test("hostile cluster versions and downgrades are refused", () => {
     [`{"enabled":false,"enabled":true}`, /there twice/u],
   ];
   for (const [json, problem] of downgrades) {
-    backend.put("cluster", textBytes("downgrade"), textBytes(json));
+    backend.put("cluster", utf8("downgrade"), utf8(json));
     refused(() => readDowngrade(backend), "cluster", problem);
   }
   const nowhere = { isEnabled: true, targetVersion: "" };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytesOf, hexOf, textBytes } from "../../proto/testing/hex.ts";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
+import { fromHex, toHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { readConsistentIndex, writeConsistentIndex } from "./consistent-index.ts";
@@ -9,7 +9,7 @@ import { SchemaError } from "./error.ts";
 
 function stored(backend: Backend, key: string): string | null {
   const out = newSpan();
-  return backend.get("meta", textBytes(key), out) ? hexOf(copyOfSpan(out)) : null;
+  return backend.get("meta", utf8(key), out) ? toHex(copyOfSpan(out)) : null;
 }
 
 test("both are 8 bytes, big endian; index 0 and term 0 are not written", () => {
@@ -41,7 +41,7 @@ test("a term of 0 leaves the term that is there", () => {
 test("an empty database reads as 0; so does a term without an index", () => {
   const backend = openMemoryBackend();
   assert.deepEqual(readConsistentIndex(backend), { index: 0, term: 0 });
-  backend.put("meta", textBytes("term"), bytesOf("0000000000000002"));
+  backend.put("meta", utf8("term"), fromHex("0000000000000002"));
   assert.deepEqual(readConsistentIndex(backend), { index: 0, term: 0 });
 });
 
@@ -57,7 +57,7 @@ test("what no log can reach is refused, and named", () => {
   for (const [key, hex, problem] of cases) {
     const backend = openMemoryBackend();
     writeConsistentIndex(backend, { index: 5, term: 2 });
-    backend.put("meta", textBytes(key), bytesOf(hex));
+    backend.put("meta", utf8(key), fromHex(hex));
     assert.throws(
       () => readConsistentIndex(backend),
       (error) => {

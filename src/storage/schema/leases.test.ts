@@ -2,12 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inOneGo } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { fromHex } from "../../base/testing/bytes.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { SchemaError } from "./error.ts";
 import { type LeaseRecord, readLeases, removeLease, writeLease } from "./leases.ts";
-
-const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "hex"));
 
 function all(backend: Backend): LeaseRecord[] {
   const leases: LeaseRecord[] = [];
@@ -19,8 +18,8 @@ test("a lease is stored as etcd stores it", () => {
   const backend = openMemoryBackend();
   writeLease(backend, { id: 0x1234n, ttl: 60, remaining: 0 });
   const value = newSpan();
-  assert.ok(backend.get("lease", hex("0000000000001234"), value));
-  assert.deepEqual(copyOfSpan(value), hex("08b424103c"));
+  assert.ok(backend.get("lease", fromHex("0000000000001234"), value));
+  assert.deepEqual(copyOfSpan(value), fromHex("08b424103c"));
 });
 
 test("leases of every id come back, in the order of their unsigned ids", () => {
@@ -46,7 +45,7 @@ test("a malformed lease, or one under the wrong key, is refused", () => {
     ["0000000000000000", "103c"],
   ] as const) {
     const backend = openMemoryBackend();
-    backend.put("lease", hex(key), hex(value));
+    backend.put("lease", fromHex(key), fromHex(value));
     assert.throws(() => all(backend), SchemaError, `${key} ${value}`);
   }
 });

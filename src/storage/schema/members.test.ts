@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
-import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
+import { fromHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { SchemaError } from "./error.ts";
@@ -139,7 +139,7 @@ test("a member is stored under its id in etcd's JSON and read again", () => {
 test("what etcd 3.5, 3.6 and 3.7 stored reads as they said, and is written so again", () => {
   for (const [by, key, hex, member] of CAPTURED) {
     const backend = openMemoryBackend();
-    backend.put("members", textBytes(key), bytesOf(hex));
+    backend.put("members", utf8(key), fromHex(hex));
     assert.deepEqual(readMembers(backend), [member], by);
     const ours = openMemoryBackend();
     writeMember(ours, member);
@@ -174,7 +174,7 @@ test("other forms of the same JSON are read as Go reads them", () => {
   ];
   for (const json of cases) {
     const backend = openMemoryBackend();
-    backend.put("members", textBytes("a"), textBytes(json));
+    backend.put("members", utf8("a"), utf8(json));
     assert.deepEqual(readMembers(backend), [{ ...A, id: 10n, name: "n", peerUrls: ["p"] }], json);
   }
 });
@@ -255,11 +255,11 @@ test("hostile values are refused", () => {
   ];
   for (const [json, problem] of cases) {
     const backend = openMemoryBackend();
-    backend.put("members", textBytes("a"), textBytes(json));
+    backend.put("members", utf8("a"), utf8(json));
     refused(() => readMembers(backend), "members", problem);
   }
   const backend = openMemoryBackend();
-  backend.put("members", textBytes("a"), bytesOf("7b226e616d65223a22ff227d"));
+  backend.put("members", utf8("a"), fromHex("7b226e616d65223a22ff227d"));
   refused(() => readMembers(backend), "members", /not UTF-8/u);
 });
 
@@ -267,22 +267,22 @@ test("keys that are not ids as etcd writes them are refused", () => {
   const keys = ["", "0", "0a", "A", "0xa", "g", "10000000000000000", "a ", " a", "a\n", "-1", "é"];
   for (const key of [...keys, "f".repeat(100_000)]) {
     const backend = openMemoryBackend();
-    backend.put("members", textBytes(key), textBytes(`{"peerURLs":[]}`));
+    backend.put("members", utf8(key), utf8(`{"peerURLs":[]}`));
     refused(() => readMembers(backend), "members", /key is not the id/u);
-    backend.put("members_removed", textBytes(key), textBytes("removed"));
+    backend.put("members_removed", utf8(key), utf8("removed"));
     refused(() => readRemovedMembers(backend), "members_removed", /key is not the id/u);
   }
 });
 
 test("an error shows its key, but not all of a long one", () => {
   const cases: [Uint8Array, string][] = [
-    [textBytes("zz"), "zz"],
-    [bytesOf("00ff"), "0x00ff"],
-    [textBytes("z".repeat(1000)), `${"z".repeat(64)}…`],
+    [utf8("zz"), "zz"],
+    [fromHex("00ff"), "0x00ff"],
+    [utf8("z".repeat(1000)), `${"z".repeat(64)}…`],
   ];
   for (const [key, shown] of cases) {
     const backend = openMemoryBackend();
-    backend.put("members", key, textBytes("{}"));
+    backend.put("members", key, utf8("{}"));
     assert.throws(() => readMembers(backend), { key: shown, bucket: "members" });
   }
 });
@@ -309,7 +309,7 @@ test("random members come back as they were", () => {
     writeMember(backend, member);
     assert.deepEqual(readMembers(backend), [member]);
     const out = newSpan();
-    assert.ok(backend.get("members", textBytes(id.toString(16)), out));
+    assert.ok(backend.get("members", utf8(id.toString(16)), out));
   }
 });
 
@@ -319,10 +319,10 @@ test("damaged bytes are read or refused, and nothing else", () => {
   const [, key, hex] = CAPTURED[0]!;
   let refusals = 0;
   for (let i = 0; i < 3000; i++) {
-    const value = bytesOf(hex);
+    const value = fromHex(hex);
     for (let n = 1 + prng.below(3); n > 0; n--) value[prng.below(value.length)] = prng.below(256);
     const backend = openMemoryBackend();
-    backend.put("members", textBytes(key), value.subarray(0, value.length - prng.below(3)));
+    backend.put("members", utf8(key), value.subarray(0, value.length - prng.below(3)));
     try {
       readMembers(backend);
     } catch (error) {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
+import { fromHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { writeAlarm } from "./alarms.ts";
@@ -13,7 +13,7 @@ import { removeMember, writeMember } from "./members.ts";
 import { readSchema } from "./open-schema.ts";
 
 function put(backend: Backend, bucket: PlainBucket, key: string, hex: string): void {
-  backend.put(bucket, textBytes(key), bytesOf(hex));
+  backend.put(bucket, utf8(key), fromHex(hex));
 }
 
 const EMPTY = {

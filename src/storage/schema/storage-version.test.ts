@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
-import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
+import { fromHex, utf8 } from "../../base/testing/bytes.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { writeConsistentIndex } from "./consistent-index.ts";
@@ -12,12 +12,12 @@ import { compareVersions, parseVersion, versionText } from "./version.ts";
 import type { Version } from "./version.ts";
 
 function put(backend: Backend, text: string): void {
-  backend.put("meta", textBytes("storageVersion"), textBytes(text));
+  backend.put("meta", utf8("storageVersion"), utf8(text));
 }
 
 function stored(backend: Backend): string | null {
   const out = newSpan();
-  if (!backend.get("meta", textBytes("storageVersion"), out)) return null;
+  if (!backend.get("meta", utf8("storageVersion"), out)) return null;
   return Buffer.from(copyOfSpan(out)).toString();
 }
 
@@ -73,7 +73,7 @@ test("the version is what is written; else a term means 3.5", () => {
     assert.deepEqual([version, found.isWritten], [expected, isWritten], `${text}, ${term}`);
   }
   const bytes = openMemoryBackend();
-  bytes.put("meta", textBytes("storageVersion"), bytesOf("ff00"));
+  bytes.put("meta", utf8("storageVersion"), fromHex("ff00"));
   assert.deepEqual(readStorageVersion(bytes), { version: null, isWritten: false });
 });
 

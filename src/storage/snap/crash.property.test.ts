@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { toHex } from "../../base/testing/bytes.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
 import { SnapDirectory } from "./snap-directory.ts";
@@ -44,7 +45,7 @@ class Rig {
     const { index } = this;
     const data = new Uint8Array(1 + this.prng.below(3000));
     this.prng.fill(data);
-    this.begun.set(index, [...(this.begun.get(index) ?? []), hex(data)]);
+    this.begun.set(index, [...(this.begun.get(index) ?? []), toHex(data)]);
     this.snaps.save({ term: 1, index, confState: CONF_STATE, data }, (error) => {
       assert.equal(error, null);
       this.acknowledged = Math.max(this.acknowledged, index);
@@ -72,7 +73,7 @@ class Rig {
     assert.deepEqual(broken, [], "a torn file under a snapshot's name");
     for (const { index, data } of found) {
       assert.ok(
-        this.begun.get(index)?.includes(hex(data)),
+        this.begun.get(index)?.includes(toHex(data)),
         `index ${index} holds what nobody saved`,
       );
     }
@@ -90,8 +91,6 @@ const CONF_STATE: SnapFile["confState"] = {
   learnersNext: [],
   autoLeave: false,
 };
-
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
 function runSeed(seed: number): void {
   const rig = new Rig(seed);

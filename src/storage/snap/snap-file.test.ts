@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32c } from "../../base/crc32c.ts";
 import { Prng } from "../../base/prng.ts";
+import { fromHex, toHex } from "../../base/testing/bytes.ts";
 import { encodeSnapshotToBytes } from "../../proto/gen/raftpb.ts";
 import { encodeSnapshotToBytes as encodeFrame } from "../../proto/gen/snappb.ts";
 import { parseSnapDatabaseName, parseSnapName, snapDatabaseName, snapName } from "./names.ts";
@@ -28,12 +29,9 @@ const WORKED: SnapFile = {
   data: Buffer.from("{}"),
 };
 
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-const unhex = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, "hex"));
-
 /** The snapshot with its data as text, for comparing. */
 function plain(snapshot: SnapFile): object {
-  return { ...snapshot, data: hex(snapshot.data) };
+  return { ...snapshot, data: toHex(snapshot.data) };
 }
 
 function codeOf(bytes: Uint8Array): SnapErrorCode | null {
@@ -49,8 +47,8 @@ function codeOf(bytes: Uint8Array): SnapErrorCode | null {
 }
 
 test("the worked example of the format, both ways", () => {
-  assert.equal(hex(encodeSnapFile(WORKED)), WORKED_HEX);
-  assert.deepEqual(plain(decodeSnapFile(unhex(WORKED_HEX), FILE)), plain(WORKED));
+  assert.equal(toHex(encodeSnapFile(WORKED)), WORKED_HEX);
+  assert.deepEqual(plain(decodeSnapFile(fromHex(WORKED_HEX), FILE)), plain(WORKED));
 });
 
 test("ids in conf_state are not packed; both forms are read; all lists come back", () => {
@@ -68,14 +66,14 @@ test("ids in conf_state are not packed; both forms are read; all lists come back
   };
   const bytes = encodeSnapFile(all);
   assert.deepEqual(plain(decodeSnapFile(bytes, FILE)), plain(all));
-  assert.ok(hex(bytes).includes("080108ffffffffffffffffff01"), "one tag for each id");
+  assert.ok(toHex(bytes).includes("080108ffffffffffffffffff01"), "one tag for each id");
   const packed = frame("12090a030a01071002" + "1802");
   assert.deepEqual(decodeSnapFile(packed, FILE).confState.voters, [7n]);
 });
 
 /** A snapshot file with these bytes as its data, and their checksum. */
 function frame(dataHex: string): Uint8Array {
-  const data = unhex(dataHex);
+  const data = fromHex(dataHex);
   return encodeFrame({ crc: crc32c(data), data });
 }
 
@@ -91,13 +89,13 @@ test("what etcd 3.5 writes explicitly as zero may be missing or there", () => {
 });
 
 const REFUSED: readonly (readonly [string, SnapErrorCode, Uint8Array])[] = [
-  ["no bytes", "empty", unhex("")],
-  ["no data", "empty", unhex("08f1fcd0eb02")],
-  ["empty data", "empty", unhex("08f1fcd0eb021200")],
-  ["checksum 0", "empty", unhex(`0800${WORKED_HEX.slice(12)}`)],
-  ["no checksum", "empty", unhex(WORKED_HEX.slice(12))],
-  ["another checksum", "crc", unhex(`08f0${WORKED_HEX.slice(4)}`)],
-  ["data of another file", "crc", unhex(WORKED_HEX.replace("7b7d", "5b5d"))],
+  ["no bytes", "empty", fromHex("")],
+  ["no data", "empty", fromHex("08f1fcd0eb02")],
+  ["empty data", "empty", fromHex("08f1fcd0eb021200")],
+  ["checksum 0", "empty", fromHex(`0800${WORKED_HEX.slice(12)}`)],
+  ["no checksum", "empty", fromHex(WORKED_HEX.slice(12))],
+  ["another checksum", "crc", fromHex(`08f0${WORKED_HEX.slice(4)}`)],
+  ["data of another file", "crc", fromHex(WORKED_HEX.replace("7b7d", "5b5d"))],
   ["text", "parse", Buffer.from("not a snapshot")],
   ["zeros", "parse", new Uint8Array(4096)],
   ["data that is no message", "parse", frame("ffff")],
@@ -112,7 +110,7 @@ test("what is no snapshot is refused with its reason", () => {
 });
 
 test("a crc error names the offset of the data", () => {
-  const bytes = unhex(WORKED_HEX.replace("7b7d", "5b5d"));
+  const bytes = fromHex(WORKED_HEX.replace("7b7d", "5b5d"));
   assert.throws(() => decodeSnapFile(bytes, FILE), { code: "crc", offset: 8 });
 });
 

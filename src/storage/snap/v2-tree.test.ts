@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { utf8, utf8Text } from "../../base/testing/bytes.ts";
 import { SnapError } from "./snap-error.ts";
 import { decodeV2Tree, V2_TREE_BYTES_MAX } from "./v2-decode.ts";
 import { encodeV2Tree } from "./v2-tree.ts";
@@ -34,9 +35,6 @@ const MINIMUM =
   '"CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"0001-01-01T00:00:00Z","Value":"",' +
   '"Children":{}}}},"CurrentIndex":3,"CurrentVersion":2}';
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
-const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
-
 function membershipOf(bytes: Uint8Array): V2Membership {
   const { members, removed, clusterVersion, hasOtherContent, hasV2Data } = decodeV2Tree(bytes);
   assert.deepEqual([hasOtherContent, hasV2Data], [false, false]);
@@ -44,7 +42,7 @@ function membershipOf(bytes: Uint8Array): V2Membership {
 }
 
 test("one member gives the accepted minimum byte for byte", () => {
-  assert.equal(text(encodeV2Tree(ONE)), MINIMUM);
+  assert.equal(utf8Text(encodeV2Tree(ONE)), MINIMUM);
   assert.deepEqual(membershipOf(utf8(MINIMUM)), ONE);
 });
 
@@ -75,7 +73,7 @@ test("everything comes back: learners, removed ids, odd URLs, ids beyond 2^53", 
 
 test("etcd's rules: /0 and /1, leaves null, isLearner only when true, Go's escapes", () => {
   const members = [{ ...A, isLearner: true, name: "<&>" }];
-  const written = text(encodeV2Tree({ ...ONE, members, removed: [0xabcn] }));
+  const written = utf8Text(encodeV2Tree({ ...ONE, members, removed: [0xabcn] }));
   type Node = { Path: string; Children: null | Record<string, Node>; Value: string };
   const { Root } = JSON.parse(written) as { Root: Node };
   assert.deepEqual(Object.keys(Root.Children!), ["0", "1"]);
@@ -133,7 +131,7 @@ test("history, statistics and an id in the attributes are not looked at", () => 
 });
 
 test("names of fields count in any case, as in Go", () => {
-  const tree = text(encodeV2Tree(ONE)).replaceAll('"Children"', '"children"');
+  const tree = utf8Text(encodeV2Tree(ONE)).replaceAll('"Children"', '"children"');
   const other = tree.replace("Root", "ROOT").replace("peerURLs", "peerurls");
   assert.deepEqual(membershipOf(utf8(other)), ONE);
 });
@@ -156,7 +154,7 @@ test("other content is ignored and reported", () => {
       false,
     ],
     ["no /1", utf8(JSON.stringify({ Root: node({ "0": node({ members }) }) })), false, false],
-    ["__proto__", utf8(text(treeOf({ members })).replace('"1"', '"__proto__"')), true, false],
+    ["__proto__", utf8(utf8Text(treeOf({ members })).replace('"1"', '"__proto__"')), true, false],
   ];
   for (const [what, tree, hasOtherContent, hasV2Data] of cases) {
     const found = decodeV2Tree(tree);

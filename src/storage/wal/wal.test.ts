@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fromHex } from "../../base/testing/bytes.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { LogRig, RIG_METADATA, entryOf } from "../../sim/world/log-rig.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
@@ -42,10 +43,6 @@ const CONF = {
   autoLeave: false,
 };
 
-function hex(text: string): Uint8Array {
-  return Uint8Array.from(Buffer.from(text.replace(/\s/g, ""), "hex"));
-}
-
 function refusal(code: string): (error: unknown) => boolean {
   return (error) => error instanceof WalError && error.code === code && error.remedy !== "";
 }
@@ -53,13 +50,13 @@ function refusal(code: string): (error: unknown) => boolean {
 test("writes etcd's example byte for byte", () => {
   const rig = new LogRig();
   const json = `{"id":16673987396221252003,"peerURLs":["http://10.0.0.1:2380"],"name":"m1"}`;
-  const data = hex(`1000 18a3e3eee89be6f9b2e701 224b ${Buffer.from(json).toString("hex")}`);
+  const data = fromHex(`1000 18a3e3eee89be6f9b2e701 224b ${Buffer.from(json).toString("hex")}`);
   rig.saveNow({ term: 1, vote: 0n, commit: 1 }, [{ type: 1, term: 1, index: 1, data }]);
   rig.wal.save(null, [{ type: 0, term: 2, index: 2, data: new Uint8Array(0) }]);
   rig.wal.save({ term: 2, vote: NODE, commit: 2 }, []);
   rig.wal.saveSnapshot({ index: 2, term: 2, confState: CONF });
   assert.equal(rig.close(), null);
-  const wanted = hex(EXAMPLE);
+  const wanted = fromHex(EXAMPLE);
   const bytes = rig.readFile(FIRST);
   assert.equal(
     Buffer.from(bytes.subarray(0, wanted.length)).toString("hex"),
@@ -82,9 +79,9 @@ test("writes etcd's example byte for byte", () => {
 test("payloads: explicit zeros of older versions, and what is not the message it claims", () => {
   const empty = new Uint8Array(0);
   const entry = { type: 0, term: 2, index: 2, data: empty };
-  assert.deepEqual(decodeEntry(hex("0800 1002 1802")), entry);
-  assert.deepEqual(decodeEntry(hex("0800 1002 1802 2200")), entry);
-  assert.deepEqual(decodeState(hex("0801 1000 1801")), { term: 1, vote: 0n, commit: 1 });
+  assert.deepEqual(decodeEntry(fromHex("0800 1002 1802")), entry);
+  assert.deepEqual(decodeEntry(fromHex("0800 1002 1802 2200")), entry);
+  assert.deepEqual(decodeState(fromHex("0801 1000 1801")), { term: 1, vote: 0n, commit: 1 });
   const full = {
     index: 300,
     term: 2 ** 40,
@@ -111,11 +108,11 @@ test("payloads: explicit zeros of older versions, and what is not the message it
     "10ffffffffffffffffffff01 1801",
     "1001 1801 2900",
   ]) {
-    assert.throws(() => decodeEntry(hex(bad)), /PayloadError/, bad);
+    assert.throws(() => decodeEntry(fromHex(bad)), /PayloadError/, bad);
   }
-  assert.throws(() => decodeState(hex("1002 1802")), /PayloadError/);
-  assert.throws(() => decodeState(hex("0801 2201 61")), /PayloadError/);
-  assert.throws(() => decodeMetadata(hex("0b")), WalError);
+  assert.throws(() => decodeState(fromHex("1002 1802")), /PayloadError/);
+  assert.throws(() => decodeState(fromHex("0801 2201 61")), /PayloadError/);
+  assert.throws(() => decodeMetadata(fromHex("0b")), WalError);
 });
 
 test("numbers and sizes around their varint limits come back", () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { ChunkedBody, COPIED_BYTES_MAX, type Wire } from "./chunked-body.ts";
-import { MessageReader } from "./message-reader.ts";
+import { Http1Reader } from "./message-reader.ts";
 
 const HEAD = Buffer.from("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
 
@@ -44,7 +44,7 @@ class LateWire implements Wire {
       onEnd: () => void (ends += 1),
       onMalformed: assert.fail,
     };
-    new MessageReader(handler, true).push(Buffer.concat(this.#sent));
+    new Http1Reader(handler, true).push(Buffer.concat(this.#sent));
     assert.equal(ends, 1);
     return Buffer.concat(parts);
   }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { COPIED_BYTES_MAX } from "./chunked-body.ts";
 import type { Head } from "./head.ts";
-import { type MessageHandler, MessageReader } from "./message-reader.ts";
+import { type MessageHandler, Http1Reader } from "./message-reader.ts";
 import { ServerConnection } from "./server.ts";
 
 class Recorder implements MessageHandler {
@@ -27,7 +27,7 @@ class Recorder implements MessageHandler {
 
 function read(stream: Uint8Array, cuts: readonly number[], isClient = false): readonly string[] {
   const seen = new Recorder();
-  const reader = new MessageReader(seen, isClient);
+  const reader = new Http1Reader(seen, isClient);
   let at = 0;
   for (const cut of [...cuts, stream.length]) {
     reader.push(stream.slice(at, at + cut));

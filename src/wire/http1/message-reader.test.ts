@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageReader } from "./message-reader.ts";
+import { Http1Reader } from "./message-reader.ts";
 
 /** Reads a chunked request in pieces of `pieceBytes`, and returns how it ends. */
 function outcomeOf(body: string, pieceBytes: number): string {
@@ -11,7 +11,7 @@ function outcomeOf(body: string, pieceBytes: number): string {
     onEnd: () => (outcome = "complete"),
     onMalformed: () => (outcome = "malformed"),
   };
-  const reader = new MessageReader(handler, false);
+  const reader = new Http1Reader(handler, false);
   const bytes = Buffer.from(`POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
   for (let at = 0; at < bytes.length; at += pieceBytes) {
     reader.push(bytes.subarray(at, at + pieceBytes));

@@ -35,7 +35,7 @@ type State = "head" | "fixed" | "size" | "chunk" | "chunkEnd" | "trailer" | "toE
 /**
  * Reads HTTP/1.1 messages (RFC 9112) from a stream of bytes, and passes bodies on as they arrive.
  */
-export class MessageReader {
+export class Http1Reader {
   readonly #handler: MessageHandler;
   readonly #isClient: boolean;
   #state: State = "head";

@@ -1,6 +1,6 @@
 import { ChunkedBody, type Wire } from "./chunked-body.ts";
 import { encodeHead, type Head, type HeadField, requestOf, statusLine } from "./head.ts";
-import { MessageReader } from "./message-reader.ts";
+import { Http1Reader } from "./message-reader.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 
@@ -36,7 +36,7 @@ const DISCARD_BODY = { onBody: () => {}, onEnd: () => {} };
 export class ServerConnection {
   readonly #wire: ServerWire;
   readonly #serve: Serve;
-  readonly #reader: MessageReader;
+  readonly #reader: Http1Reader;
   #bodyHandler: ReturnType<Serve> = DISCARD_BODY;
   #isAnswered = true;
   #isRequestComplete = false;
@@ -44,7 +44,7 @@ export class ServerConnection {
   constructor(wire: ServerWire, serve: Serve) {
     this.#wire = wire;
     this.#serve = serve;
-    this.#reader = new MessageReader(
+    this.#reader = new Http1Reader(
       {
         onHead: (head) => this.#begin(head),
         onBody: (bytes, start, end) => this.#bodyHandler.onBody(bytes, start, end),

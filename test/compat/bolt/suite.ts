@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { crc32cUpdate } from "../../../src/base/crc32c.ts";
 import { Prng } from "../../../src/base/prng.ts";
+import { toHex } from "../../../src/base/testing/bytes.ts";
 import { Client } from "../../../src/client/index.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
@@ -179,7 +180,10 @@ async function keysAt(server: RunningServer, revision: number): Promise<Keys> {
     const { hash } = await client.maintenance.hashKv({ revision });
     return {
       kvs: new Map(
-        kvs.map(({ key, modRevision, value }) => [hex(key), { modRevision, value: hex(value) }]),
+        kvs.map(({ key, modRevision, value }) => [
+          toHex(key),
+          { modRevision, value: toHex(value) },
+        ]),
       ),
       revision: revision === 0 ? header.revision : revision,
       hash,
@@ -268,8 +272,8 @@ function fold(reader: BoltReader) {
     const { bytes, start, end } = cursor.value;
     const { key, value, modRevision } = decodeKeyValue(bytes, start, end);
     last = cursor.main;
-    if (cursor.isTombstone) kvs.delete(hex(key));
-    else kvs.set(hex(key), { modRevision, value: hex(value) });
+    if (cursor.isTombstone) kvs.delete(toHex(key));
+    else kvs.set(toHex(key), { modRevision, value: toHex(value) });
   }
   const inOrder = [...kvs].toSorted(([a], [b]) => (a < b ? -1 : 1));
   return { kvs: new Map(inOrder), last, hash, changes };
@@ -282,10 +286,6 @@ function namesIn(reader: BoltReader, bucket: string): readonly string[] {
     names.push(Buffer.from(tree.key.bytes.subarray(tree.key.start, tree.key.end)).toString());
   }
   return names;
-}
-
-function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }
 
 function expectEqual(what: string, found: string | number, wanted: string | number): void {

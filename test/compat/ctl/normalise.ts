@@ -1,3 +1,4 @@
+import { toHex } from "../../../src/base/testing/bytes.ts";
 import { parse } from "../errors/proto-writer.ts";
 import type { Step } from "./step.ts";
 
@@ -22,10 +23,6 @@ export interface Identity {
   readonly directory: string;
 }
 
-function hexOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
-}
-
 /**
  * Prints a protobuf message field by field. `drop`: numbers of fields to leave out, such as the
  * header.
@@ -36,7 +33,7 @@ function protobufText(bytes: Uint8Array, drop: readonly number[], nested = false
     if (drop.includes(number)) continue;
     for (const value of values) {
       if (typeof value === "bigint") lines.push(`${number}: ${value}`);
-      else lines.push(`${number}: ${nested ? protobufText(value, []) : hexOf(value)}`);
+      else lines.push(`${number}: ${nested ? protobufText(value, []) : toHex(value)}`);
     }
   }
   return lines.join("\n");

@@ -7,7 +7,7 @@ import type { Fields, Revisions } from "./schema.ts";
 import { type Answer, isAlive, isSame, numberIn, revisionOf, type Side } from "./side.ts";
 import { type Call, printStep, type Step } from "./steps.ts";
 import { LEASES } from "./programs/values.ts";
-import type { Both, Unlike } from "./watching/stream-pair.ts";
+import type { Both, StreamDifference } from "./watching/stream-pair.ts";
 import { Watching } from "./watching/watching.ts";
 
 const ALL_KEYS: Fields = { key: Uint8Array.of(0), range_end: Uint8Array.of(0) };
@@ -149,7 +149,7 @@ export class Pair {
    * The result for a step that was answered differently. It is no difference when etcd has died, or
    * lacks an event because of a key that it lost.
    */
-  async #end(at: number, step: Step, [etcd, skein]: Unlike): Promise<ProgramResult> {
+  async #end(at: number, step: Step, [etcd, skein]: StreamDifference): Promise<ProgramResult> {
     const hasLost = this.#etcdMayHaveLost && lacksEvents(etcd, skein);
     if (hasLost || !(await this.#sides[0].isAlive()))
       return { difference: null, etcdDied: true, steps: at };
@@ -157,7 +157,7 @@ export class Pair {
   }
 
   /** Sends a step to both servers. Returns null when they agree, else the answers. */
-  async #take(step: Step): Promise<Unlike | null> {
+  async #take(step: Step): Promise<StreamDifference | null> {
     const { call, member = 0 } = step;
     if (mayBeOld(step)) await Promise.all(this.#sides.map((side) => side.catchUp(member)));
     if (call === "Watch") return this.#watching.say(step, this.#revisions);
@@ -191,7 +191,7 @@ export class Pair {
    * Sends a request to both servers. Returns null when the answers are equal or their difference is
    * allowed.
    */
-  async #ask(step: Step): Promise<Unlike | null> {
+  async #ask(step: Step): Promise<StreamDifference | null> {
     const startMs = performance.now();
     const revisions = this.#revisions;
     const [theirs, ours] = this.#sides;
@@ -206,11 +206,11 @@ export class Pair {
       this.#grantedMs.set(numberIn(etcd.request, 2), startMs);
     this.#follow(step, etcd);
     if (isAlive(etcd) && isSame(etcd, skein)) return null;
-    const lines: Unlike = [theirs.describe(step, etcd), ours.describe(step, skein)];
+    const lines: StreamDifference = [theirs.describe(step, etcd), ours.describe(step, skein)];
     return isAlive(etcd) && (await this.#agree(step, lines)) ? null : lines;
   }
 
-  async #agree(step: Step, [etcd, skein]: Unlike): Promise<boolean> {
+  async #agree(step: Step, [etcd, skein]: StreamDifference): Promise<boolean> {
     const isHashOpen = await this.#hashesLostSubRevision(step);
     const leftOut = isHashOpen ? "hash: " : this.#openLine(step.call, etcd, skein);
     const text = (lines: readonly string[]): string =>

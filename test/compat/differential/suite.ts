@@ -4,7 +4,7 @@ import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
 import { forEtcd36 } from "./programs/etcd-3-6.ts";
-import { Laboratory } from "./laboratory.ts";
+import { Reducer } from "./reducer.ts";
 import { type Setup, TOKEN_KINDS } from "./members/start.ts";
 import { Pair, printDifference } from "./pair.ts";
 import { printStep, type Step } from "./steps.ts";
@@ -152,7 +152,7 @@ async function report(
   number: number,
   programs: readonly (readonly Step[])[],
 ): Promise<void> {
-  const { steps, difference } = await new Laboratory(startPair).examine(programs);
+  const { steps, difference } = await new Reducer(startPair).examine(programs);
   if (difference === null) {
     console.log(`program ${number}: the difference did not show again`);
     return;

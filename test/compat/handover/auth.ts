@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { Prng } from "../../../src/base/prng.ts";
+import { toHex } from "../../../src/base/testing/bytes.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { readAuthRevision } from "../../../src/storage/schema/auth.ts";
@@ -86,10 +87,9 @@ async function expectLogins(both: Programs, dataDir: string, users: HandedUsers)
 }
 
 function authRecords(reader: BoltReader): string[] {
-  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   return BUCKETS.flatMap((bucket) =>
     keysOf(reader, bucket).map(
-      (key) => `${bucket} ${hex(key)} ${hex(readEntry(reader, { bucket, key })!)}`,
+      (key) => `${bucket} ${toHex(key)} ${toHex(readEntry(reader, { bucket, key })!)}`,
     ),
   );
 }

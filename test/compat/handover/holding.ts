@@ -5,7 +5,7 @@ import type { ServerProgram } from "../ctl/servers.ts";
 import { withServer } from "./programs.ts";
 
 /** The data that a server reports. */
-export interface Holding {
+export interface ServerData {
   readonly revision: number;
   /** For each key its revisions, version, lease and value, in one line. */
   readonly kvs: ReadonlyMap<string, string>;
@@ -21,7 +21,7 @@ export interface Burst {
 }
 
 /** Asks a server for all its keys, and for the hash at their revision. */
-export async function holding(client: Client): Promise<Holding> {
+export async function holding(client: Client): Promise<ServerData> {
   const { kvs, header } = await client.kv.range("\0", { rangeEnd: "\0" });
   const { revision } = header;
   const { hash, compactRevision } = await client.maintenance.hashKv({ revision });
@@ -34,7 +34,7 @@ export async function holding(client: Client): Promise<Holding> {
 }
 
 /** @throws Error with the first difference between what was left and what `who` has found. */
-export function expectSame(left: Holding, found: Holding, who: string): void {
+export function expectSame(left: ServerData, found: ServerData, who: string): void {
   const expect = (what: string, is: unknown, was: unknown): void => {
     if (is !== was) throw new Error(`${who}, ${what}: ${String(is)} instead of ${String(was)}`);
   };
@@ -53,9 +53,9 @@ export function expectSame(left: Holding, found: Holding, who: string): void {
 export async function recovered(
   program: ServerProgram,
   dataDir: string,
-  before: Holding,
+  before: ServerData,
   burst: Burst,
-): Promise<Holding> {
+): Promise<ServerData> {
   const copy = `${dataDir}.killed`;
   cpSync(dataDir, copy, { recursive: true });
   const found = await withServer(program, copy, async ({ endpoint }) => {
@@ -78,7 +78,7 @@ export async function recovered(
 }
 
 /** Adds the acknowledged puts, and those without an answer that have taken effect in `found`. */
-function withBurst(before: Holding, burst: Burst, found: Holding): Holding {
+function withBurst(before: ServerData, burst: Burst, found: ServerData): ServerData {
   const kvs = new Map(before.kvs);
   const add = (key: string, revision: number): void =>
     void kvs.set(key, [revision, revision, 1, 0, hashOf(Buffer.from(key))].join());

@@ -10,7 +10,7 @@ import { type LaunchedServer, launchServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 import { endWithAuth, lastSegment, replayUsers, storedAuthRevision } from "./auth.ts";
-import { type Burst, expectSame, type Holding, holding, recovered } from "./holding.ts";
+import { type Burst, expectSame, type ServerData, holding, recovered } from "./holding.ts";
 import { HandedLeases } from "./leases.ts";
 import { databaseOf, programs } from "./programs.ts";
 import { intrude, Races } from "./races.ts";
@@ -91,7 +91,7 @@ async function story(
   const both = programs(version);
   const leases = new HandedLeases();
   const users = new HandedUsers(prng.fork());
-  let left: Holding | null = null;
+  let left: ServerData | null = null;
   for (let life = 0; life <= size.handOvers; life += 1) {
     const program = both[(begins + life) % 2]!;
     const isEtcd = program === both[0];

@@ -1,3 +1,4 @@
+import { latin1Text } from "../../../src/base/testing/bytes.ts";
 import { frame, type RawAnswer, type RawClient } from "../errors/raw-client.ts";
 import { message, parse } from "../errors/proto-writer.ts";
 
@@ -30,13 +31,13 @@ export interface Put {
  * An answer: text that must be equal for both servers, and the remaining time, which may differ a
  * little.
  */
-export interface Said {
+export interface StepResult {
   readonly text: string;
   readonly remaining: bigint | null;
 }
 
 /** Sends the steps of a program to one server and turns its answers into text. */
-export class Speaker {
+export class StepRunner {
   readonly #client: RawClient;
   #chosen = 0n;
 
@@ -44,7 +45,7 @@ export class Speaker {
     this.#client = client;
   }
 
-  async say(step: Step): Promise<Said> {
+  async say(step: Step): Promise<StepResult> {
     const { path, body } = this.#request(step);
     const answer = await this.#client.call({ path, body });
     if (step.do === "timeToLive") return this.#timeToLive(answer);
@@ -107,12 +108,12 @@ export class Speaker {
     return ref === "chosen" ? this.#chosen : ref;
   }
 
-  #timeToLive(answer: RawAnswer): Said {
+  #timeToLive(answer: RawAnswer): StepResult {
     const [bytes] = answer.messages;
     if (answer.code !== 0 || bytes === undefined)
       return { text: statusOf(answer), remaining: null };
     const fields = parse(bytes);
-    const keys = (fields.get(5) ?? []).map((key) => textOf(key as Uint8Array)).sort(byCode);
+    const keys = (fields.get(5) ?? []).map((key) => latin1Text(key as Uint8Array)).sort(byCode);
     const granted = numberOf(fields, 4);
     const remaining = numberOf(fields, 3);
     const known = granted === 0n ? `ttl ${remaining}` : "known";
@@ -194,10 +195,6 @@ function restOf(fields: ReturnType<typeof parse>): string {
 
 function print(value: bigint | Uint8Array): string {
   return typeof value === "bigint" ? String(value) : Buffer.from(value).toString("hex");
-}
-
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("latin1");
 }
 
 function byCode(a: string, b: string): number {

@@ -10,7 +10,7 @@ import { RawClient } from "../errors/raw-client.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { endings, type Ending } from "./endings.ts";
 import { CHOSEN, randomProgram, SCRIPTED } from "./programs.ts";
-import { type Said, Speaker, type Step } from "./steps.ts";
+import { type StepResult, StepRunner, type Step } from "./steps.ts";
 
 const SIZES = {
   ci: { programs: 20, steps: 100 },
@@ -35,7 +35,10 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const both = await Promise.all([start(oracle), start(skeinProgram())]);
   const clients = both.map(({ endpoint }) => new RawClient(endpoint));
   try {
-    const [left, right] = clients.map((client) => new Speaker(client)) as [Speaker, Speaker];
+    const [left, right] = clients.map((client) => new StepRunner(client)) as [
+      StepRunner,
+      StepRunner,
+    ];
     for (const [name, steps] of Object.entries(SCRIPTED)) {
       found.push(named(name, await compare(steps, left, right)));
     }
@@ -68,8 +71,8 @@ function named(name: string, difference: string | null): string | null {
  */
 async function compare(
   steps: readonly Step[],
-  left: Speaker,
-  right: Speaker,
+  left: StepRunner,
+  right: StepRunner,
   apartMs = 0,
 ): Promise<string | null> {
   let mostApartMs = apartMs;
@@ -95,13 +98,13 @@ async function compare(
  * True when the texts are equal and the remaining times are close enough. Both are rounded to
  * seconds, and the servers may have started and answered up to `apartMs` apart.
  */
-function agree(a: Said, b: Said, apartMs: number): boolean {
+function agree(a: StepResult, b: StepResult, apartMs: number): boolean {
   if (a.text !== b.text || (a.remaining === null) !== (b.remaining === null)) return false;
   if (a.remaining === null || b.remaining === null) return true;
   return Math.abs(Number(a.remaining - b.remaining)) <= 1 + Math.floor((2 * apartMs) / 1000);
 }
 
-function show({ text, remaining }: Said): string {
+function show({ text, remaining }: StepResult): string {
   return remaining === null ? text : `${text} remaining ${remaining}`;
 }
 
@@ -142,7 +145,10 @@ async function restart(...programs: ServerProgram[]): Promise<string | null> {
     const servers = await start();
     const apartMs = performance.now() - startMs;
     const clients = servers.map(({ endpoint }) => new RawClient(endpoint));
-    const [left, right] = clients.map((client) => new Speaker(client)) as [Speaker, Speaker];
+    const [left, right] = clients.map((client) => new StepRunner(client)) as [
+      StepRunner,
+      StepRunner,
+    ];
     const difference = await compare(steps, left, right, apartMs);
     for (const client of clients) client.close();
     await Promise.all(servers.map((server) => server.kill()));

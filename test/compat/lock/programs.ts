@@ -1,5 +1,5 @@
 import type { Prng } from "../../../src/base/prng.ts";
-import type { Step } from "./stage.ts";
+import type { Step } from "./driver.ts";
 
 const ID_MAX = 2n ** 63n - 1n;
 const ID_MIN = -(2n ** 63n);

@@ -4,7 +4,7 @@ import { skeinProgram, startServer } from "../ctl/servers.ts";
 import type { RunningServer, ServerProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { randomProgram, SCRIPTED } from "./programs.ts";
-import { Stage, type Step } from "./stage.ts";
+import { LockDriver, type Step } from "./driver.ts";
 
 const SIZES = {
   ci: { programs: 6, steps: 60 },
@@ -66,18 +66,18 @@ async function compare(
   etcd: string,
   skein: string,
 ): Promise<string | null> {
-  const stages = [new Stage(etcd, true), new Stage(skein, false)];
+  const drivers = [new LockDriver(etcd, true), new LockDriver(skein, false)];
   let broken = 0;
   // Numbers the errors, so that two servers that are both stuck do not count as equal.
-  const say = (stage: Stage, step: Step): Promise<string> =>
-    stage.say(step).catch((error: unknown) => `${(broken += 1)}: ${String(error)}`);
+  const say = (driver: LockDriver, step: Step): Promise<string> =>
+    driver.say(step).catch((error: unknown) => `${(broken += 1)}: ${String(error)}`);
   for (const [at, step] of steps.entries()) {
-    const [left, right] = await Promise.all(stages.map((stage) => say(stage, step)));
+    const [left, right] = await Promise.all(drivers.map((driver) => say(driver, step)));
     if (left === right) continue;
-    for (const stage of stages) stage.close();
+    for (const driver of drivers) driver.close();
     return `step ${at} ${shown(step)}:\n  etcd  ${left}\n  skein ${right}`;
   }
-  const [left, right] = stages.map((stage) => stage.close().join("\n    "));
+  const [left, right] = drivers.map((driver) => driver.close().join("\n    "));
   return left === right ? null : `observers:\n  etcd  ${left}\n  skein ${right}`;
 }
 

@@ -8,7 +8,7 @@ import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type RunningServer, startServer } from "../ctl/servers.ts";
-import { expectEqual, type Said, skeinStartedOn, startedOn } from "../utl/started.ts";
+import { expectEqual, type DataReport, skeinStartedOn, startedOn } from "../utl/started.ts";
 import { bboltCheck, etcdutl, saveSnapshot, SKEIN, skeinutl } from "../utl/tools.ts";
 import { compareHashes } from "./hashes.ts";
 import { measureMemory } from "./memory.ts";
@@ -112,7 +112,7 @@ async function inspect(file: string, client: Client): Promise<string> {
   const [theirs, ours] = [await etcdutl()(status), await skeinutl()(status)];
   expectEqual(`${name}: status`, ours, theirs);
   expectEqual(`${name}: status`, theirs.exitCode, 0);
-  const bySkein = new Map<string, Said>();
+  const bySkein = new Map<string, DataReport>();
   for (const [tool, utl] of [
     ["etcdutl", etcdutl()],
     ["skeinutl", skeinutl()],

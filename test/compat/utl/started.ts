@@ -5,7 +5,7 @@ import { type ServerProgram, startServer } from "../ctl/servers.ts";
 import { needProgram, SKEIN } from "./tools.ts";
 
 /** What a server reports about its data, without its own address. */
-export interface Said {
+export interface DataReport {
   readonly kvs: readonly string[];
   readonly revision: number;
   readonly clusterId: string;
@@ -14,13 +14,13 @@ export interface Said {
 }
 
 /** Starts an etcd of this series on a data directory, asks for its data, and stops it. */
-export function startedOn(dataDir: string, version = "3.7"): Promise<Said> {
+export function startedOn(dataDir: string, version = "3.7"): Promise<DataReport> {
   const command = needProgram("etcd", version);
   return saidBy({ label: `etcd ${version}`, command, prefix: [] }, dataDir);
 }
 
 /** The same with Skein, on a copy: the directory stays as no server has seen it. */
-export async function skeinStartedOn(dataDir: string): Promise<Said> {
+export async function skeinStartedOn(dataDir: string): Promise<DataReport> {
   const copy = `${dataDir}.skein`;
   cpSync(dataDir, copy, { recursive: true });
   try {
@@ -30,7 +30,7 @@ export async function skeinStartedOn(dataDir: string): Promise<Said> {
   }
 }
 
-async function saidBy(program: ServerProgram, dataDir: string): Promise<Said> {
+async function saidBy(program: ServerProgram, dataDir: string): Promise<DataReport> {
   const server = await startServer(program, [], dataDir);
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 20_000 });
   try {

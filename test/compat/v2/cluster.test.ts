@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
 import { encodeNode, keyOf } from "../../../src/programs/v2/layout.ts";
@@ -63,7 +64,7 @@ test("two proxies serve one cluster", LIMIT, async (t) => {
     const last = (await kv.put("end", "")).header.revision;
     for (let revision = first; revision < last; revision++) {
       const kvs = await kv.getAll(`${KEYS}/race/`, { revision });
-      const tree = new Map(kvs.map(({ key, value }) => [text(key), text(value)]));
+      const tree = new Map(kvs.map(({ key, value }) => [utf8Text(key), utf8Text(value)]));
       for (const key of [...tree.keys()].slice(1)) {
         assert.match(tree.get(key.replace(/[^/]*\/$/, "")) ?? "", /^dir/, `${key} at ${revision}`);
       }
@@ -240,7 +241,3 @@ test("a delete denial forbids a TTL that a v3 client writes into a node", LIMIT,
     }
   }
 });
-
-function text(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString();
-}

@@ -8,7 +8,7 @@ export const NOTHING = 0;
 const text = new TextDecoder();
 
 /** A write that a client has requested. */
-export interface Asked {
+export interface RequestedWrite {
   readonly key: string;
   readonly value: number;
   /** The value that the key must have for the write to happen; null when it happens in any case. */
@@ -36,7 +36,7 @@ export class Ledger {
   }
 
   /** To be called before a write to `key`. Chooses its value, which is used only once. */
-  ask(key: string, expected: number | null): Asked {
+  ask(key: string, expected: number | null): RequestedWrite {
     this.#lastValue += 1;
     const value = this.#lastValue;
     const puts = [{ key, value: String(value) }];
@@ -46,14 +46,14 @@ export class Ledger {
   }
 
   /** To be called when the write was acknowledged. */
-  wrote({ key, value, expected, callMs, write }: Asked, revision: number): void {
+  wrote({ key, value, expected, callMs, write }: RequestedWrite, revision: number): void {
     this.#history.acked(write, revision, true);
     this.#acked.push(write);
     this.#add(key, { callMs, returnMs: performance.now(), reads: expected, writes: value });
   }
 
   /** To be called when the write failed; it may have happened. */
-  lost({ key, value, expected, callMs }: Asked): void {
+  lost({ key, value, expected, callMs }: RequestedWrite): void {
     this.inDoubt += 1;
     this.#add(key, { callMs, returnMs: NEVER, reads: expected, writes: value });
   }

@@ -4,7 +4,7 @@ import { Client, compare, EtcdError, ops } from "../../../src/client/index.ts";
 import type { Credentials } from "../../compat/cluster/processes.ts";
 import { CALL_MS } from "../../compat/cluster/raft-snapshots.ts";
 import { Ledger, NOTHING } from "./ledger.ts";
-import { Pulse } from "./pulse.ts";
+import { LatencyProbe } from "./latency-probe.ts";
 
 const PREFIX = "campaign/";
 const CLIENTS = 4;
@@ -23,7 +23,7 @@ const text = new TextDecoder();
 /** Clients that read and write through all members, whatever happens to the cluster. */
 export class Load {
   readonly ledger = new Ledger();
-  readonly pulse = new Pulse(CLIENTS * WORKERS_PER_CLIENT);
+  readonly probe = new LatencyProbe(CLIENTS * WORKERS_PER_CLIENT);
   readonly #clients: readonly Client[];
   readonly #work: Promise<unknown>;
   #isOver = false;
@@ -75,7 +75,7 @@ export class Load {
         if (dice < 5) await this.#put(client, key);
         else if (dice < 7) known.set(key, await this.#swap(client, key, known.get(key) ?? NOTHING));
         else known.set(key, await this.#get(client, key));
-        this.pulse.beat(number, callMs);
+        this.probe.beat(number, callMs);
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
       }

@@ -104,7 +104,7 @@ class Campaign {
   async run({ kills, restarts, isTimed }: Size): Promise<void> {
     const startMs = performance.now();
     try {
-      await this.#load.pulse.during(() => this.#whole());
+      await this.#load.probe.during(() => this.#whole());
       const killed = await this.#notices(kills, () => this.#killLeader());
       const count = this.#members.length;
       const restarted = await this.#notices(restarts * count, (at) =>
@@ -130,11 +130,11 @@ class Campaign {
   }
 
   async #notices(times: number, what: (at: number) => Promise<void>): Promise<Notice[]> {
-    const { pulse, ledger } = this.#load;
+    const { probe, ledger } = this.#load;
     const notices: Notice[] = [];
     for (let at = 0; at < times; at += 1) {
       const before = ledger.inDoubt;
-      const waitMs = await pulse.during(() => what(at));
+      const waitMs = await probe.during(() => what(at));
       notices.push({ waitMs, inDoubt: ledger.inDoubt - before });
     }
     return notices;

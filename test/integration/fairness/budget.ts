@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { readFileSync } from "node:fs";
 import { memoryOf } from "../../../bench/proc.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { Client } from "../../../src/client/index.ts";
 import {
   createRangeRequest,
@@ -11,8 +12,6 @@ import { FrameType } from "../../../src/wire/h2/frames.ts";
 import { data, headers, rawFrame, rstStream } from "../../../src/wire/h2/testing/raw-frames.ts";
 import { ErrorCode } from "../../../src/wire/h2/types.ts";
 import { grpcMessage, RawPeer, requestBlock } from "./raw-peer.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /**
  * A key whose replies are so small that they are copied into memory and wait there until the client

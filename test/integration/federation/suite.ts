@@ -32,13 +32,13 @@ async function synchronous(sites: Sites, seed: number): Promise<string> {
   cleanup.defer(() => load.close());
   await until("load", async () => load.ledger.acknowledged > 200);
 
-  const failOverMs = await load.pulse.during(async () => {
+  const failOverMs = await load.probe.during(async () => {
     await east.kill();
     await west.serves("PRIMARY", 2);
   });
   east.restart();
   await east.serves("STANDBY", 2);
-  const switchOverMs = await load.pulse.during(() => east.switchOver());
+  const switchOverMs = await load.probe.during(() => east.switchOver());
   await west.serves("STANDBY", 3);
 
   await load.stop();
@@ -63,7 +63,7 @@ async function asynchronous(sites: Sites, seed: number): Promise<string> {
   await west.client.kv.put("kept", SECRET);
   east.link(false);
   const lost = (await east.client.kv.put("lost", SECRET)).header.revision;
-  const failOverMs = await load.pulse.during(async () => {
+  const failOverMs = await load.probe.during(async () => {
     await east.kill();
     await west.serves("PRIMARY", 2);
   });
@@ -79,7 +79,7 @@ async function asynchronous(sites: Sites, seed: number): Promise<string> {
 
   const lock = await new Mutex(west.client, "lock", { ttl: LOCK_TTL_S }).lock();
   const watched = watchRevisions(west.client, lock.revision + 1);
-  await load.pulse.during(() => east.switchOver());
+  await load.probe.during(() => east.switchOver());
   await load.stop();
   await watched.expect((await east.client.kv.put("last", "")).header.revision);
   assert.ok((await east.client.kv.txn().if(lock.isOwner()).commit()).succeeded);
@@ -109,7 +109,7 @@ async function repair(sites: Sites, seed: number): Promise<string> {
       return !readdirSync(`${member.dataDir}/member`).includes("copied");
     });
   }
-  await load.pulse.during(() => west.switchOver());
+  await load.probe.during(() => west.switchOver());
   await load.stop();
   await load.verify();
   assert.deepEqual((await east.client.maintenance.alarmList()).alarms, []);

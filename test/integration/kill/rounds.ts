@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import type { Prng } from "../../../src/base/prng.ts";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { type Change, History, type Write } from "../../sim/history.ts";
 import { freePort, type ServerProcess } from "../server-process.ts";
@@ -245,19 +246,18 @@ async function fetchChanges(
  * before and are deleted now.
  */
 async function fetchOne(client: Client, revision: number): Promise<Change[]> {
-  const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
   const kvs = await client.kv.getAll(PREFIX, { revision, minModRevision: revision });
   if (kvs.length > 0) {
-    return kvs.map((kv) => ({ key: text(kv.key), value: text(kv.value) }));
+    return kvs.map((kv) => ({ key: utf8Text(kv.key), value: utf8Text(kv.value) }));
   }
   const [now, before] = await Promise.all(
     [revision, revision - 1].map((at) =>
       client.kv.getAll(PREFIX, { revision: at, keysOnly: true }),
     ),
   );
-  const kept = new Set(now!.map((kv) => text(kv.key)));
+  const kept = new Set(now!.map((kv) => utf8Text(kv.key)));
   return before!
-    .map((kv) => text(kv.key))
+    .map((kv) => utf8Text(kv.key))
     .filter((key) => !kept.has(key))
     .map((key) => ({ key, value: null }));
 }

@@ -50,7 +50,7 @@ class Rig {
       this.cluster.members.every(({ dataDir }) => megabytes > 0 || hasText(dataDir, MARKED.value)),
     );
     this.#load = new Load(this.#endpoints, seed);
-    await this.#load.pulse.during(async () => {});
+    await this.#load.probe.during(async () => {});
   }
 
   close(): void {
@@ -84,7 +84,7 @@ class Rig {
 
   /** Runs `damage`, and waits for the repair. No read may return a value from a damaged page. */
   async repaired(member: Process, damage: () => Promise<void> | void): Promise<string> {
-    const waitMs = await this.#load!.pulse.during(async () => {
+    const waitMs = await this.#load!.probe.during(async () => {
       member.log = "";
       await damage();
       const { child } = member;

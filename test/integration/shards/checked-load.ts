@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 
@@ -55,8 +56,8 @@ export class CheckedLoad {
     const stored = new Map<string, number>();
     for (let from = PREFIX, more = true; more;) {
       const page = await kv.range(from, { rangeEnd: "load0", revision, limit: PAGE_KEYS });
-      for (const { key, modRevision } of page.kvs) stored.set(textOf(key), modRevision);
-      [from, more] = [`${textOf(page.kvs.at(-1)!.key)}\0`, page.more];
+      for (const { key, modRevision } of page.kvs) stored.set(utf8Text(key), modRevision);
+      [from, more] = [`${utf8Text(page.kvs.at(-1)!.key)}\0`, page.more];
     }
     for (const [key, at] of this.#acknowledged) assert.equal(stored.get(key), at, `${key} is lost`);
     const isOver = (): boolean => (this.#events.at(-1)?.revision ?? 0) >= revision;
@@ -101,11 +102,7 @@ export class CheckedLoad {
     const batches = this.#clients[1]!.watch(PREFIX, { prefix: true, startRevision: 1 });
     for await (const { events } of batches) {
       for (const { kv } of events)
-        this.#events.push({ key: textOf(kv.key), revision: kv.modRevision });
+        this.#events.push({ key: utf8Text(kv.key), revision: kv.modRevision });
     }
   }
-}
-
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString();
 }

@@ -3,7 +3,7 @@ import os from "node:os";
 import path from "node:path";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
-import type { Watched } from "../../sim/watch/judge.ts";
+import type { Watched } from "../../sim/watch/checker.ts";
 import { type LedgerEvent, WatchLedger } from "../../sim/watch/ledger.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import { FollowerStream } from "./followers.ts";
@@ -184,7 +184,9 @@ export class Campaign {
       this.counts.compactedWatchers += judge.compactions;
       this.counts.progressReports += judge.reports;
       const late = isBehind(observer) ? [`stands at ${judge.next}, not behind ${last}`] : [];
-      return [...judge.check(this.#ledger, last), ...late].map((text) => `observer ${at}: ${text}`);
+      return [...watchChecker.check(this.#ledger, last), ...late].map(
+        (text) => `observer ${at}: ${text}`,
+      );
     });
   }
 

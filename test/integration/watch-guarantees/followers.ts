@@ -3,7 +3,7 @@ import type { Prng } from "../../../src/base/prng.ts";
 import { decodeWatchResponse, type WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { MessageStream } from "../../compat/watch/message-stream.ts";
 import { createRequest, progressRequest, WATCH_PATH } from "../../compat/watch/watch-call.ts";
-import { isWanted, type Watched } from "../../sim/watch/judge.ts";
+import { isWanted, type Watched } from "../../sim/watch/checker.ts";
 import { hashEvent, type LedgerEvent, type WatchLedger } from "../../sim/watch/ledger.ts";
 import { keyOf, PREFIX, PREFIX_END } from "./writers.ts";
 

@@ -3,7 +3,7 @@ import type { Prng } from "../../../src/base/prng.ts";
 import { decodeWatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { MessageStream } from "../../compat/watch/message-stream.ts";
 import { createRequest, progressRequest, WATCH_PATH } from "../../compat/watch/watch-call.ts";
-import { WatchJudge, type Watched } from "../../sim/watch/judge.ts";
+import { WatchChecker, type Watched } from "../../sim/watch/checker.ts";
 
 /** Probability, after each response, of a new connection and of a request for progress. */
 const CHANCES = { reconnect: 0.003, progress: 0.02 } as const;
@@ -22,7 +22,7 @@ export interface ObserverOptions {
  * was.
  */
 export class Observer {
-  readonly judge: WatchJudge;
+  readonly watchChecker: WatchChecker;
   /** Number of watch calls that continued from an earlier one. */
   resumes = 0;
   readonly #options: ObserverOptions;
@@ -33,7 +33,7 @@ export class Observer {
   #isPaused = false;
 
   constructor(options: ObserverOptions, prng: Prng) {
-    this.judge = new WatchJudge(options.watched, options.from);
+    this.watchChecker = new WatchChecker(options.watched, options.from);
     this.#options = options;
     this.#prng = prng;
   }
@@ -63,7 +63,7 @@ export class Observer {
    * behind the compacted revision.
    */
   compacted(revision: number): void {
-    if (this.#isPaused && revision > this.judge.next + 1000) this.readOn();
+    if (this.#isPaused && revision > this.watchChecker.next + 1000) this.readOn();
   }
 
   readOn(): void {
@@ -77,10 +77,10 @@ export class Observer {
   }
 
   #watch(session: ClientHttp2Session): void {
-    const { judge } = this;
-    const { key, end, prevKv, without } = judge.watched;
-    judge.began();
-    if (judge.next > 0) this.resumes += 1;
+    const { watchChecker } = this;
+    const { key, end, prevKv, without } = watchChecker.watched;
+    watchChecker.began();
+    if (watchChecker.next > 0) this.resumes += 1;
     const call = new MessageStream(session, WATCH_PATH, (bytes) => {
       // Ignore messages of an earlier call.
       if (this.#call === call) this.#take(bytes, session);
@@ -89,11 +89,11 @@ export class Observer {
     const filters = without === null ? [] : [without === "put" ? 0 : 1];
     const range = end === null ? { key } : { key, rangeEnd: end };
     const options = { filters, prevKv, progressNotify: true, fragment: this.#prng.chance(0.5) };
-    call.send(createRequest({ ...range, ...options, startRevision: judge.next }));
+    call.send(createRequest({ ...range, ...options, startRevision: watchChecker.next }));
   }
 
   #take(bytes: Uint8Array, session: ClientHttp2Session): void {
-    if (this.judge.take(decodeWatchResponse(bytes, 0, bytes.length)) === "compacted") {
+    if (this.watchChecker.take(decodeWatchResponse(bytes, 0, bytes.length)) === "compacted") {
       this.#call?.close();
       this.#watch(session);
       return;

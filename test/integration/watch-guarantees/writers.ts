@@ -1,4 +1,5 @@
 import type { Prng } from "../../../src/base/prng.ts";
+import { latin1Text } from "../../../src/base/testing/bytes.ts";
 import { Client, EtcdError, ops } from "../../../src/client/index.ts";
 import type { Change, WatchLedger } from "../../sim/watch/ledger.ts";
 
@@ -99,11 +100,10 @@ export class Writers {
   }
 
   async #changesAt(client: Client, revision: number): Promise<readonly Change[]> {
-    const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
     const only = { revision, minModRevision: revision };
     const [put] = await client.kv.getAll(PREFIX, only);
     if (put !== undefined) {
-      const write = this.#pending.get(text(put.value));
+      const write = this.#pending.get(latin1Text(put.value));
       if (write === undefined) throw new Error(`nobody wrote what is at revision ${revision}`);
       return write;
     }
@@ -112,8 +112,8 @@ export class Writers {
         client.kv.getAll(PREFIX, { revision: at, keysOnly: true }),
       ),
     );
-    const kept = new Set(now!.map(({ key }) => text(key)));
-    const gone = before!.map(({ key }) => text(key)).filter((key) => !kept.has(key));
+    const kept = new Set(now!.map(({ key }) => latin1Text(key)));
+    const gone = before!.map(({ key }) => latin1Text(key)).filter((key) => !kept.has(key));
     return gone.map((key) => ({ key, end: null }));
   }
 

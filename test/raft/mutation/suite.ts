@@ -1,15 +1,15 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { huntMutants } from "../../mutation/hunt.ts";
+import { runMutants } from "../../mutation/mutation-run.ts";
 import { TROUBLE_MS_MAX } from "../../sim/raft/run.ts";
 
 /** Tests mutants of the Raft core. The suite `sim` must find each of them. */
 export function run(options: LongOptions): Promise<LongResult> {
-  const hunt = {
+  const mutation = {
     mutantsDir: path.join(import.meta.dirname, "mutants"),
     worker: "test/sim/raft/worker.ts",
     troubleMsMax: TROUBLE_MS_MAX,
     seedsMax: { ci: 300, full: 10_000 },
   };
-  return huntMutants(hunt, options);
+  return runMutants(mutation, options);
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import {
   type Client,
   Election,
@@ -13,11 +14,9 @@ import {
 } from "../../../src/client/index.ts";
 import { ClientWorld } from "./world.ts";
 
-const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
-
 async function keysOf(world: ClientWorld, client: Client): Promise<readonly string[]> {
   const kvs: readonly KeyValue[] = await world.until(client.kv.getAll(""));
-  return kvs.map(({ key }) => text(key));
+  return kvs.map(({ key }) => utf8Text(key));
 }
 
 const isEtcd =
@@ -153,7 +152,7 @@ test("a campaign and its observers outlive broken connections", async () => {
   const observing = (async () => {
     // At this time there is no leader yet.
     for await (const { kv } of new Election(three, "e").observe({ signal: stop.signal })) {
-      seen.push(text(kv.value));
+      seen.push(utf8Text(kv.value));
     }
   })();
   await world.until(world.sleep(100));
@@ -197,7 +196,7 @@ test("what a leader said long ago and comes late does not replace what it says n
   await world.until(leading.proclaim("c"));
   await world.until(two.kv.runTxn(asked[0]!));
   const leader = await world.until(new Election(two, "e").leader());
-  assert.equal(text(leader!.kv.value), "c");
+  assert.equal(utf8Text(leader!.kv.value), "c");
   await world.until(leading.resign());
   await assert.rejects(world.until(leading.proclaim("d")), NotOwnerError);
 });
@@ -236,7 +235,7 @@ test("a process that starts again with the lease of its session has what it had"
   const again = await world.until(new Election(after, "e").campaign(second, "new"));
   assert.equal(again.revision, leading.revision);
   const leader = await world.until(new Election(other, "e").leader());
-  assert.equal(text(leader!.kv.value), "new");
+  assert.equal(utf8Text(leader!.kv.value), "new");
   await world.until(lock.unlock());
   await world.until(waiting);
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import {
   compare,
   EtcdError,
@@ -10,8 +11,7 @@ import {
 } from "../../../src/client/index.ts";
 import { ClientWorld } from "./world.ts";
 
-const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
-const keys = (kvs: readonly KeyValue[]): string[] => kvs.map(({ key }) => text(key));
+const keys = (kvs: readonly KeyValue[]): string[] => kvs.map(({ key }) => utf8Text(key));
 
 test("a namespace shows its own keys only, without the prefix", async () => {
   const world = await ClientWorld.start(1);
@@ -27,7 +27,7 @@ test("a namespace shows its own keys only, without the prefix", async () => {
   const range = await world.until(app.kv.range("a", { rangeEnd: "c" }));
   assert.deepEqual(keys(range.kvs), ["a", "b"]);
   const { prevKv } = await world.until(app.kv.put("a", "new", { prevKv: true }));
-  assert.equal(text(prevKv!.key), "a");
+  assert.equal(utf8Text(prevKv!.key), "a");
   const streamed: string[] = [];
   const reading = (async () => {
     for await (const { kvs } of app.kv.rangeStream("", { prefix: true }))
@@ -69,13 +69,13 @@ test("watches, leases and locks are in the namespace too", async () => {
   const seen = [await world.until(watch.next()), await world.until(watch.next())];
   const events = seen.flatMap(({ value }) => value?.events ?? []);
   assert.deepEqual(
-    events.map(({ kv }) => text(kv.key)),
+    events.map(({ kv }) => utf8Text(kv.key)),
     ["k", "k"],
   );
-  assert.equal(text(events[1]!.prevKv!.key), "k");
+  assert.equal(utf8Text(events[1]!.prevKv!.key), "k");
   await watch.return();
   const left = await world.until(inner.lease.timeToLive(id, { keys: true }));
-  assert.deepEqual(left.keys.map(text), ["k"]);
+  assert.deepEqual(left.keys.map(utf8Text), ["k"]);
 
   // One session and the same name, but two different locks.
   const session = await world.until(Session.open(client));

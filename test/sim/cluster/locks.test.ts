@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import {
   decodeLeaderResponse,
@@ -13,8 +14,6 @@ import {
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Call {
   readonly callId: CallId;

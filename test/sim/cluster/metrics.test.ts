@@ -16,10 +16,10 @@ import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 
 function started() {
   const world = new ClusterWorld(5, 3, { config: { snapshotCatchupEntries: 2 } });
-  const surroundings = new Map<string, { platform: Platform; config: MemberConfig }>();
+  const context = new Map<string, { platform: Platform; config: MemberConfig }>();
   world.tuning = {
     beforeRun: (_replica, { platform, config }, run) => {
-      surroundings.set(config.name, { platform, config });
+      context.set(config.name, { platform, config });
       run();
     },
   };
@@ -28,7 +28,7 @@ function started() {
   for (const machine of world.machines) world.publish(machine);
   world.clock.runFor(6000);
   const other = world.machines.find((machine) => machine !== leader)!;
-  return { world, leader, other, surroundings };
+  return { world, leader, other, context };
 }
 
 /** The value of the first series `etcd_<name>` that has `label`; NaN when there is none. */
@@ -139,9 +139,9 @@ test("metrics show a Raft snapshot while it is sent, received and installed", ()
 });
 
 test("a received state is still counted when the member has opened itself anew", async () => {
-  const { world, other, surroundings } = started();
+  const { world, other, context } = started();
   leaveBehind(world, other);
-  const { platform, config } = surroundings.get(other.name)!;
+  const { platform, config } = context.get(other.name)!;
   const metrics = new MetricsRegistry();
   const anew = { clock: world.clock, disk: other.disk, network: world.network.host(other.name) };
   const starting = startMember(

@@ -158,13 +158,13 @@ export class ClusterWorld {
     flags: Partial<MemberConfig> = {},
   ): void {
     const options = this.#optionsOf(machine);
-    const beforeRun: SimMemberOptions["beforeRun"] = (replica, surroundings, run) => {
+    const beforeRun: SimMemberOptions["beforeRun"] = (replica, context, run) => {
       if (machine.member === null) {
         machine.member = machine.run;
         events.onOpen?.();
       }
       if (options.beforeRun === undefined) run();
-      else options.beforeRun(replica, surroundings, run);
+      else options.beforeRun(replica, context, run);
     };
     const onRun = (member: SimMember): void => {
       machine.member = null;

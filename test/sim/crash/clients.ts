@@ -1,4 +1,5 @@
 import type { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import {
   createDeleteRangeRequest,
   createPutRequest,
@@ -46,7 +47,6 @@ export interface ClientsOptions {
   readonly isOver: () => boolean;
 }
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const keyOf = (number: number): string => `k${String(number).padStart(3, "0")}`;
 
 /**

@@ -6,7 +6,7 @@ import type { Tally } from "../seeds/tally.ts";
 import { Violation } from "../seeds/violation.ts";
 import type { Outcome } from "../sim-member.ts";
 import { decoded, putRequest, watchRequest } from "./calls.ts";
-import { type Answer, type Chronicle, type Keys, nameOf, textOf } from "./chronicle.ts";
+import { type Answer, type HistoryChecker, type Keys, nameOf, textOf } from "./history-checker.ts";
 import { type FederationWorld, type Host, stateOf } from "./world.ts";
 
 const WORKERS = 4;
@@ -23,7 +23,7 @@ const ALL = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 export interface ClientsOptions {
   readonly world: FederationWorld;
   readonly prng: Prng;
-  readonly chronicle: Chronicle;
+  readonly checker: HistoryChecker;
   readonly tally: Tally;
   /** The hosts that clients may use now. */
   readonly hosts: () => readonly Host[];
@@ -73,12 +73,12 @@ export class Clients {
 
   /** Returns a function that records the success of a call that begins now. */
   #begin(host: Host, kind: Answer["kind"]): (revision: number, epoch?: number) => void {
-    const { world, chronicle, tally } = this.#options;
+    const { world, checker, tally } = this.#options;
     const callMs = world.clock.monotonicMs();
     return (revision, epoch = stateOf(host)!.epoch!.number) => {
       const { isPrimary } = stateOf(host)!;
       const times = { callMs, returnMs: world.clock.monotonicMs() };
-      chronicle.answers.push({ kind, host: host.name, ...times, epoch, revision });
+      checker.answers.push({ kind, host: host.name, ...times, epoch, revision });
       tally.count(isPrimary ? kind : `${kind} at a standby`);
     };
   }
@@ -123,7 +123,7 @@ export class Clients {
         outcome,
         decode,
       ).header!;
-      const found = this.#options.chronicle.at(revision).get(keys[0]!);
+      const found = this.#options.checker.at(revision).get(keys[0]!);
       if (found !== `${value}@${revision}`)
         throw new Violation("answer", `${value} is not at ${revision}`);
       record(revision);
@@ -157,7 +157,7 @@ export class Clients {
   }
 
   #compare(what: string, keys: Keys, revision: number): void {
-    const [found, wanted] = [keys, this.#options.chronicle.at(revision)].map(textOf);
+    const [found, wanted] = [keys, this.#options.checker.at(revision)].map(textOf);
     if (found !== wanted)
       throw new Violation("answer", `${what} has\n${found}\nat ${revision}, not\n${wanted}`);
   }
@@ -181,7 +181,7 @@ export class Clients {
   }
 
   #renew(id: bigint, timesLeft: number): void {
-    const { world, prng, chronicle } = this.#options;
+    const { world, prng, checker } = this.#options;
     if (timesLeft === 0) return this.#hold();
     this.#after(prng.between(200, 900), () => this.#renew(id, timesLeft - 1));
     const host = this.#pick();
@@ -193,7 +193,7 @@ export class Clients {
       const { ttl: epoch } = pb.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
       if (epoch === 0) return;
       record(0, epoch);
-      chronicle.promised(`lease${id}`, callMs + TRUSTED_MS);
+      checker.promised(`lease${id}`, callMs + TRUSTED_MS);
     });
     member.send(callId, pb.encodeLeaseKeepAliveRequestToBytes({ id }));
     member.halfClose(callId);

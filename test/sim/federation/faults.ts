@@ -10,7 +10,7 @@ import { type Cluster, type FederationWorld, type Host, serves, stateOf } from "
 export const WITNESS_TTL_S = 3;
 
 /** What a fault acts on. */
-export interface Field {
+export interface FaultTarget {
   readonly world: FederationWorld;
   readonly prng: Prng;
   readonly tally: Tally;
@@ -25,51 +25,53 @@ export interface Field {
 }
 
 /** Begins a fault. Returns the function that ends it, or null if it cannot happen now. */
-type Fault = (field: Field) => (() => void) | null;
+type Fault = (faultTarget: FaultTarget) => (() => void) | null;
 
 const NOTHING = (): void => {};
 
-export function pick<T>({ prng }: Field, items: readonly T[]): T {
+export function pick<T>({ prng }: FaultTarget, items: readonly T[]): T {
   return items[prng.below(items.length)]!;
 }
 
 /** The cluster that is primary in the highest epoch, as far as running members show. */
-export function primaryOf({ clusters }: Pick<Field, "clusters">): Cluster {
+export function primaryOf({ clusters }: Pick<FaultTarget, "clusters">): Cluster {
   const rank = ({ hosts }: Cluster): number =>
     Math.max(...hosts.map((host) => (stateOf(host)?.isPrimary ? stateOf(host)!.epoch!.number : 0)));
   return clusters.reduce((best, each) => (rank(each) > rank(best) ? each : best));
 }
 
-export function anyCluster(field: Field): Cluster {
-  return field.prng.chance(0.5) ? primaryOf(field) : pick(field, field.clusters);
+export function anyCluster(faultTarget: FaultTarget): Cluster {
+  return faultTarget.prng.chance(0.5)
+    ? primaryOf(faultTarget)
+    : pick(faultTarget, faultTarget.clusters);
 }
 
-export function anyStandby(field: Field): Cluster {
+export function anyStandby(faultTarget: FaultTarget): Cluster {
   return pick(
-    field,
-    field.clusters.filter((cluster) => cluster !== primaryOf(field)),
+    faultTarget,
+    faultTarget.clusters.filter((cluster) => cluster !== primaryOf(faultTarget)),
   );
 }
 
 /** One member, often a leader. */
-function anyMember(field: Field): Host[] {
-  const { hosts } = anyCluster(field);
+function anyMember(faultTarget: FaultTarget): Host[] {
+  const { hosts } = anyCluster(faultTarget);
   const leader = hosts.find(({ member }) => member?.replica.group.isLeader);
-  return [leader !== undefined && field.prng.chance(0.6) ? leader : pick(field, hosts)];
+  return [leader !== undefined && faultTarget.prng.chance(0.6) ? leader : pick(faultTarget, hosts)];
 }
 
-function crash({ world, prng }: Field, hosts: readonly Host[]): () => void {
+function crash({ world, prng }: FaultTarget, hosts: readonly Host[]): () => void {
   world.kill(hosts, prng.chance(0.5) ? "kill" : "power");
   return () => world.start(hosts);
 }
 
-function stall({ world }: Field, hosts: readonly Host[]): () => void {
+function stall({ world }: FaultTarget, hosts: readonly Host[]): () => void {
   world.stall(hosts);
   return () => world.resume(hosts);
 }
 
 export function block(
-  { world }: Field,
+  { world }: FaultTarget,
   from: readonly Host[],
   to: readonly Host[],
   isOneWay = false,
@@ -82,20 +84,20 @@ export function block(
   return () => all.forEach(([a, b]) => world.network.unblock(a!, b!));
 }
 
-function everyHost({ world }: Field): Host[] {
+function everyHost({ world }: FaultTarget): Host[] {
   return world.clusters.flatMap(({ hosts }) => hosts);
 }
 
 /** Makes a call at some member of `cluster`, and counts its success as `event`. */
 export function command(
-  field: Field,
+  faultTarget: FaultTarget,
   cluster: Cluster,
   call: readonly [string, Uint8Array],
   event: string,
 ) {
-  const { member, isStalled } = pick(field, cluster.hosts);
+  const { member, isStalled } = pick(faultTarget, cluster.hosts);
   if (member === null || isStalled) return null;
-  member.call(call[0], call[1], ({ ok }) => ok && field.tally.count(event));
+  member.call(call[0], call[1], ({ ok }) => ok && faultTarget.tally.count(event));
   return NOTHING;
 }
 
@@ -107,83 +109,98 @@ export function promotion(): readonly [string, Uint8Array] {
 }
 
 export const FAULTS: Readonly<Record<string, Fault>> = {
-  "member crash": (field) => crash(field, anyMember(field)),
-  "member stall": (field) => stall(field, anyMember(field)),
-  "member cut off": (field) => block(field, anyMember(field), everyHost(field)),
-  "cluster crash": (field) => crash(field, anyCluster(field).hosts),
-  "cluster stall": (field) => stall(field, anyCluster(field).hosts),
-  "cluster cut off": (field) => block(field, anyCluster(field).hosts, everyHost(field)),
-  "link cut": (field) =>
-    block(field, primaryOf(field).hosts, anyStandby(field).hosts, field.prng.chance(0.3)),
-  "witness cut": (field) =>
-    block(field, anyCluster(field).hosts, field.witness.hosts, field.prng.chance(0.3)),
-  "witness crash": (field) => crash(field, [pick(field, field.witness.hosts)]),
-  "witness stall": (field) => stall(field, [pick(field, field.witness.hosts)]),
-  "connection reset": (field) => {
-    const [{ name }] = anyMember(field) as [Host];
-    for (const other of everyHost(field))
-      if (other.name !== name) field.world.network.reset(name, other.name);
+  "member crash": (faultTarget) => crash(faultTarget, anyMember(faultTarget)),
+  "member stall": (faultTarget) => stall(faultTarget, anyMember(faultTarget)),
+  "member cut off": (faultTarget) =>
+    block(faultTarget, anyMember(faultTarget), everyHost(faultTarget)),
+  "cluster crash": (faultTarget) => crash(faultTarget, anyCluster(faultTarget).hosts),
+  "cluster stall": (faultTarget) => stall(faultTarget, anyCluster(faultTarget).hosts),
+  "cluster cut off": (faultTarget) =>
+    block(faultTarget, anyCluster(faultTarget).hosts, everyHost(faultTarget)),
+  "link cut": (faultTarget) =>
+    block(
+      faultTarget,
+      primaryOf(faultTarget).hosts,
+      anyStandby(faultTarget).hosts,
+      faultTarget.prng.chance(0.3),
+    ),
+  "witness cut": (faultTarget) =>
+    block(
+      faultTarget,
+      anyCluster(faultTarget).hosts,
+      faultTarget.witness.hosts,
+      faultTarget.prng.chance(0.3),
+    ),
+  "witness crash": (faultTarget) =>
+    crash(faultTarget, [pick(faultTarget, faultTarget.witness.hosts)]),
+  "witness stall": (faultTarget) =>
+    stall(faultTarget, [pick(faultTarget, faultTarget.witness.hosts)]),
+  "connection reset": (faultTarget) => {
+    const [{ name }] = anyMember(faultTarget) as [Host];
+    for (const other of everyHost(faultTarget))
+      if (other.name !== name) faultTarget.world.network.reset(name, other.name);
     return NOTHING;
   },
-  "slow disk": (field) => {
-    const [{ diskMs }] = anyMember(field) as [Host];
-    diskMs.max = field.prng.between(20, 400);
+  "slow disk": (faultTarget) => {
+    const [{ diskMs }] = anyMember(faultTarget) as [Host];
+    diskMs.max = faultTarget.prng.between(20, 400);
     return () => void (diskMs.max = 1);
   },
-  "clock rate": (field) => {
-    const host = pick(field, everyHost(field));
-    host.rate = 0.92 + 0.16 * field.prng.float();
+  "clock rate": (faultTarget) => {
+    const host = pick(faultTarget, everyHost(faultTarget));
+    host.rate = 0.92 + 0.16 * faultTarget.prng.float();
     host.member?.process.setRate(host.rate);
     return NOTHING;
   },
-  compaction: (field) => {
-    const cluster = anyCluster(field);
+  compaction: (faultTarget) => {
+    const cluster = anyCluster(faultTarget);
     const revision = (cluster.hosts[0]!.member?.replica.store.currentRevision ?? 0) - 20;
     const request = encodeCompactionRequestToBytes({ revision, physical: false });
-    return revision > 0 ? command(field, cluster, ["Compact", request], "compacted") : null;
+    return revision > 0 ? command(faultTarget, cluster, ["Compact", request], "compacted") : null;
   },
-  switchover: (field) => {
-    const request = pb.encodeClusterNameToBytes({ name: anyStandby(field).name });
+  switchover: (faultTarget) => {
+    const request = pb.encodeClusterNameToBytes({ name: anyStandby(faultTarget).name });
     return command(
-      field,
-      anyCluster(field),
+      faultTarget,
+      anyCluster(faultTarget),
       ["skeinpb.Federation/Switchover", request],
       "switched over",
     );
   },
-  "mode change": (field) => {
-    const standby = field.isSynchronous || field.prng.chance(0.5) ? anyStandby(field).name : "";
-    const request = modeRequest(standby, field.prng.chance(0.5) ? 2000 : 0);
+  "mode change": (faultTarget) => {
+    const standby =
+      faultTarget.isSynchronous || faultTarget.prng.chance(0.5) ? anyStandby(faultTarget).name : "";
+    const request = modeRequest(standby, faultTarget.prng.chance(0.5) ? 2000 : 0);
     return command(
-      field,
-      anyCluster(field),
+      faultTarget,
+      anyCluster(faultTarget),
       ["skeinpb.Federation/Configure", request],
       "mode changed",
     );
   },
-  "witness change": (field) => {
+  "witness change": (faultTarget) => {
     // Without a witness, a promotion needs an operator who stops the old primary.
-    if (!field.usesWitness || !field.isSynchronous) return null;
+    if (!faultTarget.usesWitness || !faultTarget.isSynchronous) return null;
     const configure = (urls: readonly string[]) => {
       const request = witnessRequest(urls, WITNESS_TTL_S);
       return command(
-        field,
-        primaryOf(field),
+        faultTarget,
+        primaryOf(faultTarget),
         ["skeinpb.Federation/Configure", request],
         "witness changed",
       );
     };
-    return configure([]) && (() => void configure(field.witness.urls));
+    return configure([]) && (() => void configure(faultTarget.witness.urls));
   },
-  promotion: (field) => {
-    if (field.isSynchronous) return null;
-    if (field.usesWitness)
-      return command(field, anyStandby(field), promotion(), "promoted by hand");
-    const [old, next] = [primaryOf(field), anyStandby(field)];
-    if (field.shunned.size > 0 || !serves(old, "PRIMARY")) return null;
-    field.shunned.add(old);
-    field.world.kill(old.hosts);
-    command(field, next, promotion(), "promoted by hand");
-    return () => field.world.start(old.hosts);
+  promotion: (faultTarget) => {
+    if (faultTarget.isSynchronous) return null;
+    if (faultTarget.usesWitness)
+      return command(faultTarget, anyStandby(faultTarget), promotion(), "promoted by hand");
+    const [old, next] = [primaryOf(faultTarget), anyStandby(faultTarget)];
+    if (faultTarget.shunned.size > 0 || !serves(old, "PRIMARY")) return null;
+    faultTarget.shunned.add(old);
+    faultTarget.world.kill(old.hosts);
+    command(faultTarget, next, promotion(), "promoted by hand");
+    return () => faultTarget.world.start(old.hosts);
   },
 };

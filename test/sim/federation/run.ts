@@ -4,13 +4,13 @@ import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
 import type { FederatedState } from "../../../src/federation/state.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
-import { Violation, type Wrong } from "../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import type { SimMemberOptions } from "../sim-member.ts";
 import { Calls } from "./calls.ts";
-import { Chronicle, type Report } from "./chronicle.ts";
+import { HistoryChecker, type Report } from "./history-checker.ts";
 import { Clients, signRenewals } from "./clients.ts";
 import { readFile } from "./directories.ts";
-import { FAULTS, type Field, primaryOf, WITNESS_TTL_S } from "./faults.ts";
+import { FAULTS, type FaultTarget, primaryOf, WITNESS_TTL_S } from "./faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -25,8 +25,8 @@ const SETTLE_MS = 30_000;
 /** Two or three clusters and a witness under load, with one fault after another. */
 class FederationSimulation {
   readonly #plan: Plan;
-  readonly #field: Field;
-  readonly #chronicle = new Chronicle();
+  readonly #faultTarget: FaultTarget;
+  readonly #checker = new HistoryChecker();
   readonly #clients: Clients;
   readonly #ends = new Set<() => void>();
   /** A check that failed inside a member, which would otherwise count as its crash. */
@@ -35,8 +35,8 @@ class FederationSimulation {
 
   constructor(plan: Plan) {
     this.#plan = plan;
-    this.#field = newField(plan.seed);
-    const { world, prng, tally, clusters, shunned } = this.#field;
+    this.#faultTarget = newField(plan.seed);
+    const { world, prng, tally, clusters, shunned } = this.#faultTarget;
     const msPerRead = prng.chance(0.3) ? { msPerRead: 0.2 } : {};
     world.tuning = (host) => ({ walSegmentBytes: 32 * 1024, ...msPerRead, ...this.#observe(host) });
     const hosts = (): Host[] => {
@@ -47,15 +47,15 @@ class FederationSimulation {
     this.#clients = new Clients({
       world,
       prng: prng.fork(),
-      chronicle: this.#chronicle,
+      checker: this.#checker,
       tally,
       hosts,
     });
   }
 
   run(): Outcome {
-    const { world, tally } = this.#field;
-    let [wrong, message]: [Wrong | null, string] = [null, ""];
+    const { world, tally } = this.#faultTarget;
+    let [wrong, message]: [ViolationKind | null, string] = [null, ""];
     try {
       this.#setUp();
       this.#trouble();
@@ -68,14 +68,14 @@ class FederationSimulation {
       message = wrong === "crash" ? String(error.stack) : error.message;
     }
     const atMs = world.clock.monotonicMs();
-    const { answers } = this.#chronicle;
+    const { answers } = this.#checker;
     const hash = answers.reduce((sum, each) => (sum * 31 + each.returnMs) % 2 ** 32, atMs);
     return { wrong, message, atMs, counts: [...tally.counts], hash };
   }
 
-  /** Shows every state of a member's store to the chronicle. */
+  /** Shows every state of a member's store to the checker. */
   #observe(host: Host): Partial<SimMemberOptions> {
-    const { world, witness, tally } = this.#field;
+    const { world, witness, tally } = this.#faultTarget;
     if (host.cluster === witness) return {};
     return {
       beforeRun: (replica, _surroundings, run) => {
@@ -86,7 +86,7 @@ class FederationSimulation {
         const note = (): void => {
           const epoch = epochNow();
           try {
-            this.#chronicle.published(host.name, store, { atMs: world.clock.monotonicMs(), epoch });
+            this.#checker.published(host.name, store, { atMs: world.clock.monotonicMs(), epoch });
           } catch (error) {
             if (error instanceof Violation) this.#violation ??= error;
             throw error;
@@ -106,7 +106,7 @@ class FederationSimulation {
   }
 
   #setUp(): void {
-    const { world, prng, clusters, witness, usesWitness, isSynchronous } = this.#field;
+    const { world, prng, clusters, witness, usesWitness, isSynchronous } = this.#faultTarget;
     const [primary, ...standbys] = clusters;
     const calls = new Calls(world);
     world.start([...primary!.hosts, ...(usesWitness ? witness.hosts : [])]);
@@ -119,7 +119,7 @@ class FederationSimulation {
   }
 
   #trouble(): void {
-    const { world } = this.#field;
+    const { world } = this.#faultTarget;
     this.#clients.start();
     this.#nextFault();
     world.clock.runFor(this.#plan.troubleMsMax);
@@ -129,7 +129,7 @@ class FederationSimulation {
   }
 
   #nextFault(): void {
-    const { world, prng, tally, usesWitness } = this.#field;
+    const { world, prng, tally, usesWitness } = this.#faultTarget;
     world.clock.startTimer(prng.between(FAULT_GAP_MS.min, FAULT_GAP_MS.max), () => {
       if (!this.#isTroubled) return;
       const kinds = Object.keys(FAULTS).filter(
@@ -138,7 +138,7 @@ class FederationSimulation {
       const weighted = [...kinds, "switchover", "promotion", "cluster cut off", "link cut"];
       const kind = weighted[prng.below(weighted.length)]!;
       const { min, max } = prng.chance(0.5) ? LONG_FAULT_MS : SHORT_FAULT_MS;
-      const end = this.#plan.without.includes(kind) ? null : FAULTS[kind]!(this.#field);
+      const end = this.#plan.without.includes(kind) ? null : FAULTS[kind]!(this.#faultTarget);
       this.#nextFault();
       if (end === null) return;
       world.logger?.log("info", `fault: ${kind}`);
@@ -151,11 +151,11 @@ class FederationSimulation {
 
   /** All clusters must serve again in one epoch, and all leases must end. */
   #settle(): void {
-    const field = this.#field;
-    const { world, clusters, tally } = field;
+    const faultTarget = this.#faultTarget;
+    const { world, clusters, tally } = faultTarget;
     const hosts = clusters.flatMap((cluster) => cluster.hosts);
     const isSettled = (): boolean => {
-      const primary = primaryOf(field);
+      const primary = primaryOf(faultTarget);
       const epoch = statusOf(primary.hosts[0]!)?.epoch;
       return clusters.every((each) =>
         serves(each, each === primary ? "PRIMARY" : "STANDBY", epoch),
@@ -186,10 +186,10 @@ class FederationSimulation {
   }
 
   #judge(): void {
-    const { clusters, tally, isSynchronous } = this.#field;
+    const { clusters, tally, isSynchronous } = this.#faultTarget;
     const hosts = clusters.flatMap((cluster) => cluster.hosts);
     const { epochs } = stateOf(hosts[0]!)!.shared!;
-    const lost = this.#chronicle.judge(epochs, hosts.flatMap(reportsOf));
+    const lost = this.#checker.judge(epochs, hosts.flatMap(reportsOf));
     const lossy = epochs.slice(1).filter(({ lossless }) => !lossless).length;
     if (isSynchronous && lossy > 0) throw new Violation("answer", "a bump in synchronous mode");
     tally.count("lost write reported", lost);
@@ -208,7 +208,7 @@ function reportsOf(host: Host): Report[] {
   });
 }
 
-function newField(seed: number): Field {
+function newField(seed: number): FaultTarget {
   const prng = new Prng(seed);
   const world = new FederationWorld(seed);
   const usesWitness = prng.chance(0.85);

@@ -126,10 +126,10 @@ export class FederationWorld {
   }
 
   #startProcess(host: Host, options: SimMemberOptions): void {
-    const beforeRun: SimMemberOptions["beforeRun"] = (replica, surroundings, run) => {
+    const beforeRun: SimMemberOptions["beforeRun"] = (replica, context, run) => {
       host.member = host.run;
       if (options.beforeRun === undefined) run();
-      else options.beforeRun(replica, surroundings, run);
+      else options.beforeRun(replica, context, run);
     };
     const onRun = (member: SimMember): void => {
       host.member = null;

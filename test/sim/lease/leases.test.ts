@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import {
   createPutRequest,
   decodeLeaseKeepAliveResponse,
@@ -10,7 +11,7 @@ import {
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
-import { LeaseWorld, utf8 } from "./world.ts";
+import { LeaseWorld } from "./world.ts";
 
 /** Longest delay until an expired lease is revoked, in ms: a tick and some time for the disk. */
 const LATE_MS = 150;

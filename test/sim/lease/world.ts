@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import {
   createDeleteRangeRequest,
@@ -24,9 +25,6 @@ import { type Outcome, SimMember } from "../sim-member.ts";
 
 const LIMIT_MS = 60_000;
 const ALL = Uint8Array.of(0);
-
-/** Encodes a text. */
-export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** A member in virtual time, and a client that makes one request after another. */
 export class LeaseWorld {

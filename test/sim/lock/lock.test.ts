@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../src/base/span.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import { newKeyState } from "../../../src/state/mvcc/types.ts";
 import {
   decodeLeaderResponse,
   encodeLeaderRequestToBytes,
 } from "../../../src/proto/gen/v3electionpb.ts";
 import { encodeUnlockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
-import { utf8 } from "../lease/world.ts";
 import type { Outcome } from "../sim-member.ts";
 import { type Attempt, keyOf, leaderKeyOf, LockWorld, valueOf } from "./world.ts";
 
@@ -117,7 +117,7 @@ test("one of many calls with one lease is answered, and the others are given up:
   assert.deepEqual([...world.keys().keys()], ["l/2", "l/3"]);
 });
 
-test("a holder asks again in a crowd and gives that up at once: it holds on", () => {
+test("a holder asks again among many waiters and gives that up at once: it holds on", () => {
   const world = worldWith(30);
   world.settle(world.lock("l", 29n));
   for (let lease = 1n; lease < 29n; lease += 1n) world.lock("l", lease);
@@ -132,7 +132,7 @@ test("a holder asks again in a crowd and gives that up at once: it holds on", ()
   }
 });
 
-test("calls with one lease in a crowd: the last that gives up takes the key along", () => {
+test("calls with one lease among many waiters: the last that gives up takes the key along", () => {
   const world = worldWith(30);
   world.settle(world.lock("l", 1n));
   for (let lease = 2n; lease < 30n; lease += 1n) world.lock("l", lease);

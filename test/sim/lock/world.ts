@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import {
   decodeCampaignResponse,
   decodeLeaderResponse,
@@ -15,7 +16,7 @@ import {
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
-import { LeaseWorld, utf8 } from "../lease/world.ts";
+import { LeaseWorld } from "../lease/world.ts";
 import type { Outcome } from "../sim-member.ts";
 
 const LIMIT_MS = 60_000;

@@ -5,7 +5,7 @@ import { allFaults, FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts"
 import { type Fault, fault } from "../../../src/sim/workload/nemeses.ts";
 import { isEncryptedSeed } from "../encryption.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
-import { Violation, type Wrong } from "../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import { commandOf, type Journal } from "./journal.ts";
 import { type Process, World } from "./world.ts";
 
@@ -72,7 +72,7 @@ class Run {
   }
 
   run(): Outcome {
-    let wrong: Wrong | null = null;
+    let wrong: ViolationKind | null = null;
     let message = "";
     try {
       this.#trouble();

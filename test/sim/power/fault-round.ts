@@ -1,4 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import { DiskError } from "../../../src/platform/disk.ts";
 import {
   createPutRequest,
@@ -53,8 +54,6 @@ interface Life {
   readonly prng: Prng;
   readonly problems: string[];
 }
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /**
  * Starts a member several times, lets it work and closes it, while a disk operation fails; then

@@ -1,4 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { Disk, DiskDone, DiskOp } from "../../../src/platform/disk.ts";
 import {
   createDeleteRangeRequest,
@@ -42,8 +43,6 @@ export interface PowerResult {
   readonly acknowledged: number;
   readonly problems: readonly string[];
 }
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /**
  * Runs a member under load that crashes again and again on one disk. After each restart, all

@@ -30,7 +30,7 @@ export class Group implements NemesisTarget<Member> {
   readonly hub: VirtualSwitch;
   readonly messageFaults: MessageFaults = noMessageFaults();
   machines: readonly Machine<Member>[] = [];
-  /** Machines whose member may have changed since the inspector took them from here. */
+  /** Machines whose member may have changed since the checker took them from here. */
   readonly changed = new Queue<Machine<Member>>();
   readonly #prng: Prng;
   readonly #tuning: Tuning;

@@ -22,7 +22,7 @@ type WriteOp = DiskOp & { op: "write" };
 const Kind = { snapshot: 1, entry: 2, hardState: 3 } as const;
 
 /** The content of the log: everything that a member must not forget. */
-export interface Kept {
+export interface PersistentState {
   snapshot: Snapshot;
   hardState: HardState;
   /** The entries after the snapshot. */
@@ -52,7 +52,7 @@ export class LogFile {
   /** The last write in flight: the functions waiting for it, and whether it includes a sync. */
   #last: { readonly waiting: (() => void)[]; readonly syncs: boolean } | null = null;
   /** The content that the file will have after all writes. */
-  readonly kept: Kept;
+  readonly kept: PersistentState;
 
   /** Opens the log, or creates one that starts with `first`. */
   constructor(disk: Disk, first: Snapshot, { gathersWrites, commitLags }: Tuning) {
@@ -233,14 +233,14 @@ function putUint32(bytes: Uint8Array, at: number, value: number): void {
 }
 
 /** Reads all complete records up to the first damaged one. Returns null when there is no file. */
-function read(disk: Disk): Kept | null {
+function read(disk: Disk): PersistentState | null {
   if (!disk.existsSync(CURRENT)) return null;
   const file = disk.openSync(CURRENT, {});
   const bytes = new Uint8Array(disk.sizeSync(file));
   disk.readSync(file, bytes, 0);
   disk.closeSync(file);
   const view = new DataView(bytes.buffer);
-  let kept: Kept | null = null;
+  let kept: PersistentState | null = null;
   for (let at = 0; at + HEAD_BYTES < bytes.length;) {
     const start = at + HEAD_BYTES;
     const end = start + view.getUint32(at);
@@ -252,7 +252,11 @@ function read(disk: Disk): Kept | null {
   return kept;
 }
 
-function readRecord(kept: Kept | null, kind: number, from: Reader): Kept | null {
+function readRecord(
+  kept: PersistentState | null,
+  kind: number,
+  from: Reader,
+): PersistentState | null {
   if (kind === Kind.snapshot) {
     const snapshot = readSnapshot(from);
     const { term, index } = snapshot.metadata;

@@ -18,7 +18,7 @@ import {
 import { SlabCopier } from "../../../src/sim/world/slab-copier.ts";
 import { decodeMessage, encodeMessage, idOf, numberOf } from "./codec.ts";
 import { LogFile } from "./log-file.ts";
-import { Post, receiveOn } from "./post.ts";
+import { Transport, receiveOn } from "./transport.ts";
 import { ReadyLoop, type Writes } from "./ready-loop.ts";
 import { Registers } from "./registers.ts";
 import { Requests } from "./requests.ts";
@@ -77,7 +77,7 @@ export class Member {
   readonly #log: LogFile;
   readonly #loop: ReadyLoop;
   readonly #requests: Requests;
-  readonly #peers: Post;
+  readonly #peers: Transport;
   readonly #out = new ByteWriter();
   readonly #copier = new SlabCopier();
   #isCompacting = false;
@@ -106,15 +106,15 @@ export class Member {
       applied: snapshot.metadata.index,
       random: (bound) => outside.random.uint32() % bound,
     });
-    const hands = {
+    const handlers = {
       persist: this.#persist,
       apply: this.#apply,
       send: this.#send,
       read: (reads: readonly ReadState[]) => this.#requests.confirmed(reads),
     };
-    this.#loop = new ReadyLoop(this.node, hands, tuning.asyncStorageWrites);
+    this.#loop = new ReadyLoop(this.node, handlers, tuning.asyncStorageWrites);
     this.#requests = new Requests(this.node, this.registers, outside);
-    this.#peers = new Post(outside, PEER_PORT, () => {});
+    this.#peers = new Transport(outside, PEER_PORT, () => {});
     this.#listen();
     this.#armTick();
   }
@@ -279,7 +279,7 @@ export class Member {
   }
 
   /**
-   * Compacts in a later event-loop iteration, so that the inspector can see the applied entries
+   * Compacts in a later event-loop iteration, so that the checker can see the applied entries
    * before.
    */
   #compactLater(): void {

@@ -9,7 +9,7 @@ import { encodeConfChangeV2 } from "../../../src/raft/conf-change-codec.ts";
 import { type ConfState, type Entry, EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import { type Draw, mix } from "../../../src/sim/workload/timeline.ts";
 import { type Group, membersOf } from "./group.ts";
-import { Post } from "./post.ts";
+import { Transport } from "./transport.ts";
 import { encodeRequest, type Request } from "./requests.ts";
 import { CLIENT_PORT } from "./tuning.ts";
 import type { Tally } from "../seeds/tally.ts";
@@ -29,7 +29,7 @@ export class Operator {
   readonly #group: Group;
   readonly #prng: Prng;
   readonly #tally: Tally;
-  readonly #post: Post;
+  readonly #transport: Transport;
   readonly #draw: Draw<() => void>;
   /** Ids of all members so far. They are not used again. */
   readonly #known = new Set<bigint>();
@@ -39,7 +39,7 @@ export class Operator {
     this.#prng = prng;
     this.#tally = tally;
     const outside = { clock: group.clock, network: group.hub.host("operator") };
-    this.#post = new Post(outside, CLIENT_PORT, () => {});
+    this.#transport = new Transport(outside, CLIENT_PORT, () => {});
     this.#draw = mix<() => void>(
       [3, () => () => this.#transfer()],
       [4, () => () => this.#change(this.#addLearner)],
@@ -155,7 +155,7 @@ export class Operator {
     const { machines } = this.#group;
     const leader = this.#group.leader();
     const to = leader !== null && this.#prng.chance(0.7) ? leader : this.#one(machines);
-    this.#post.send(to.name, encodeRequest(0, request));
+    this.#transport.send(to.name, encodeRequest(0, request));
   }
 
   #one<T>(choices: readonly T[]): T {

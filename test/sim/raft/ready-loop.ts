@@ -19,7 +19,7 @@ export interface Writes {
 }
 
 /** Functions that do the work in a Ready. They may call `done` at once. */
-export interface Hands {
+export interface ReadyHandlers {
   persist(writes: Writes, done: () => void): void;
   apply(entries: readonly Entry[], done: () => void): void;
   send(messages: readonly Message[]): void;
@@ -29,13 +29,13 @@ export interface Hands {
 /** Processes the Readys of a core in either of its modes, by the rules in docs/raft.md. */
 export class ReadyLoop {
   readonly #node: RawNode;
-  readonly #hands: Hands;
+  readonly #handlers: ReadyHandlers;
   readonly #isAsync: boolean;
   #isBusy = false;
 
-  constructor(node: RawNode, hands: Hands, isAsync: boolean) {
+  constructor(node: RawNode, handlers: ReadyHandlers, isAsync: boolean) {
     this.#node = node;
-    this.#hands = hands;
+    this.#handlers = handlers;
     this.#isAsync = isAsync;
   }
 
@@ -53,13 +53,13 @@ export class ReadyLoop {
     const ready = this.#node.ready();
     this.#isBusy = true;
     let isInline = true;
-    this.#hands.read(ready.readStates);
+    this.#handlers.read(ready.readStates);
     // A leader sends its messages first, so that the followers' disks work at the same time as its
     // own.
-    if (isLeader) this.#hands.send(ready.messages);
-    this.#hands.persist(ready, () => {
-      if (!isLeader) this.#hands.send(ready.messages);
-      this.#hands.apply(ready.committedEntries, () => {
+    if (isLeader) this.#handlers.send(ready.messages);
+    this.#handlers.persist(ready, () => {
+      if (!isLeader) this.#handlers.send(ready.messages);
+      this.#handlers.apply(ready.committedEntries, () => {
         this.#node.advance();
         this.#isBusy = false;
         if (!isInline) this.work();
@@ -71,20 +71,20 @@ export class ReadyLoop {
   #handOut(): void {
     const isCandidate = this.#node.core.state === StateType.candidate;
     const { readStates, messages } = this.#node.ready();
-    this.#hands.read(readStates);
+    this.#handlers.read(readStates);
     const others = messages.filter(
       ({ to }) => to !== LOCAL_APPEND_THREAD && to !== LOCAL_APPLY_THREAD,
     );
     // Requests for votes are sent only when the new term is on disk, so that an elected member
     // cannot forget it.
     const held = isCandidate ? others.filter(({ type }) => type === MessageType.vote) : [];
-    this.#hands.send(isCandidate ? others.filter((message) => !held.includes(message)) : others);
+    this.#handlers.send(isCandidate ? others.filter((message) => !held.includes(message)) : others);
     for (const message of messages) {
       if (message.to === LOCAL_APPEND_THREAD) {
         const responses = isCandidate ? [...message.responses, ...held] : message.responses;
-        this.#hands.persist(writesOf(message), () => this.#deliver(responses));
+        this.#handlers.persist(writesOf(message), () => this.#deliver(responses));
       } else if (message.to === LOCAL_APPLY_THREAD) {
-        this.#hands.apply(message.entries, () => this.#deliver(message.responses));
+        this.#handlers.apply(message.entries, () => this.#deliver(message.responses));
       }
     }
   }
@@ -95,7 +95,7 @@ export class ReadyLoop {
       if (response.to === this.#node.id) this.#node.step(response);
       else others.push(response);
     }
-    this.#hands.send(others);
+    this.#handlers.send(others);
     this.work();
   }
 }

@@ -6,15 +6,15 @@ import { allFaults } from "../../../src/sim/workload/all-faults.ts";
 import { type Fault, LATE_MS_MAX } from "../../../src/sim/workload/nemeses.ts";
 import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
-import { Crowd } from "./crowd.ts";
+import { ClientPool } from "./client-pool.ts";
 import { Group } from "./group.ts";
 import { History } from "./history.ts";
-import { Inspector } from "./inspector.ts";
+import { SafetyChecker } from "./safety-checker.ts";
 import type { Member } from "./member.ts";
 import { Operator } from "./operator.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
-import { Violation, type Wrong } from "../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import { drawTuning, type Tuning } from "./tuning.ts";
 
 /** The time of faults lasts until all of these are reached. */
@@ -24,8 +24,8 @@ const FAULTS_MIN = 20;
 /** Longest time of faults, in ms. If a run needs more, the group has hardly worked. */
 export const TROUBLE_MS_MAX = 400_000;
 
-const CROWDS = 4;
-const CLIENTS_PER_CROWD = 4;
+const POOLS = 4;
+const CLIENTS_PER_POOL = 4;
 const FAULT_GAP_MS = { minMs: 200, maxMs: 2400 } as const;
 const OPERATOR_GAP_MS = { minMs: 300, maxMs: 2500 } as const;
 /**
@@ -54,7 +54,7 @@ class Run {
   readonly #clock = new VirtualClock();
   readonly #tally = new Tally();
   readonly #tuning: Tuning;
-  readonly #inspector: Inspector;
+  readonly #checker: SafetyChecker;
   readonly #group: Group;
   readonly #history: History;
   readonly #operator: Operator;
@@ -70,13 +70,13 @@ class Run {
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
     this.#tuning = drawTuning(prng);
-    this.#inspector = new Inspector(this.#tally);
+    this.#checker = new SafetyChecker(this.#tally);
     this.#group = new Group({
       clock: this.#clock,
       prng: prng.fork(),
       tuning: this.#tuning,
       voters: prng.chance(0.7) ? 3 : 5,
-      onCrash: (name) => this.#inspector.forget(name),
+      onCrash: (name) => this.#checker.forget(name),
     });
     this.#isLeaseBased = this.#tuning.readOnly === ReadOnlyOption.leaseBased;
     const timeoutMs = this.#tuning.electionTicks * this.#tuning.tickMs;
@@ -85,7 +85,7 @@ class Run {
   }
 
   run(): Outcome {
-    let wrong: Wrong | null = null;
+    let wrong: ViolationKind | null = null;
     let message = "";
     try {
       this.#live();
@@ -99,7 +99,7 @@ class Run {
 
   #live(): void {
     const prng = this.#prng;
-    const crowds = Array.from({ length: CROWDS }, (_, at) => this.#crowd(at));
+    const pools = Array.from({ length: POOLS }, (_, at) => this.#pool(at));
     const acts = every(prng.fork(), OPERATOR_GAP_MS, () => () => this.#operate());
     const faults = every(prng.fork(), FAULT_GAP_MS, allFaults<Member>());
     this.#play(merge<Fault<Member> | (() => void)>(faults, acts));
@@ -108,31 +108,31 @@ class Run {
       throw new Violation("liveness", `only ${this.#history.answered} operations were answered`);
     }
     this.#isCalm = true;
-    for (const crowd of crowds) crowd.stop();
+    for (const pool of pools) pool.stop();
     for (const end of this.#ends) end();
     this.#ends.clear();
     calm(this.#group);
     const calmMs = this.#clock.monotonicMs();
-    this.#converge(crowds);
+    this.#converge(pools);
     this.#staySettled(calmMs);
     this.#stepDownAlone();
     this.#tally.count("operations", this.#history.answered);
     this.#tally.count("without answer", this.#history.unanswered);
     this.#history.check();
-    this.#inspector.checkAcknowledged(this.#history.acknowledged);
+    this.#checker.checkAcknowledged(this.#history.acknowledged);
   }
 
-  #crowd(number: number): Crowd {
-    const first = number * CLIENTS_PER_CROWD + 1;
-    return new Crowd({
+  #pool(number: number): ClientPool {
+    const first = number * CLIENTS_PER_POOL + 1;
+    return new ClientPool({
       name: `c${number}`,
-      ids: Array.from({ length: CLIENTS_PER_CROWD }, (_, at) => first + at),
+      ids: Array.from({ length: CLIENTS_PER_POOL }, (_, at) => first + at),
       clock: this.#clock,
       hub: this.#group.hub,
       prng: this.#prng.fork(),
       history: this.#history,
       keys: 8,
-      committed: () => this.#inspector.committed,
+      committed: () => this.#checker.committed,
       hosts: () => this.#group.machines.map(({ name }) => name),
     });
   }
@@ -175,16 +175,16 @@ class Run {
     });
   }
 
-  #converge(crowds: readonly Crowd[]): void {
+  #converge(pools: readonly ClientPool[]): void {
     const { electionTicks, tickMs } = this.#tuning;
     const limitMs = CONVERGENCE_TIMEOUTS * electionTicks * tickMs + this.#backlogMs();
     const startMs = this.#clock.monotonicMs();
-    this.#settle(crowds, limitMs, "after the last fault");
+    this.#settle(pools, limitMs, "after the last fault");
     this.#tally.count("ms to converge", Math.round(this.#clock.monotonicMs() - startMs));
   }
 
-  /** Runs until `crowds` are answered and all logs are equal, which must be within `limitMs`. */
-  #settle(crowds: readonly Crowd[], limitMs: number, when: string): void {
+  /** Runs until `pools` are answered and all logs are equal, which must be within `limitMs`. */
+  #settle(pools: readonly ClientPool[], limitMs: number, when: string): void {
     const { electionTicks, tickMs } = this.#tuning;
     const startMs = this.#clock.monotonicMs();
     let tidiedMs = startMs;
@@ -194,7 +194,7 @@ class Run {
         tidiedMs = nowMs;
         this.#operator.tidy();
       }
-      return crowds.every(({ isIdle }) => isIdle) && this.#isEqual();
+      return pools.every(({ isIdle }) => isIdle) && this.#isEqual();
     }, startMs + limitMs);
     if (!isDone) throw new Violation("liveness", `${limitMs} ms ${when}: ${this.#describe()}`);
   }
@@ -303,7 +303,7 @@ class Run {
       this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
       while (changed.size > 0) {
         const { name, running } = changed.shift()!;
-        if (running !== null) this.#inspector.look(name, running);
+        if (running !== null) this.#checker.look(name, running);
       }
     }
     return true;

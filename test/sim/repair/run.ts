@@ -5,14 +5,14 @@ import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import { blackout, crash, type Fault, isolate, stall } from "../../../src/sim/workload/nemeses.ts";
 import { every, mix, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { Calls } from "../cluster/simulation/calls.ts";
-import { Chronicle } from "../cluster/simulation/chronicle.ts";
+import { HistoryChecker } from "../cluster/simulation/history-checker.ts";
 import { Clients } from "../cluster/simulation/clients.ts";
-import { LeaseBook } from "../cluster/simulation/lease-book.ts";
-import { callUp } from "../cluster/simulation/roll-call.ts";
+import { LeaseChecker } from "../cluster/simulation/lease-checker.ts";
+import { probeMember } from "../cluster/simulation/final-probe.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import { isEncryptedSeed } from "../encryption.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
-import { Violation, type Wrong } from "../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import { SILENT } from "../sim-member.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, readableFiles } from "./damage.ts";
@@ -35,7 +35,7 @@ class RepairSimulation {
   readonly #plan: Plan;
   readonly #prng: Prng;
   readonly cluster: RepairCluster;
-  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #checker = new HistoryChecker(new LeaseChecker());
   readonly #calls: Calls;
   readonly #clients: Clients;
   readonly #damage: DamageFaults;
@@ -54,7 +54,7 @@ class RepairSimulation {
       beforeRun: ({ service: { watch }, start, store }, _surroundings, run) => {
         const published = watch.published.bind(watch);
         watch.published = () => {
-          this.#chronicle.published(start.memberId.toString(16), store, world.clock.monotonicMs());
+          this.#checker.published(start.memberId.toString(16), store, world.clock.monotonicMs());
           published();
         };
         run();
@@ -63,7 +63,7 @@ class RepairSimulation {
     this.cluster = new RepairCluster(world);
     this.#calls = new Calls(world, prng.fork());
     const { clock, tally } = this.cluster;
-    const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally };
+    const shared = { clock, calls: this.#calls, checker: this.#checker, tally };
     this.#clients = new Clients({ ...shared, prng: prng.fork() });
     this.#damage = new DamageFaults(this.cluster, prng.fork());
   }
@@ -91,7 +91,7 @@ class RepairSimulation {
     calm(cluster);
     this.#clients.stop();
     const isRepaired = this.#converge();
-    const problems = this.#chronicle.check();
+    const problems = this.#checker.check();
     if (problems.length > 0) throw new Violation("answer", problems.slice(0, 5).join("\n"));
     if (isRepaired) this.#judge();
     const leaks = cluster.world.isEncrypted ? cluster.machines.flatMap(readableFiles) : [];
@@ -102,10 +102,10 @@ class RepairSimulation {
   #writeCanary(): void {
     const { world } = this.cluster;
     const { key, value } = CANARY;
-    const write = this.#chronicle.began("canary", () => [{ key, value, lease: 0n }]);
+    const write = this.#checker.began("canary", () => [{ key, value, lease: 0n }]);
     if (!world.put(world.newLeader(), key, value).ok) throw new Error("no canary");
-    this.cluster.canaryRevision = this.#chronicle.last;
-    this.#chronicle.wrote(write, this.#chronicle.last, true);
+    this.cluster.canaryRevision = this.#checker.last;
+    this.#checker.wrote(write, this.#checker.last, true);
     // Until all members have published their names, and have the canary in their files.
     this.#run(500, () => false);
   }
@@ -188,10 +188,10 @@ class RepairSimulation {
       );
     }
     const { store } = leader.member!.replica;
-    if (store.currentRevision < this.#chronicle.shown) {
-      throw new Violation("answer", `revision ${this.#chronicle.shown} is lost`);
+    if (store.currentRevision < this.#checker.shown) {
+      throw new Violation("answer", `revision ${this.#checker.shown} is lost`);
     }
-    const answers = machines.map(({ machine }) => callUp(machine.member!));
+    const answers = machines.map(({ machine }) => probeMember(machine.member!));
     this.#run(CONVERGENCE_MS, () => answers.every(({ hash }) => hash !== null));
     const hashes = answers.map(({ hash }) => hash);
     const isRemembered = store.compactRevision === store.currentRevision;
@@ -201,7 +201,7 @@ class RepairSimulation {
   }
 
   #run(limitMs: number, isDone: () => boolean): void {
-    const answers = this.#chronicle.problems;
+    const answers = this.#checker.problems;
     this.cluster.run(limitMs, () => answers.length > 0 || isDone());
     if (answers.length > 0) throw new Violation("answer", answers[0]!);
   }
@@ -238,7 +238,7 @@ export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
   world.isEncrypted = isEncryptedSeed(plan.seed, []);
   const Simulation = plan.seed % 2 === 1 ? RepairSimulation : OperatorSimulation;
   const simulation = new Simulation(plan, prng, world);
-  let wrong: Wrong | null = null;
+  let wrong: ViolationKind | null = null;
   let message = "";
   try {
     simulation.live();

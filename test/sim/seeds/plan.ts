@@ -1,4 +1,4 @@
-import type { Wrong } from "./violation.ts";
+import type { ViolationKind } from "./violation.ts";
 
 /** Everything that determines a run. With the same commit, equal plans give equal runs. */
 export interface Plan {
@@ -11,7 +11,7 @@ export interface Plan {
 
 /** The result of a run. */
 export interface Outcome {
-  readonly wrong: Wrong | null;
+  readonly wrong: ViolationKind | null;
   readonly message: string;
   readonly atMs: number;
   readonly counts: readonly (readonly [string, number])[];

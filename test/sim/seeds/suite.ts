@@ -3,7 +3,7 @@ import type { LongOptions, LongResult, LongSize } from "../../../scripts/test/lo
 import { commandOf, minimise } from "./minimise.ts";
 import type { Plan, RunPlan } from "./plan.ts";
 import { Tally } from "./tally.ts";
-import { EXIT_CODES, type Wrong } from "./violation.ts";
+import { EXIT_CODES, type ViolationKind } from "./violation.ts";
 import { type Done, type Job, WORKER_FLAGS } from "./worker.ts";
 
 const WORKERS = 2;
@@ -96,7 +96,7 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
   console.log(`${suite.name}: ${total} seeds from ${range.from}, ${seconds} s: ${tally}`);
   const missing = needsCoverage ? missingIn(suite, tally) : [];
   if (missing.length > 0) console.log(`FAILED: never happened: ${missing.join(", ")}`);
-  const wrong: Wrong | undefined = failures[0]?.outcome.wrong ?? undefined;
+  const wrong: ViolationKind | undefined = failures[0]?.outcome.wrong ?? undefined;
   const failed = failures.length + missing.length;
   return { passed, failed, ...(wrong === undefined ? {} : { exitCode: EXIT_CODES[wrong] }) };
 }

@@ -1,15 +1,19 @@
 /** What can be wrong with a run. "crash" is an exception in a member. */
-export type Wrong = "crash" | "liveness" | "answer";
+export type ViolationKind = "crash" | "liveness" | "answer";
 
 /** The exit codes of a failed suite, so that scripts can distinguish the failures. */
-export const EXIT_CODES: Readonly<Record<Wrong, number>> = { crash: 3, liveness: 4, answer: 5 };
+export const EXIT_CODES: Readonly<Record<ViolationKind, number>> = {
+  crash: 3,
+  liveness: 4,
+  answer: 5,
+};
 
 /** Is thrown when a property does not hold. */
 export class Violation extends Error {
   override readonly name = "Violation";
-  readonly wrong: Wrong;
+  readonly wrong: ViolationKind;
 
-  constructor(wrong: Wrong, message: string) {
+  constructor(wrong: ViolationKind, message: string) {
     super(message);
     this.wrong = wrong;
   }

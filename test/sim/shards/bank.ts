@@ -1,6 +1,6 @@
 import type { RangeResponse, TxnResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { KeyValue } from "../../../src/proto/gen/mvccpb.ts";
-import type { Surroundings } from "../cluster/simulation/clients.ts";
+import type { ClientContext } from "../cluster/simulation/clients.ts";
 import { type Change, isRange, type Keys, text } from "../cluster/simulation/keys.ts";
 import { askTxn, isAt, putOp, rangeOp } from "./requests.ts";
 
@@ -11,11 +11,11 @@ const PAUSE_MS = 500;
 
 /** Tellers move money between accounts of different shards. Every read must show the same total. */
 export class Bank {
-  readonly #around: Surroundings;
+  readonly #around: ClientContext;
   #writes = 0;
   #isOver = false;
 
-  constructor(around: Surroundings) {
+  constructor(around: ClientContext) {
     this.#around = around;
   }
 
@@ -35,12 +35,12 @@ export class Bank {
   /** Reads all accounts, as one range or one by one, and perhaps stale. Then moves money. */
   #audit(): void {
     if (this.#isOver) return;
-    const { prng, chronicle, tally } = this.#around;
+    const { prng, checker, tally } = this.#around;
     const isStale = prng.chance(0.2);
     const success = prng.chance(0.5)
       ? [rangeOp(...ALL, isStale)]
       : ACCOUNTS.map((key) => rangeOp(key, "", isStale));
-    const floor = isStale ? 0 : chronicle.shown;
+    const floor = isStale ? 0 : checker.shown;
     askTxn(this.#around, { success }, (response) => {
       if (response === null || typeof response === "string") return this.#later();
       const kvs = this.#check(response, floor);
@@ -62,7 +62,7 @@ export class Bank {
 
   /** Sets balances if `seen` are unchanged, or if there are no accounts. Then reads all of them. */
   #write(seen: readonly KeyValue[], balances: readonly (readonly [string, number])[]): void {
-    const { chronicle, tally } = this.#around;
+    const { checker, tally } = this.#around;
     this.#writes += 1;
     const name = `b${this.#writes}`;
     const changes = balances.map(([key, sum]): Change => ({
@@ -73,7 +73,7 @@ export class Bank {
     const expected = changes.map(({ key }, at) => [key, seen[at]?.modRevision ?? 0] as const);
     const holds = (keys: Keys): boolean =>
       expected.every(([key, revision]) => (keys.get(key)?.modRevision ?? 0) === revision);
-    const write = chronicle.began(name, (keys) => (holds(keys) ? changes : []));
+    const write = checker.began(name, (keys) => (holds(keys) ? changes : []));
     const compare = expected.map(([key, revision]) => isAt(key, revision));
     // A range freezes all shards, so most transfers go without one.
     const audit = this.#around.prng.chance(0.2) ? [rangeOp(...ALL)] : [];
@@ -82,7 +82,7 @@ export class Bank {
       { compare, success: [...changes.map(putOp), ...audit], failure: audit },
       (response) => {
         if (response !== null && typeof response !== "string") {
-          chronicle.wrote(write, response.header!.revision, response.succeeded);
+          checker.wrote(write, response.header!.revision, response.succeeded);
           if (audit.length > 0) this.#check(response, write.floor);
           tally.count(response.succeeded ? "transfer" : "transfer refused");
         }
@@ -92,15 +92,15 @@ export class Bank {
   }
 
   #check({ header, responses }: TxnResponse, floor: number): KeyValue[] {
-    const { chronicle } = this.#around;
+    const { checker } = this.#around;
     const ranges = responses.filter(({ response }) => response?.case === "responseRange");
     const kvs = ranges.flatMap(({ response }) => (response!.value as RangeResponse).kvs);
     const total = kvs.reduce((sum, kv) => sum + balanceOf(kv), 0);
     const isWhole = kvs.length === ACCOUNTS.length && total === ACCOUNTS.length * OPENING_BALANCE;
     if (kvs.length > 0 && !isWhole) {
-      chronicle.problems.push(`at ${header!.revision}, ${kvs.length} accounts hold ${total}`);
+      checker.problems.push(`at ${header!.revision}, ${kvs.length} accounts hold ${total}`);
     }
-    chronicle.saw(floor, header!.revision, "an audit saw", (keys) => isRange(kvs, keys, ALL));
+    checker.saw(floor, header!.revision, "an audit saw", (keys) => isRange(kvs, keys, ALL));
     return kvs;
   }
 }

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeCommandToBytes } from "../../../src/proto/gen/shardpb.ts";
 import { memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { controlConfig } from "../../../src/shards/sharding.ts";
-import { text, utf8 } from "../cluster/simulation/keys.ts";
+import { text } from "../cluster/simulation/keys.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
 import { shardedWorld, shardsOf } from "./world.ts";

@@ -4,7 +4,7 @@ import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import type { Routing } from "../../../src/shards/protocol/routing.ts";
 import { ShardKeys, SUBS_PER_RANK } from "../../../src/shards/protocol/shard-keys.ts";
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
-import type { Chronicle } from "../cluster/simulation/chronicle.ts";
+import type { HistoryChecker } from "../cluster/simulation/history-checker.ts";
 
 /** One change, as a shard has stored it. */
 export interface Stored {
@@ -28,11 +28,11 @@ export class Executions {
   /** After `publish`: the changes of each revision, in etcd's order. */
   readonly history = new Map<number, readonly Stored[]>();
   readonly #revisions = new Map<number, Executed>();
-  readonly #chronicle: Chronicle;
+  readonly #checker: HistoryChecker;
   readonly #routing: Routing;
 
-  constructor(chronicle: Chronicle, routing: Routing) {
-    this.#chronicle = chronicle;
+  constructor(checker: HistoryChecker, routing: Routing) {
+    this.#checker = checker;
     this.#routing = routing;
   }
 
@@ -59,15 +59,14 @@ export class Executions {
     }
   }
 
-  /** Gives the chronicle all revisions up to `last`. Every shard must have executed them. */
+  /** Gives the checker all revisions up to `last`. Every shard must have executed them. */
   publish(last: number): void {
-    const chronicle = this.#chronicle;
+    const checker = this.#checker;
     const beyond = [...this.#revisions.keys()].find((revision) => revision > last);
-    if (beyond !== undefined) chronicle.problems.push(`${beyond} is stored, the last is ${last}`);
+    if (beyond !== undefined) checker.problems.push(`${beyond} is stored, the last is ${last}`);
     for (let currentRevision = 2; currentRevision <= last; currentRevision += 1) {
       const executed = this.#revisions.get(currentRevision);
-      if (executed === undefined)
-        return void chronicle.problems.push(`${currentRevision} is a hole`);
+      if (executed === undefined) return void checker.problems.push(`${currentRevision} is a hole`);
       const changes = [...executed.byShard.values()].flat();
       const rank = ({ sub }: Stored): number => Math.floor(sub / SUBS_PER_RANK);
       if (executed.byShard.size > 1)
@@ -77,7 +76,7 @@ export class Executions {
         if (sub < changes.length) Object.assign(out, newSpan(changes[sub]!.bytes));
         return changes[sub]?.kind ?? null;
       };
-      chronicle.published("the shards", { currentRevision, readChange }, executed.atMs);
+      checker.published("the shards", { currentRevision, readChange }, executed.atMs);
     }
   }
 
@@ -97,6 +96,6 @@ export class Executions {
     executed.byShard.set(shard, known);
     const [ours, theirs] = [changes, known].map((all) => joinBytes(all.map(({ bytes }) => bytes)));
     if (compareBytes(ours!, theirs!) === 0) return;
-    this.#chronicle.problems.push(`replicas of shard ${shard} differ at ${revision}`);
+    this.#checker.problems.push(`replicas of shard ${shard} differ at ${revision}`);
   }
 }

@@ -1,5 +1,5 @@
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
-import type { Surroundings } from "../cluster/simulation/clients.ts";
+import type { ClientContext } from "../cluster/simulation/clients.ts";
 import type { Change, Keys } from "../cluster/simulation/keys.ts";
 import { askTxn, putOp } from "./requests.ts";
 
@@ -13,11 +13,11 @@ const PAUSE_MS = 900;
 
 /** Clients that attach keys of many shards to a lease while another one revokes it. */
 export class LeaseRaces {
-  readonly #around: Surroundings;
+  readonly #around: ClientContext;
   #id = FIRST_ID;
   #isOver = false;
 
-  constructor(around: Surroundings) {
+  constructor(around: ClientContext) {
     this.#around = around;
   }
 
@@ -47,7 +47,7 @@ export class LeaseRaces {
   }
 
   #attach(race: Race, at: number): void {
-    const { chronicle, prng, tally } = this.#around;
+    const { checker, prng, tally } = this.#around;
     const name = `r${race.id}.${at}`;
     // Few names, so that a shard often gets a second key. Two keys often need two shards.
     const keys = [
@@ -55,7 +55,7 @@ export class LeaseRaces {
       ...(prng.chance(0.25) ? [`lr${race.id}.x`] : []),
     ];
     const changes = keys.map((key): Change => ({ key, value: `${name}-`, lease: race.id }));
-    const write = chronicle.began(name, () => changes);
+    const write = checker.began(name, () => changes);
     askTxn(this.#around, { success: changes.map(putOp) }, (response) => {
       if (typeof response === "string" && response.includes("lease not found")) {
         // It must not be found in the history.
@@ -63,7 +63,7 @@ export class LeaseRaces {
         tally.count("attached too late");
       }
       if (response === null || typeof response === "string") return;
-      chronicle.wrote(write, response.header!.revision, true);
+      checker.wrote(write, response.header!.revision, true);
       race.attached = Math.max(race.attached, response.header!.revision);
       tally.count("attached in time");
       this.#judge(race);
@@ -71,24 +71,22 @@ export class LeaseRaces {
   }
 
   #revoke(race: Race): void {
-    const { calls, chronicle } = this.#around;
+    const { calls, checker } = this.#around;
     const { id } = race;
-    const floor = chronicle.shown;
+    const floor = checker.shown;
     calls.ask("Lease/LeaseRevoke", pb.encodeLeaseRevokeRequestToBytes({ id }), (outcome) => {
       if (outcome?.ok !== true) return;
       const { message } = outcome;
       race.revoked = pb.decodeLeaseRevokeResponse(message, 0, message.length).header!.revision;
       const isGone = (keys: Keys): boolean => [...keys.values()].every(({ lease }) => lease !== id);
-      chronicle.saw(floor, race.revoked, `lease ${id} has no keys`, isGone);
+      checker.saw(floor, race.revoked, `lease ${id} has no keys`, isGone);
       this.#judge(race);
     });
   }
 
   #judge({ id, attached, revoked }: Race): void {
     if (attached < revoked) return;
-    this.#around.chronicle.problems.push(
-      `lease ${id} ended at ${revoked}, got a key at ${attached}`,
-    );
+    this.#around.checker.problems.push(`lease ${id} ended at ${revoked}, got a key at ${attached}`);
   }
 }
 

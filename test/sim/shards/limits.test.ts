@@ -1,10 +1,11 @@
 /** Large requests pause, and stay within the memory budget. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { ShardKeys } from "../../../src/shards/protocol/shard-keys.ts";
-import { text, utf8 } from "../cluster/simulation/keys.ts";
+import { text } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
 import { shardedWorld, shardsOf } from "./world.ts";

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/v3electionpb.ts";
-import { ClusterCrowd } from "../cluster/lock-crowd.ts";
-import { text, utf8 } from "../cluster/simulation/keys.ts";
+import { ClusterLockClients } from "../cluster/lock-clients.ts";
+import { text } from "../cluster/simulation/keys.ts";
 import type { Machine } from "../cluster/world.ts";
 import { leaderKeyOf, valueOf } from "../lock/world.ts";
 import type { Outcome } from "../sim-member.ts";
@@ -15,10 +16,10 @@ const ELECTION = "v3electionpb.Election";
 
 test(`clients ask several members for a lock during faults; one has it (SEED=${SEED})`, () => {
   const world = shardedWorld(SEED, { members: 3, config: { shards: 2, shardReplicas: 2 } });
-  const crowd = new ClusterCrowd(SEED, 4, true, world);
-  crowd.run(Number(process.env["RUN_MS"] ?? 1));
-  assert.deepEqual([crowd.problems, world.fatal], [[], []]);
-  assert.ok(crowd.given > 4, `only ${crowd.given} were given`);
+  const clients = new ClusterLockClients(SEED, 4, true, world);
+  clients.run(Number(process.env["RUN_MS"] ?? 1));
+  assert.deepEqual([clients.problems, world.fatal], [[], []]);
+  assert.ok(clients.given > 4, `only ${clients.given} were given`);
   const held = ({ member }: Machine): number => {
     const { memory, queues, waiters, keys } = member!.replica.service.locks;
     return queues.size + waiters.size + keys.size + memory.usedBytes;

@@ -1,15 +1,15 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { huntMutants } from "../../mutation/hunt.ts";
+import { runMutants } from "../../mutation/mutation-run.ts";
 import { TROUBLE_MS } from "./run.ts";
 
 /** Tests mutants of the ordering and commit protocols. The suite `shard-sim` must find each. */
 export function run(options: LongOptions): Promise<LongResult> {
-  const hunt = {
+  const mutation = {
     mutantsDir: path.join(import.meta.dirname, "mutants"),
     worker: "test/sim/shards/worker.ts",
     troubleMsMax: TROUBLE_MS,
     seedsMax: { ci: 60, full: 500 },
   };
-  return huntMutants(hunt, options);
+  return runMutants(mutation, options);
 }

@@ -4,8 +4,8 @@ import * as skein from "../../../src/proto/gen/skeinpb.ts";
 import type { Placement } from "../../../src/shards/protocol/placement.ts";
 import type { Membership } from "../../../src/state/membership/membership.ts";
 import type { Calls } from "../cluster/simulation/calls.ts";
-import type { Surroundings } from "../cluster/simulation/clients.ts";
-import type { Field, Host } from "../cluster/simulation/field.ts";
+import type { ClientContext } from "../cluster/simulation/clients.ts";
+import type { FaultTarget, Host } from "../cluster/simulation/fault-target.ts";
 import { peerUrl } from "../cluster/world.ts";
 import type { Tally } from "../seeds/tally.ts";
 import type { Outcome } from "../sim-member.ts";
@@ -25,7 +25,7 @@ interface View {
 
 /** Adds, drains and removes members, and loses machines for good; one task after the other. */
 export class ShardOperator {
-  readonly #field: Field;
+  readonly #faultTarget: FaultTarget;
   readonly #calls: Calls;
   readonly #prng: Prng;
   readonly #tally: Tally;
@@ -33,12 +33,12 @@ export class ShardOperator {
   #task: Task | null;
   #isOver = false;
 
-  constructor(field: Field, { calls, prng, tally }: Surroundings) {
-    this.#field = field;
+  constructor(faultTarget: FaultTarget, { calls, prng, tally }: ClientContext) {
+    this.#faultTarget = faultTarget;
     this.#calls = calls;
     this.#prng = prng;
     this.#tally = tally;
-    this.#shards = Array.from({ length: field.world.config.shards! }, (_, shard) => shard);
+    this.#shards = Array.from({ length: faultTarget.world.config.shards! }, (_, shard) => shard);
     this.#task = this.#publishAll();
   }
 
@@ -47,7 +47,7 @@ export class ShardOperator {
   }
 
   start(): void {
-    this.#field.clock.startTimer(STEP_MS * (0.5 + this.#prng.float()), () => {
+    this.#faultTarget.clock.startTimer(STEP_MS * (0.5 + this.#prng.float()), () => {
       if (this.#task?.next().done === true) this.#task = null;
       if (this.#task === null && !this.#isOver) this.#task = this.#next();
       this.start();
@@ -60,7 +60,7 @@ export class ShardOperator {
   }
 
   #next(): Task {
-    const { machines } = this.#field;
+    const { machines } = this.#faultTarget;
     const host = machines[this.#prng.below(machines.length)]!;
     const dice = this.#prng.below(10);
     if (dice < 3 && machines.length < MEMBERS_MAX) return this.#grow();
@@ -70,13 +70,13 @@ export class ShardOperator {
 
   /** The strict checks count a member as started once it has published its name. */
   *#publishAll(): Task {
-    const { world } = this.#field;
+    const { world } = this.#faultTarget;
     let left = world.machines.map((machine) => world.publishing(machine));
     while ((left = left.filter((each) => each.next().done !== true)).length > 0) yield;
   }
 
   *#grow(): Task {
-    const { world } = this.#field;
+    const { world } = this.#faultTarget;
     const machine = world.newMachine();
     const isLearner = this.#prng.chance(0.5);
     const peerURLs = [peerUrl(machine.name)];
@@ -86,9 +86,9 @@ export class ShardOperator {
         pb.encodeMemberAddRequestToBytes({ peerURLs, isLearner }),
       );
     }
-    machine.cluster = [...this.#field.machines.map(({ name }) => name), machine.name];
+    machine.cluster = [...this.#faultTarget.machines.map(({ name }) => name), machine.name];
     yield* world.joining(machine);
-    this.#field.join(machine);
+    this.#faultTarget.join(machine);
     this.#tally.count("member added");
     yield* world.publishing(machine);
     if (!isLearner) return;
@@ -136,12 +136,12 @@ export class ShardOperator {
     this.#tally.count("machine lost");
     for (let steps = this.#prng.below(40); steps > 0; steps -= 1) yield;
     yield* this.#remove(host);
-    if (this.#field.machines.length < MEMBERS_MIN) yield* this.#grow();
+    if (this.#faultTarget.machines.length < MEMBERS_MIN) yield* this.#grow();
   }
 
   /** True if every Raft group has three live voters, and none is about to shrink. */
   #canLose(): boolean {
-    const { machines } = this.#field;
+    const { machines } = this.#faultTarget;
     const views = machines.flatMap((host) => viewOf(host) ?? []);
     const isSafe = ({ membership, placement }: View): boolean => {
       const isOpen = (id: bigint) => membership.get(id) !== undefined && !placement.isDrained(id);

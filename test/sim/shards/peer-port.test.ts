@@ -24,14 +24,14 @@ function samples(name: string): Uint8Array[] {
 
 /** A Message with a request for shard 0, whose field `number` has these bytes. */
 function requestWith(number: number, bytes: Uint8Array): Uint8Array {
-  const field = (at: number, value: Uint8Array): Uint8Array => {
+  const faultTarget = (at: number, value: Uint8Array): Uint8Array => {
     const varint = (n: number): number[] => (n < 128 ? [n] : [(n & 127) | 128, ...varint(n >>> 7)]);
     return Buffer.concat([
       Uint8Array.from([...varint(at * 8 + 2), ...varint(value.length)]),
       value,
     ]);
   };
-  return field(2, field(number, bytes));
+  return faultTarget(2, faultTarget(number, bytes));
 }
 
 test(`no request, answer or forwarded command of a peer stops a member (SEED=${SEED})`, () => {

@@ -1,6 +1,7 @@
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
-import type { Surroundings } from "../cluster/simulation/clients.ts";
-import { type Change, utf8 } from "../cluster/simulation/keys.ts";
+import type { ClientContext } from "../cluster/simulation/clients.ts";
+import { type Change } from "../cluster/simulation/keys.ts";
 
 /** The operation that makes a change, which is not a deletion. */
 export function putOp({ key, value, lease }: Change): pb.RequestOp {
@@ -22,7 +23,7 @@ export function isAt(key: string, value: number): pb.Compare {
 
 /** Makes a Txn call. `done` gets the response, the text of an error, or null if it is in doubt. */
 export function askTxn(
-  { calls }: Surroundings,
+  { calls }: ClientContext,
   txn: Partial<pb.TxnRequest>,
   done: (outcome: pb.TxnResponse | string | null) => void,
 ): void {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeShardRuleToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { type Exchange, range, rangeBytes, received, watchBytes } from "../auth/world.ts";
 import { AuthWorld } from "../auth/world.ts";
-import { utf8 } from "../cluster/simulation/keys.ts";
 import { shardsOf } from "./world.ts";
 
 const rule = (segments: number): Uint8Array =>

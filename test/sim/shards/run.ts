@@ -6,17 +6,17 @@ import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { Calls } from "../cluster/simulation/calls.ts";
-import { Chronicle } from "../cluster/simulation/chronicle.ts";
-import { Clients, type Surroundings } from "../cluster/simulation/clients.ts";
+import { HistoryChecker } from "../cluster/simulation/history-checker.ts";
+import { Clients, type ClientContext } from "../cluster/simulation/clients.ts";
 import { clusterFaults } from "../cluster/simulation/faults.ts";
-import { DISK_MS, Field, type Host } from "../cluster/simulation/field.ts";
+import { DISK_MS, FaultTarget, type Host } from "../cluster/simulation/fault-target.ts";
 import { Holders } from "../cluster/simulation/holders.ts";
-import { LeaseBook } from "../cluster/simulation/lease-book.ts";
+import { LeaseChecker } from "../cluster/simulation/lease-checker.ts";
 import { Watchers } from "../cluster/simulation/watchers.ts";
 import type { ClusterWorld } from "../cluster/world.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
-import { Violation, type Wrong } from "../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import type { SimMember } from "../sim-member.ts";
 import { Bank } from "./bank.ts";
 import { Executions } from "./executions.ts";
@@ -53,9 +53,9 @@ class ShardSimulation {
   readonly #plan: Plan;
   readonly #prng: Prng;
   readonly #tally = new Tally();
-  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #checker = new HistoryChecker(new LeaseChecker());
   readonly #world: ClusterWorld;
-  readonly #field: Field;
+  readonly #faultTarget: FaultTarget;
   readonly #calls: Calls;
   readonly #executions: Executions;
   /** Ends each of the faults that are in flight. */
@@ -86,15 +86,15 @@ class ShardSimulation {
     });
     if (prng.chance(0.2)) this.#world.network.latencyMs = FAR_MS;
     if (prng.chance(0.3)) this.#world.tuning = { ...this.#world.tuning, msPerRead: 0.02 };
-    this.#field = new Field(this.#world, this.#tally);
-    this.#chronicle.leases.keptUntilMs = (id) => this.#field.leaseEndMs(id);
+    this.#faultTarget = new FaultTarget(this.#world, this.#tally);
+    this.#checker.leases.keptUntilMs = (id) => this.#faultTarget.leaseEndMs(id);
     this.#calls = new Calls(this.#world, prng.fork());
-    this.#executions = new Executions(this.#chronicle, new Routing(shards));
+    this.#executions = new Executions(this.#checker, new Routing(shards));
   }
 
   run(): Outcome {
     const nowMs = (): number => this.#world.clock.monotonicMs();
-    let wrong: Wrong | null = null;
+    let wrong: ViolationKind | null = null;
     let message = "";
     try {
       this.#executions.during(nowMs, () => this.#live());
@@ -106,10 +106,10 @@ class ShardSimulation {
   }
 
   #live(): void {
-    const [prng, field, { clock }] = [this.#prng, this.#field, this.#world];
+    const [prng, faultTarget, { clock }] = [this.#prng, this.#faultTarget, this.#world];
     const isSkewed = prng.chance(0.15);
-    for (const host of field.machines) host.start();
-    this.#until("first leader", () => field.leader() !== null);
+    for (const host of faultTarget.machines) host.start();
+    this.#until("first leader", () => faultTarget.leader() !== null);
     const [clients, holders] = [new Clients(this.#around()), new Holders(this.#around())];
     const [bank, races] = [new Bank(this.#around()), new LeaseRaces(this.#around())];
     const watchers = new Watchers(this.#around());
@@ -118,7 +118,7 @@ class ShardSimulation {
     races.start();
     const snapshots = new Snapshots(this.#world, this.#around());
     snapshots.start();
-    const operator = new ShardOperator(field, this.#around());
+    const operator = new ShardOperator(faultTarget, this.#around());
     if (!prng.chance(OPERATOR_SHARE) || this.#plan.without.includes("operator")) operator.stop();
     operator.start();
     // With skewed clocks no lease can be kept exactly.
@@ -129,29 +129,29 @@ class ShardSimulation {
       clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush(RUSH_READS_MAX));
     if (prng.chance(0.3) && !this.#plan.without.includes("early abort"))
       this.#abortEarly(prng.fork());
-    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(field, isSkewed)));
+    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(faultTarget, isSkewed)));
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
-    field.isCalm = true;
+    faultTarget.isCalm = true;
     operator.stop();
     for (const end of this.#ends) end();
     this.#ends.clear();
-    calm(field);
-    for (const host of field.machines) host.mendDisk();
+    calm(faultTarget);
+    for (const host of faultTarget.machines) host.mendDisk();
     const transfers = this.#tally.counts.get("transfer") ?? 0;
     this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
     for (const each of [clients, holders, bank, races, snapshots]) each.stop();
     this.#run(STRAGGLERS_MS);
     this.#until("end of the operator's task", () => operator.isIdle);
     this.#until("state at rest", () => this.#isAtRest() && this.#placementProblem() === null);
-    this.#executions.publish(field.machines[0]!.running!.replica.store.currentRevision);
+    this.#executions.publish(faultTarget.machines[0]!.running!.replica.store.currentRevision);
     snapshots.check(this.#executions.history);
     this.#until("watchers that know all", () => watchers.areThrough);
     this.#judge(watchers);
   }
 
-  #around(): Surroundings {
-    const shared = { calls: this.#calls, chronicle: this.#chronicle, tally: this.#tally };
+  #around(): ClientContext {
+    const shared = { calls: this.#calls, checker: this.#checker, tally: this.#tally };
     return { ...shared, clock: this.#world.clock, prng: this.#prng.fork() };
   }
 
@@ -159,8 +159,8 @@ class ShardSimulation {
     const { atMs, what } = timeline.next().value!;
     const { clock } = this.#world;
     clock.startTimer(Math.max(0, atMs - clock.monotonicMs()), () => {
-      if (this.#field.isCalm) return;
-      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.#field);
+      if (this.#faultTarget.isCalm) return;
+      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.#faultTarget);
       this.#play(timeline);
       if (end === null) return;
       this.#tally.count(what.kind);
@@ -174,7 +174,7 @@ class ShardSimulation {
    * with the commit.
    */
   #abortEarly(prng: Prng): void {
-    const { machines, isCalm } = this.#field;
+    const { machines, isCalm } = this.#faultTarget;
     if (isCalm) return;
     this.#world.clock.startTimer(prng.float() * ABORT_GAP_MS, () => this.#abortEarly(prng));
     const { running, isStalled } = machines[prng.below(machines.length)]!;
@@ -189,8 +189,8 @@ class ShardSimulation {
 
   /** No lease is left, every replica has executed everything, and no ledger keeps a resolution. */
   #isAtRest(): boolean {
-    const commitIndex = this.#field.leader()?.running?.replica.group.commitIndex;
-    return this.#field.machines.every(({ running }) => {
+    const commitIndex = this.#faultTarget.leader()?.running?.replica.group.commitIndex;
+    return this.#faultTarget.machines.every(({ running }) => {
       if (running === null || !running.host.isOpen) return false;
       const { group, lessor } = running.replica;
       if (group.appliedIndex !== commitIndex || lessor.size > 0) return false;
@@ -203,14 +203,14 @@ class ShardSimulation {
   }
 
   #placementProblem(): string | null {
-    const members = this.#field.machines.flatMap(({ running }) => running ?? []);
+    const members = this.#faultTarget.machines.flatMap(({ running }) => running ?? []);
     return placementProblem(members, this.#world.config.shards!);
   }
 
   #judge(watchers: Watchers): void {
-    const problems = [...this.#chronicle.check(), ...watchers.check()];
+    const problems = [...this.#checker.check(), ...watchers.check()];
     const keyCounts = new Map<number, number>();
-    for (const { name, running } of this.#field.machines) {
+    for (const { name, running } of this.#faultTarget.machines) {
       if (running!.replica.alarms.list(AlarmType.corrupt).length > 0)
         problems.push(`${name}: CORRUPT`);
       const { database, node } = running!.host.sharding!;
@@ -227,7 +227,7 @@ class ShardSimulation {
         if (node.raft.status(shard)!.epoch > 0) this.#tally.count("replica of a moved shard");
       }
     }
-    this.#tally.count("lease expired", this.#chronicle.leases.expired);
+    this.#tally.count("lease expired", this.#checker.leases.expired);
     this.#tally.count("control snapshot", this.#world.replaced);
     this.#tally.count("in doubt", this.#calls.inDoubt);
     this.#tally.count("refused", this.#calls.refused);
@@ -238,7 +238,9 @@ class ShardSimulation {
   #until(what: string, isDone: () => boolean): void {
     for (let passedMs = 0; !isDone(); passedMs += 100) {
       if (passedMs >= CONVERGENCE_MS) {
-        const states = [...this.#field.machines.map(show), this.#placementProblem()].join("\n");
+        const states = [...this.#faultTarget.machines.map(show), this.#placementProblem()].join(
+          "\n",
+        );
         throw new Violation("liveness", `no ${what} within ${CONVERGENCE_MS} ms\n${states}`);
       }
       this.#run(100);
@@ -248,7 +250,7 @@ class ShardSimulation {
   #run(ms: number): void {
     const { clock } = this.#world;
     const untilMs = clock.monotonicMs() + ms;
-    const [crashes, answers] = [this.#field.problems, this.#chronicle.problems];
+    const [crashes, answers] = [this.#faultTarget.problems, this.#checker.problems];
     do {
       if (crashes.length > 0) throw new Violation("crash", crashes[0]!);
       if (answers.length > 0) throw new Violation("answer", answers[0]!);

@@ -15,7 +15,7 @@ import { CountedPages } from "../../../src/storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../../../src/storage/restore/read-only-backend.ts";
 import { DIGEST_BYTES } from "../../../src/storage/restore/snapshot-file.ts";
 import { readLeases } from "../../../src/storage/schema/leases.ts";
-import type { Surroundings } from "../cluster/simulation/clients.ts";
+import type { ClientContext } from "../cluster/simulation/clients.ts";
 import { text } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld } from "../cluster/world.ts";
 import type { SimMember } from "../sim-member.ts";
@@ -57,18 +57,18 @@ export function readSnapshot(file: Uint8Array) {
 /** A client that saves a snapshot through any member now and then. */
 export class Snapshots {
   readonly #world: ClusterWorld;
-  readonly #around: Surroundings;
+  readonly #around: ClientContext;
   /** Each with the revision that its member had when it was requested. */
   readonly #saved: { readonly file: Uint8Array; readonly floor: number }[] = [];
   #isOver = false;
 
-  constructor(world: ClusterWorld, around: Surroundings) {
+  constructor(world: ClusterWorld, around: ClientContext) {
     this.#world = world;
     this.#around = around;
   }
 
   start(): void {
-    const { clock, prng, tally, chronicle } = this.#around;
+    const { clock, prng, tally, checker } = this.#around;
     if (this.#isOver) return;
     clock.startTimer(prng.below(2 * PAUSE_MS), () => this.start());
     const { member } = this.#world.machines[prng.below(this.#world.machines.length)]!;
@@ -77,7 +77,7 @@ export class Snapshots {
       saveSnapshot(member, (file) => {
         tally.count(typeof file === "string" ? "snapshot failed" : "snapshot saved");
         if (typeof file !== "string") this.#saved.push({ file, floor });
-        else if (file.includes("different histories")) chronicle.problems.push(file);
+        else if (file.includes("different histories")) checker.problems.push(file);
       });
     });
   }
@@ -88,7 +88,7 @@ export class Snapshots {
 
   /** Each snapshot must be the history up to one revision, compacted at one point. */
   check(history: ReadonlyMap<number, readonly Stored[]>): void {
-    const { problems } = this.#around.chronicle;
+    const { problems } = this.#around.checker;
     for (const { file, floor } of this.#saved) {
       const { currentRevision, compactRevision, changes, leases } = readSnapshot(file);
       const all = [...history]

@@ -1,38 +1,43 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
-import { WatchJudge, type Watched } from "./judge.ts";
+import { WatchChecker, type Watched } from "./checker.ts";
 import { type Change, WatchLedger } from "./ledger.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_218);
 const KEYS = 12;
 const STEPS = 1500;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** A client that watches, loses its connection now and then, and continues where it was. */
 class Client {
-  readonly judge: WatchJudge;
+  readonly watchChecker: WatchChecker;
   readonly #world: WatchWorld;
   #callId: CallId = 0;
   #taken = 0;
 
   constructor(world: WatchWorld, watched: Watched, from: number) {
     this.#world = world;
-    this.judge = new WatchJudge(watched, from);
+    this.watchChecker = new WatchChecker(watched, from);
     this.connect();
   }
 
   connect(): void {
-    const { judge } = this;
-    const { key, end, prevKv, without } = judge.watched;
+    const { watchChecker } = this;
+    const { key, end, prevKv, without } = watchChecker.watched;
     this.#callId = this.#world.open();
     this.#taken = 0;
-    judge.began();
+    watchChecker.began();
     const filters = without === null ? [] : [without === "put" ? 0 : 1];
     const range = end === null ? {} : { rangeEnd: utf8(end) };
-    this.#world.watch(this.#callId, key, { ...range, prevKv, filters, startRevision: judge.next });
+    this.#world.watch(this.#callId, key, {
+      ...range,
+      prevKv,
+      filters,
+      startRevision: watchChecker.next,
+    });
   }
 
   disconnect(): void {
@@ -49,7 +54,7 @@ class Client {
     const responses = this.#world.responses(this.#callId).slice(this.#taken);
     this.#taken += responses.length;
     for (const response of responses) {
-      if (this.judge.take(response) !== "compacted") continue;
+      if (this.watchChecker.take(response) !== "compacted") continue;
       this.disconnect();
       this.connect();
       return;
@@ -121,18 +126,21 @@ function tryAll(valueBytesMax: number): void {
   }
   const last = ledger.complete;
   for (const [at, client] of clients.entries()) {
-    for (let tries = 0; client.judge.next <= last && tries < 100; tries += 1) {
+    for (let tries = 0; client.watchChecker.next <= last && tries < 100; tries += 1) {
       client.requestProgress();
       world.clock.runFor(50);
       client.read(1e9);
     }
-    assert.ok(client.judge.next > last, `seed ${SEED}: client ${at} does not get to the end`);
-    assert.deepEqual(client.judge.check(ledger, last), [], `seed ${SEED}: client ${at}`);
+    assert.ok(
+      client.watchChecker.next > last,
+      `seed ${SEED}: client ${at} does not get to the end`,
+    );
+    assert.deepEqual(client.watchChecker.check(ledger, last), [], `seed ${SEED}: client ${at}`);
   }
-  const sum = (pick: (judge: WatchJudge) => number): number =>
-    clients.reduce((total, { judge }) => total + pick(judge), 0);
-  assert.ok(sum((judge) => judge.reports) > 20, "reports of progress");
-  assert.ok(sum((judge) => judge.compactions) > 0, "some lost their history");
+  const sum = (pick: (watchChecker: WatchChecker) => number): number =>
+    clients.reduce((total, { watchChecker }) => total + pick(watchChecker), 0);
+  assert.ok(sum((watchChecker) => watchChecker.reports) > 20, "reports of progress");
+  assert.ok(sum((watchChecker) => watchChecker.compactions) > 0, "some lost their history");
 }
 
 test("ordered, unique, whole, nothing missing, progress truthful", () => tryAll(2000));

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../src/base/span.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_122);
 const STREAMS = 9;
 const ROUNDS = 10;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /**
  * Counts the progress reports on a stream, and checks that none is lower than the events before it.

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_122);
 const ALL = { rangeEnd: Uint8Array.of(0) };
-const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 /**
  * Most bytes that may be queued for a stream: the limit above, and one more delivery
  * (HELD_EVENT_BYTES_MAX).
@@ -16,7 +16,7 @@ const QUEUE_BYTES_MAX = (64 + 128) * 1024 + 100;
 /** The events as text, in the order in which they came. */
 function eventsOf(responses: readonly WatchResponse[]): string[] {
   return responses.flatMap(({ events }) =>
-    events.map(({ type, kv }) => `${type} ${textOf(kv!.key)} @${kv!.modRevision}`),
+    events.map(({ type, kv }) => `${type} ${utf8Text(kv!.key)} @${kv!.modRevision}`),
   );
 }
 
@@ -132,7 +132,7 @@ test("many events of one revision are one message, or fragments below the limit"
       // Each fragment must contain as many events as fit.
       if (responses[at]!.fragment) assert.ok(size > limit - 1100, `only ${size} bytes`);
     }
-    for (const { prevKv } of pieces[0]!.events) assert.equal(textOf(prevKv!.value), value);
+    for (const { prevKv } of pieces[0]!.events) assert.equal(utf8Text(prevKv!.value), value);
   }
 });
 

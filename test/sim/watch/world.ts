@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { MemoryBudget } from "../../../src/platform/sched/memory-budget.ts";
 import { Scheduler } from "../../../src/platform/sched/scheduler.ts";
 import {
@@ -26,7 +27,6 @@ import { SimMember } from "../sim-member.ts";
 import { StreamReader, StreamSink } from "./stream-sink.ts";
 
 const LIMIT_MS = 60_000;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 export interface WorldOptions {
   readonly seed: number;

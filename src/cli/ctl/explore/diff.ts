@@ -1,7 +1,7 @@
 import type { Client, KeyValue } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
@@ -74,7 +74,7 @@ async function printDiff(invocation: Invocation, session: Session, other: Client
     revision: isSameRevision ? source.revision : destRevision,
     timeoutMs,
   });
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   let [read, isDifferent] = [0, false];
   try {
     for await (const pair of pairs(source, dest)) {

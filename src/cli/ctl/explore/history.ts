@@ -1,7 +1,7 @@
 // `history` replays a watch, the only API that also reports deletions and a key's earlier lives.
 import { type Client, WatchCompactedError, type WatchEvent } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
@@ -71,7 +71,7 @@ async function printHistory({ args, flags, io }: Invocation, session: Session): 
     endRevision: kvs[0]?.modRevision ?? header.revision,
     endsWithEvent: kvs.length > 0,
   };
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   let printed = 0;
   const print = (change: Change): void => {
     progress.end();

@@ -1,6 +1,6 @@
 import { humanBytes } from "../../../base/units.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
@@ -44,7 +44,7 @@ async function printTree(invocation: Invocation, session: Session, shape: TreeSh
   const { kv } = await session.client();
   const keys = await pinKeys({ kv, prefix: shape.prefix, revision, timeoutMs: session.timeoutMs });
   const tree = new KeyTree(shape);
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   try {
     for await (const { key, value } of scan(keys, flags.flag("keys-only"))) {
       tree.add(key, value.length);

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { errorText, withErrorTexts, withSession } from "../command/session.ts";
@@ -72,7 +72,7 @@ function reportJson(measurement: Measurement): string {
 async function deleteKeys({ io, prefix, clientFor }: Bench): Promise<boolean> {
   const options = { prefix: true, timeoutMs: CLEANUP_TIMEOUT_MS };
   try {
-    await new Progress(io).during(
+    await new ProgressBar(io).during(
       "deleting keys",
       clientFor(0).kv.delete(rawBytes(prefix), options),
     );

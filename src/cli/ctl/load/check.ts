@@ -3,7 +3,7 @@ import { randomFillSync } from "node:crypto";
 import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { certificates } from "../access.ts";
 import { rawBytes } from "../command/key-args.ts";
@@ -78,7 +78,7 @@ function randomPuts(check: Check, sizes: { keyBytes: number; valueBytes: number 
 async function cleanUp({ flags, io, session, prefix, clientFor }: Check): Promise<boolean> {
   const { kv } = clientFor(0);
   const limit = { timeoutMs: CLEANUP_TIMEOUT_MS };
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   let revision: number;
   try {
     const deleting = kv.delete(prefix, { prefix: true, ...limit });

@@ -1,7 +1,7 @@
 // The load generator of `bench` and `check`.
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { ToolError } from "../../common/exit.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { errorText, type Session } from "../command/session.ts";
 import type { Io } from "../io.ts";
 import { Latencies } from "./latencies.ts";
@@ -46,7 +46,7 @@ export function throughput({ latencies, elapsedMs }: Measurement): number {
 export async function runLoad(load: Load, io: Io, signal: AbortSignal): Promise<Measurement> {
   const { name, total, durationMs = Infinity, rate } = load;
   const [latencies, errors] = [new Latencies(), new Map<string, number>()];
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   const startMs = io.nowMs();
   let [started, failed, nextDueMs] = [0, 0, startMs];
   const isStopped = (): boolean => signal.aborted || failed >= ERRORS_MAX;

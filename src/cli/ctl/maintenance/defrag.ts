@@ -4,7 +4,7 @@ import { CLUSTER_FLAG, endpointsOf } from "../command/endpoint.ts";
 import { errorText, withSession } from "../command/session.ts";
 import { Exit } from "../../common/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 
 /** Defragments the endpoints in sequence, because an etcd member blocks requests meanwhile. */
 async function runDefrag(invocation: Invocation): Promise<number> {
@@ -20,7 +20,7 @@ async function runDefrag(invocation: Invocation): Promise<number> {
       const took = (): string => goDuration(io.nowMs() - startMs);
       try {
         const work = client.maintenance.defragment({ timeoutMs });
-        await new Progress(io).during(`defragmenting ${endpoint}`, work);
+        await new ProgressBar(io).during(`defragmenting ${endpoint}`, work);
         io.out(`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`);
       } catch (error) {
         const member = `Failed to defragment etcd member[${endpoint}]`;

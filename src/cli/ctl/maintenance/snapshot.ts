@@ -4,7 +4,7 @@ import { fromByteString, goDuration, toByteString } from "../../../base/go/go-te
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import { extension } from "../../common/command-tree.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Command, Invocation, Io, NewFile } from "../io.ts";
 import { log } from "../log.ts";
@@ -28,7 +28,7 @@ async function receive(
   options: { readonly timeoutMs?: number },
 ): Promise<Received> {
   let [bytes, version] = [0, ""];
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   try {
     for await (const piece of client.maintenance.snapshot(options)) {
       file.write(piece.blob);

@@ -1,5 +1,5 @@
 import { CatalogWriter } from "../../../programs/backup/catalog-writer.ts";
-import { DamagedFileError } from "../../../programs/backup/envelope.ts";
+import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { openRepository } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
@@ -14,7 +14,7 @@ async function run({ flags, world }: Invocation): Promise<number> {
     const problem = (await repository.readCatalog()) === null ? "no backup" : "an intact catalog";
     throw new BackupError(`${location} has ${problem}; nothing was changed`);
   } catch (error) {
-    if (!(error instanceof DamagedFileError)) throw error;
+    if (!(error instanceof DamagedBackupError)) throw error;
   }
   const { backups } = await CatalogWriter.open(repository);
   world.out(

@@ -8,7 +8,7 @@ import {
   type StoredBatch,
 } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
-import type { Progress } from "../../common/progress.ts";
+import type { ProgressBar } from "../../common/progress.ts";
 import type { World } from "../world.ts";
 import { Replay } from "./replay.ts";
 
@@ -25,7 +25,7 @@ export const END: Goal = { revision: Infinity, timeMs: Infinity };
 /** Which state to rebuild, and where. */
 export interface Rebuild {
   readonly world: World;
-  readonly progress: Progress;
+  readonly progress: ProgressBar;
   readonly repository: Repository;
   readonly backup: Backup;
   readonly goal: Goal;

@@ -1,7 +1,7 @@
 import { beginRestore } from "../../../storage/restore/half-restored.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
 import { type Backup, beforeHistoryOf, chainOf } from "../../../programs/backup/catalog.ts";
-import { DamagedFileError } from "../../../programs/backup/envelope.ts";
+import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
@@ -175,7 +175,7 @@ async function run(invocation: Invocation): Promise<number> {
   const work = { world, progress, repository, backup: checked, goal, destination, cluster };
   const rebuilt = await restoreBackup({ ...work, restoreShards: sharded?.restore }).catch(
     (error: unknown) => {
-      if (!(error instanceof DamagedFileError)) throw error;
+      if (!(error instanceof DamagedBackupError)) throw error;
       const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
       throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
     },

@@ -3,14 +3,14 @@
 import { fromByteString } from "../../../base/go/go-text.ts";
 import { sprint, sprintf } from "./fmt.ts";
 import {
-  CallError,
+  ArgumentError,
   func,
   type Functions,
   isNil,
   isTrue,
   lengthOf,
   runes,
-  Slice,
+  GoSlice,
   Struct,
   typeName,
   type Value,
@@ -51,30 +51,31 @@ export const BUILTINS: Functions = {
 };
 
 function refuse(action: string, value: Value): never {
-  throw new CallError(`can't ${action} a value of type ${typeName(value)}`);
+  throw new ArgumentError(`can't ${action} a value of type ${typeName(value)}`);
 }
 
 function position(value: Value, max: number): number {
   if (typeof value !== "bigint") refuse("index with", value);
-  if (value < 0 || value > max) throw new CallError(`index out of range: ${value}`);
+  if (value < 0 || value > max) throw new ArgumentError(`index out of range: ${value}`);
   return Number(value);
 }
 
 function index(item: Value, key: Value): Value {
-  if (item instanceof Slice) return item.items[position(key, item.items.length - 1)];
+  if (item instanceof GoSlice) return item.items[position(key, item.items.length - 1)];
   if (typeof item === "string") return BigInt(item.charCodeAt(position(key, item.length - 1)));
   if (!(item instanceof Map)) refuse("index", item);
   return typeof key === "string" ? (item.get(key) ?? null) : refuse("index a map with", key);
 }
 
 function slice(item: Value, ...bounds: Value[]): Value {
-  if (typeof item !== "string" && !(item instanceof Slice)) refuse("slice", item);
-  if (bounds.length > (item instanceof Slice ? 3 : 2)) throw new CallError("too many indexes");
+  if (typeof item !== "string" && !(item instanceof GoSlice)) refuse("slice", item);
+  if (bounds.length > (item instanceof GoSlice ? 3 : 2))
+    throw new ArgumentError("too many indexes");
   const length = lengthOf(item)!;
   const [start = 0, end = length, max = length] = bounds.map((each) => position(each, length));
-  if (start > end || end > max) throw new CallError("the indexes are not in ascending order");
+  if (start > end || end > max) throw new ArgumentError("the indexes are not in ascending order");
   if (typeof item === "string") return item.slice(start, end);
-  return new Slice(item.type, item.items.slice(start, end));
+  return new GoSlice(item.type, item.items.slice(start, end));
 }
 
 function isEqual(a: Value, b: Value): boolean {
@@ -92,7 +93,7 @@ function isLess(a: Value, b: Value): boolean {
 
 function checkSameType(a: Value, b: Value): void {
   if (typeName(a) === typeName(b)) return;
-  throw new CallError(`incompatible types for comparison: ${typeName(a)} and ${typeName(b)}`);
+  throw new ArgumentError(`incompatible types for comparison: ${typeName(a)} and ${typeName(b)}`);
 }
 
 function escaper(escape: (text: string) => string): Functions[string] {

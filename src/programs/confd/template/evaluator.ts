@@ -13,12 +13,12 @@ import {
   type Template,
 } from "./parser.ts";
 import {
-  CallError,
+  ArgumentError,
   type Functions,
   isNil,
   isTrue,
   type Parameter,
-  Slice,
+  GoSlice,
   sortedEntries,
   Struct,
   TemplateError,
@@ -182,7 +182,7 @@ class Evaluator {
 
   *#entries(over: Value, { variables, line }: Pipeline): Generator<readonly [Value, Value]> {
     if (over instanceof Map) yield* sortedEntries(over);
-    else if (over instanceof Slice) {
+    else if (over instanceof GoSlice) {
       for (const [index, item] of over.items.entries()) yield [BigInt(index), item];
     } else if (typeof over === "bigint" && variables.length < 2) {
       for (let index = 0n; index < over; index++) yield [index, index];
@@ -272,7 +272,7 @@ class Evaluator {
       return await callee.call(...values);
     } catch (error) {
       // RangeError: a string has outgrown V8's limit, or a value is nested too deeply.
-      if (!(error instanceof CallError || error instanceof RangeError)) throw error;
+      if (!(error instanceof ArgumentError || error instanceof RangeError)) throw error;
       return this.#fail(line, `error calling ${name}: ${error.message}`);
     }
   }
@@ -287,6 +287,6 @@ function count({ operands, piped }: Arguments): number {
 }
 
 function hasType(value: Value, type: Parameter): boolean {
-  if (type === "slice") return value instanceof Slice;
+  if (type === "slice") return value instanceof GoSlice;
   return type === "any" || typeName(value) === type;
 }

@@ -3,7 +3,7 @@
 
 import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { formatFloat } from "./float.ts";
-import { isNil, runes, Slice, sortedEntries, Struct, typeName, type Value } from "./values.ts";
+import { isNil, runes, GoSlice, sortedEntries, Struct, typeName, type Value } from "./values.ts";
 
 /** Go's limit of a width or precision. */
 const WIDTH_MAX = 1_000_000;
@@ -114,7 +114,7 @@ function formatComposite(value: Extract<Value, object>, directive: Directive): s
   const inner = (item: Value): string => (isNil(item) ? nil : format(item, directive));
   const enclose = (open: string, parts: string[], close: string): string =>
     isSyntax ? `${typeName(value)}{${parts.join(", ")}}` : open + parts.join(" ") + close;
-  if (value instanceof Slice) return enclose("[", value.items.map(inner), "]");
+  if (value instanceof GoSlice) return enclose("[", value.items.map(inner), "]");
   if (value instanceof Struct) {
     const text = value.text();
     if (text !== undefined && "vsqxX".includes(verb)) return format(text, directive);

@@ -7,13 +7,13 @@
  * `bigint` is Go's `int`, and `number` is `float64`. `null` is a nil interface, such as JSON's
  * null. `undefined` is no value at all, such as a missing map entry.
  */
-export type Value = undefined | null | boolean | bigint | number | string | Slice | Dict | Struct;
+export type Value = undefined | null | boolean | bigint | number | string | GoSlice | Dict | Struct;
 
 /** Go's `map[string]interface{}`. */
 export type Dict = Map<string, Value>;
 
 /** A Go slice. `type` is its name for `%T` and for errors, for example `[]string`. */
-export class Slice {
+export class GoSlice {
   readonly type: string;
   readonly items: Value[];
 
@@ -47,14 +47,14 @@ export class Struct {
 interface ParameterTypes {
   string: string;
   int: bigint;
-  slice: Slice;
+  slice: GoSlice;
   any: Value;
 }
 
 /** The type of a function's parameter. */
 export type Parameter = keyof ParameterTypes;
 
-/** A function that templates can call. It reports a failure by throwing `CallError`. */
+/** A function that templates can call. It reports a failure by throwing `ArgumentError`. */
 export interface TemplateFunction {
   readonly parameters: readonly Parameter[];
   /** The type of further arguments, if it takes any number of them. */
@@ -77,8 +77,8 @@ export function func<const P extends readonly Parameter[], R extends Parameter =
 }
 
 /** A function refuses its arguments. The message is a byte string. */
-export class CallError extends Error {
-  override readonly name = "CallError";
+export class ArgumentError extends Error {
+  override readonly name = "ArgumentError";
 }
 
 /** A template cannot be parsed or executed. The message starts with `NAME:LINE:`. */
@@ -92,8 +92,8 @@ export class TemplateError extends Error {
 }
 
 /** A `[]string`. */
-export function strings(items: string[]): Slice {
-  return new Slice("[]string", items);
+export function strings(items: string[]): GoSlice {
+  return new GoSlice("[]string", items);
 }
 
 /** True for both kinds of nil. */
@@ -114,7 +114,7 @@ export function typeName(value: Value): string {
 /** The length of a string, slice or map; undefined for other values. */
 export function lengthOf(value: Value): number | undefined {
   if (typeof value === "string") return value.length;
-  if (value instanceof Slice) return value.items.length;
+  if (value instanceof GoSlice) return value.items.length;
   return value instanceof Map ? value.size : undefined;
 }
 

@@ -95,7 +95,7 @@ function partsOf(path: string): string[] {
 }
 
 /** The directories and files of one device. Operations throw DiskError, with the codes of POSIX. */
-export class Tree {
+export class FileTree {
   readonly root: VirtualDir;
 
   constructor(root = new VirtualDir()) {
@@ -105,7 +105,7 @@ export class Tree {
   /**
    * A copy, and a function that returns the copy of each file or directory, also of deleted ones.
    */
-  clone(): { readonly tree: Tree; readonly copyOf: (node: TreeNode) => TreeNode } {
+  clone(): { readonly tree: FileTree; readonly copyOf: (node: TreeNode) => TreeNode } {
     const copies = new Map<TreeNode, TreeNode>();
     const changes: ChangeCopies = new Map();
     const copyOf = (node: TreeNode): TreeNode => {
@@ -116,7 +116,7 @@ export class Tree {
       if (node instanceof VirtualDir) node.copyInto(copy as VirtualDir, copyOf, changes);
       return copy;
     };
-    return { tree: new Tree(copyOf(this.root) as VirtualDir), copyOf };
+    return { tree: new FileTree(copyOf(this.root) as VirtualDir), copyOf };
   }
 
   find(path: string): TreeNode | undefined {

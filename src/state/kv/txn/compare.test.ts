@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
+import { utf8 } from "../../../base/testing/bytes.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { type Compare, createCompare } from "../../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { Comparer } from "./compare.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /**
  * Revision 2: a = "m"; 3: a = "n", so version 2; 4: b = "\xff" with lease 7; 5: c; 6: c deleted.

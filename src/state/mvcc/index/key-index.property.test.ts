@@ -3,13 +3,11 @@ import { test } from "node:test";
 import { MemoryDump } from "../../../base/memory-dump.ts";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { latin1, latin1Text } from "../../../base/testing/bytes.ts";
 import { newKeyState } from "../types.ts";
 import { bareKeyValueBytes, framedBytes } from "./framed-size.ts";
 import { KeyIndex } from "./key-index.ts";
 import { FLAG_TOMBSTONE } from "./records.ts";
-
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const textOf = (b: Uint8Array): string => Buffer.from(b).toString("latin1");
 
 /** Shapes of keys: what a node's shared prefix and inline heads must cope with. */
 const SHAPES: Record<string, (n: number) => string> = {
@@ -50,7 +48,7 @@ function work(seed: number, shape: (n: number) => string, hashMask: number, step
   let main = 1;
   for (let step = 0; step < steps; step++) {
     const key = shape(prng.below(universe)) || "-";
-    const span = newSpan(latin(key));
+    const span = newSpan(latin1(key));
     const isShrinking = step % 3000 > 1800;
     const old = twin.get(key);
     main += 1;
@@ -119,8 +117,8 @@ function check(index: KeyIndex, twin: Map<string, Twin>, main: number, message: 
     leaf = place.leaf;
     const record = tree.leaves.slot(place.leaf, place.at);
     index.keyOf(record, span);
-    assert.equal(textOf(copyOfSpan(span)), key, `${message}: order`);
-    assert.equal(index.find(newSpan(latin(key))), record, `${message}: hash`);
+    assert.equal(latin1Text(copyOfSpan(span)), key, `${message}: order`);
+    assert.equal(index.find(newSpan(latin1(key))), record, `${message}: hash`);
     assert.equal(records.leaf(record), place.leaf);
     const expected = twin.get(key)!;
     assert.equal(index.stateAt(record, main, state), expected.alive, message);
@@ -160,14 +158,14 @@ function checkSeeks(
     let key = shape(prng.below(10_000));
     if (prng.below(3) === 0) key += "\0";
     if (prng.below(3) === 0) key = key.slice(0, prng.below(key.length + 1));
-    index.tree.seek(newSpan(latin(key)), place);
+    index.tree.seek(newSpan(latin1(key)), place);
     const expected = sorted.find((k) => k >= key);
     if (expected === undefined) {
       assert.equal(place.leaf, 0);
       continue;
     }
     index.keyOf(index.tree.leaves.slot(place.leaf, place.at), span);
-    assert.equal(textOf(copyOfSpan(span)), expected, `seek ${JSON.stringify(key)}`);
+    assert.equal(latin1Text(copyOfSpan(span)), expected, `seek ${JSON.stringify(key)}`);
   }
 }
 
@@ -177,7 +175,7 @@ test("an emptied index gives its memory back, or to the next keys", () => {
   let main = 1;
   const fill = (from: number): void => {
     for (let i = from; i < from + 60_000; i++) {
-      const record = index.findOrAdd(newSpan(latin(`key-${(i * 7919) % 1_000_003}-${i}`)));
+      const record = index.findOrAdd(newSpan(latin1(`key-${(i * 7919) % 1_000_003}-${i}`)));
       main += 1;
       index.generationOfNextPut(record, main, generation);
       index.apply(record, { main, sub: 0, flags: 0, sizeBytes: 100 }, generation);
@@ -216,13 +214,13 @@ test("keys that are moved out of sparse memory are found, in order, under their 
   const name = (i: number): string => `${"long-".repeat(80)}${String((i * 7919) % 30_011)}`;
   const count = 30_000;
   for (let i = 0; i < count; i++) {
-    const record = index.findOrAdd(newSpan(latin(name(i))));
+    const record = index.findOrAdd(newSpan(latin1(name(i))));
     index.generationOfNextPut(record, i + 2, generation);
     index.apply(record, { main: i + 2, sub: 0, flags: 0, sizeBytes: 9 }, generation);
   }
   for (let i = 0; i < count; i++) {
     if (i % 10 === 0) continue;
-    const record = index.find(newSpan(latin(name(i))));
+    const record = index.find(newSpan(latin1(name(i))));
     const main = count + i + 2;
     index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 9 }, generation);
     index.compact(record, main + 1);
@@ -234,16 +232,16 @@ test("keys that are moved out of sparse memory are found, in order, under their 
   const kept: string[] = [];
   for (let i = 0; i < count; i += 10) {
     kept.push(name(i));
-    const record = index.find(newSpan(latin(name(i))));
+    const record = index.find(newSpan(latin1(name(i))));
     assert.ok(record > 0, `key ${i} lost`);
     index.keyOf(record, span);
-    assert.equal(textOf(copyOfSpan(span)), name(i));
+    assert.equal(latin1Text(copyOfSpan(span)), name(i));
   }
   const place = { leaf: 0, at: 0 };
   index.tree.seek(newSpan(), place);
   for (const key of kept.sort()) {
     index.keyOf(index.tree.leaves.slot(place.leaf, place.at++), span);
-    assert.equal(textOf(copyOfSpan(span)), key);
+    assert.equal(latin1Text(copyOfSpan(span)), key);
     index.tree.settle(place);
   }
   assert.equal(place.leaf, 0);

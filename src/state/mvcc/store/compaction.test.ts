@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
+import { latin1 } from "../../../base/testing/bytes.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import { openStore } from "./kv-store.ts";
 import type { KvStore } from "./store.ts";
 
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const span = (text: string) => newSpan(latin(text));
+const span = (text: string) => newSpan(latin1(text));
 
 /** More steps than the compactions here have. */
 const STEPS_MAX = 20;

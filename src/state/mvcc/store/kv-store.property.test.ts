@@ -4,6 +4,7 @@ import { crc32cUpdate } from "../../../base/crc32c.ts";
 import { Prng } from "../../../base/prng.ts";
 import { inOneGo } from "../../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { latin1, latin1Text } from "../../../base/testing/bytes.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
@@ -17,10 +18,6 @@ import { openStore } from "./kv-store.ts";
 import { newKeyValueFields, rebuildIndex, reportLeases, type RestoredIndex } from "./restore.ts";
 import { encodeRevision } from "./revision-key.ts";
 import type { FramedCopy, KvStore, RangeCursor, ReadView } from "./store.ts";
-
-/** Keys are Latin-1 strings here: their order is that of the bytes. */
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const textOf = (b: Uint8Array): string => Buffer.from(b).toString("latin1");
 
 interface Change {
   main: number;
@@ -122,7 +119,7 @@ class Run {
   open(saved?: RestoredIndex): KvStore {
     this.leases.clear();
     const onLeaseChange = ({ key, lease }: LeaseChange): void => {
-      const name = textOf(copyOfSpan(key));
+      const name = latin1Text(copyOfSpan(key));
       assert.ok(lease !== 0n || this.leases.has(name), `seed ${this.seed}: had a lease`);
       if (lease === 0n) this.leases.delete(name);
       else this.leases.set(name, lease);
@@ -164,14 +161,14 @@ class Run {
       if (dice < 10) {
         const value = "v".repeat(prng.below(3) === 0 ? 0 : prng.below(400));
         const lease = this.lease();
-        store.put(newSpan(latin(key)), newSpan(latin(value)), lease);
+        store.put(newSpan(latin1(key)), newSpan(latin1(value)), lease);
         record({ ...next(old, main), key, value, lease });
       } else if (dice < 12) {
-        const isThere = store.putAgain(newSpan(latin(key)), {});
+        const isThere = store.putAgain(newSpan(latin1(key)), {});
         assert.equal(isThere, old !== undefined);
         if (old) record({ ...next(old, main), key, value: old.value, lease: old.lease });
       } else if (dice < 17) {
-        assert.equal(store.delete(newSpan(latin(key))), old !== undefined, `seed ${this.seed}`);
+        assert.equal(store.delete(newSpan(latin1(key))), old !== undefined, `seed ${this.seed}`);
         if (old) record({ ...dead, key });
       } else {
         const [range, from, to] = this.range();
@@ -211,7 +208,7 @@ class Run {
   checkKey(key: string, revision: number): void {
     const state = newKeyState();
     const expected = this.twin.at(revision, key);
-    const isThere = this.store.find(newSpan(latin(key)), revision, state);
+    const isThere = this.store.find(newSpan(latin1(key)), revision, state);
     assert.equal(isThere, expected !== undefined, `seed ${this.seed}: ${key} at ${revision}`);
     if (!expected) return;
     const stored = newSpan();
@@ -224,7 +221,7 @@ class Run {
   describe(keyValue: Uint8Array): string {
     const f = newKeyValueFields();
     assert.ok(readKeyValue(newSpan(keyValue), f), `seed ${this.seed}: not a KeyValue`);
-    const [key, value] = [textOf(copyOfSpan(f.key)), textOf(copyOfSpan(f.value))];
+    const [key, value] = [latin1Text(copyOfSpan(f.key)), latin1Text(copyOfSpan(f.value))];
     return [key, f.create, f.mod, f.version, value.length, f.lease].join();
   }
 
@@ -266,7 +263,7 @@ class Run {
         assert.ok(read.cursor.next(), message);
         read.cursor.readKey(key);
         const expected = read.expected[read.done++];
-        assert.equal(textOf(copyOfSpan(key)), expected.key, message);
+        assert.equal(latin1Text(copyOfSpan(key)), expected.key, message);
         assert.equal(read.cursor.modRevision, expected.main, message);
         assert.equal(read.cursor.version, expected.version, message);
       }
@@ -324,13 +321,13 @@ class Run {
     const { records, history } = index;
     const counts = new Map<string, number>();
     for (const c of this.twin.log) {
-      const has = index.has(newSpan(latin(c.key)), c.main, c.sub);
+      const has = index.has(newSpan(latin1(c.key)), c.main, c.sub);
       assert.ok(has, `seed ${this.seed}: the index lacks ${c.main}.${c.sub}`);
       counts.set(c.key, (counts.get(c.key) ?? 0) + 1);
     }
     assert.equal(index.recordCount, counts.size, `seed ${this.seed}: records`);
     for (const [key, count] of counts) {
-      const record = index.find(newSpan(latin(key)));
+      const record = index.find(newSpan(latin1(key)));
       assert.equal(1 + history.length(records.older(record)), count, `seed ${this.seed}: ${key}`);
     }
   }
@@ -373,7 +370,7 @@ class Run {
     const hash = (bytes: Uint8Array, crc: number): number =>
       crc32cUpdate(crc, bytes, 0, bytes.length);
     const stored = newSpan();
-    let crc = hash(latin("key"), 0);
+    let crc = hash(latin1("key"), 0);
     // Compacted changes that are still stored are skipped by the hash, as the model has them no
     // more.
     for (const c of this.twin.log) {
@@ -401,7 +398,7 @@ function describe(c: Change): string {
 }
 
 function span(key: string, end: string): KeyRange {
-  return { key: newSpan(latin(key)), end: newSpan(latin(end)) };
+  return { key: newSpan(latin1(key)), end: newSpan(latin1(end)) };
 }
 
 function newCopy(bytes: number): FramedCopy {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { latin1 } from "../../../base/testing/bytes.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { readKeyValue } from "../key-value.ts";
 import { newKeyState } from "../types.ts";
@@ -10,8 +11,7 @@ import { newKeyValueFields } from "./restore.ts";
 import { VIEW_IDLE_MAX_MS } from "./store.ts";
 import type { KvStore } from "./store.ts";
 
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const span = (text: string) => newSpan(latin(text));
+const span = (text: string) => newSpan(latin1(text));
 const textOf = (s: ReturnType<typeof span>): string =>
   Buffer.from(copyOfSpan(s)).toString("latin1");
 const hex = (s: ReturnType<typeof span>): string => Buffer.from(copyOfSpan(s)).toString("hex");

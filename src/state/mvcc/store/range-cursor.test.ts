@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { latin1 } from "../../../base/testing/bytes.ts";
 import { decodeRangeResponse } from "../../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import type { KeyRange } from "../types.ts";
@@ -9,8 +10,7 @@ import type { KeySpace } from "./key-space.ts";
 import { openStore } from "./kv-store.ts";
 import type { FramedCopy, KvStore } from "./store.ts";
 
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const span = (text: string) => newSpan(latin(text));
+const span = (text: string) => newSpan(latin1(text));
 const RANGE: KeyRange = { key: span("a"), end: span("zz") };
 const ABSENT = 5000;
 const SKIPS = 100;

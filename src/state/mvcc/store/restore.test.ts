@@ -1,14 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
+import { utf8 } from "../../../base/testing/bytes.ts";
 import { createKeyValue, encodeKeyValueToBytes } from "../../../proto/gen/mvccpb.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { openStore } from "./kv-store.ts";
 import { encodeRevision } from "./revision-key.ts";
 import type { KvStore } from "./store.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** A stored change: main, sub and its mod revision (0 for an empty KeyValue). */
 type Change = readonly [main: number, sub: number, mod: number];

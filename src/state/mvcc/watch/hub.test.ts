@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
+import { utf8 } from "../../../base/testing/bytes.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { openStore } from "../store/kv-store.ts";
 import type { KvStore } from "../store/store.ts";
 import { WatchHub } from "./hub.ts";
 import { type Delivery, WatchFlag, Watcher, type WatchOwner } from "./watcher.ts";
-
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** What watchers were given. */
 class Reader implements WatchOwner {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
+import { latin1, latin1Text } from "../../../base/testing/bytes.ts";
 import { decodeWatchResponse } from "../../../proto/gen/etcdserverpb.ts";
 import type { Event } from "../../../proto/gen/mvccpb.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
@@ -15,8 +16,6 @@ import type { WatchSpec } from "./watcher.ts";
 const RUNS = 60;
 const STEPS = 400;
 const KEYS = ["a", "b", "ba", "bb", "c", "ca", "d", "\0", "\xff"];
-const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
-const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
 /** A change as a watcher sees it, without prev_kv. */
 interface Change {
@@ -31,8 +30,8 @@ class Model {
   readonly changes: Change[] = [];
 
   wanted({ key, end, flags }: WatchSpec, from: number): Change[] {
-    const first = textOf(key);
-    const last = end === null || end === NO_END ? null : textOf(end);
+    const first = latin1Text(key);
+    const last = end === null || end === NO_END ? null : latin1Text(end);
     return this.changes.filter((change) => {
       if (change.main < from) return false;
       const flag = change.value === null ? WatchFlag.noDelete : WatchFlag.noPut;
@@ -158,9 +157,9 @@ class World {
       const key = this.key();
       if (prng.chance(0.7)) {
         const value = "v".repeat(prng.below(20));
-        store.put(newSpan(latin(key)), newSpan(latin(value)), 0n);
+        store.put(newSpan(latin1(key)), newSpan(latin1(value)), 0n);
         model.changes.push({ main, key, value });
-      } else if (store.delete(newSpan(latin(key)))) {
+      } else if (store.delete(newSpan(latin1(key)))) {
         model.changes.push({ main, key, value: null });
       }
     }
@@ -173,8 +172,8 @@ class World {
     const [low, high] = [this.key(), this.key()].sort();
     let end: Uint8Array | null = null;
     if (kind === 1) end = NO_END;
-    else if (kind > 1 && low! < high!) end = latin(high!);
-    const spec = { key: latin(low!), end, flags: prng.chance(0.5) ? 0 : prng.below(8) };
+    else if (kind > 1 && low! < high!) end = latin1(high!);
+    const spec = { key: latin1(low!), end, flags: prng.chance(0.5) ? 0 : prng.below(8) };
     const reader = this.readers[prng.below(this.readers.length)]!;
     const watcher = new Watcher(reader, spec);
     reader.got.set(watcher, []);
@@ -277,8 +276,8 @@ class World {
     const wanted = model.wanted(watcher.spec, from);
     const reported = got.map(({ event }) => ({
       main: event.kv!.modRevision,
-      key: textOf(event.kv!.key),
-      value: event.type === 1 ? null : textOf(event.kv!.value),
+      key: latin1Text(event.kv!.key),
+      value: event.type === 1 ? null : latin1Text(event.kv!.value),
     }));
     assert.deepEqual(reported, wanted.slice(0, reported.length), label);
     for (const [at, one] of got.entries()) {
@@ -303,10 +302,10 @@ class World {
 
   #checkPrev({ spec }: Watcher, { event, compactRevision }: Got): void {
     const { modRevision, key } = event.kv!;
-    const before = this.model.at(textOf(key), modRevision - 1);
+    const before = this.model.at(latin1Text(key), modRevision - 1);
     const isCreation = event.type === 0 && event.kv!.createRevision === modRevision;
     const isWanted = (spec.flags & WatchFlag.prevKv) !== 0 && !isCreation;
-    const reported = event.prevKv === undefined ? null : textOf(event.prevKv.value);
+    const reported = event.prevKv === undefined ? null : latin1Text(event.prevKv.value);
     // It may have been looked up before the compaction.
     if (reported === null && modRevision - 1 < compactRevision) return;
     assert.equal(reported, isWanted ? before : null, `${this.label}: prev_kv`);

@@ -1,11 +1,11 @@
 import type { CallHandler, CallStatus } from "../../../../src/client/transport/live-call.ts";
 import { WATCH_PATH } from "../../watch/watch-call.ts";
 import type { OpenCall, Wire } from "../wire.ts";
-import { readTold, type Told } from "./told.ts";
+import { readWatchReply, type WatchReply } from "./watch-reply.ts";
 
 /** One Watch call. Collects the responses and calls `onNews` for each. */
 export class Listener implements CallHandler {
-  readonly responses: Told[] = [];
+  readonly responses: WatchReply[] = [];
   /** Code and text of the status when the call has ended. */
   status: string | null = null;
   readonly #call: OpenCall;
@@ -29,7 +29,7 @@ export class Listener implements CallHandler {
   }
 
   onMessage(bytes: Uint8Array): void {
-    this.responses.push(readTold(bytes));
+    this.responses.push(readWatchReply(bytes));
     this.#onNews();
   }
 

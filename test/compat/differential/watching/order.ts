@@ -1,4 +1,4 @@
-import { readChange, type Told } from "./told.ts";
+import { readChange, type WatchReply } from "./watch-reply.ts";
 
 /** Up to where a watcher has received events. */
 interface Place {
@@ -19,7 +19,7 @@ export class Order {
   readonly #places = new Map<bigint, Place>();
 
   /** Returns a description of the promise that this response breaks, or null. */
-  check({ id, revision, isCreated, isFragment, events }: Told): string | null {
+  check({ id, revision, isCreated, isFragment, events }: WatchReply): string | null {
     if (isCreated) this.#places.set(id, { revision: 0n, isOpen: false, reported: 0n });
     const place = this.#places.get(id);
     if (events.length === 0 || place === undefined) return null;

@@ -2,8 +2,8 @@ import { parse } from "../../errors/proto-writer.ts";
 import { numberIn, type Side } from "../side.ts";
 import { Listener } from "./listener.ts";
 import { Order } from "./order.ts";
-import { type Change, CREATED, readChange, type Told } from "./told.ts";
-import { readWish, type Wish } from "./wish.ts";
+import { type Change, CREATED, readChange, type WatchReply } from "./watch-reply.ts";
+import { readWatchSpec, type WatchSpec } from "./watch-spec.ts";
 
 /** Part of a response: an answer as text, or an encoded event. */
 type Said = string | Uint8Array;
@@ -12,13 +12,13 @@ export type Both<T> = readonly [T, T];
 
 /** A watcher that exists on both servers. */
 interface Watcher {
-  readonly wish: Wish;
+  readonly spec: WatchSpec;
   readonly from: bigint;
   /** Number of changes in the history that were already checked for events of this watcher. */
   seen: number;
   /** Number of events that it must receive, and of those that both servers have sent. */
   due: number;
-  told: number;
+  received: number;
   /** It starts before the compacted revision, so the servers will cancel it. */
   isDoomed: boolean;
   isCompacted: boolean;
@@ -36,7 +36,7 @@ export interface StreamOptions {
 }
 
 /** Lines that describe what each server sent, when that differs. */
-export type Unlike = Both<readonly string[]>;
+export type StreamDifference = Both<readonly string[]>;
 
 /**
  * The watcher id in progress reports for a whole call. Refusals have it as well, and a client may
@@ -65,7 +65,7 @@ export class StreamPair {
    */
   readonly #said = new Map<bigint, Both<Said[]>>();
   /** Create requests that etcd has not answered yet. */
-  readonly #creating: { readonly wish: Wish; readonly compacted: bigint }[] = [];
+  readonly #creating: { readonly spec: WatchSpec; readonly compacted: bigint }[] = [];
   readonly #cancelling = new Set<bigint>();
   /** Number of watchers that were requested, and of those whose answers were compared. */
   #asked = 0;
@@ -94,7 +94,7 @@ export class StreamPair {
     const fields = parse(request);
     const [create, cancel] = [fields.get(1)?.[0], fields.get(2)?.[0]];
     if (create instanceof Uint8Array) {
-      this.#creating.push({ wish: readWish(create), compacted });
+      this.#creating.push({ spec: readWatchSpec(create), compacted });
       this.#asked += 1;
     }
     if (cancel instanceof Uint8Array) {
@@ -113,8 +113,8 @@ export class StreamPair {
     const watchers = [...this.#watchers.values()];
     return (
       watchers.length > 0 &&
-      watchers.every(({ wish, isCompacted }) => {
-        return !isCompacted && wish.from <= now;
+      watchers.every(({ spec, isCompacted }) => {
+        return !isCompacted && spec.from <= now;
       })
     );
   }
@@ -130,7 +130,7 @@ export class StreamPair {
   }
 
   /** Compares everything that both servers have sent. Returns null, or the first difference. */
-  compare(): Unlike | null {
+  compare(): StreamDifference | null {
     this.#take(0);
     this.#take(1);
     for (const [id, [etcd, skein]] of this.#said) {
@@ -138,7 +138,7 @@ export class StreamPair {
         if (!this.#agree(etcd[0]!, skein[0]!)) return this.#show(id);
         const said = etcd.shift()!;
         skein.shift();
-        if (typeof said !== "string") this.#watchers.get(id)!.told += 1;
+        if (typeof said !== "string") this.#watchers.get(id)!.received += 1;
         else if (said.startsWith(CREATED)) this.#created += 1;
       }
     }
@@ -153,7 +153,7 @@ export class StreamPair {
     }
     for (const watcher of this.#watchers.values()) {
       if (watcher.isCompacted) continue;
-      if (watcher.isDoomed || watcher.told < dueOf(watcher, history)) return false;
+      if (watcher.isDoomed || watcher.received < dueOf(watcher, history)) return false;
     }
     return true;
   }
@@ -162,7 +162,7 @@ export class StreamPair {
    * To be called when the time is over: returns what only one server has sent, or null when there
    * is nothing.
    */
-  leftOver(): Unlike | null {
+  leftOver(): StreamDifference | null {
     for (const [id, [etcd, skein]] of this.#said) {
       if (etcd.length > 0 || skein.length > 0) return this.#show(id);
     }
@@ -171,19 +171,19 @@ export class StreamPair {
 
   #take(at: 0 | 1): void {
     const call = this.#calls[at];
-    for (const told of call.responses.splice(0)) {
-      const broken = at === 1 ? this.#order.check(told) : null;
-      if (told.answer === "" && told.events.length === 0) {
-        if (told.id === NO_WATCHER) this.#progress[at] = told.revision;
-        if (at === 1) this.#order.progress(told.revision);
+    for (const reply of call.responses.splice(0)) {
+      const broken = at === 1 ? this.#order.check(reply) : null;
+      if (reply.answer === "" && reply.events.length === 0) {
+        if (reply.id === NO_WATCHER) this.#progress[at] = reply.revision;
+        if (at === 1) this.#order.progress(reply.revision);
         continue;
       }
-      if (at === 0 && told.answer !== "") this.#answered(told);
-      const queue = this.#queue(told.isCreated && told.isCanceled ? REFUSALS : told.id, at);
+      if (at === 0 && reply.answer !== "") this.#answered(reply);
+      const queue = this.#queue(reply.isCreated && reply.isCanceled ? REFUSALS : reply.id, at);
       if (broken !== null) queue.push(broken);
-      if (told.answer !== "") queue.push(told.answer);
-      queue.push(...told.events);
-      if (at === 0) this.#history?.push(...told.events.map(readChange));
+      if (reply.answer !== "") queue.push(reply.answer);
+      queue.push(...reply.events);
+      if (at === 0) this.#history?.push(...reply.events.map(readChange));
     }
     if (call.status === null) return;
     this.#queue(REFUSALS, at).push(`the call ended: ${call.status}`);
@@ -197,14 +197,14 @@ export class StreamPair {
   }
 
   /** Keeps track of the watchers by etcd's answers. */
-  #answered({ id, revision, isCreated, isCanceled }: Told): void {
+  #answered({ id, revision, isCreated, isCanceled }: WatchReply): void {
     if (isCreated) {
-      const { wish, compacted } = this.#creating.shift()!;
+      const { spec, compacted } = this.#creating.shift()!;
       if (isCanceled) return;
-      const from = wish.from === 0n ? revision + 1n : wish.from;
+      const from = spec.from === 0n ? revision + 1n : spec.from;
       const isDoomed = from < compacted;
-      const counts = { seen: 0, due: 0, told: 0 };
-      this.#watchers.set(id, { wish, from, ...counts, isDoomed, isCompacted: false });
+      const counts = { seen: 0, due: 0, received: 0 };
+      this.#watchers.set(id, { spec, from, ...counts, isDoomed, isCompacted: false });
     } else if (this.#cancelling.delete(id)) this.#watchers.delete(id);
     else if (this.#watchers.has(id)) this.#watchers.get(id)!.isCompacted = true;
   }
@@ -227,7 +227,7 @@ export class StreamPair {
     return typeof said === "string" ? [said] : this.#sides[at].print("Event", said);
   }
 
-  #show(id: bigint): Unlike {
+  #show(id: bigint): StreamDifference {
     const lines = (at: 0 | 1): string[] => [
       id === REFUSALS ? "refused:" : `watcher ${id}:`,
       ...this.#said
@@ -242,7 +242,7 @@ export class StreamPair {
 function dueOf(watcher: Watcher, history: readonly Change[]): number {
   for (; watcher.seen < history.length; watcher.seen += 1) {
     const change = history[watcher.seen]!;
-    if (change.revision >= watcher.from && watcher.wish.wants(change)) watcher.due += 1;
+    if (change.revision >= watcher.from && watcher.spec.wants(change)) watcher.due += 1;
   }
   return watcher.due;
 }

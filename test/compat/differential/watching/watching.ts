@@ -1,9 +1,9 @@
 import type { Side } from "../side.ts";
 import { encode, type Fields, NOWHERE, type Revisions } from "../schema.ts";
 import type { Step } from "../steps.ts";
-import { type Both, StreamPair, type StreamOptions, type Unlike } from "./stream-pair.ts";
-import { Bell } from "./bell.ts";
-import type { Change } from "./told.ts";
+import { type Both, StreamPair, type StreamOptions, type StreamDifference } from "./stream-pair.ts";
+import { Notifier } from "./notifier.ts";
+import type { Change } from "./watch-reply.ts";
 
 /**
  * Interval for repeating a progress request, in ms. Skein skips the answer for a client that has
@@ -24,7 +24,7 @@ export class Watching {
    */
   silent = 0;
   readonly #sides: Both<Side>;
-  readonly #news = new Bell();
+  readonly #news = new Notifier();
   /**
    * A watcher of all keys from the first revision on, at each member. They stay open for all
    * programs.
@@ -55,7 +55,7 @@ export class Watching {
    * To be called at the end of a program: waits until both servers have sent everything, and closes
    * the program's calls. Returns null, or the difference.
    */
-  async end(revisions: Revisions): Promise<Unlike | null> {
+  async end(revisions: Revisions): Promise<StreamDifference | null> {
     const streams = this.#streams.filter((stream) => stream !== undefined);
     const unlike = await this.settle(revisions);
     const isSame = (): boolean => streams.every(({ progress: [etcd, skein] }) => etcd === skein);
@@ -70,7 +70,7 @@ export class Watching {
    * Sends a message on one of the program's Watch calls and waits for the answer. Returns null, or
    * the difference.
    */
-  async say(step: Step, revisions: Revisions): Promise<Unlike | null> {
+  async say(step: Step, revisions: Revisions): Promise<StreamDifference | null> {
     const { fields, stream: at = 0, member = 0 } = step;
     const stream = (this.#streams[at] ??= this.#open({ member, caller: step.caller }));
     const bytes = encode("Watch", fields, { ...NOWHERE, ...revisions });
@@ -92,7 +92,7 @@ export class Watching {
   }
 
   /** Waits until all watchers have received all events. Returns null, or the difference. */
-  settle({ now }: Revisions): Promise<Unlike | null> {
+  settle({ now }: Revisions): Promise<StreamDifference | null> {
     return this.#until((streams) => {
       const isRecorded = now === 1n || (this.#history.at(-1)?.revision ?? 0n) >= now;
       return isRecorded && streams.every((stream) => stream.isSettled(this.#history));
@@ -104,7 +104,7 @@ export class Watching {
    * watchers that lag behind together, so they are done when one that was created last has received
    * its event.
    */
-  async settleSurely(revisions: Revisions): Promise<Unlike | null> {
+  async settleSurely(revisions: Revisions): Promise<StreamDifference | null> {
     const before = await this.settle(revisions);
     if (before !== null || !this.#isUnsure || revisions.now === 1n) return before;
     this.#isUnsure = false;
@@ -120,7 +120,10 @@ export class Watching {
     return unlike;
   }
 
-  async #requestProgress(stream: StreamPair, revisions: Revisions): Promise<Unlike | null> {
+  async #requestProgress(
+    stream: StreamPair,
+    revisions: Revisions,
+  ): Promise<StreamDifference | null> {
     const isDue = stream.isProgressDue(revisions.now);
     // Not compared for equality with `now`: the answer to Campaign may have a lower revision than
     // the value it has written.
@@ -161,7 +164,7 @@ export class Watching {
   async #until(
     isOver: (streams: readonly StreamPair[]) => boolean,
     limitMs = PATIENCE_MS,
-  ): Promise<Unlike | null> {
+  ): Promise<StreamDifference | null> {
     const programs = this.#streams.filter((stream) => stream !== undefined);
     const streams = [...this.#always, ...programs, ...this.#probes];
     const endMs = performance.now() + limitMs;
@@ -185,6 +188,6 @@ export class Watching {
   }
 }
 
-function progressOf({ progress: [etcd, skein] }: StreamPair): Unlike {
+function progressOf({ progress: [etcd, skein] }: StreamPair): StreamDifference {
   return [[`progress at ${etcd}`], [`progress at ${skein}`]];
 }

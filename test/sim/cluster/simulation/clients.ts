@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { utf8 } from "../../../../src/base/testing/bytes.ts";
 import {
   type Compare,
   createCompactionRequest,
@@ -23,8 +24,8 @@ import type { VirtualClock } from "../../../../src/sim/world/clock.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { Outcome } from "../../sim-member.ts";
 import type { Calls } from "./calls.ts";
-import type { Chronicle, Write } from "./chronicle.ts";
-import { type Change, isRange, type Keys, text, utf8 } from "./keys.ts";
+import type { HistoryChecker, Write } from "./history-checker.ts";
+import { type Change, isRange, type Keys, text } from "./keys.ts";
 
 const KEYS = 9;
 /**
@@ -57,10 +58,10 @@ interface Request {
 }
 
 /** What all clients of a cluster simulation share. */
-export interface Surroundings {
+export interface ClientContext {
   readonly clock: VirtualClock;
   readonly calls: Calls;
-  readonly chronicle: Chronicle;
+  readonly checker: HistoryChecker;
   readonly prng: Prng;
   readonly tally: Tally;
 }
@@ -69,7 +70,7 @@ export interface Surroundings {
 export class Clients {
   readonly #clock: VirtualClock;
   readonly #calls: Calls;
-  readonly #chronicle: Chronicle;
+  readonly #checker: HistoryChecker;
   readonly #prng: Prng;
   readonly #tally: Tally;
   readonly #draw: Draw<Request>;
@@ -81,10 +82,10 @@ export class Clients {
   busy = 0;
   readonly #next = (isDone: boolean): void => this.#goOn(isDone);
 
-  constructor({ clock, calls, chronicle, prng, tally }: Surroundings) {
+  constructor({ clock, calls, checker, prng, tally }: ClientContext) {
     this.#clock = clock;
     this.#calls = calls;
-    this.#chronicle = chronicle;
+    this.#checker = checker;
     this.#prng = prng;
     this.#tally = tally;
     this.#draw = mix<Request>(
@@ -167,11 +168,11 @@ export class Clients {
   #put(key = this.#key()): Request {
     const { name, value } = this.#name();
     const change = { key, value: value(""), lease: 0n };
-    const write = this.#chronicle.began(name, () => [change]);
+    const write = this.#checker.began(name, () => [change]);
     const put = { ...createPutRequest(), key: utf8(change.key), value: utf8(change.value) };
     const take = (reply: Uint8Array): void => {
       const { revision } = decodePutResponse(reply, 0, reply.length).header!;
-      this.#chronicle.wrote(write, revision, true);
+      this.#checker.wrote(write, revision, true);
       this.#seen.set(change.key, revision);
     };
     return { kind: "put", method: "Put", bytes: encodePutRequestToBytes(put), take };
@@ -185,7 +186,7 @@ export class Clients {
       { key, value: value("a"), lease: 0n },
       { key: `${key}b`, value: value("b"), lease: 0n },
     ];
-    const write = this.#chronicle.began(name, (before) => (before.has(key) ? [] : changes));
+    const write = this.#checker.began(name, (before) => (before.has(key) ? [] : changes));
     const isAbsent = { target: 0, targetUnion: { case: "version" as const, value: 0 } };
     return this.#transact("create", write, changes, {
       ...createCompare(),
@@ -201,7 +202,7 @@ export class Clients {
     const seen = this.#seen.get(key) ?? 0;
     const changes = [{ key, value: value(""), lease: 0n }];
     const isSeen = (before: Keys): boolean => (before.get(key)?.modRevision ?? 0) === seen;
-    const write = this.#chronicle.began(name, (before) => (isSeen(before) ? changes : []));
+    const write = this.#checker.began(name, (before) => (isSeen(before) ? changes : []));
     const compared = { target: 2, targetUnion: { case: "modRevision" as const, value: seen } };
     return this.#transact("swap", write, changes, {
       ...createCompare(),
@@ -225,14 +226,14 @@ export class Clients {
     const take = (reply: Uint8Array): void => {
       const { header, succeeded, responses } = decodeTxnResponse(reply, 0, reply.length);
       const { revision } = header!;
-      this.#chronicle.wrote(write, revision, succeeded);
+      this.#checker.wrote(write, revision, succeeded);
       const response = responses[0]?.response;
-      if (response === undefined) this.#chronicle.problems.push("a transaction without answers");
+      if (response === undefined) this.#checker.problems.push("a transaction without answers");
       if (succeeded) this.#seen.set(key, revision);
       else if (response?.case === "responseRange") {
         const { kvs } = response.value;
         const holds = (keys: Keys): boolean => isRange(kvs, keys, [key, `${key}\0`]);
-        this.#chronicle.saw(write.floor, revision, `a transaction read ${key}`, holds);
+        this.#checker.saw(write.floor, revision, `a transaction read ${key}`, holds);
         this.#seen.set(key, kvs[0]?.modRevision ?? 0);
       }
     };
@@ -243,21 +244,21 @@ export class Clients {
   #delete(): Request {
     const key = this.#key();
     const end = this.#prng.below(3) === 0 ? `k${this.#prng.below(KEYS)}c` : `${key}\0`;
-    const write = this.#chronicle.began(null, (before) => {
+    const write = this.#checker.began(null, (before) => {
       const gone = [...before.keys()].filter((each) => each >= key && each < end).toSorted();
       return gone.map((each) => ({ key: each, value: null, lease: 0n }));
     });
     const request = { ...createDeleteRangeRequest(), key: utf8(key), rangeEnd: utf8(end) };
     const take = (reply: Uint8Array): void => {
       const { header, deleted } = decodeDeleteRangeResponse(reply, 0, reply.length);
-      this.#chronicle.wrote(write, header!.revision, deleted > 0);
+      this.#checker.wrote(write, header!.revision, deleted > 0);
     };
     const bytes = encodeDeleteRangeRequestToBytes(request);
     return { kind: "delete", method: "DeleteRange", bytes, take };
   }
 
   #past(): number {
-    return Math.max(1, this.#chronicle.shown - this.#prng.below(PAST_REVISIONS));
+    return Math.max(1, this.#checker.shown - this.#prng.below(PAST_REVISIONS));
   }
 
   /**
@@ -265,7 +266,7 @@ export class Clients {
    * its single key without an end: members answer those in batches, on a path of their own.
    */
   #read(kind: string, revision: number, [from, end]: readonly [string, string] = ALL): Request {
-    const { shown: floor, ledger } = this.#chronicle;
+    const { shown: floor, ledger } = this.#checker;
     const serializable = kind === "read stale";
     const rangeEnd = utf8(kind === "get" ? "" : end);
     const range = { ...createRangeRequest(), key: utf8(from), rangeEnd };
@@ -274,25 +275,25 @@ export class Clients {
       const { header, kvs } = decodeRangeResponse(reply, 0, reply.length);
       const now = header!.revision;
       const holds = (keys: Keys): boolean => isRange(kvs, keys, [from, end]);
-      if (serializable) this.#chronicle.sawPast(now, "a stale read saw", holds);
-      else if (revision === 0) this.#chronicle.saw(floor, now, "a read saw", holds);
+      if (serializable) this.#checker.sawPast(now, "a stale read saw", holds);
+      else if (revision === 0) this.#checker.saw(floor, now, "a read saw", holds);
       else {
-        this.#chronicle.saw(floor, now, "a read of the past was answered", () => true);
-        this.#chronicle.sawPast(revision, "a read of the past saw", holds);
+        this.#checker.saw(floor, now, "a read of the past was answered", () => true);
+        this.#checker.sawPast(revision, "a read of the past saw", holds);
       }
       for (const { key, modRevision } of kvs) this.#seen.set(text(key), modRevision);
     };
     const refused = (error: string): void => {
       const isFair =
         !error.includes("mvcc") || (error === COMPACTED && revision < ledger.compacted);
-      if (!isFair) this.#chronicle.problems.push(`a read at ${revision} was refused: ${error}`);
+      if (!isFair) this.#checker.problems.push(`a read at ${revision} was refused: ${error}`);
     };
     return { kind, method: "Range", bytes, take, refused };
   }
 
   #compact(): Request {
     const revision = this.#past();
-    const { ledger } = this.#chronicle;
+    const { ledger } = this.#checker;
     ledger.compacted = Math.max(ledger.compacted, revision);
     const physical = this.#prng.chance(0.5);
     const request = { ...createCompactionRequest(), revision, physical };
@@ -301,7 +302,7 @@ export class Clients {
     };
     const refused = (error: string): void => {
       if (!error.includes("future")) return;
-      this.#chronicle.problems.push(`a compaction at ${revision} was refused: ${error}`);
+      this.#checker.problems.push(`a compaction at ${revision} was refused: ${error}`);
     };
     return {
       kind: "compact",

@@ -19,7 +19,7 @@ import {
 import { shortTerms } from "../../../../src/sim/workload/short-terms.ts";
 import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
 import type { SimMember } from "../../sim-member.ts";
-import { DISK_MS, type Field, type Host } from "./field.ts";
+import { DISK_MS, type FaultTarget, type Host } from "./fault-target.ts";
 
 /** Interval in ms between checks of whether the event that a fault waits for has happened. */
 const LOOK_MS = 1;
@@ -28,9 +28,9 @@ const RELAPSE_LOOKS = 1500;
 const DISK_ERRORS = ["EIO", "ENOSPC", "EROFS"] as const;
 
 /** All writes of a disk fail for a while. If the member writes meanwhile, it must stop. */
-function diskError(field: Field): Draw<Fault<SimMember>> {
+function diskError(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   return fault("disk error", (_arena, prng) => {
-    const host = victimOn(field, prng);
+    const host = victimOn(faultTarget, prng);
     if (host.running === null) return null;
     host.breakDisk(DISK_ERRORS[prng.below(DISK_ERRORS.length)]!, prng.below(60));
     return () => host.mendDisk();
@@ -40,9 +40,9 @@ function diskError(field: Field): Draw<Fault<SimMember>> {
 /**
  * The leader stands still for so long that another one is elected and leases end. Then it goes on.
  */
-function longStall(field: Field): Draw<Fault<SimMember>> {
+function longStall(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   const draw = fault<SimMember>("long stall", () => {
-    const host = field.leader();
+    const host = faultTarget.leader();
     if (host === null || host.isStalled) return null;
     host.stall();
     return () => host.resume();
@@ -51,8 +51,8 @@ function longStall(field: Field): Draw<Fault<SimMember>> {
 }
 
 /** A member loses power, and loses it again while its disk writes what it has missed. */
-function relapse(field: Field): Draw<Fault<SimMember>> {
-  const { clock } = field;
+function relapse(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
+  const { clock } = faultTarget;
   const again = (host: Host, lastIndex: number, looks: number, afterMs: number): void => {
     const { running } = host;
     if (running === null || looks === 0) return;
@@ -67,7 +67,7 @@ function relapse(field: Field): Draw<Fault<SimMember>> {
     });
   };
   return fault("relapse", (_arena, prng) => {
-    const host = victimOn(field, prng);
+    const host = victimOn(faultTarget, prng);
     if (host.running === null) return null;
     host.crash("power");
     const afterMs = prng.float() * 2 * DISK_MS.max;
@@ -83,30 +83,32 @@ function relapse(field: Field): Draw<Fault<SimMember>> {
  * A follower is cut off while a new leader is elected. Then the new leader is cut off instead, and
  * the members that voted lose power. Their votes must have survived that.
  */
-function changePlaces(field: Field): Draw<Fault<SimMember>> {
+function changePlaces(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   const draw = fault<SimMember>("changed places", (_arena, prng) => {
-    const leader = field.leader();
-    const followers = field.machines.filter((host) => host !== leader && host.running !== null);
+    const leader = faultTarget.leader();
+    const followers = faultTarget.machines.filter(
+      (host) => host !== leader && host.running !== null,
+    );
     if (leader === null || leader.running === null || followers.length === 0) return null;
     const { term } = leader.running.replica.group;
     const afterMs = prng.chance(0.5) ? 0 : prng.float() * DISK_MS.max;
     const away = followers[prng.below(followers.length)]!;
-    let heal = cutOff(field, away);
+    let heal = cutOff(faultTarget, away);
     let isOver = false;
     losePower([leader]);
     const change = (next: Host): void => {
       heal();
-      heal = cutOff(field, next);
-      losePower(field.machines.filter((host) => host !== away && host !== next));
+      heal = cutOff(faultTarget, next);
+      losePower(faultTarget.machines.filter((host) => host !== away && host !== next));
     };
     const look = (): void => {
-      if (isOver || field.isCalm) return;
-      const next = field.machines.find(({ running }) => {
+      if (isOver || faultTarget.isCalm) return;
+      const next = faultTarget.machines.find(({ running }) => {
         return running?.replica.group.isLeader === true && running.replica.group.term > term;
       });
-      field.clock.startTimer(next === undefined ? LOOK_MS : afterMs, () => {
+      faultTarget.clock.startTimer(next === undefined ? LOOK_MS : afterMs, () => {
         if (next === undefined) look();
-        else if (!isOver && !field.isCalm) change(next);
+        else if (!isOver && !faultTarget.isCalm) change(next);
       });
     };
     look();
@@ -126,27 +128,27 @@ function losePower(hosts: readonly Host[]): void {
 }
 
 /** Cuts a machine off from all others. Returns a function that restores its connections. */
-function cutOff(field: Field, { name }: Host): () => void {
-  const others = field.machines.map((host) => host.name).filter((other) => other !== name);
+function cutOff(faultTarget: FaultTarget, { name }: Host): () => void {
+  const others = faultTarget.machines.map((host) => host.name).filter((other) => other !== name);
   const ways = others.flatMap((other) => [[name, other] as const, [other, name] as const]);
-  for (const [from, to] of ways) field.hub.block(from, to);
+  for (const [from, to] of ways) faultTarget.hub.block(from, to);
   return () => {
-    for (const [from, to] of ways) field.hub.unblock(from, to);
+    for (const [from, to] of ways) faultTarget.hub.unblock(from, to);
   };
 }
 
 /** Breaks all connections of a machine. */
-function reset(field: Field): Draw<Fault<SimMember>> {
+function reset(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   return fault("reset", (_arena, prng) => {
-    const { name } = victimOn(field, prng);
-    for (const other of field.machines) field.hub.reset(name, other.name);
+    const { name } = victimOn(faultTarget, prng);
+    for (const other of faultTarget.machines) faultTarget.hub.reset(name, other.name);
     return () => {};
   });
 }
 
-function victimOn(field: Field, prng: Prng): Host {
-  const { name } = victimOf(field, prng);
-  return field.machines.find((host) => host.name === name)!;
+function victimOn(faultTarget: FaultTarget, prng: Prng): Host {
+  const { name } = victimOf(faultTarget, prng);
+  return faultTarget.machines.find((host) => host.name === name)!;
 }
 
 /** The kinds of faults in a cluster simulation. */
@@ -160,14 +162,20 @@ export const CLUSTER_FAULTS: readonly string[] = [
  * Draws a fault. Crashed, stalled and isolated machines are more frequent than other faults.
  * `isSkewed`: clocks may run at other speeds; as few runs allow that, such faults come often there.
  */
-export function clusterFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMember>> {
+export function clusterFaults(faultTarget: FaultTarget, isSkewed: boolean): Draw<Fault<SimMember>> {
   const often = [crash<SimMember>("kill"), crash<SimMember>("power"), stall<SimMember>()];
-  often.push(longStall(field), relapse(field), changePlaces(field), isolate(), diskError(field));
+  often.push(
+    longStall(faultTarget),
+    relapse(faultTarget),
+    changePlaces(faultTarget),
+    isolate(),
+    diskError(faultTarget),
+  );
   const rarely = [
     blackout<SimMember>(),
     slowDisk<SimMember>(),
     hangingDisk<SimMember>(),
-    reset(field),
+    reset(faultTarget),
   ];
   rarely.push(partition(), oneWay(), bridge(), randomCuts(), slowLink());
   const hurried = isSkewed ? [skew<SimMember>(), shortTerms<SimMember>()] : [];

@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { utf8 } from "../../../../src/base/testing/bytes.ts";
 import {
   createPutRequest,
   decodeLeaseGrantResponse,
@@ -14,9 +15,9 @@ import {
 import type { VirtualClock } from "../../../../src/sim/world/clock.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { Calls } from "./calls.ts";
-import type { Chronicle } from "./chronicle.ts";
-import type { Surroundings } from "./clients.ts";
-import { text, utf8 } from "./keys.ts";
+import type { HistoryChecker } from "./history-checker.ts";
+import type { ClientContext } from "./clients.ts";
+import { text } from "./keys.ts";
 
 /** Times to live in seconds. Some end while a leader stands still, others do not. */
 const TTLS_S = [2, 3, 5, 8, 8] as const;
@@ -37,16 +38,16 @@ const NOT_FOUND = "etcdserver: requested lease not found";
 export class Holders {
   readonly #clock: VirtualClock;
   readonly #calls: Calls;
-  readonly #chronicle: Chronicle;
+  readonly #checker: HistoryChecker;
   readonly #prng: Prng;
   readonly #tally: Tally;
   #granted = 0;
   #isOver = false;
 
-  constructor({ clock, calls, chronicle, prng, tally }: Surroundings) {
+  constructor({ clock, calls, checker, prng, tally }: ClientContext) {
     this.#clock = clock;
     this.#calls = calls;
-    this.#chronicle = chronicle;
+    this.#checker = checker;
     this.#prng = prng;
     this.#tally = tally;
   }
@@ -78,7 +79,7 @@ export class Holders {
       }
       const { message } = outcome;
       const granted = decodeLeaseGrantResponse(message, 0, message.length);
-      this.#chronicle.leases.promised(id, fromMs, granted.ttl);
+      this.#checker.leases.promised(id, fromMs, granted.ttl);
       this.#tally.count("lease granted");
       this.#attach(id, this.#prng.below(KEYS_MAX + 1));
     });
@@ -92,21 +93,21 @@ export class Holders {
     }
     const name = `l${id}.${keys}`;
     const change = { key: `l${id}.${keys}`, value: `${name}-`, lease: id };
-    const write = this.#chronicle.began(name, () => [change]);
+    const write = this.#checker.began(name, () => [change]);
     const put = { ...createPutRequest(), key: utf8(change.key), value: utf8(change.value) };
     const request = encodePutRequestToBytes({ ...put, lease: id });
     this.#calls.ask("Put", request, (outcome) => {
       if (outcome?.ok === true) {
         const { message } = outcome;
         const { revision } = decodePutResponse(message, 0, message.length).header!;
-        this.#chronicle.wrote(write, revision, true);
+        this.#checker.wrote(write, revision, true);
       } else if (outcome?.text === NOT_FOUND) this.#missed(id);
       this.#attach(id, keys - 1);
     });
   }
 
   #missed(id: bigint): void {
-    this.#chronicle.leases.missed(id, this.#clock.monotonicMs());
+    this.#checker.leases.missed(id, this.#clock.monotonicMs());
   }
 
   /** Renews the lease `times` more times. Then revokes it or lets it expire. */
@@ -138,7 +139,7 @@ export class Holders {
       isGone = ttl === 0;
       if (isGone) this.#missed(id);
       else {
-        this.#chronicle.leases.promised(id, fromMs, ttl);
+        this.#checker.leases.promised(id, fromMs, ttl);
         this.#tally.count("lease renewed");
       }
       call.end();
@@ -164,12 +165,12 @@ export class Holders {
       if (ttl < 0) this.#missed(id);
       const strange = keys.map(text).find((key) => !key.startsWith(`l${id}.`));
       if (strange === undefined) return;
-      this.#chronicle.problems.push(`lease ${id} has ${strange}`);
+      this.#checker.problems.push(`lease ${id} has ${strange}`);
     });
   }
 
   #revoke(id: bigint): void {
-    this.#chronicle.leases.revoked(id, this.#clock.monotonicMs());
+    this.#checker.leases.revoked(id, this.#clock.monotonicMs());
     this.#calls.ask("Lease/LeaseRevoke", encodeLeaseRevokeRequestToBytes({ id }), (outcome) => {
       if (outcome?.ok === true) this.#tally.count("lease revoked");
       this.#later(() => this.#grant());

@@ -23,7 +23,6 @@ export interface Change {
 
 const decoder = new TextDecoder();
 export const text = (bytes: Uint8Array): string => decoder.decode(bytes);
-export const utf8 = (value: string): Uint8Array => new TextEncoder().encode(value);
 
 /** Applies a change of this revision to `keys`. */
 export function applyChange(keys: Map<string, Key>, revision: number, change: Change): void {

@@ -14,8 +14,8 @@ import type { Tally } from "../../seeds/tally.ts";
 import type { Outcome } from "../../sim-member.ts";
 import { peerUrl } from "../world.ts";
 import type { Calls } from "./calls.ts";
-import type { Surroundings } from "./clients.ts";
-import type { Field, Host } from "./field.ts";
+import type { ClientContext } from "./clients.ts";
+import type { FaultTarget, Host } from "./fault-target.ts";
 
 /** Time between two steps of a task, in ms. */
 const LOOK_MS = 150;
@@ -29,7 +29,7 @@ type Task = Generator<void, void>;
  * An operator who changes the members of the cluster. It finishes each task before the next one.
  */
 export class Operator {
-  readonly #field: Field;
+  readonly #faultTarget: FaultTarget;
   readonly #calls: Calls;
   readonly #prng: Prng;
   readonly #tally: Tally;
@@ -37,8 +37,8 @@ export class Operator {
   #isOver = false;
   #canDemote = false;
 
-  constructor(field: Field, { calls, prng, tally }: Surroundings) {
-    this.#field = field;
+  constructor(faultTarget: FaultTarget, { calls, prng, tally }: ClientContext) {
+    this.#faultTarget = faultTarget;
     this.#calls = calls;
     this.#prng = prng;
     this.#tally = tally;
@@ -50,7 +50,7 @@ export class Operator {
   }
 
   start(): void {
-    const { clock } = this.#field;
+    const { clock } = this.#faultTarget;
     clock.startTimer(LOOK_MS * (0.5 + this.#prng.float()), () => {
       if (this.#task?.next().done === true) this.#task = null;
       if (this.#task === null && !this.#isOver && this.#prng.chance(0.3)) this.#task = this.#next();
@@ -64,10 +64,10 @@ export class Operator {
   }
 
   #next(): Task {
-    const voters = this.#field.machines.length;
+    const voters = this.#faultTarget.machines.length;
     const dice = this.#prng.below(10);
     if (dice < 2) return this.#handOver();
-    if (this.#field.world.config.learnerAutoPromote === true) {
+    if (this.#faultTarget.world.config.learnerAutoPromote === true) {
       return dice < 4 && voters < VOTERS_MAX ? this.#grow() : this.#changeRole();
     }
     if (dice < 4 && voters >= VOTERS_MIN) return this.#replaceLost();
@@ -76,7 +76,7 @@ export class Operator {
   }
 
   #anyHost(): Host {
-    const { machines } = this.#field;
+    const { machines } = this.#faultTarget;
     return machines[this.#prng.below(machines.length)]!;
   }
 
@@ -89,11 +89,11 @@ export class Operator {
     while (!this.#canDemote) {
       this.#canDemote = (yield* this.#ask("skeinpb.Settings/FeatureEnable", feature))?.ok === true;
     }
-    const { machines } = this.#field;
+    const { machines } = this.#faultTarget;
     const host = machines[this.#prng.between(2, machines.length - 1)]!;
     const members = yield* this.#list();
     const { id, isLearner } = members.find(({ peerURLs }) => peerURLs[0] === peerUrl(host.name))!;
-    const isLeader = this.#field.leader() === host;
+    const isLeader = this.#faultTarget.leader() === host;
     const method = isLearner ? "Cluster/MemberPromote" : "skeinpb.Members/Demote";
     const outcome = yield* this.#ask(method, encodeMemberPromoteRequestToBytes({ id }));
     if (outcome?.ok !== true || isLearner) return;
@@ -126,7 +126,7 @@ export class Operator {
 
   /** Adds a member, mostly as a learner that is promoted later. */
   *#grow(): Task {
-    const { world } = this.#field;
+    const { world } = this.#faultTarget;
     const machine = world.newMachine();
     const url = peerUrl(machine.name);
     const isLearner = this.#prng.chance(0.8);
@@ -141,7 +141,7 @@ export class Operator {
     this.#tally.count("member added");
     machine.cluster = members.map(({ peerURLs }) => new URL(peerURLs[0]!).hostname);
     yield* world.joining(machine);
-    this.#field.join(machine);
+    this.#faultTarget.join(machine);
     yield* world.publishing(machine);
     const { id } = find()!;
     const isAutomatic = world.config.learnerAutoPromote === true;

@@ -5,18 +5,18 @@ import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../../src/sim/workload/timeline.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";
-import { Violation, type Wrong } from "../../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../../seeds/violation.ts";
 import type { SimMember } from "../../sim-member.ts";
 import { ClusterWorld } from "../world.ts";
 import { Calls } from "./calls.ts";
-import { Chronicle } from "./chronicle.ts";
+import { HistoryChecker } from "./history-checker.ts";
 import { Clients } from "./clients.ts";
 import { clusterFaults } from "./faults.ts";
-import { DISK_MS, Field, type Host } from "./field.ts";
+import { DISK_MS, FaultTarget, type Host } from "./fault-target.ts";
 import { Holders } from "./holders.ts";
-import { LeaseBook } from "./lease-book.ts";
+import { LeaseChecker } from "./lease-checker.ts";
 import { Operator } from "./operator.ts";
-import { callUp } from "./roll-call.ts";
+import { probeMember } from "./final-probe.ts";
 import { Watchers } from "./watchers.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -63,8 +63,8 @@ class ClusterSimulation {
   readonly #prng: Prng;
   readonly #tally = new Tally();
   readonly #world: ClusterWorld;
-  readonly #field: Field;
-  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #faultTarget: FaultTarget;
+  readonly #checker = new HistoryChecker(new LeaseChecker());
   readonly #calls: Calls;
   readonly #clients: Clients;
   readonly #holders: Holders;
@@ -98,25 +98,25 @@ class ClusterSimulation {
         const published = watch.published.bind(watch);
         const name = replica.start.memberId.toString(16);
         watch.published = () => {
-          this.#chronicle.published(name, replica.store, this.#world.clock.monotonicMs());
+          this.#checker.published(name, replica.store, this.#world.clock.monotonicMs());
           published();
         };
         run();
       },
     };
-    this.#field = new Field(this.#world, this.#tally);
-    this.#chronicle.leases.keptUntilMs = (id) => this.#field.leaseEndMs(id);
+    this.#faultTarget = new FaultTarget(this.#world, this.#tally);
+    this.#checker.leases.keptUntilMs = (id) => this.#faultTarget.leaseEndMs(id);
     this.#calls = new Calls(this.#world, prng.fork());
     const { clock } = this.#world;
-    const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally: this.#tally };
+    const shared = { clock, calls: this.#calls, checker: this.#checker, tally: this.#tally };
     this.#clients = new Clients({ ...shared, prng: prng.fork() });
     this.#holders = new Holders({ ...shared, prng: prng.fork() });
     this.#watchers = new Watchers({ ...shared, prng: prng.fork() });
-    this.#operator = new Operator(this.#field, { ...shared, prng: prng.fork() });
+    this.#operator = new Operator(this.#faultTarget, { ...shared, prng: prng.fork() });
   }
 
   run(): Outcome {
-    let wrong: Wrong | null = null;
+    let wrong: ViolationKind | null = null;
     let message = "";
     try {
       this.#live();
@@ -130,9 +130,9 @@ class ClusterSimulation {
 
   #live(): void {
     const prng = this.#prng;
-    for (const host of this.#field.machines) host.start();
+    for (const host of this.#faultTarget.machines) host.start();
     this.#count();
-    this.#until("a first leader", CONVERGENCE_MS, () => this.#field.leader() !== null);
+    this.#until("a first leader", CONVERGENCE_MS, () => this.#faultTarget.leader() !== null);
     this.#clients.start(CLIENTS);
     if (!this.#isSkewed) this.#holders.start(HOLDERS);
     for (let at = 0; at < WATCHERS; at += 1) {
@@ -142,19 +142,19 @@ class ClusterSimulation {
       this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
     }
     if (!this.#plan.without.includes("operator")) this.#operator.start();
-    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(this.#field, this.#isSkewed)));
+    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(this.#faultTarget, this.#isSkewed)));
     this.#runFor(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
-    this.#field.isCalm = true;
+    this.#faultTarget.isCalm = true;
     for (const end of this.#ends) end();
     this.#ends.clear();
-    calm(this.#field);
-    for (const host of this.#field.machines) host.mendDisk();
+    calm(this.#faultTarget);
+    for (const host of this.#faultTarget.machines) host.mendDisk();
     this.#converge();
     this.#judge();
   }
 
   #count(): void {
-    this.#field.countLeaders();
+    this.#faultTarget.countLeaders();
     this.#world.clock.startTimer(COUNT_MS, () => this.#count());
   }
 
@@ -163,7 +163,7 @@ class ClusterSimulation {
     const { atMs, what } = timeline.next().value!;
     const { clock } = this.#world;
     clock.startTimer(Math.max(0, atMs - clock.monotonicMs()), () => {
-      if (this.#field.isCalm) return;
+      if (this.#faultTarget.isCalm) return;
       this.#fault(what);
       this.#play(timeline);
     });
@@ -171,7 +171,7 @@ class ClusterSimulation {
 
   #fault({ kind, forMs, begin }: Fault<SimMember>): void {
     if (this.#plan.without.includes(kind)) return;
-    const end = begin(this.#field);
+    const end = begin(this.#faultTarget);
     if (end === null) return;
     this.#tally.count(kind);
     this.#ends.add(end);
@@ -186,8 +186,8 @@ class ClusterSimulation {
    */
   #converge(): void {
     this.#operator.stop();
-    const before = this.#chronicle.shown;
-    this.#until("new writes", CONVERGENCE_MS, () => this.#chronicle.shown > before);
+    const before = this.#checker.shown;
+    this.#until("new writes", CONVERGENCE_MS, () => this.#checker.shown > before);
     this.#until("an idle operator", CONVERGENCE_MS, () => this.#operator.isIdle);
     this.#holders.stop();
     this.#clients.stop();
@@ -195,7 +195,7 @@ class ClusterSimulation {
     this.#runFor(STRAGGLERS_MS);
     this.#until("one state", CONVERGENCE_MS, () => this.#isOne());
     this.#until("the end of all leases", LEASES_MS, () =>
-      this.#field.machines.every(({ running }) => running?.replica.lessor.size === 0),
+      this.#faultTarget.machines.every(({ running }) => running?.replica.lessor.size === 0),
     );
     this.#until("one state without leases", CONVERGENCE_MS, () => this.#isOne());
     this.#until("watchers that know all", CONVERGENCE_MS, () => this.#watchers.areThrough);
@@ -212,18 +212,18 @@ class ClusterSimulation {
   }
 
   #judge(): void {
-    const members = this.#field.machines.map(({ running }) => running!);
+    const members = this.#faultTarget.machines.map(({ running }) => running!);
     const { alarms } = members[0]!.replica;
-    const problems = [...this.#chronicle.check(), ...this.#watchers.check()];
+    const problems = [...this.#checker.check(), ...this.#watchers.check()];
     if (alarms.list(0).length > 0) problems.push("a member was taken for damaged");
-    const answers = members.map(callUp);
+    const answers = members.map(probeMember);
     const isComplete = (): boolean =>
       answers.every(({ hash, ttl }) => hash !== null && ttl !== null);
     this.#until("answer of each member", CALL_MS, isComplete);
     const hashes = answers.map(({ hash }) => hash);
     if (new Set(hashes).size > 1) problems.push(`hashes differ: ${hashes.join(", ")}`);
     if (answers.some(({ ttl }) => ttl !== 0)) problems.push("a lease that nobody has was renewed");
-    this.#tally.count("lease expired", this.#chronicle.leases.expired);
+    this.#tally.count("lease expired", this.#checker.leases.expired);
     this.#tally.count("Raft snapshot", this.#world.replaced);
     this.#tally.count("in doubt", this.#calls.inDoubt);
     this.#tally.count("read on a learner", this.#calls.learnerReads);
@@ -233,11 +233,11 @@ class ClusterSimulation {
   }
 
   #isOne(): boolean {
-    const leader = this.#field.leader()?.running ?? null;
+    const leader = this.#faultTarget.leader()?.running ?? null;
     if (leader === null) return false;
     const { commitIndex } = leader.replica.group;
     const { finishedCompactRevision } = leader.replica.store;
-    return this.#field.machines.every(({ running }) => {
+    return this.#faultTarget.machines.every(({ running }) => {
       if (running?.replica.group.appliedIndex !== commitIndex) return false;
       const { store } = running.replica;
       return (
@@ -249,7 +249,7 @@ class ClusterSimulation {
 
   #until(what: string, limitMs: number, isDone: () => boolean): void {
     if (this.#run(limitMs, isDone)) return;
-    const states = this.#field.machines.map(show).join("\n");
+    const states = this.#faultTarget.machines.map(show).join("\n");
     throw new Violation("liveness", `no ${what} within ${limitMs} ms\n${states}`);
   }
 
@@ -264,8 +264,8 @@ class ClusterSimulation {
   #run(limitMs: number, isDone: () => boolean): boolean {
     const { clock } = this.#world;
     const untilMs = clock.monotonicMs() + limitMs;
-    const { problems } = this.#field;
-    const answers = this.#chronicle.problems;
+    const { problems } = this.#faultTarget;
+    const answers = this.#checker.problems;
     while (!isDone()) {
       if (!clock.step(untilMs)) return false;
       this.#steps += 1;

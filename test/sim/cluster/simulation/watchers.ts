@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { utf8 } from "../../../../src/base/testing/bytes.ts";
 import {
   createWatchCreateRequest,
   decodeWatchResponse,
@@ -6,11 +7,10 @@ import {
 } from "../../../../src/proto/gen/etcdserverpb.ts";
 import type { VirtualClock } from "../../../../src/sim/world/clock.ts";
 import type { Tally } from "../../seeds/tally.ts";
-import { isWanted, type Watched, WatchJudge } from "../../watch/judge.ts";
+import { isWanted, type Watched, WatchChecker } from "../../watch/checker.ts";
 import type { Calls, Stream } from "./calls.ts";
-import type { Chronicle } from "./chronicle.ts";
-import type { Surroundings } from "./clients.ts";
-import { utf8 } from "./keys.ts";
+import type { HistoryChecker } from "./history-checker.ts";
+import type { ClientContext } from "./clients.ts";
 
 /** How often a watcher may change to another member, in ms, and how likely it does so each time. */
 const THINK_MS = 500;
@@ -24,7 +24,7 @@ const WATCHED: readonly Watched[] = [
 ];
 
 interface Watcher {
-  readonly judge: WatchJudge;
+  readonly watchChecker: WatchChecker;
   stream: Stream | null;
 }
 
@@ -32,15 +32,15 @@ interface Watcher {
 export class Watchers {
   readonly #clock: VirtualClock;
   readonly #calls: Calls;
-  readonly #chronicle: Chronicle;
+  readonly #checker: HistoryChecker;
   readonly #prng: Prng;
   readonly #tally: Tally;
   readonly #watchers: Watcher[] = [];
 
-  constructor({ clock, calls, chronicle, prng, tally }: Surroundings) {
+  constructor({ clock, calls, checker, prng, tally }: ClientContext) {
     this.#clock = clock;
     this.#calls = calls;
-    this.#chronicle = chronicle;
+    this.#checker = checker;
     this.#prng = prng;
     this.#tally = tally;
   }
@@ -48,9 +48,9 @@ export class Watchers {
   /** Adds a watcher that starts with the next event or in the past. */
   add(): void {
     const watched = WATCHED[this.#prng.below(WATCHED.length)]!;
-    const past = this.#chronicle.shown - this.#prng.below(PAST_REVISIONS);
+    const past = this.#checker.shown - this.#prng.below(PAST_REVISIONS);
     const from = this.#prng.chance(0.3) ? 0 : Math.max(1, past);
-    const watcher = { judge: new WatchJudge(watched, from), stream: null };
+    const watcher = { watchChecker: new WatchChecker(watched, from), stream: null };
     this.#watchers.push(watcher);
     this.#open(watcher);
     this.#think(watcher);
@@ -58,21 +58,23 @@ export class Watchers {
 
   /** True when all watchers have received all events. */
   get areThrough(): boolean {
-    const { events } = this.#chronicle.ledger;
-    return this.#watchers.every(({ judge }) => {
-      const last = events.findLast((event) => isWanted(judge.watched, event))?.revision ?? 0;
-      return judge.next > last;
+    const { events } = this.#checker.ledger;
+    return this.#watchers.every(({ watchChecker }) => {
+      const last = events.findLast((event) => isWanted(watchChecker.watched, event))?.revision ?? 0;
+      return watchChecker.next > last;
     });
   }
 
   /** Checks the events that the watchers have received, and returns the problems. */
   check(): readonly string[] {
-    const { ledger } = this.#chronicle;
-    return this.#watchers.flatMap(({ judge }, at) => {
-      this.#tally.count("watch events", judge.events);
-      this.#tally.count("watch compacted", judge.compactions);
-      this.#tally.count("watch progress", judge.reports);
-      return judge.check(ledger, ledger.complete).map((problem) => `watcher ${at}: ${problem}`);
+    const { ledger } = this.#checker;
+    return this.#watchers.flatMap(({ watchChecker }, at) => {
+      this.#tally.count("watch events", watchChecker.events);
+      this.#tally.count("watch compacted", watchChecker.compactions);
+      this.#tally.count("watch progress", watchChecker.reports);
+      return watchChecker
+        .check(ledger, ledger.complete)
+        .map((problem) => `watcher ${at}: ${problem}`);
     });
   }
 
@@ -84,19 +86,19 @@ export class Watchers {
   }
 
   #open(watcher: Watcher): void {
-    const { judge } = watcher;
-    const { key, end, prevKv, without } = judge.watched;
-    judge.began();
+    const { watchChecker } = watcher;
+    const { key, end, prevKv, without } = watchChecker.watched;
+    watchChecker.began();
     const value = {
       ...{ ...createWatchCreateRequest(), prevKv, progressNotify: true },
-      ...{ key: utf8(key), rangeEnd: utf8(end ?? ""), startRevision: judge.next },
+      ...{ key: utf8(key), rangeEnd: utf8(end ?? ""), startRevision: watchChecker.next },
       filters: without === null ? [] : [without === "put" ? 0 : 1],
     };
     const request = encodeWatchRequestToBytes({
       requestUnion: { case: "createRequest", value },
     });
     const onMessage = (bytes: Uint8Array): void => {
-      const told = judge.take(decodeWatchResponse(bytes, 0, bytes.length));
+      const told = watchChecker.take(decodeWatchResponse(bytes, 0, bytes.length));
       if (told === "compacted") stream.end();
     };
     const onEnd = (): void => {

@@ -6,9 +6,9 @@ import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Replica } from "../../../../src/replica/replica.ts";
 import type { FederatedState } from "../../../../src/federation/state.ts";
 import { Violation } from "../../seeds/violation.ts";
-import { keysOf } from "../chronicle.ts";
+import { keysOf } from "../history-checker.ts";
 import { readFile } from "../directories.ts";
-import { type Field, primaryOf } from "../faults.ts";
+import { type FaultTarget, primaryOf } from "../faults.ts";
 import { type Cluster, type Host, serves, stateOf, statusOf } from "../world.ts";
 
 /** The key of a write, as it appears in a log entry. */
@@ -34,7 +34,7 @@ function queuedKeys(host: Host): string[] {
 export class Checker {
   /** True until the operator has set the witness up again. */
   isWitnessWiped = false;
-  readonly #field: Field;
+  readonly #faultTarget: FaultTarget;
   #lineage = 0;
   /** By cluster name: the keys that it has had at some time. */
   readonly #received = new Map<string, Set<string>>();
@@ -50,18 +50,18 @@ export class Checker {
   /** What a process had when it replaced its database by a seed. */
   readonly #replaced = new Map<Host["member"], readonly string[]>();
 
-  constructor(field: Field) {
-    this.#field = field;
-    for (const { name } of field.clusters) this.#received.set(name, new Set());
+  constructor(faultTarget: FaultTarget) {
+    this.#faultTarget = faultTarget;
+    for (const { name } of faultTarget.clusters) this.#received.set(name, new Set());
   }
 
   /** Call when all clusters follow one primary. */
   settled(): void {
-    const host = primaryOf(this.#field).hosts[0]!;
+    const host = primaryOf(this.#faultTarget).hosts[0]!;
     const present = new Set(appliedKeys(host));
     for (const key of this.#owed)
       if (!present.has(key)) wrong(`the synchronous write ${key} is lost`);
-    this.#field.tally.count("synchronous write kept", this.#owed.size);
+    this.#faultTarget.tally.count("synchronous write kept", this.#owed.size);
     this.#lineage ||= stateOf(host)!.shared!.lineage;
     this.#mayLose = false;
   }
@@ -81,7 +81,7 @@ export class Checker {
    * Call before a cluster loses state. The loss of a healthy federation's primary loses no write.
    */
   losing(cluster: Cluster): void {
-    const { clusters, witness } = this.#field;
+    const { clusters, witness } = this.#faultTarget;
     const { epoch, synchronousState } = statusOf(cluster.hosts[0]!) ?? {};
     const isHealthy = clusters.every(
       (each) =>
@@ -168,6 +168,6 @@ export class Checker {
       if (!reports.includes(`"${btoa(key)}"`))
         wrong(`a seed of ${host.name} drops ${key} without a report`);
     }
-    this.#field.tally.count("lost write reported", missing.length);
+    this.#faultTarget.tally.count("lost write reported", missing.length);
   }
 }

@@ -8,7 +8,7 @@ import {
   block,
   command,
   FAULTS,
-  type Field,
+  type FaultTarget,
   pick,
   primaryOf,
   promotion,
@@ -16,95 +16,104 @@ import {
 import { type Cluster, stateOf } from "../world.ts";
 import type { Checker } from "./checker.ts";
 
-export interface EventField extends Field {
+export interface EventField extends FaultTarget {
   readonly checker: Checker;
   /** Earlier copies of each cluster's volumes. */
   readonly copies: ReadonlyMap<Cluster, Copy[]>;
 }
 
 /** Begins an event. Returns the function that ends it, or null if it cannot happen now. */
-type Event = (field: EventField) => (() => void) | null;
+type Event = (faultTarget: EventField) => (() => void) | null;
 
 /** A cluster whose loss another one would notice, or null. */
-function remembered(field: EventField): Cluster | null {
-  const victim = anyCluster(field);
+function remembered(faultTarget: EventField): Cluster | null {
+  const victim = anyCluster(faultTarget);
   const remembers = (other: Cluster): boolean =>
-    other !== victim && field.checker.hasLineage(other);
-  return field.clusters.some(remembers) ? victim : null;
+    other !== victim && faultTarget.checker.hasLineage(other);
+  return faultTarget.clusters.some(remembers) ? victim : null;
 }
 
 /** Lets `change` stop the cluster and alter its volumes. It starts again at once, or at the end. */
-function lose(field: EventField, cluster: Cluster | null, change: (cluster: Cluster) => void) {
+function lose(
+  faultTarget: EventField,
+  cluster: Cluster | null,
+  change: (cluster: Cluster) => void,
+) {
   if (cluster === null) return null;
-  const start = (): void => field.world.start(cluster.hosts);
-  field.checker.losing(cluster);
+  const start = (): void => faultTarget.world.start(cluster.hosts);
+  faultTarget.checker.losing(cluster);
   change(cluster);
-  if (field.prng.chance(0.6)) start();
+  if (faultTarget.prng.chance(0.6)) start();
   return start;
 }
 
-function anyCopy(field: EventField, cluster: Cluster): Copy {
-  return pick(field, field.copies.get(cluster)!);
+function anyCopy(faultTarget: EventField, cluster: Cluster): Copy {
+  return pick(faultTarget, faultTarget.copies.get(cluster)!);
 }
 
-function rolledBack(field: EventField, cluster: Cluster) {
-  return lose(field, cluster, () => rollBack(field.world, cluster, anyCopy(field, cluster)));
+function rolledBack(faultTarget: EventField, cluster: Cluster) {
+  return lose(faultTarget, cluster, () =>
+    rollBack(faultTarget.world, cluster, anyCopy(faultTarget, cluster)),
+  );
 }
 
 export const EVENTS: Readonly<Record<string, Event>> = {
-  wipe: (field) => lose(field, remembered(field), (cluster) => wipe(field.world, cluster)),
-  "roll back": (field) => rolledBack(field, anyCluster(field)),
-  restore: (field) =>
-    lose(field, remembered(field), (cluster) =>
-      restoreFrom(field.world, cluster, anyCopy(field, cluster)),
+  wipe: (faultTarget) =>
+    lose(faultTarget, remembered(faultTarget), (cluster) => wipe(faultTarget.world, cluster)),
+  "roll back": (faultTarget) => rolledBack(faultTarget, anyCluster(faultTarget)),
+  restore: (faultTarget) =>
+    lose(faultTarget, remembered(faultTarget), (cluster) =>
+      restoreFrom(faultTarget.world, cluster, anyCopy(faultTarget, cluster)),
     ),
-  "wrong directory": (field) => {
-    const { world } = field;
-    const cluster = remembered(field);
+  "wrong directory": (faultTarget) => {
+    const { world } = faultTarget;
+    const cluster = remembered(faultTarget);
     if (cluster === null) return null;
     const [right, { federation }] = [copyOf(world, cluster), cluster.config];
-    lose(field, cluster, () => wipe(world, cluster))!();
+    lose(faultTarget, cluster, () => wipe(world, cluster))!();
     return () => {
       cluster.config = { ...cluster.config, federation: federation! };
-      lose(field, cluster, () => rollBack(world, cluster, right))!();
+      lose(faultTarget, cluster, () => rollBack(world, cluster, right))!();
     };
   },
   // The survivor is cut off first, so it lacks what the lost majority has committed.
-  force: (field) => {
-    const cluster = anyCluster(field);
+  force: (faultTarget) => {
+    const cluster = anyCluster(faultTarget);
     if (cluster.hosts.length === 1) return null;
-    const survivor = pick(field, cluster.hosts);
-    const heal = block(field, [survivor], cluster.hosts);
+    const survivor = pick(faultTarget, cluster.hosts);
+    const heal = block(faultTarget, [survivor], cluster.hosts);
     return () => {
       heal();
-      if (cluster.hosts.length > 1) lose(field, cluster, () => force(field.world, survivor))!();
+      if (cluster.hosts.length > 1)
+        lose(faultTarget, cluster, () => force(faultTarget.world, survivor))!();
     };
   },
-  "promote twice": (field) => {
-    const all = field.clusters.flatMap(({ hosts }) => hosts);
-    const heals = field.clusters.map(({ hosts }) => block(field, hosts, all));
-    field.checker.allowLoss();
-    for (const cluster of field.clusters) command(field, cluster, promotion(), "promoted by hand");
+  "promote twice": (faultTarget) => {
+    const all = faultTarget.clusters.flatMap(({ hosts }) => hosts);
+    const heals = faultTarget.clusters.map(({ hosts }) => block(faultTarget, hosts, all));
+    faultTarget.checker.allowLoss();
+    for (const cluster of faultTarget.clusters)
+      command(faultTarget, cluster, promotion(), "promoted by hand");
     return () => heals.forEach((heal) => heal());
   },
   // The link is cut at the moment when the successor takes over.
-  "interrupted switchover": (field) => {
-    const [old, next] = [primaryOf(field), anyStandby(field)];
+  "interrupted switchover": (faultTarget) => {
+    const [old, next] = [primaryOf(faultTarget), anyStandby(faultTarget)];
     let heal: (() => void) | null = null;
     const poll = (): void => {
       if (heal !== null) return;
       if (next.hosts.some((host) => stateOf(host)?.isPrimary))
-        heal = block(field, next.hosts, old.hosts);
-      else field.world.clock.startTimer(2, poll);
+        heal = block(faultTarget, next.hosts, old.hosts);
+      else faultTarget.world.clock.startTimer(2, poll);
     };
-    FAULTS["switchover"]!(field);
+    FAULTS["switchover"]!(faultTarget);
     poll();
     return () => (heal ??= () => {})();
   },
-  "witness wipe": (field) =>
-    lose(field, field.witness, (witness) => {
-      wipe(field.world, witness);
-      field.checker.isWitnessWiped = true;
+  "witness wipe": (faultTarget) =>
+    lose(faultTarget, faultTarget.witness, (witness) => {
+      wipe(faultTarget.world, witness);
+      faultTarget.checker.isWitnessWiped = true;
     }),
-  "witness roll back": (field) => rolledBack(field, field.witness),
+  "witness roll back": (faultTarget) => rolledBack(faultTarget, faultTarget.witness),
 };

@@ -7,12 +7,12 @@ import { type Cluster, serves, stateOf, statusOf } from "../world.ts";
 import type { EventField } from "./events.ts";
 
 /** True if all clusters serve, in one epoch of the original federation. */
-export function isSettled(field: EventField): boolean {
-  const primary = primaryOf(field);
+export function isSettled(faultTarget: EventField): boolean {
+  const primary = primaryOf(faultTarget);
   const epoch = statusOf(primary.hosts[0]!)?.epoch;
-  return field.clusters.every(
+  return faultTarget.clusters.every(
     (each) =>
-      field.checker.hasLineage(each) &&
+      faultTarget.checker.hasLineage(each) &&
       serves(each, each === primary ? "PRIMARY" : "STANDBY", epoch),
   );
 }
@@ -24,8 +24,8 @@ function rankOf({ hosts }: Cluster): number {
 }
 
 /** Gives the commands that are due. It does not wait for seeds. */
-export function recover(field: EventField): void {
-  const { world, clusters, checker, tally, usesWitness, witness } = field;
+export function recover(faultTarget: EventField): void {
+  const { world, clusters, checker, tally, usesWitness, witness } = faultTarget;
   const calls = new Calls(world);
   const own = clusters.filter((each) => checker.hasLineage(each));
   const isPrimary = ({ hosts }: Cluster): boolean =>

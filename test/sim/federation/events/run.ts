@@ -3,7 +3,7 @@ import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
 import { probe } from "../../probe.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";
-import { Violation, type Wrong } from "../../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../../seeds/violation.ts";
 import { Calls, getRequest, putRequest } from "../calls.ts";
 import { type Copy, copyOf } from "../directories.ts";
 import { FAULTS, pick, WITNESS_TTL_S } from "../faults.ts";
@@ -35,14 +35,14 @@ export const KINDS = [...Object.keys(EVENTS), ...ORDINARY_FAULTS];
 /** Rounds of operators' events under load. Each ends with a steady state and a recovery. */
 class EventSimulation {
   readonly #plan: Plan;
-  readonly #field: EventField;
+  readonly #faultTarget: EventField;
   readonly #calls: Calls;
   #writes = 0;
 
   constructor(plan: Plan) {
     this.#plan = plan;
-    this.#field = newField(plan.seed);
-    const { world, witness, checker } = this.#field;
+    this.#faultTarget = newField(plan.seed);
+    const { world, witness, checker } = this.#faultTarget;
     this.#calls = new Calls(world);
     world.tuning = (host) => ({
       walSegmentBytes: 32 * 1024,
@@ -54,8 +54,8 @@ class EventSimulation {
   }
 
   run(): Outcome {
-    const { world, tally } = this.#field;
-    let [kind, message]: [Wrong | null, string] = [null, ""];
+    const { world, tally } = this.#faultTarget;
+    let [kind, message]: [ViolationKind | null, string] = [null, ""];
     try {
       this.#setUp();
       for (let round = 1; round <= ROUNDS && this.#round(round === ROUNDS); round += 1);
@@ -71,7 +71,7 @@ class EventSimulation {
   }
 
   #setUp(): void {
-    const { world, clusters, witness, usesWitness, isSynchronous, checker } = this.#field;
+    const { world, clusters, witness, usesWitness, isSynchronous, checker } = this.#faultTarget;
     const [primary, ...standbys] = clusters;
     world.start([...clusters.flatMap(({ hosts }) => hosts), ...(usesWitness ? witness.hosts : [])]);
     const isReady = (): boolean => standbys.every((cluster) => serves(cluster, "STANDBY"));
@@ -84,15 +84,15 @@ class EventSimulation {
 
   /** Returns false if no cluster remembers the federation any more. */
   #round(isLast: boolean): boolean {
-    const field = this.#field;
-    const { world, prng, clusters, checker } = field;
+    const faultTarget = this.#faultTarget;
+    const { world, prng, clusters, checker } = faultTarget;
     this.#trouble();
     world.clock.runFor(FENCED_MS);
     if (!clusters.some((each) => checker.hasLineage(each))) return false;
     this.#checkFences();
     this.#settle(STEADY_MS - FENCED_MS);
     this.#checkHealth();
-    if (!isSettled(field)) recover(field);
+    if (!isSettled(faultTarget)) recover(faultTarget);
     // The next events then hit the recovery.
     if (!isLast && prng.chance(0.4)) return true;
     // A witness that is set up again may remember more than all clusters, and fence the primary.
@@ -102,8 +102,8 @@ class EventSimulation {
         /the witness (knows|remembers)/u.test(statusOf(hosts[0]!)?.problem ?? ""),
       )
     )
-      recover(field);
-    world.until("the recovery", () => isSettled(field));
+      recover(faultTarget);
+    world.until("the recovery", () => isSettled(faultTarget));
     const hosts = clusters.flatMap((each) => each.hosts);
     const texts = (): string[] =>
       hosts.map(
@@ -120,12 +120,12 @@ class EventSimulation {
   }
 
   #settle(limitMs: number): void {
-    for (let ms = 0; ms < limitMs && !isSettled(this.#field); ms += 500)
-      this.#field.world.clock.runFor(500);
+    for (let ms = 0; ms < limitMs && !isSettled(this.#faultTarget); ms += 500)
+      this.#faultTarget.world.clock.runFor(500);
   }
 
   #takeCopies(): void {
-    const { world, copies } = this.#field;
+    const { world, copies } = this.#faultTarget;
     for (const [cluster, list] of copies) {
       if (cluster.hosts.every((host) => host.member?.host.isServing))
         list.push(copyOf(world, cluster));
@@ -133,8 +133,8 @@ class EventSimulation {
   }
 
   #trouble(): void {
-    const field = this.#field;
-    const { world, prng, tally, clusters, usesWitness } = field;
+    const faultTarget = this.#faultTarget;
+    const { world, prng, tally, clusters, usesWitness } = faultTarget;
     const { clock } = world;
     const endMs = clock.monotonicMs() + this.#plan.troubleMsMax;
     const ends = new Set<() => void>();
@@ -145,12 +145,16 @@ class EventSimulation {
         repeat(min, max, untilMs, step);
       });
     };
-    repeat(5, 250, endMs + 3000, () => this.#put(pick(field, pick(field, clusters).hosts)));
+    repeat(5, 250, endMs + 3000, () =>
+      this.#put(pick(faultTarget, pick(faultTarget, clusters).hosts)),
+    );
     repeat(500, 4000, endMs, () => this.#takeCopies());
     repeat(GAP_MS.min, GAP_MS.max, endMs, () => {
       const kinds = KINDS.filter((each) => usesWitness || !each.startsWith("witness"));
-      const kind = pick(field, [...kinds, "roll back", "force"]);
-      const end = this.#plan.without.includes(kind) ? null : (EVENTS[kind] ?? FAULTS[kind]!)(field);
+      const kind = pick(faultTarget, [...kinds, "roll back", "force"]);
+      const end = this.#plan.without.includes(kind)
+        ? null
+        : (EVENTS[kind] ?? FAULTS[kind]!)(faultTarget);
       if (end === null) return;
       world.logger?.log("info", `fault: ${kind}`);
       tally.count(kind);
@@ -166,7 +170,7 @@ class EventSimulation {
   #put(host: Host, done: (isAcknowledged: boolean) => void = () => {}): string {
     const key = `<w${this.#writes++}>`;
     host.member?.call("Put", putRequest(key, ""), ({ ok }) => {
-      const { world, checker } = this.#field;
+      const { world, checker } = this.#faultTarget;
       // The entry that begins an epoch answers queued writes, and these count for the new epoch.
       if (ok) world.clock.defer(() => checker.acknowledged(host, key));
       done(ok);
@@ -176,7 +180,7 @@ class EventSimulation {
 
   /** A cluster that answers a linearizable read must have all that any other one remembers. */
   #checkFences(): void {
-    const { world, clusters, checker, tally } = this.#field;
+    const { world, clusters, checker, tally } = this.#faultTarget;
     const hosts = clusters.map((each) => each.hosts[0]!).filter((host) => statusOf(host) !== null);
     const remembered = hosts
       .filter(({ cluster }) => checker.hasLineage(cluster))
@@ -208,9 +212,9 @@ class EventSimulation {
 
   /** In a steady state, the probes say what a client gets, and name the reason. */
   #checkHealth(): void {
-    const { world, clusters, tally } = this.#field;
+    const { world, clusters, tally } = this.#faultTarget;
     const results = clusters.map((cluster) => {
-      const host = pick(this.#field, cluster.hosts);
+      const host = pick(this.#faultTarget, cluster.hosts);
       const member = host.member!;
       const found: { health?: string; ready?: string; writes?: boolean; reads?: boolean } = {};
       probe(member, "/health", (answer) => void (found.health = answer));
@@ -249,7 +253,7 @@ function newField(seed: number): EventField {
   const clusters = [east, world.add("west", prng.chance(0.15) ? 3 : 1, east, config)];
   if (prng.chance(0.3)) clusters.push(world.add("north", 1, east, config));
   if (prng.chance(0.5)) world.network.latencyMs = { min: 2, max: 20 };
-  const field = {
+  const faultTarget = {
     world,
     prng,
     tally: new Tally(),
@@ -260,7 +264,7 @@ function newField(seed: number): EventField {
     shunned: new Set<never>(),
   };
   const copies = new Map(world.clusters.map((cluster) => [cluster, [] as Copy[]]));
-  return { ...field, checker: new Checker(field), copies };
+  return { ...faultTarget, checker: new Checker(faultTarget), copies };
 }
 
 /** Runs one seed. */

@@ -6,10 +6,10 @@ import { Prng } from "../../../../src/base/prng.ts";
 import { decodeKeyValue } from "../../../../src/proto/gen/mvccpb.ts";
 import { Routing } from "../../../../src/shards/protocol/routing.ts";
 import { Calls } from "../../cluster/simulation/calls.ts";
-import { Chronicle } from "../../cluster/simulation/chronicle.ts";
+import { HistoryChecker } from "../../cluster/simulation/history-checker.ts";
 import { Clients } from "../../cluster/simulation/clients.ts";
 import { text } from "../../cluster/simulation/keys.ts";
-import { LeaseBook } from "../../cluster/simulation/lease-book.ts";
+import { LeaseChecker } from "../../cluster/simulation/lease-checker.ts";
 import type { ClusterWorld } from "../../cluster/world.ts";
 import { Tally } from "../../seeds/tally.ts";
 import { Bank } from "../bank.ts";
@@ -48,43 +48,47 @@ function assertCut({ history }: Executions, snapshot: Snapshot, said: string): v
 function underLoad(
   seed: number,
   members: number,
-  play: (world: ClusterWorld, chronicle: Chronicle) => void,
+  play: (world: ClusterWorld, checker: HistoryChecker) => void,
 ) {
   const shardLogTuning = { logBytes: 64 * 1024, segmentBytes: 64 * 1024 };
   const config = { shards: SHARDS, snapshotCount: 200, snapshotCatchupEntries: 50 };
   const world = shardedWorld(seed, { members, config, shardLogTuning });
-  const [prng, chronicle, { clock }] = [new Prng(seed), new Chronicle(new LeaseBook()), world];
-  const shared = { calls: new Calls(world, prng.fork()), chronicle, tally: new Tally(), clock };
+  const [prng, checker, { clock }] = [
+    new Prng(seed),
+    new HistoryChecker(new LeaseChecker()),
+    world,
+  ];
+  const shared = { calls: new Calls(world, prng.fork()), checker, tally: new Tally(), clock };
   const around = () => ({ ...shared, prng: prng.fork() });
   const loads = [new Clients(around()), new Bank(around()), new LeaseRaces(around())];
-  const executions = new Executions(chronicle, new Routing(SHARDS));
+  const executions = new Executions(checker, new Routing(SHARDS));
   executions.during(
     () => clock.monotonicMs(),
     () => {
       world.start();
       world.newLeader();
       for (const load of loads) load.start(3);
-      play(world, chronicle);
+      play(world, checker);
       for (const load of loads) load.stop();
       clock.runFor(8000);
       executions.publish(world.newLeader().member!.replica.store.currentRevision);
     },
   );
-  assert.deepEqual([...chronicle.problems, ...world.fatal], []);
+  assert.deepEqual([...checker.problems, ...world.fatal], []);
   return executions;
 }
 
 /** The survivors of a crash have what was replicated, and all members what was acknowledged. */
 async function killed(seed: number, members: number, survivors: number): Promise<void> {
   const crashes: { files: Files; earlier: number; acknowledged: number }[] = [];
-  const executions = underLoad(seed, members, ({ clock, machines }, chronicle) => {
+  const executions = underLoad(seed, members, ({ clock, machines }, checker) => {
     while (crashes.length < members) {
       clock.runFor(500);
-      const earlier = chronicle.shown;
+      const earlier = checker.shown;
       clock.runFor(REPLICATION_MS);
-      const { shown } = chronicle;
-      clock.runUntil(() => chronicle.shown > shown, 5000);
-      crashes.push({ files: crashed(machines), earlier, acknowledged: chronicle.shown });
+      const { shown } = checker;
+      clock.runUntil(() => checker.shown > shown, 5000);
+      crashes.push({ files: crashed(machines), earlier, acknowledged: checker.shown });
     }
   });
   for (const [at, { files, earlier, acknowledged }] of crashes.entries()) {

@@ -1,11 +1,12 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { utf8 } from "../../../../src/base/testing/bytes.ts";
 import { prefixEnd } from "../../../../src/client/keys.ts";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
 import { encodeShardRuleToBytes } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Flow, Flows } from "../../../../src/shards/api/flows.ts";
 import { AlarmType } from "../../../../src/state/membership/alarms.ts";
 import { watchBytes } from "../../auth/world.ts";
-import { text, utf8 } from "../../cluster/simulation/keys.ts";
+import { text } from "../../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../../cluster/world.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import { Violation } from "../../seeds/violation.ts";

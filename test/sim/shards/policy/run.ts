@@ -3,7 +3,7 @@ import { Failure, type Flow, Flows } from "../../../../src/shards/api/flows.ts";
 import type { ClusterWorld } from "../../cluster/world.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";
-import { Violation, type Wrong } from "../../seeds/violation.ts";
+import { Violation, type ViolationKind } from "../../seeds/violation.ts";
 import { shardedWorld } from "../world.ts";
 import { Rounds } from "./rounds.ts";
 
@@ -30,7 +30,7 @@ export function runPlan(plan: Plan): Outcome {
     while (flows.nowMs < endMs);
     yield* rounds.judge();
   };
-  let [wrong, message, hash]: [Wrong | null, string, number] = [null, "", 0];
+  let [wrong, message, hash]: [ViolationKind | null, string, number] = [null, "", 0];
   try {
     world.start();
     world.newLeader();

@@ -1,6 +1,6 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
-import { huntMutants } from "../../../mutation/hunt.ts";
+import { runMutants } from "../../../mutation/mutation-run.ts";
 import { runSeeds } from "../../seeds/suite.ts";
 import { HAPPENINGS } from "./rounds.ts";
 import { FAULTS, runPlan, TROUBLE_MS } from "./run.ts";
@@ -11,7 +11,7 @@ export function run(options: LongOptions): Promise<LongResult> {
   if (options.args.includes("--mutants")) {
     const mutantsDir = path.join(import.meta.dirname, "mutants");
     const worker = "test/sim/shards/policy/worker.ts";
-    return huntMutants(
+    return runMutants(
       { mutantsDir, worker, troubleMsMax, seedsMax: { ci: 60, full: 300 } },
       options,
     );

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ClusterCrowd } from "./lock-crowd.ts";
+import { ClusterLockClients } from "./lock-clients.ts";
 
 const CLIENTS = 8;
 /**
@@ -10,12 +10,12 @@ const CLIENTS = 8;
 const GIVEN_PER_S = 500 / 60;
 
 function run(seed: number, seconds: number, isHasty: boolean): void {
-  const crowd = new ClusterCrowd(seed, CLIENTS, isHasty);
-  crowd.run(seconds * 1000);
-  assert.deepEqual(crowd.problems, []);
-  assert.deepEqual(crowd.world.fatal, []);
-  assert.ok(crowd.given > GIVEN_PER_S * seconds, `only ${crowd.given} were given`);
-  for (const { member } of crowd.world.machines) {
+  const clients = new ClusterLockClients(seed, CLIENTS, isHasty);
+  clients.run(seconds * 1000);
+  assert.deepEqual(clients.problems, []);
+  assert.deepEqual(clients.world.fatal, []);
+  assert.ok(clients.given > GIVEN_PER_S * seconds, `only ${clients.given} were given`);
+  for (const { member } of clients.world.machines) {
     const { memory, queues, waiters, keys } = member!.replica.service.locks;
     assert.equal(queues.size + waiters.size + keys.size + memory.usedBytes, 0);
   }

@@ -1,4 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import {
   encodeLockRequestToBytes,
@@ -16,13 +17,11 @@ const HOLD_MS_MAX = 60;
 const REST_MS_MAX = 100;
 const FAULT_MS_MAX = 3000;
 
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
-
 /**
  * Clients of a cluster that compete for one lock. A client without an answer gives up after a while
  * and asks another member with the same lease, as clients do after a lost connection.
  */
-export class ClusterCrowd {
+export class ClusterLockClients {
   readonly world: ClusterWorld;
   /** How often the lock was given. */
   given = 0;

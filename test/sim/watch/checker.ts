@@ -31,7 +31,7 @@ interface Stretch {
  * split revisions and false progress reports at once. `check` finds missing and wrong events when
  * all changes are known.
  */
-export class WatchJudge {
+export class WatchChecker {
   /** Descriptions of everything that was wrong. */
   readonly problems: string[] = [];
   readonly watched: Watched;
@@ -45,7 +45,7 @@ export class WatchJudge {
   readonly #prevHashes: number[] = [];
   #isCreated = false;
   /** The revision of the last event, and that of the last progress report. */
-  #told = 0;
+  #received = 0;
   #reported = 0;
   #fragments: WatchResponse[] = [];
 
@@ -79,7 +79,7 @@ export class WatchJudge {
       if (this.#stretches.length === 0) this.#stretches.push({ from: this.next, to: Infinity });
       return null;
     }
-    if (!this.#isCreated) this.#wrong("it was told something before it was created");
+    if (!this.#isCreated) this.#wrong("it received something before it was created");
     if (response.events.length === 0) this.#progress(revision);
     else if (response.fragment || this.#fragments.length > 0) this.#fragment(response);
     else this.#events([response]);
@@ -92,10 +92,10 @@ export class WatchJudge {
    */
   check(ledger: WatchLedger, last: number): string[] {
     const wanted = this.#wanted(ledger, last);
-    const told = this.#revisions;
-    for (let at = 0; at < Math.max(wanted.length, told.length); at += 1) {
+    const received = this.#revisions;
+    for (let at = 0; at < Math.max(wanted.length, received.length); at += 1) {
       const event = wanted[at];
-      const revision = told[at];
+      const revision = received[at];
       const shown = event === undefined ? "nothing" : `${event.key} at ${event.revision}`;
       if (event === undefined || revision !== event.revision) {
         this.#wrong(`event ${at} is of ${revision ?? "no revision"}, should be ${shown}`);
@@ -109,9 +109,9 @@ export class WatchJudge {
   }
 
   /** The previous value may be missing when its revision is compacted. */
-  #isPrevRight({ revision, prevHash }: LedgerEvent, told: number, compacted: number): boolean {
-    if (!this.watched.prevKv) return told === 0;
-    return told === prevHash || (told === 0 && revision - 1 < compacted);
+  #isPrevRight({ revision, prevHash }: LedgerEvent, received: number, compacted: number): boolean {
+    if (!this.watched.prevKv) return received === 0;
+    return received === prevHash || (received === 0 && revision - 1 < compacted);
   }
 
   #wanted(ledger: WatchLedger, last: number): LedgerEvent[] {
@@ -136,7 +136,8 @@ export class WatchJudge {
 
   #progress(revision: number): void {
     this.reports += 1;
-    if (revision < this.#told) this.#wrong(`progress of ${revision} after ${this.#told} was told`);
+    if (revision < this.#received)
+      this.#wrong(`progress of ${revision} after ${this.#received} was received`);
     if (revision < this.#reported) this.#wrong(`progress went back to ${revision}`);
     this.#reported = revision;
     this.next = Math.max(this.next, revision + 1);
@@ -153,23 +154,24 @@ export class WatchJudge {
 
   #events(responses: readonly WatchResponse[]): void {
     const first = responses[0]!.events[0]!.kv!.modRevision;
-    if (first === this.#told) this.#wrong(`revision ${first} came in two responses`);
+    if (first === this.#received) this.#wrong(`revision ${first} came in two responses`);
     else if (first <= this.#reported) {
-      this.#wrong(`revision ${first} was told after progress of ${this.#reported}`);
+      this.#wrong(`revision ${first} was received after progress of ${this.#reported}`);
     } else if (first < this.next) {
-      this.#wrong(`revision ${first} was told where ${this.next} is next`);
+      this.#wrong(`revision ${first} was received where ${this.next} is next`);
     }
     for (const { events } of responses) {
       for (const event of events) {
         const { modRevision } = event.kv!;
-        if (modRevision < this.#told) this.#wrong(`${modRevision} was told after ${this.#told}`);
-        this.#told = modRevision;
+        if (modRevision < this.#received)
+          this.#wrong(`${modRevision} was received after ${this.#received}`);
+        this.#received = modRevision;
         this.#revisions.push(modRevision);
         this.#hashes.push(hashEvent(event));
         this.#prevHashes.push(hashKeyValue(event.prevKv));
       }
     }
-    this.next = Math.max(this.next, this.#told + 1);
+    this.next = Math.max(this.next, this.#received + 1);
   }
 
   #wrong(what: string): void {

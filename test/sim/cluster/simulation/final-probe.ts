@@ -20,7 +20,7 @@ export interface Answers {
  * Asks a member for its hash, which it knows by itself, and for a renewal, for which it must ask
  * the leader.
  */
-export function callUp(member: SimMember): Answers {
+export function probeMember(member: SimMember): Answers {
   const answers: Answers = { hash: null, ttl: null };
   const request = encodeHashKVRequestToBytes({ revision: 0 });
   member.call("Maintenance/HashKV", request, (outcome) => {

@@ -13,7 +13,7 @@ const BATCH_BYTES = 8 * 1024;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /** The stream whose messages are gathered. */
-export interface OutboxOwner {
+export interface BatchOwner {
   readonly callId: CallId;
   /** The reader does not keep up: send no more for now. */
   noCapacity(): void;
@@ -23,11 +23,11 @@ export interface OutboxOwner {
  * Batches the small responses of one stream. Many watchers of a stream often get the same change,
  * and passing each response to the front end costs more than encoding it.
  */
-export class Outbox {
+export class ResponseBatch {
   readonly #sink: ReplySink;
   readonly #responses: WatchResponses;
   readonly #batch = new ByteWriter();
-  #owner: OutboxOwner | null = null;
+  #owner: BatchOwner | null = null;
   #messages = 0;
   /** The last message that was made. The next one may differ only in its watch id. */
   #last = NO_BYTES;
@@ -45,7 +45,7 @@ export class Outbox {
    * Adds a response with events; `flush` sends it. The same `body` again means the same events, for
    * another watcher.
    */
-  events(owner: OutboxOwner, revision: number, id: WatchId, body: Uint8Array): void {
+  events(owner: BatchOwner, revision: number, id: WatchId, body: Uint8Array): void {
     const batch = this.#batch;
     const isFull = batch.length + body.length > BATCH_BYTES;
     if (this.#owner !== owner || isFull) this.flush();

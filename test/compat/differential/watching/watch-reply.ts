@@ -4,7 +4,7 @@ import { parse } from "../../errors/proto-writer.ts";
 export const CREATED = "created";
 
 /** The parts of a WatchResponse that are compared. */
-export interface Told {
+export interface WatchReply {
   readonly id: bigint;
   readonly revision: bigint;
   /** Everything except the events, as text; empty for a response with events only. */
@@ -24,7 +24,7 @@ export interface Change {
 }
 
 /** Decodes a WatchResponse. */
-export function readTold(bytes: Uint8Array): Told {
+export function readWatchReply(bytes: Uint8Array): WatchReply {
   const fields = parse(bytes);
   const number = (at: number): bigint => BigInt.asIntN(64, (fields.get(at)?.[0] as bigint) ?? 0n);
   const header = parse(fields.get(1)?.[0] as Uint8Array);

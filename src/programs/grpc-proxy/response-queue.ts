@@ -20,12 +20,12 @@ function sizeOf(parts: Parts): number {
 }
 
 /** Accounts for all unread responses. Bytes that many clients share count once. */
-export class Outboxes {
+export class ResponseQueues {
   readonly calls: CallTable;
   readonly #memory: MemoryAccount;
   readonly #uses = new Map<ArrayBufferLike, number>();
   /** How many messages each call holds, with the call that has been behind for longest first. */
-  readonly #holders = new Map<Outbox, number>();
+  readonly #holders = new Map<ResponseQueue, number>();
 
   constructor(calls: CallTable, memory: MemoryAccount) {
     this.calls = calls;
@@ -33,8 +33,8 @@ export class Outboxes {
   }
 
   /** Counts a message as held (1) or as freed (-1). */
-  count(outbox: Outbox, parts: Parts, change: 1 | -1): void {
-    add(this.#holders, outbox, change);
+  count(responses: ResponseQueue, parts: Parts, change: 1 | -1): void {
+    add(this.#holders, responses, change);
     for (const { buffer } of parts) {
       const isFirstOrLast = add(this.#uses, buffer, change) === Math.max(change, 0);
       this.#memory.take(change * (PART_BYTES + (isFirstOrLast ? buffer.byteLength : 0)));
@@ -43,9 +43,9 @@ export class Outboxes {
 
   /** Ends the slowest calls while the account is over its limit. A lone call may exceed it. */
   shedLoad(): void {
-    for (const outbox of this.#holders.keys()) {
+    for (const responses of this.#holders.keys()) {
       if (this.#memory.usedBytes <= this.#memory.limitBytes || this.#holders.size === 1) return;
-      outbox.abort(TOO_SLOW);
+      responses.abort(TOO_SLOW);
     }
   }
 }
@@ -58,17 +58,17 @@ function add<Key>(counts: Map<Key, number>, key: Key, change: number): number {
 }
 
 /** Sends the responses of one call in order, as fast as its client reads. */
-export class Outbox {
+export class ResponseQueue {
   /** True while the client is behind. `writable` ends that. */
   isBlocked = false;
   queuedBytes = 0;
-  readonly #all: Outboxes;
+  readonly #all: ResponseQueues;
   readonly #callId: CallId;
   readonly #queue = new Queue<Parts>();
   #status: WireError | null = null;
   #isClosed = false;
 
-  constructor(all: Outboxes, callId: CallId) {
+  constructor(all: ResponseQueues, callId: CallId) {
     this.#all = all;
     this.#callId = callId;
   }

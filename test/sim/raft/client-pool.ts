@@ -3,7 +3,7 @@ import type { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { type Draw, mix } from "../../../src/sim/workload/timeline.ts";
 import type { Call, History } from "./history.ts";
-import { Post } from "./post.ts";
+import { Transport } from "./transport.ts";
 import { ABSENT, keyOf } from "./registers.ts";
 import { type Answer, decodeAnswer, encodeRequest, join, type Request } from "./requests.ts";
 import { CLIENT_PORT } from "./tuning.ts";
@@ -14,21 +14,21 @@ const TIMEOUT_MS = 590;
 const RETRY_MS = 12;
 const RETRIES_MAX = 2;
 /**
- * Most crowds send their requests together, at each multiple of this time in ms, so that many are
+ * Most pools send their requests together, at each multiple of this time in ms, so that many are
  * in flight at once.
  */
 const BEAT_MS = 200;
 const LATE_MS_MAX = 4;
 /**
- * Share of the crowds that send at any time in between, so that their requests meet what earlier
+ * Share of the pools that send at any time in between, so that their requests meet what earlier
  * ones have left.
  */
 const SCATTERED_CHANCE = 0.4;
 
-/** Options of a `Crowd`. */
-export interface CrowdOptions {
+/** Options of a `ClientPool`. */
+export interface ClientPoolOptions {
   readonly name: string;
-  /** Ids of its clients. Each is below 256 and belongs to one crowd only. */
+  /** Ids of its clients. Each is below 256 and belongs to one pool only. */
   readonly ids: readonly number[];
   readonly clock: VirtualClock;
   readonly hub: VirtualSwitch;
@@ -57,9 +57,9 @@ interface Client {
  * simulated world hardly more than a single one; each gets its own answer. When a member does not
  * answer, they switch to another one.
  */
-export class Crowd {
-  readonly #options: CrowdOptions;
-  readonly #post: Post;
+export class ClientPool {
+  readonly #options: ClientPoolOptions;
+  readonly #transport: Transport;
   readonly #draw: Draw<(client: Client) => Request>;
   readonly #clients: readonly Client[];
   /** The client that waits for the answer with this call id. */
@@ -69,10 +69,10 @@ export class Crowd {
   #callId = 0;
   #isStopped = false;
 
-  constructor(options: CrowdOptions) {
+  constructor(options: ClientPoolOptions) {
     this.#options = options;
     const outside = { clock: options.clock, network: options.hub.host(options.name) };
-    this.#post = new Post(outside, CLIENT_PORT, this.#answered);
+    this.#transport = new Transport(outside, CLIENT_PORT, this.#answered);
     this.#clients = options.ids.map((id) => {
       const seen = Array.from({ length: options.keys }, () => ABSENT);
       return { id, number: 0, seen, call: null };
@@ -131,7 +131,7 @@ export class Crowd {
       const all = hosts();
       this.#host = all[prng.below(all.length)]!;
     }
-    if (this.#post.send(this.#host, bytes)) return;
+    if (this.#transport.send(this.#host, bytes)) return;
     const left = retries === 0 ? RETRIES_MAX : retries - 1;
     clock.startTimer(RETRY_MS, () => {
       if (this.#waiting.has(callId)) this.#send(bytes, callId, left);

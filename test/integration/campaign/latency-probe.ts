@@ -1,5 +1,5 @@
 /** Measures how long clients have to wait for an acknowledgement. */
-export class Pulse {
+export class LatencyProbe {
   /** For each client, the time of its last acknowledgement. */
   readonly #lastMs: number[];
   #sinceMs = 0;

@@ -1,9 +1,9 @@
 import { parse } from "../../errors/proto-writer.ts";
 import { numberIn } from "../side.ts";
-import type { Change } from "./told.ts";
+import type { Change } from "./watch-reply.ts";
 
 /** The parts of a create request that decide which events the watcher receives. */
-export interface Wish {
+export interface WatchSpec {
   readonly from: bigint;
   readonly wants: (change: Change) => boolean;
 }
@@ -13,7 +13,7 @@ const NO_PUT = 0;
 const NO_DELETE = 1;
 
 /** Decodes a WatchCreateRequest. */
-export function readWish(create: Uint8Array): Wish {
+export function readWatchSpec(create: Uint8Array): WatchSpec {
   const fields = parse(create);
   const text = (at: number): string =>
     Buffer.from((fields.get(at)?.at(-1) as Uint8Array | undefined) ?? "").toString("latin1");

@@ -19,7 +19,7 @@ export interface Finding {
 /**
  * Reduces a program that shows a difference, by running smaller variants of it on fresh servers.
  */
-export class Laboratory {
+export class Reducer {
   readonly #startPair: () => Promise<Pair>;
   #pair: Pair | null = null;
   /**

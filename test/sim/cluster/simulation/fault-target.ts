@@ -104,7 +104,7 @@ export class Host implements Victim<SimMember> {
 export const DISK_MS = { min: 0.5, max: 8 } as const;
 
 /** All machines of a cluster simulation, with the operations that faults need. */
-export class Field implements NemesisTarget<SimMember> {
+export class FaultTarget implements NemesisTarget<SimMember> {
   readonly world: ClusterWorld;
   readonly messageFaults = noMessageFaults();
   readonly #tally: Tally;

@@ -18,7 +18,7 @@ interface Lease {
  * Checks what the holders of leases were told: a lease must live for its full time, counted from
  * the moment at which its holder requested it or its renewal.
  */
-export class LeaseBook {
+export class LeaseChecker {
   readonly problems: string[] = [];
   /**
    * The time until which the leader currently keeps a lease; undefined when there is no such lease

@@ -1,5 +1,5 @@
 /** Wakes a function that waits for news. */
-export class Bell {
+export class Notifier {
   #wake: (() => void) | null = null;
 
   /** Ends the current wait. Without one it has no effect, so look for news before waiting. */

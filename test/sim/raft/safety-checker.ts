@@ -37,7 +37,7 @@ interface View {
  * Checks the safety properties of the Raft paper (figure 3) between any two steps of the world. It
  * can look at all members at the same time, which no member can.
  */
-export class Inspector {
+export class SafetyChecker {
   readonly #tally: Tally;
   readonly #views = new Map<string, View>();
   readonly #leaders = new Map<number, string>();

@@ -4,7 +4,7 @@ import { newSpan } from "../../../../src/base/span.ts";
 import type { KvStore } from "../../../../src/state/mvcc/store/store.ts";
 import { WatchLedger } from "../../watch/ledger.ts";
 import { applyChange, type Change, changeIn, type Key, type Keys } from "./keys.ts";
-import type { LeaseBook } from "./lease-book.ts";
+import type { LeaseChecker } from "./lease-checker.ts";
 
 /** A request that may change keys. */
 export interface Write {
@@ -44,10 +44,10 @@ interface Happened {
  * state that contains everything clients had seen when it was made. A history is therefore
  * linearizable when each answer is right for the keys at its revision.
  */
-export class Chronicle {
+export class HistoryChecker {
   readonly problems: string[] = [];
   readonly ledger = new WatchLedger();
-  readonly leases: LeaseBook;
+  readonly leases: LeaseChecker;
   readonly #revisions: Happened[] = [];
   readonly #sights: Sight[] = [];
   readonly #writes = new Map<string, Write>();
@@ -57,7 +57,7 @@ export class Chronicle {
   /** The newest revision that any client has seen. */
   shown = 1;
 
-  constructor(leases: LeaseBook) {
+  constructor(leases: LeaseChecker) {
     this.leases = leases;
   }
 

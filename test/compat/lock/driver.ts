@@ -4,7 +4,7 @@ import { watcherCounts } from "../watcher-counts.ts";
 import { LiveCall, show } from "./live-call.ts";
 
 /** A key that was won, by name and lease. `at` replaces its create revision in the request. */
-export interface Won {
+export interface AcquiredKey {
   readonly name: string;
   readonly lease: bigint;
   readonly at?: bigint;
@@ -19,8 +19,8 @@ export type Step =
   | { readonly do: "campaign"; readonly name: string; readonly lease: bigint; readonly to: string }
   | { readonly do: "cancel"; readonly name: string; readonly lease: bigint }
   | { readonly do: "unlock"; readonly key: string }
-  | { readonly do: "proclaim"; readonly won: Won; readonly to: string }
-  | { readonly do: "resign"; readonly won: Won }
+  | { readonly do: "proclaim"; readonly won: AcquiredKey; readonly to: string }
+  | { readonly do: "resign"; readonly won: AcquiredKey }
   | { readonly do: "leader"; readonly name: string }
   | { readonly do: "observe"; readonly name: string }
   | { readonly do: "grant"; readonly lease: bigint }
@@ -51,7 +51,7 @@ const KV = "/etcdserverpb.KV";
 const STUCK_MS = 30_000;
 
 /** One server, with the calls that are open on it and what they received. */
-export class Stage {
+export class LockDriver {
   readonly #endpoint: string;
   readonly #isEtcd: boolean;
   readonly #session: ClientHttp2Session;
@@ -152,7 +152,7 @@ export class Stage {
     return null;
   }
 
-  #won({ name, lease, at }: Won): Uint8Array {
+  #won({ name, lease, at }: AcquiredKey): Uint8Array {
     const key = `${name}/${lease.toString(16)}`;
     const created = this.#keys.find((each) => each.name === key)?.created ?? 1n;
     return message([1, name], [2, key], [3, at ?? created], [4, lease]);

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { Prng } from "../../../src/base/prng.ts";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import {
   createRangeRequest,
   decodeRangeResponse,
   encodeRangeRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeUnlockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
-import { utf8 } from "../lease/world.ts";
 import { type Attempt, keyOf, LockWorld } from "./world.ts";
 
 const NAMES = ["a", "b", "a/b"];
@@ -30,7 +30,7 @@ interface Client {
  * Clients that lock, unlock, give up and lose their leases at random. Each lock may have only one
  * owner at a time.
  */
-export class Crowd {
+export class LockClients {
   readonly world: LockWorld;
   /** How often a lock was given. */
   given = 0;

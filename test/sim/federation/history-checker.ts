@@ -51,7 +51,7 @@ function wrong(message: string): never {
  * Revisions are never reused, not even those of a lost tail. So one table holds every state that
  * any member ever had, and a history is linearizable if its revisions follow real time.
  */
-export class Chronicle {
+export class HistoryChecker {
   readonly answers: Answer[] = [];
   readonly #revisions = new Map<number, Revision>();
   /** By key of a lease: the time up to which a renewal has promised that it stays. */

@@ -8,7 +8,7 @@ import { type Mutant, readMutants, withMutant } from "./mutant.ts";
 const WORKERS = 2;
 
 /** Which mutants to test, and which simulator must find them. */
-export interface Hunt {
+export interface MutationRun {
   readonly mutantsDir: string;
   /** Path of the worker process, relative to the root of the clone. */
   readonly worker: string;
@@ -29,21 +29,21 @@ interface Found {
  * - `--only PATTERN`: only mutants whose name matches
  * - `--seeds N`: at most this many seeds for each
  */
-export async function huntMutants(
-  hunt: Hunt,
+export async function runMutants(
+  mutation: MutationRun,
   { seed, size, args }: LongOptions,
 ): Promise<LongResult> {
   const given = (flag: string): string | undefined =>
     args.includes(flag) ? args[args.indexOf(flag) + 1] : undefined;
   const only = new RegExp(given("--only") ?? "");
-  const seedsMax = Number(given("--seeds") ?? hunt.seedsMax[size]);
-  const mutants = readMutants(hunt.mutantsDir).filter(({ name }) => only.test(name));
+  const seedsMax = Number(given("--seeds") ?? mutation.seedsMax[size]);
+  const mutants = readMutants(mutation.mutantsDir).filter(({ name }) => only.test(name));
   let passed = 0;
   const left = [...mutants];
   const work = async (): Promise<void> => {
     for (let next = left.shift(); next !== undefined; next = left.shift()) {
       const mutant = next;
-      const found = await withMutant(mutant, (root) => search(root, hunt, { seed, seedsMax }));
+      const found = await withMutant(mutant, (root) => search(root, mutation, { seed, seedsMax }));
       if (found.done !== null) passed += 1;
       console.log(describe(mutant, found));
     }
@@ -63,7 +63,7 @@ function describe({ name, what }: Mutant, { seeds, seconds, done }: Found): stri
 /** Runs seeds one after another in a worker process of the copy, until one fails. */
 function search(
   root: string,
-  { worker: module, troubleMsMax }: Hunt,
+  { worker: module, troubleMsMax }: MutationRun,
   { seed, seedsMax }: { readonly seed: number; readonly seedsMax: number },
 ): Promise<Found> {
   const execArgv = [...process.execArgv, ...WORKER_FLAGS];

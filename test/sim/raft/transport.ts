@@ -30,7 +30,7 @@ function attach(socket: ByteSocket, receive: Receiver, lost: () => void = () => 
 }
 
 /** Sends messages to hosts and connects to them when needed. */
-export class Post {
+export class Transport {
   readonly #clock: Clock;
   readonly #network: Network;
   readonly #port: number;
