@@ -168,7 +168,7 @@ export class Campaign {
   async #judgeObservers(): Promise<string[]> {
     const last = this.#ledger.complete;
     const deadlineMs = performance.now() + LIMIT_MS;
-    const isBehind = ({ judge }: Observer): boolean => judge.next <= last;
+    const isBehind = ({ watchChecker }: Observer): boolean => watchChecker.next <= last;
     for (const observer of this.#observers) {
       while (isBehind(observer) && performance.now() < deadlineMs) {
         observer.readOn();
@@ -177,13 +177,13 @@ export class Campaign {
       }
     }
     return this.#observers.flatMap((observer, at) => {
-      const { judge, resumes } = observer;
+      const { watchChecker, resumes } = observer;
       observer.disconnect();
-      this.counts.events += judge.events;
+      this.counts.events += watchChecker.events;
       this.counts.reconnects += resumes;
-      this.counts.compactedWatchers += judge.compactions;
-      this.counts.progressReports += judge.reports;
-      const late = isBehind(observer) ? [`stands at ${judge.next}, not behind ${last}`] : [];
+      this.counts.compactedWatchers += watchChecker.compactions;
+      this.counts.progressReports += watchChecker.reports;
+      const late = isBehind(observer) ? [`stands at ${watchChecker.next}, not behind ${last}`] : [];
       return [...watchChecker.check(this.#ledger, last), ...late].map(
         (text) => `observer ${at}: ${text}`,
       );
