@@ -24,7 +24,10 @@ export class ReplayRouter implements EntryRouter {
     this.#lastRevision = lastRevision;
     this.#state = new FederatedState({
       ...storeEffects(stores, backend),
-      ...{ clusterId: 0n, applying: ignore, refused: ignore, progressed: ignore },
+      clusterId: 0n,
+      applying: ignore,
+      refused: ignore,
+      progressed: ignore,
       bump: (amount) => this.#isOver || stores.store.bumpRevision(amount),
       changed: () => adjustStores(stores, this.#state),
     });

@@ -151,7 +151,8 @@ class RunningMember implements MemberRun {
     this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
     this.#host = new ReplicaHost({
-      ...tuning,
+      newSharding: tuning.newSharding,
+      walSegmentBytes: tuning.walSegmentBytes,
       platform,
       dispatcher,
       transport: new Transport(platform),

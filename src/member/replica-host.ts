@@ -237,7 +237,9 @@ export class ReplicaHost {
     const { replica } = this;
     const { service, membership } = replica;
     const routes = new PeerRoutes({
-      ...platform,
+      clock: platform.clock,
+      disk: platform.disk,
+      logger: platform.logger,
       transport,
       membership,
       clusterId: replica.start.clusterId,

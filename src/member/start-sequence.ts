@@ -52,7 +52,10 @@ export class StartSequence {
   constructor(options: StartSequenceOptions) {
     this.#options = options;
     this.#routine = new Routine(options.platform);
-    this.#repairs = new Repairs({ ...options, routine: this.#routine }, options.onRepair);
+    this.#repairs = new Repairs(
+      { platform: options.platform, peerPort: options.peerPort, routine: this.#routine },
+      options.onRepair,
+    );
   }
 
   /**

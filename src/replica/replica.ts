@@ -96,7 +96,21 @@ export function* openingReplica(options: ReplicaOptions): Sliced<Replica> {
   try {
     opened = yield* openingStorage({ platform, config, wal, onCommit });
     const lessor = yield* openingLessor(platform, config, opened);
-    replica = new Replica({ ...options, platform }, opened, lessor);
+    replica = new Replica(
+      {
+        dispatcher: options.dispatcher,
+        config,
+        newFederation: options.newFederation,
+        transport: options.transport,
+        tokens: options.tokens,
+        events,
+        extend: options.extend,
+        walSegmentBytes,
+        platform,
+      },
+      opened,
+      lessor,
+    );
     return replica;
   } catch (error) {
     // Release the file locks, or the next start in this process would fail.
@@ -153,7 +167,10 @@ export class Replica {
     this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
     this.#restoreCluster(opened);
     this.storage = new ReplicaStorage({
-      ...{ platform, config, opened, membership: this.membership },
+      platform,
+      config,
+      opened,
+      membership: this.membership,
       onLeaseChange: (change) => lessor.leaseChanged(change),
       onPublish: () => this.service.watch.published(),
       onCompacted: () => this.service.compactionFinished(),
@@ -352,9 +369,21 @@ export class Replica {
       dispatcher,
       scheduler: platform.scheduler.scope(),
       memory: platform.memory,
-      ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
-      ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
-      ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },
+      clock,
+      random,
+      logger,
+      newSha256: () => platform.crypto.newSha256(),
+      memberId,
+      clusterId,
+      membership,
+      alarms,
+      lessor,
+      store,
+      backend,
+      quota,
+      maxTxnOps,
+      maxRequestBytes,
+      electionTimeoutMs,
       maxTxnRepeatedKeys: this.#config.maxTxnRepeatedKeys,
       authStore: this.authStore,
       authorizer: this.#authorizer,
@@ -392,7 +421,10 @@ export class Replica {
     return new Group({
       scheduler: this.#platform.scheduler,
       memory: this.#platform.memory,
-      ...{ clock, random, logger: raftLogger(logger), preVote },
+      clock,
+      random,
+      logger: raftLogger(logger),
+      preVote,
       id: this.start.memberId,
       start: this.storage.logStart(),
       log: this.storage.wal,
@@ -418,7 +450,13 @@ export class Replica {
     const { membership, alarms, lessor, service } = this;
     const { store, backend, committer, quota } = this.storage;
     return new Applier({
-      ...{ store, backend, committer, quota, membership, alarms, lessor },
+      store,
+      backend,
+      committer,
+      quota,
+      membership,
+      alarms,
+      lessor,
       memberId: this.start.memberId,
       clock: this.#platform.clock,
       authStore: this.authStore,

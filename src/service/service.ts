@@ -407,7 +407,8 @@ export class Service implements RpcService {
   #newLocks(): LockCalls {
     const context = this.#context;
     return new LockCalls({
-      ...{ ...context, ...context.data },
+      ...context,
+      ...context.data,
       memory: context.memory.account("locks"),
       hub: this.watch.hub,
       lockStore: this.extension?.lockStore ?? new LocalLockStore(context.store, context.clock),

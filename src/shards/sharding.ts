@@ -107,7 +107,11 @@ export class Sharding {
   readonly extend = (context: ServiceContext, replica: Replica): ShardService => {
     const files = this.#files!;
     const service = new ShardService({
-      ...{ ...files, context, replica, heartbeatMs: files.config.heartbeatIntervalMs },
+      layout: files.layout,
+      database: files.database,
+      context,
+      replica,
+      heartbeatMs: files.config.heartbeatIntervalMs,
       node: () => this.node,
       isReachable: this.#isReachable,
     });
@@ -150,7 +154,12 @@ export class Sharding {
     const { memberId, clusterId } = this.#control!.replica.start;
     // The node stops its scheduler before the database, which needs one, is closed.
     this.#node = new ShardNode({
-      ...{ ...this.#files!, platform: scopeResources(this.#platform), memberId, clusterId },
+      config: this.#files!.config,
+      layout: this.#files!.layout,
+      database: this.#files!.database,
+      platform: scopeResources(this.#platform),
+      memberId,
+      clusterId,
       urlsOf: (member) => this.#control!.replica.membership.get(member)?.peerUrls ?? [],
       control: () => this.#control!.service.sequencer,
       replica: () => this.#control!.replica,

@@ -171,7 +171,9 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
     let repairs = 0;
     const start = (at: number, file = key, rejoin = false) =>
       startMember({
-        ...{ name: `m${at}`, dataDir: `${dir}/m${at}`, listenPeerUrls: [urls[at]] },
+        name: `m${at}`,
+        dataDir: `${dir}/m${at}`,
+        listenPeerUrls: [urls[at]],
         initialCluster: Object.fromEntries(urls.map((url, each) => [`m${each}`, url])),
         flags: { "encryption-key-file": file, "self-repair-interval": "100ms", rejoin },
         onLog: ({ message }) => void (repairs += Number(message.startsWith("repaired this"))),

@@ -24,9 +24,14 @@ test("a standby follows over TLS with a password, and becomes the primary", asyn
   writeFileSync(`${dir}/password`, "secret\n");
   const start = async (name: string, more: Record<string, FlagValue>) => {
     const flags = {
-      ...{ "cert-file": certFile, "key-file": keyFile, "bcrypt-cost": 4, ...more },
-      ...{ "federation-name": name, "federation-trusted-ca-file": caFile },
-      ...{ "federation-user": "root", "federation-password-file": `${dir}/password` },
+      "cert-file": certFile,
+      "key-file": keyFile,
+      "bcrypt-cost": 4,
+      ...more,
+      "federation-name": name,
+      "federation-trusted-ca-file": caFile,
+      "federation-user": "root",
+      "federation-password-file": `${dir}/password`,
     };
     const listenClientUrls = ["https://127.0.0.1:0"];
     const member = await startMember({ dataDir: `${dir}/${name}`, listenClientUrls, flags });

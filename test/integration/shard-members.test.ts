@@ -42,8 +42,11 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   const start = async (at: number, flags: MemberOptions["flags"] = {}): Promise<void> => {
     const known = peerUrls.slice(0, Math.max(at + 1, members.length));
     members[at] = await startMember({
-      ...{ name: `m${at}`, dataDir: path.join(dir, `m${at}`), flags: { ...FLAGS, ...flags } },
-      ...{ listenClientUrls: ["http://127.0.0.1:0"], listenPeerUrls: [peerUrls[at]!] },
+      name: `m${at}`,
+      dataDir: path.join(dir, `m${at}`),
+      flags: { ...FLAGS, ...flags },
+      listenClientUrls: ["http://127.0.0.1:0"],
+      listenPeerUrls: [peerUrls[at]!],
       initialCluster: Object.fromEntries(known.map((url, each) => [`m${each}`, url])),
       initialClusterState: at === 0 ? "new" : "existing",
     });

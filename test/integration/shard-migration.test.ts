@@ -125,7 +125,8 @@ test(`etcd restores the snapshot of a sharded cluster as its own history (SEED=$
       fill(client).then(() => describe(client)),
     );
     await using sharded = await startMember({
-      ...{ inMemory: true, listenClientUrls: ["http://127.0.0.1:0"] },
+      inMemory: true,
+      listenClientUrls: ["http://127.0.0.1:0"],
       flags: { ...FLAGS, shards: 5 },
     });
     await fill(sharded.client());

@@ -129,8 +129,11 @@ test("shards replicate over peer TLS, and their path needs a client certificate"
   const configs = urls.map((url, at) => ({
     name: `m${at}`,
     initialCluster: urls.map(({ text }, each) => ({ name: `m${each}`, peerUrls: [text] })),
-    ...{ initialAdvertisePeerUrls: [url], listenPeerUrls: [url] },
-    ...{ clientTls: MUTUAL, peerTls: MUTUAL, shards: 2 },
+    initialAdvertisePeerUrls: [url],
+    listenPeerUrls: [url],
+    clientTls: MUTUAL,
+    peerTls: MUTUAL,
+    shards: 2,
   }));
   const [member] = await Promise.all(configs.map((config) => start(t, config)));
   await until("a put", () =>

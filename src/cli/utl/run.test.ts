@@ -34,7 +34,13 @@ class Machine {
     const { clock, disk, isTerminal } = this;
     [this.out, this.err] = ["", ""];
     const world: World = {
-      ...{ clock, disk, isTerminal, newDigest, crypto: nodeCrypto, hashSeed: 7, env: {} },
+      clock,
+      disk,
+      isTerminal,
+      newDigest,
+      crypto: nodeCrypto,
+      hashSeed: 7,
+      env: {},
       out: (text) => void (this.out += text),
       err: (text) => void (this.err += text),
       sleep: (delayMs) => {

@@ -61,7 +61,11 @@ export class CatchUps {
     this.#options = options;
     this.#memory = options.memory.account("raftLog");
     this.#ahead = new ReadAhead({
-      ...options,
+      writes: options.writes,
+      log: options.log,
+      recent,
+      scheduler: options.scheduler,
+      memory: options.memory,
       onRead: onFetched,
       onFailure: ({ message }) => {
         logger.warning(`cannot read the log that another member needs: ${message}`);

@@ -69,7 +69,11 @@ export class Group {
       snapshot: () => this.#snapshot(),
     });
     this.#catchUps = new CatchUps({
-      ...options,
+      log: options.log,
+      logger: options.logger,
+      clock: options.clock,
+      scheduler,
+      memory,
       recent: this.recent,
       writes: () => this,
       onFetched: (peer) => {

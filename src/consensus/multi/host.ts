@@ -147,7 +147,11 @@ export class Host implements ReplicaEvents {
     const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
     const incarnations = new Incarnations(dir, id, random);
     const links = new Links({
-      ...{ id, clock, random, logger, transport },
+      id,
+      clock,
+      random,
+      logger,
+      transport,
       electionTicks: tuning.electionTicks,
       incarnations,
       admits: (node, theirs, ours) => this.#admits(incarnations, node, theirs, ours),
@@ -158,7 +162,14 @@ export class Host implements ReplicaEvents {
       },
     });
     return {
-      ...{ id, tuning, clock, random, logger, dir, log, links },
+      id,
+      tuning,
+      clock,
+      random,
+      logger,
+      dir,
+      log,
+      links,
       scheduler: this.#options.scheduler?.scope() ?? new Scheduler(clock),
       snapshots: new SnapshotFiles(dir, new Set(files)),
       tags: new Tags(random),

@@ -96,14 +96,26 @@ export class Peer {
     this.#dialers = [StreamKind.append, StreamKind.message].map(
       (kind) =>
         new StreamDialer({
-          ...options,
-          ...{ peerId: id, kind, urls, onMessage, onChange, onRemoved },
+          clock,
+          network: options.network,
+          identity: options.identity,
+          readTimeoutMs: options.readTimeoutMs,
+          features: options.features,
+          peerId: id,
+          kind,
+          urls,
+          onMessage,
+          onChange,
+          onRemoved,
           onBytes: (count) => this.series?.received.bytes.add(count),
           onUnreadable: () => this.series?.received.failures.add(1),
         }),
     );
     this.#pipeline = new Pipeline({
-      ...options,
+      clock,
+      network: options.network,
+      identity: options.identity,
+      writeTimeoutMs: options.writeTimeoutMs,
       urls,
       onRemoved,
       onBytes: (count) => this.series?.sent.bytes.add(count),
@@ -138,7 +150,14 @@ export class Peer {
     const { roundTrips, active } = series;
     this.series = series;
     active.set(this.activeSinceMs === null ? 0 : 1);
-    this.#prober ??= new Prober({ ...this.#options, urls: this.urls, roundTrips });
+    this.#prober ??= new Prober({
+      clock: this.#options.clock,
+      network: this.#options.network,
+      logger: this.#options.logger,
+      id: this.#options.id,
+      urls: this.urls,
+      roundTrips,
+    });
   }
 
   stop(): void {
@@ -237,7 +256,17 @@ export class Peer {
       else logger.log("warn", "failed to send database snapshot", fields);
       events.onSnapshotDone(id, isDelivered);
     };
-    this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, database, onDone });
+    this.#snapshot = new SnapshotPost({
+      clock,
+      network: this.#options.network,
+      scheduler: this.#options.scheduler,
+      identity: this.#options.identity,
+      writes: this.#options.writes,
+      urls,
+      message,
+      database,
+      onDone,
+    });
   }
 
   /** Writes the queued frames, with one write per stream unless they are large. */

@@ -167,7 +167,15 @@ export class RaftRoutes {
     const { headers } = exchange.request;
     const bodyBytes = Number(headers.get("content-length") ?? headers.get(BODY_BYTES_FIELD) ?? 0);
     const flow = { connection, bodyBytes, onWritten, onDone };
-    const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
+    const receiver = new SnapshotReceiver({
+      disk,
+      dir,
+      serial,
+      bodyBytes: flow.bodyBytes,
+      connection: flow.connection,
+      onWritten: flow.onWritten,
+      onDone: flow.onDone,
+    });
     connection.onClose = () => receiver.abort();
     return {
       onBody: (bytes, start, end) => {

@@ -198,7 +198,22 @@ export class Transport {
     const queuedBytesMax = this.#platform.memory.peerQueueBytesMax;
     this.#peers.set(
       id,
-      new Peer({ ...this.#platform, ...group, id, urls, events, queuedBytesMax }),
+      new Peer({
+        clock: this.#platform.clock,
+        network: this.#platform.network,
+        logger,
+        scheduler: this.#platform.scheduler,
+        identity: group.identity,
+        readTimeoutMs: group.readTimeoutMs,
+        writeTimeoutMs: group.writeTimeoutMs,
+        features: group.features,
+        openSnapshot: group.openSnapshot,
+        writes: group.writes,
+        id,
+        urls,
+        events,
+        queuedBytesMax,
+      }),
     );
   }
 }

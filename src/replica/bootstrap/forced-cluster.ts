@@ -68,8 +68,11 @@ export function forcedAlone(
   });
   const known = [...(start.forceRemoved ?? []), ...allMemberIds(schema, start.entries)];
   return {
-    ...{ ...start, entries: [...entries, ...added], lastIndex, joining: null },
-    ...{ hardState: { ...hardState, term, commit: lastIndex } },
+    ...start,
+    entries: [...entries, ...added],
+    lastIndex,
+    joining: null,
+    hardState: { ...hardState, term, commit: lastIndex },
     forceRemoved: new Set(known.filter((id) => id !== memberId)),
   };
 }

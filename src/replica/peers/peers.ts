@@ -116,7 +116,14 @@ export class Peers {
       timeoutMs,
     });
     this.#corruption = new CorruptionMonitor({
-      ...{ platform, config, memberId, clusterId, membership, timeoutMs, isLeader, service },
+      platform,
+      config,
+      memberId,
+      clusterId,
+      membership,
+      timeoutMs,
+      isLeader,
+      service,
       onMismatch: options.onMismatch,
     });
     this.forks = new ForkGuard(options, () => {

@@ -194,7 +194,10 @@ function receive(
       }
       hasBegun = true;
       const receiver = new SnapshotReceiver({
-        ...{ disk, dir: `${config.dataDir}/member/snap`, serial: random.uint32(), connection },
+        disk,
+        dir: `${config.dataDir}/member/snap`,
+        serial: random.uint32(),
+        connection,
         bodyBytes: Number(headers.get(BODY_BYTES_FIELD) ?? 0),
         onDone: (got) => {
           const history = headers.get(HISTORY_FIELD);

@@ -147,8 +147,16 @@ function createEmpty(platform: Platform, config: MemberConfig, options: WalOptio
     encodeMetadata({ nodeId: ids.memberId, clusterId: ids.clusterId }),
   );
   return {
-    ...{ wal, ...ids, hardState: NO_HARD_STATE, entries: [], lastIndex: 0 },
-    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining },
+    wal,
+    ...ids,
+    hardState: NO_HARD_STATE,
+    entries: [],
+    lastIndex: 0,
+    snapshotIndex: 0,
+    snapshotTerm: 0,
+    repaired: false,
+    isNew: true,
+    joining,
   };
 }
 
@@ -210,7 +218,15 @@ function bootstrap(
   wal.save(hardState, entries);
   wal.flush();
   return {
-    ...{ wal, ...ids, hardState, entries, lastIndex },
-    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining: null },
+    wal,
+    ...ids,
+    hardState,
+    entries,
+    lastIndex,
+    snapshotIndex: 0,
+    snapshotTerm: 0,
+    repaired: false,
+    isNew: true,
+    joining: null,
   };
 }

@@ -122,7 +122,11 @@ export class ReplicaStorage {
     });
     const { store, committer } = this;
     this.#snapshotter = new Snapshotter({
-      ...{ disk, logger, wal: start.wal, committer, membership },
+      disk,
+      logger,
+      wal: start.wal,
+      committer,
+      membership,
       dir: this.snapDir,
       startIndex: start.snapshotIndex,
       entries: config.snapshotCount,
@@ -133,14 +137,20 @@ export class ReplicaStorage {
     });
     this.#compaction = new CompactionDriver({
       scheduler: platform.scheduler,
-      ...{ clock, store, committer, onFinished },
+      clock,
+      store,
+      committer,
+      onFinished,
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
       observer: loggedCompaction(platform, this, this.#times.compaction),
     });
     this.#defragmentation = new DefragmentationDriver({
       scheduler: platform.scheduler,
-      ...{ clock, store, committer, backend },
+      clock,
+      store,
+      committer,
+      backend,
       stopwatch: loggedDefragmentation(platform, this, this.#times.defragmentation),
     });
   }

@@ -16,9 +16,17 @@ const SILENT = { enabled: () => false, log: () => {}, with: () => SILENT };
 function snapshotterOf(rig: LogRig, bytes: number) {
   const committer = new Committer(openMemoryBackend());
   const snapshotter = new Snapshotter({
-    ...{ disk: rig.disk, logger: SILENT, dir: SNAP_DIR, wal: rig.wal, committer },
-    ...{ membership: new Membership(), startIndex: 0, entries: 10, bytes },
-    ...{ snapshotsMax: 1, segmentsMax: 1 },
+    disk: rig.disk,
+    logger: SILENT,
+    dir: SNAP_DIR,
+    wal: rig.wal,
+    committer,
+    membership: new Membership(),
+    startIndex: 0,
+    entries: 10,
+    bytes,
+    snapshotsMax: 1,
+    segmentsMax: 1,
   });
   return { committer, snapshotter };
 }

@@ -37,10 +37,37 @@ export class ClusterCalls {
   constructor(options: ClusterCallsOptions) {
     this.#options = options;
     const timeoutMs = proposalTimeoutMs(options.electionTimeoutMs);
-    this.leader = new LeaderMoves({ ...options, timeoutMs });
-    this.changes = new MemberChanges({ ...options, leader: this.leader });
+    this.leader = new LeaderMoves({
+      clock: options.clock,
+      memberId: options.memberId,
+      membership: options.membership,
+      consensus: options.consensus,
+      control: options.control,
+      electionTimeoutMs: options.electionTimeoutMs,
+      sink: options.sink,
+      timeoutMs,
+    });
+    this.changes = new MemberChanges({
+      clock: options.clock,
+      memberId: options.memberId,
+      membership: options.membership,
+      consensus: options.consensus,
+      proposer: options.proposer,
+      reads: options.reads,
+      access: options.access,
+      control: options.control,
+      leader: this.leader,
+    });
     this.statuses = new MemberStatuses(options);
-    this.unary = new ClusterService({ ...options, changes: this.changes });
+    this.unary = new ClusterService({
+      membership: options.membership,
+      consensus: options.consensus,
+      reads: options.reads,
+      access: options.access,
+      sink: options.sink,
+      header: options.header,
+      changes: this.changes,
+    });
   }
 
   /** True while this member is a learner. */

@@ -69,7 +69,9 @@ export class KvService {
     const { ranges } = options;
     this.#gets = new Gets(options, ranges);
     this.#waitingRanges = new WaitingRanges({
-      ...options,
+      consensus: options.consensus,
+      reads: options.reads,
+      scheduler: options.scheduler,
       memory: options.memory.account("pendingReads"),
       answer: (callId, bytes, start, end) => {
         try {

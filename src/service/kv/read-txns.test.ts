@@ -69,7 +69,11 @@ function newRig(): Rig {
   const memory = new MemoryBudget().account("replies");
   const txns = new ReadTxns({
     access: OPEN_ACCESS,
-    ...{ clock, store, leases: { has: () => false }, scheduler, memory },
+    clock,
+    store,
+    leases: { has: () => false },
+    scheduler,
+    memory,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     sink,
     replies: new LargeReplies({ scheduler, memory, unread: new UnreadReplies(memory), sink }),

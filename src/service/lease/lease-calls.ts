@@ -55,10 +55,53 @@ export class LeaseCalls {
     this.lists = new LeaseLists(options);
     this.#leadership = new LeadershipCheck(options);
     const leadership = this.#leadership;
-    this.unary = new LeaseService({ ...options, lists: this.lists });
-    this.keepAlives = new KeepAlives({ ...options, memory: options.keepAliveMemory, leadership });
+    this.unary = new LeaseService({
+      alarms: options.alarms,
+      lessor: options.lessor,
+      consensus: options.consensus,
+      proposer: options.proposer,
+      reads: options.reads,
+      access: options.access,
+      quota: options.quota,
+      memoryLimitBytes: options.memoryLimitBytes,
+      noSpace: options.noSpace,
+      keeper: options.keeper,
+      clock: options.clock,
+      store: options.store,
+      header: options.header,
+      scheduler: options.scheduler,
+      sink: options.sink,
+      rangeTimes: options.rangeTimes,
+      lists: this.lists,
+    });
+    this.keepAlives = new KeepAlives({
+      clock: options.clock,
+      store: options.store,
+      header: options.header,
+      lessor: options.lessor,
+      consensus: options.consensus,
+      scheduler: options.scheduler,
+      reads: options.reads,
+      proposer: options.proposer,
+      sink: options.sink,
+      access: options.access,
+      renewalCheck: options.renewalCheck,
+      keeper: options.keeper,
+      renewsAfterApply: options.renewsAfterApply,
+      memory: options.keepAliveMemory,
+      leadership,
+    });
     this.expiry = new Expiry(options);
-    this.peers = new PeerLeases({ ...options, leadership });
+    this.peers = new PeerLeases({
+      lessor: options.lessor,
+      scheduler: options.scheduler,
+      reads: options.reads,
+      proposer: options.proposer,
+      renewsAfterApply: options.renewsAfterApply,
+      clock: options.clock,
+      store: options.store,
+      leadership,
+    });
     this.#checkpoints = new Checkpoints(options);
   }
 

@@ -27,7 +27,10 @@ test("a lagging member forwards one request for a lease that the leader has revo
   let questions = 0;
   const consensus: Partial<Consensus> = { readNow: () => true };
   const options: Partial<LeaseServiceOptions> = {
-    ...{ clock, lessor, consensus: consensus as Consensus, sink: sink as ReplySink },
+    clock,
+    lessor,
+    consensus: consensus as Consensus,
+    sink: sink as ReplySink,
     store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     keeper: {

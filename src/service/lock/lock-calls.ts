@@ -32,7 +32,13 @@ export class LockCalls {
     this.memory = options.memory;
     const client = new InProcessClient(options.inProcess);
     this.queues = new WaitQueues(options);
-    this.keys = new WaiterKeys({ ...options, client, queues: this.queues });
+    this.keys = new WaiterKeys({
+      lockStore: options.lockStore,
+      consensus: options.consensus,
+      scheduler: options.scheduler,
+      client,
+      queues: this.queues,
+    });
     const { queues, keys, memory } = this;
     const parts = { ...options, client, queues, keys, memory };
     this.waiters = new Waiters(parts);

@@ -86,8 +86,16 @@ export class WaiterKeys implements Task {
     let one = this.#all.get(id);
     if (one === undefined) {
       one = {
-        ...{ id, caller, key, prefix: key.subarray(0, prefix.length), createRevision },
-        ...{ modRevision: 0, freeRevision: 0, calls: 0, isHeld: false, deletion: null },
+        id,
+        caller,
+        key,
+        prefix: key.subarray(0, prefix.length),
+        createRevision,
+        modRevision: 0,
+        freeRevision: 0,
+        calls: 0,
+        isHeld: false,
+        deletion: null,
       };
       this.#all.set(id, one);
     }

@@ -121,8 +121,16 @@ export class Waiters {
       return;
     }
     const waiter: Waiter = {
-      ...{ callId, kind, lease, heldBytes, state: "writing", prefix: prefixOf(name) },
-      ...{ value: copyOf(value), from: 0, place: -1, queue: null },
+      callId,
+      kind,
+      lease,
+      heldBytes,
+      state: "writing",
+      prefix: prefixOf(name),
+      value: copyOf(value),
+      from: 0,
+      place: -1,
+      queue: null,
       revision: 0,
       key: null,
       isDenied: false,

@@ -59,7 +59,14 @@ export class MaintenanceService {
   constructor(options: MaintenanceOptions) {
     this.#options = options;
     const header = (): ResponseHeader => options.header(options.store.currentRevision);
-    const downgrades = new Downgrades({ ...options, header });
+    const downgrades = new Downgrades({
+      membership: options.membership,
+      consensus: options.consensus,
+      reads: options.reads,
+      proposer: options.proposer,
+      sink: options.sink,
+      header,
+    });
     this.downgrade = downgrades.request.bind(downgrades);
   }
 

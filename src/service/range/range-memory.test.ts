@@ -34,7 +34,10 @@ function newRig(memoryBytes?: number) {
   const errors: string[] = [];
   const keep = (_callId: CallId, _bytes: number, source: ByteSource) => void unread.push(source);
   const parts: Partial<ReplySink> = {
-    ...{ replyFrom: keep, sendFrom: keep, reply() {}, caller: SILENT_SINK.caller },
+    replyFrom: keep,
+    sendFrom: keep,
+    reply() {},
+    caller: SILENT_SINK.caller,
     finish: (_callId, _code, message) => void errors.push(message),
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });

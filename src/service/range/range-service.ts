@@ -276,7 +276,12 @@ export class RangeService {
     const head = out.bytes.slice(0, out.length);
     const tail = rangeTail(false, 1);
     const source = new RangeSource({
-      ...{ store, view, head, tail, kvs: 1, keptEntries: this.#keptEntries },
+      store,
+      view,
+      head,
+      tail,
+      kvs: 1,
+      keptEntries: this.#keptEntries,
       feed: new WrittenFeed(new OneWalk(state), reader, keysOnly),
       nowMs: () => clock.monotonicMs(),
       onRelease: () => memory.releaseFor(callId, PULLED_ENTRY_BYTES),

@@ -49,7 +49,12 @@ function newRig() {
   const watch = new WatchService({
     access: OPEN_ACCESS,
     calls: new CallTable(clock),
-    ...{ clock, store, scheduler, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
+    clock,
+    store,
+    scheduler,
+    sink,
+    maxRequestBytes: 1024,
+    progressIntervalMs: 1000,
     memory: new MemoryBudget().account("watchers"),
     buffers: new ReplyBuffers(scheduler, new MemoryBudget()),
     random: { uint32: () => 1 } as Random,

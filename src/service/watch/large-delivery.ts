@@ -190,7 +190,10 @@ export class LargeDelivery implements Task {
     const { clock, send, buffers } = this.#options;
     this.#isSending = true;
     const source = new EventSource({
-      ...{ head, events, eventBytes, scan: this.#reader },
+      head,
+      events,
+      eventBytes,
+      scan: this.#reader,
       isHeld: () => this.#isHeld(),
       onTaken: (bytes) => this.#view.taken(bytes, clock.monotonicMs()),
       onRelease: () => {

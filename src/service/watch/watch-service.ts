@@ -62,13 +62,23 @@ export class WatchService implements Handler {
     });
     const { hub } = this;
     this.#progress = new WatchProgress({
-      ...{ clock, random, store, hub, scheduler },
+      clock,
+      random,
+      store,
+      hub,
+      scheduler,
       intervalMs: progressIntervalMs,
     });
     const responses = new WatchResponses(options.header);
     const outbox = new Outbox(sink, responses);
     this.#context = {
-      ...{ clock, store, hub, sink, scheduler, responses, outbox },
+      clock,
+      store,
+      hub,
+      sink,
+      scheduler,
+      responses,
+      outbox,
       access: options.access,
       buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,

@@ -342,7 +342,10 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     outbox.flush();
     this.#fillUp();
     this.#large = new LargeDelivery({
-      ...{ clock, store, watcher, delivery },
+      clock,
+      store,
+      watcher,
+      delivery,
       buffers: this.#context.buffers,
       fragmentBytes: watcher.fragment ? fragmentBytes : null,
       head: (isFragment) => {

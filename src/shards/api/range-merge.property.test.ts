@@ -36,13 +36,13 @@ test(`merged ranges of three shards equal those of one store (SEED=${SEED})`, ()
   for (let round = 0; round < 300; round += 1) {
     const request = {
       ...pb.createRangeRequest(),
-      ...{ key: Uint8Array.of(1 + prng.below(8)), rangeEnd: Uint8Array.of(prng.below(110)) },
-      ...{
-        limit: prng.below(prng.chance(0.5) ? 8 : 80) - 1,
-        sortOrder: prng.below(3),
-        sortTarget: prng.below(5),
-      },
-      ...{ keysOnly: prng.chance(0.3), countOnly: prng.chance(0.1) },
+      key: Uint8Array.of(1 + prng.below(8)),
+      rangeEnd: Uint8Array.of(prng.below(110)),
+      limit: prng.below(prng.chance(0.5) ? 8 : 80) - 1,
+      sortOrder: prng.below(3),
+      sortTarget: prng.below(5),
+      keysOnly: prng.chance(0.3),
+      countOnly: prng.chance(0.1),
       minModRevision: prng.chance(0.2) ? prng.below(200) : 0,
     };
     const first = firstShardRange(request, shards.length);

@@ -72,7 +72,10 @@ export class RecordApplier {
       this.placement.apply(decoded.record.value, members);
     }
     this.ledger.apply(decoded, {
-      ...{ index, term, compactRevision: store.compactRevision, policy: this.policy },
+      index,
+      term,
+      compactRevision: store.compactRevision,
+      policy: this.policy,
       hasLease: (id) => lessor.has(id),
       revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
     });

@@ -274,8 +274,11 @@ export class ShardHub implements WatcherHub {
 
 function newLane({ hashSeed, memory }: ShardHubOptions): Lane {
   return {
-    ...{ watchers: new Set(), subscriptions: new Subscriptions(hashSeed) },
-    ...{ memory: memory.account("replies"), isFetching: false, delivering: null },
+    watchers: new Set(),
+    subscriptions: new Subscriptions(hashSeed),
+    memory: memory.account("replies"),
+    isFetching: false,
+    delivering: null,
   };
 }
 

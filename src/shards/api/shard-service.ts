@@ -84,7 +84,8 @@ export class ShardService implements ServiceExtension {
     const sequencer = new Sequencer({ context, backend, layout, quota, flows });
     const { ledger } = sequencer;
     const client = new ShardClient({
-      ...options,
+      isReachable: options.isReachable,
+      heartbeatMs: options.heartbeatMs,
       memberId,
       ledger,
       placement: sequencer.placement,
@@ -96,10 +97,21 @@ export class ShardService implements ServiceExtension {
     this.#quota = quota;
     this.#client = client;
     this.sequencer = sequencer;
-    this.monitor = new ShardMonitor({ ...options, placement: sequencer.placement });
+    this.monitor = new ShardMonitor({
+      context,
+      layout,
+      database,
+      node,
+      isReachable: options.isReachable,
+      placement: sequencer.placement,
+    });
     this.backend = database.backend;
     this.#coordinator = new Coordinator({
-      ...{ flows, client, sequencer, lessor, random },
+      flows,
+      client,
+      sequencer,
+      lessor,
+      random,
       memory: context.memory.account("ranges"),
       readBytesMax: context.memory.totalBytes,
       patienceMs: electionTimeoutMs,
@@ -119,7 +131,16 @@ export class ShardService implements ServiceExtension {
       client: this.#client,
       memory: context.memory,
     };
-    return new ShardHub({ ...options, ...parts, patienceMs: context.electionTimeoutMs });
+    return new ShardHub({
+      store: options.store,
+      hashSeed: options.hashSeed,
+      onWork: options.onWork,
+      memory: parts.memory,
+      ledger: parts.ledger,
+      flows: parts.flows,
+      client: parts.client,
+      patienceMs: context.electionTimeoutMs,
+    });
   };
 
   apply(
@@ -164,9 +185,19 @@ export class ShardService implements ServiceExtension {
       replies,
       onAnswered: (...request) => this.requestObserver(...request),
     });
-    const history = new HistoryCalls({ ...this.#options, flows, client: this.#client });
+    const history = new HistoryCalls({
+      context,
+      replica: this.#options.replica,
+      layout: this.#options.layout,
+      node: this.#options.node,
+      flows,
+      client: this.#client,
+    });
     const rules = new RuleCalls({
-      ...{ context, flows, coordinator, kv },
+      context,
+      flows,
+      coordinator,
+      kv,
       client: this.#client,
       sequencer: this.sequencer,
       permissions: this.#permissions,
@@ -194,8 +225,20 @@ export class ShardService implements ServiceExtension {
           else timeToLive.request!(callId, bytes, start, end);
         },
       },
-      "skeinpb.Shards/Drain": new DrainCalls({ ...this.#options, flows, sequencer }),
-      "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows, placement }),
+      "skeinpb.Shards/Drain": new DrainCalls({
+        context,
+        layout: this.#options.layout,
+        flows,
+        sequencer,
+      }),
+      "skeinpb.Shards/Status": new ShardStatuses({
+        context,
+        layout: this.#options.layout,
+        node: this.#options.node,
+        isReachable: this.#options.isReachable,
+        flows,
+        placement,
+      }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/Hash": history.hash,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,

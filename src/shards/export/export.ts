@@ -127,7 +127,8 @@ class Export {
     const entries = splitAtCommit(newest.entries, members);
     committed.push(control.apply(entries.committed));
     this.#sources = members.map((member) => ({
-      ...{ dataDir: member.dataDir, name: this.#nameOf(member.memberId) },
+      dataDir: member.dataDir,
+      name: this.#nameOf(member.memberId),
       revision: (views.get(member) ?? committed.at(-1)!).revision,
     }));
     const end = control.applyTail(entries.tail);
@@ -163,7 +164,10 @@ class Export {
     const absent = this.#control.state.membership.list().filter(({ id }) => !given.has(id));
     const short = kept.filter((each) => reachOf(each) === revision && revision < top);
     return {
-      ...{ revision, missingShards, endedLeases, skippedGrants: this.#control.skippedGrants },
+      revision,
+      missingShards,
+      endedLeases,
+      skippedGrants: this.#control.skippedGrants,
       committedRevision: Math.min(revision, ...kept.map((each) => each.committedRevision)),
       newestRevision: Math.max(ledger.revision, ...all.map((each) => each.newestRevision)),
       shortShards: short.map(({ shard }) => shard).sort((a, b) => a - b),
@@ -217,7 +221,11 @@ class Export {
     const { scratchDir, output, newDigest, onProgress } = this.#options;
     const { backend, lessor } = this.#control.state;
     const shards = kept.map(({ shard }) => shard);
-    using spool = new SpooledHistory(disk, `${scratchDir}/history`, { ...cut, shards });
+    using spool = new SpooledHistory(disk, `${scratchDir}/history`, {
+      compactRevision: cut.compactRevision,
+      last: cut.last,
+      shards,
+    });
     const ended = new Set<bigint>();
     for (const [at, { shard, member }] of kept.entries()) {
       onProgress("reading shards", at, kept.length);

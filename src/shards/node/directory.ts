@@ -78,7 +78,10 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
   refuseUnsupported({ ...config, shardReplicas: replicas });
   return {
     ...config,
-    ...{ dataDir: `${dir}/control`, walDir, shards, shardReplicas: replicas },
+    dataDir: `${dir}/control`,
+    walDir,
+    shards,
+    shardReplicas: replicas,
     initialClusterToken: config.initialClusterToken + tokenSuffixOf({ shards, replicas }),
     shardLayout: stored === null ? "unknown" : lineOf(stored),
     maxLearners: LEARNERS_MAX,

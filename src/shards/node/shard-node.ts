@@ -72,22 +72,37 @@ export class ShardNode {
     const raft = (): MultiRaft<ShardReplica> => this.raft;
     this.#options = options;
     this.streams = new PeerStreams({
-      ...platform,
-      ...options,
+      clock,
+      network: platform.network,
+      clusterId: options.clusterId,
+      urlsOf: options.urlsOf,
       forks: () => options.replica().forks,
     });
     this.#server = new ShardServer({
-      ...{ clock, scheduler, database, raft, patienceMs: config.electionTimeoutMs },
+      clock,
+      scheduler,
+      database,
+      raft,
+      patienceMs: config.electionTimeoutMs,
       onCommand: () => control().checkQuota(),
       isDiskShort: () => control().isDiskShort,
       memory: platform.memory.account("replies"),
     });
     this.driver = new ShardDriver({
-      ...{ memberId, clock, scheduler, database, electionTicks, raft, control },
+      memberId,
+      clock,
+      scheduler,
+      database,
+      electionTicks,
+      raft,
+      control,
       onExecuted: (shard, executed) => this.#server.advanced(shard, executed),
     });
     this.link = new Link({
-      ...{ memberId, clock, random, patienceMs: 2 * requestTimeoutMs },
+      memberId,
+      clock,
+      random,
+      patienceMs: 2 * requestTimeoutMs,
       send: (to, message) => this.raft.send(to, message),
       onOrphanedFreeze: (shard, slot) => {
         if (shard >= layout.all.length) return;
@@ -96,10 +111,23 @@ export class ShardNode {
       serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
     });
     this.#mover = new Mover({
-      ...{ ...options, clock, electionTicks, raft },
+      memberId,
+      control,
+      isReachable: options.isReachable,
+      clock,
+      electionTicks,
+      raft,
       heartbeatMs: config.heartbeatIntervalMs,
     });
-    this.#balancer = new Balancer({ ...platform, ...options });
+    this.#balancer = new Balancer({
+      clock,
+      logger: platform.logger,
+      config,
+      layout,
+      replica: options.replica,
+      control,
+      isReachable: options.isReachable,
+    });
     const onChange = (shard: number): void => this.driver.changed(shard);
     const onPause = (shard: number): void => void this.#paused.add(shard);
     database.discardAllBut(layout.all);
@@ -108,9 +136,15 @@ export class ShardNode {
     this.raft = new MultiRaft({
       logBytes,
       pendingBytesMax: this.#memory.capBytes - logBytes,
-      ...options.logTuning,
-      ...{ id: memberId, dir: `${sharedDirOf(config)}/log`, platform, scheduler },
-      ...{ tickMs: config.heartbeatIntervalMs, electionTicks, requestTimeoutMs },
+      logBytes: options.logTuning.logBytes,
+      segmentBytes: options.logTuning.segmentBytes,
+      id: memberId,
+      dir: `${sharedDirOf(config)}/log`,
+      platform,
+      scheduler,
+      tickMs: config.heartbeatIntervalMs,
+      electionTicks,
+      requestTimeoutMs,
       transport: this.streams.transport,
       createStateMachine: (shard) => {
         const needsSnapshot = this.#hasStarted;

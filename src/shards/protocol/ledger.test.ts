@@ -27,7 +27,11 @@ function rig() {
     );
   };
   return {
-    ...{ backend, ledger, leases, state, apply },
+    backend,
+    ledger,
+    leases,
+    state,
+    apply,
     cut: (shard: number, slots: number, logged = 0) =>
       apply({ case: "cut", value: { reports: [{ shard, slots, logged, policy: 8 }] } }),
     register: (shard: number) => apply({ case: "registration", value: { shard, leases: [LEASE] } }),

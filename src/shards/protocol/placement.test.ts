@@ -15,7 +15,9 @@ function rig() {
   const apply = (fields: Partial<pb.PlacementChange>, members = [A, B, C, D, E]): void =>
     placement.apply({ ...pb.createPlacementChange(), ...fields }, members);
   return {
-    ...{ placement, apply, reopened: () => new Placement(backend, layout) },
+    placement,
+    apply,
+    reopened: () => new Placement(backend, layout),
     move: (epoch: number, target: bigint[]) => apply({ moves: [{ shard: 0, epoch, target }] }),
     arrive: (epoch: number) => apply({ arrivals: [{ shard: 0, epoch }] }),
   };

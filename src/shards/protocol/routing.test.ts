@@ -34,8 +34,11 @@ const rule = (prefix: string, segments: number) => ({ prefix: utf8(prefix), segm
 test("a rule hashes the first segments of its keys", () => {
   const ruled = routing.with(rule("/pods/", 2), 7).with(rule("lock", 1), 7);
   const hashed = {
-    ...{ "/pods/a/1": "/pods/a", "/pods/a/2/x": "/pods/a", "/pods/a": "/pods/a" },
-    ...{ "/pod/a/1": "/pod/a/1", "locks/x/1": "locks" },
+    "/pods/a/1": "/pods/a",
+    "/pods/a/2/x": "/pods/a",
+    "/pods/a": "/pods/a",
+    "/pod/a/1": "/pod/a/1",
+    "locks/x/1": "locks",
   };
   for (const [key, part] of Object.entries(hashed))
     assert.equal(ruled.shardOf(utf8(key)), routing.shardOf(utf8(part)), key);

@@ -255,7 +255,9 @@ export class HistoryCalls {
       ofCurrent = crc32cUpdate(ofCurrent, pair, 0, pair.length);
     }
     const reply = encode({
-      ...{ header: header.toObject(store.currentRevision), hashRevision, compactRevision },
+      header: header.toObject(store.currentRevision),
+      hashRevision,
+      compactRevision,
       hash: hasKeys ? ofCurrent : ofAll,
     });
     sink.reply(call.id, reply, 0, reply.length);
@@ -315,7 +317,9 @@ class SnapshotSender {
     const { sink, storageVersion } = this.#context;
     const message = pb.encodeSnapshotResponseToBytes({
       ...pb.createSnapshotResponse(),
-      ...{ blob, remainingBytes: this.#remainingBytes, version: storageVersion() },
+      blob,
+      remainingBytes: this.#remainingBytes,
+      version: storageVersion(),
     });
     return sink.send(this.#call.id, message, 0, message.length);
   }

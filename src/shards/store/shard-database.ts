@@ -81,7 +81,13 @@ export class ShardDatabase {
       },
       counts: { ranges: 0 },
     };
-    this.defragmentation = new DefragmentationDriver({ ...platform, store, committer, backend });
+    this.defragmentation = new DefragmentationDriver({
+      clock: platform.clock,
+      scheduler: platform.scheduler,
+      store,
+      committer,
+      backend,
+    });
   }
 
   /** True while entries must wait for the disk. */

@@ -109,7 +109,10 @@ class SpaceReader implements BackendReader {
   changes(): ChangeCursor {
     const inner = new PrefixCursor(this.#shared, this.changeKey(0, 0).subarray(0, PREFIX_BYTES));
     const cursor = {
-      ...{ main: -1, sub: 0, isTombstone: false, value: inner.value },
+      main: -1,
+      sub: 0,
+      isTombstone: false,
+      value: inner.value,
       seek: (main: number, sub: number) =>
         inner.seek(this.changeKey(main, sub).slice(PREFIX_BYTES)),
       next: (): boolean => {

@@ -31,13 +31,26 @@ const NO_QUOTA = -1;
 const ignore = (): void => {};
 const NO_RESULTS: ApplyResults = {
   wants: () => false,
-  ...{ put: ignore, deleted: ignore, txn: ignore, compacted: ignore, alarms: ignore },
-  ...{ leaseGranted: ignore, leaseRevoked: ignore, auth: ignore, done: ignore },
-  ...{ failed: ignore, overQuota: ignore },
+  put: ignore,
+  deleted: ignore,
+  txn: ignore,
+  compacted: ignore,
+  alarms: ignore,
+  leaseGranted: ignore,
+  leaseRevoked: ignore,
+  auth: ignore,
+  done: ignore,
+  failed: ignore,
+  overQuota: ignore,
 };
 const NO_EVENTS: ApplyEvents = {
-  ...{ onCompaction: ignore, onOverQuota: ignore, onClusterChange: ignore, onTermBegun: ignore },
-  ...{ onLeaseGranted: ignore, onLeaseRevoked: ignore, storesCheckpoints: () => true },
+  onCompaction: ignore,
+  onOverQuota: ignore,
+  onClusterChange: ignore,
+  onTermBegun: ignore,
+  onLeaseGranted: ignore,
+  onLeaseRevoked: ignore,
+  storesCheckpoints: () => true,
 };
 
 /** The stores of one database. The caller closes `backend`. */
@@ -85,7 +98,17 @@ export class OfflineState {
   ): Applier {
     const { store, backend, committer, membership, alarms, lessor, authStore } = this;
     return new Applier({
-      ...{ ...options, clock, store, backend, committer, membership, alarms, lessor, authStore },
+      federation: options.federation,
+      learnersMax: options.learnersMax,
+      extension: options.extension,
+      clock,
+      store,
+      backend,
+      committer,
+      membership,
+      alarms,
+      lessor,
+      authStore,
       memberId: 0n,
       authorizer: new Authorizer(authStore, lessor, store),
       results: NO_RESULTS,

@@ -10,7 +10,9 @@ const SEED = 20261122;
 function readerOf(list: readonly ChangeId[]): BackendReader {
   let at = 0;
   const cursor = {
-    ...{ main: 0, sub: 0, isTombstone: false },
+    main: 0,
+    sub: 0,
+    isTombstone: false,
     seek: (main: number, sub: number) => {
       at = list.findIndex((each) => each.main > main || (each.main === main && each.sub >= sub));
       if (at < 0) at = list.length;

@@ -39,8 +39,16 @@ const CLUSTER = {
 
 function restoreIn(disk: Disk, rig: ReturnType<typeof newRig>, over: Partial<Restore> = {}) {
   const work: Restore = {
-    ...{ disk, clock: rig.clock, newDigest, source: "/snap", dataDir: "/data", walDir: WAL },
-    ...{ cluster: CLUSTER, skipDigest: false, bumpRevision: null, onProgress: () => {} },
+    disk,
+    clock: rig.clock,
+    newDigest,
+    source: "/snap",
+    dataDir: "/data",
+    walDir: WAL,
+    cluster: CLUSTER,
+    skipDigest: false,
+    bumpRevision: null,
+    onProgress: () => {},
     ...over,
   };
   restore(work);

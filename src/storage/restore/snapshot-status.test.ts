@@ -29,7 +29,10 @@ test("hash over all buckets, last revision, live keys, size, version", () => {
     }
   }
   assert.deepEqual(readSnapshotStatus(new CountedPages(disk, file, "/snap")), {
-    ...{ hash, revision: 701, totalKey: live.size, version: "3.7.0" },
+    hash,
+    revision: 701,
+    totalKey: live.size,
+    version: "3.7.0",
     totalSize: reader.pages.endPage * reader.pages.pageBytes,
   });
   assert.equal(bytesOf(disk, "/snap").length % 512, 32);

@@ -265,7 +265,13 @@ export class RecordReader {
   }
 
   #error(what: { code: WalErrorCode; message: string; offset: number; remedy: string }): WalError {
-    return new WalError({ ...what, file: this.#segments[this.#segment].path });
+    return new WalError({
+      code: what.code,
+      message: what.message,
+      offset: what.offset,
+      remedy: what.remedy,
+      file: this.#segments[this.#segment].path,
+    });
   }
 }
 

@@ -14,23 +14,28 @@ export interface CallSpec {
 
 const kv = (name: string, request: string, response = `${name}Response`): CallSpec => ({
   path: `/etcdserverpb.KV/${name}`,
-  ...{ request, response },
+  request,
+  response,
 });
 const lease = (name: string, request: string, response = `${name}Response`): CallSpec => ({
   path: `/etcdserverpb.Lease/${name}`,
-  ...{ request, response },
+  request,
+  response,
 });
 const maintenance = (name: string, request = "Empty", response = `${name}Response`): CallSpec => ({
   path: `/etcdserverpb.Maintenance/${name}`,
-  ...{ request, response },
+  request,
+  response,
 });
 const lock = (name: string, response: string): CallSpec => ({
   path: `/v3lockpb.Lock/${name}`,
-  ...{ request: name, response },
+  request: name,
+  response,
 });
 const election = (name: string, response: string): CallSpec => ({
   path: `/v3electionpb.Election/${name}`,
-  ...{ request: name, response },
+  request: name,
+  response,
 });
 const auth = (name: string, request: string, response = `${name}Response`): CallSpec => ({
   path: `/etcdserverpb.Auth/${name}`,

@@ -12,10 +12,13 @@ const unlock = (key: string): Step => ({ do: "unlock", key });
 const put = (key: string, to = "free"): Step => ({ do: "put", key, to });
 const campaign = (name: string, lease: bigint, to: string): Step => ({
   do: "campaign",
-  ...{ name, lease, to },
+  name,
+  lease,
+  to,
 });
 const proclaim = (name: string, lease: bigint, to: string, at?: bigint): Step => ({
-  ...{ do: "proclaim", to },
+  do: "proclaim",
+  to,
   won: { name, lease, ...(at === undefined ? {} : { at }) },
 });
 const resign = (name: string, lease: bigint, at?: bigint): Step => ({

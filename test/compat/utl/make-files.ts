@@ -76,7 +76,13 @@ export async function makeFiles({ version, dir, steps, prng }: FilesWanted): Pro
   const database = path.join(dir, "copied.db");
   copyFileSync(path.join(dataDir, "member/snap/db"), database);
   return {
-    ...{ version, underLoad: underLoad!, atEnd: atEnd!, afterDelete: afterDelete! },
-    ...{ database, dataDir, revision, compactRevision },
+    version,
+    underLoad: underLoad!,
+    atEnd: atEnd!,
+    afterDelete: afterDelete!,
+    database,
+    dataDir,
+    revision,
+    compactRevision,
   };
 }

@@ -60,7 +60,8 @@ export class Place {
     let [out, err] = ["", ""];
     const world = {
       ...realWorld(),
-      ...{ env: this.env, isTerminal: false },
+      env: this.env,
+      isTerminal: false,
       out: (text: string) => void (out += text),
       err: (text: string) => void (err += text),
     };

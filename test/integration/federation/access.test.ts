@@ -22,8 +22,12 @@ let west: typeof east;
 
 async function start(name: string, more: Record<string, FlagValue>) {
   const flags = {
-    ...{ "bcrypt-cost": 4, "federation-name": name, "audit-log": `${dir}/${name}.audit` },
-    ...{ "federation-user": "root", "federation-password-file": `${dir}/password`, ...more },
+    "bcrypt-cost": 4,
+    "federation-name": name,
+    "audit-log": `${dir}/${name}.audit`,
+    "federation-user": "root",
+    "federation-password-file": `${dir}/password`,
+    ...more,
   };
   const listenClientUrls = ["http://127.0.0.1:0"];
   const member = await startMember({ dataDir: `${dir}/${name}`, listenClientUrls, flags });

@@ -24,9 +24,14 @@ async function threeMembers(t: TestContext) {
   const said: string[] = [];
   const start = async (at: number, tuning: StartTuning = {}): Promise<Member> => {
     const config = memberConfig({
-      ...{ name: `m${at}`, dataDir: `${dir}/m${at}`, initialCluster },
-      ...{ listenPeerUrls: [urls[at]!], initialAdvertisePeerUrls: [urls[at]!] },
-      ...{ heartbeatIntervalMs: 50, electionTimeoutMs: 500, selfRepairIntervalMs: 100 },
+      name: `m${at}`,
+      dataDir: `${dir}/m${at}`,
+      initialCluster,
+      listenPeerUrls: [urls[at]!],
+      initialAdvertisePeerUrls: [urls[at]!],
+      heartbeatIntervalMs: 50,
+      electionTimeoutMs: 500,
+      selfRepairIntervalMs: 100,
       listenClientUrls: [httpUrl("127.0.0.1", 0)],
     });
     const logger = { ...SILENT, log: (_level: string, text: string) => void said.push(text) };

@@ -29,9 +29,16 @@ function restoreAll({ machines, clock }: ClusterWorld): void {
     ]);
     const own = members.find((member) => member.name === name)!;
     restore({
-      ...{ disk, clock, newDigest, source: SNAPSHOT, dataDir: "data", walDir: "data/member/wal" },
+      disk,
+      clock,
+      newDigest,
+      source: SNAPSHOT,
+      dataDir: "data",
+      walDir: "data/member/wal",
       cluster: { clusterId: cluster, memberId: own.id, members },
-      ...{ skipDigest: false, bumpRevision: null, onProgress: () => {} },
+      skipDigest: false,
+      bumpRevision: null,
+      onProgress: () => {},
     });
   }
 }

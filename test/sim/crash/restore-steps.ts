@@ -83,9 +83,16 @@ function makeSnapshot(prng: Prng, options: RestoreScenario) {
 /** How `SNAPSHOT` is restored to the data directory of a single member. */
 export function restoring({ disk, clock }: World): Restore {
   return {
-    ...{ disk, clock, newDigest, source: SNAPSHOT, dataDir: DATA, walDir: WAL },
+    disk,
+    clock,
+    newDigest,
+    source: SNAPSHOT,
+    dataDir: DATA,
+    walDir: WAL,
     cluster: { clusterId: 7n, memberId: MEMBER_ID, members: [MEMBER] },
-    ...{ skipDigest: false, bumpRevision: null, onProgress: () => {} },
+    skipDigest: false,
+    bumpRevision: null,
+    onProgress: () => {},
   };
 }
 

@@ -41,7 +41,11 @@ export class Crowd {
     this.world = new LockWorld(seed);
     this.#prng = new Prng(seed);
     this.#clients = Array.from({ length: clients }, (_, at) => ({
-      ...{ lease: BigInt(at + 1), leaseEndMs: 0, name: "", attempts: [], held: null },
+      lease: BigInt(at + 1),
+      leaseEndMs: 0,
+      name: "",
+      attempts: [],
+      held: null,
     }));
   }
 

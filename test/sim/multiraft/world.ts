@@ -122,13 +122,18 @@ export class World implements NemesisTarget<Process> {
       id,
       dir: DIR,
       platform: {
-        ...{ clock, disk, random },
+        clock,
+        disk,
+        random,
         logger: { enabled: () => true, log: (_, line) => tally.count(line), with: () => null! },
       },
       transport: this.#transport(id, outside, prng),
       createStateMachine: (group) =>
         new Journal({
-          ...{ clock, prng, tally, pauseChance },
+          clock,
+          prng,
+          tally,
+          pauseChance,
           ledger: this.ledger(group),
           store: hasStorage?.(group) === true ? store : null,
           isPadded: isPadded?.(group) === true,

@@ -31,14 +31,16 @@ function restoredWorld(): ClusterWorld {
     disk.closeSync(id);
     const flags = { name, initialCluster, token: "restored", peerUrls: peerUrl(name) };
     const work = {
-      ...{
-        disk,
-        clock: world.clock,
-        newDigest: () => nodeCrypto.newSha256(),
-        onProgress: () => {},
-      },
-      ...{ source: "snapshot", dataDir: "data", walDir: "data/member/wal" },
-      ...{ cluster: clusterOf(nodeCrypto, flags), skipDigest: false, bumpRevision: null },
+      disk,
+      clock: world.clock,
+      newDigest: () => nodeCrypto.newSha256(),
+      onProgress: () => {},
+      source: "snapshot",
+      dataDir: "data",
+      walDir: "data/member/wal",
+      cluster: clusterOf(nodeCrypto, flags),
+      skipDigest: false,
+      bumpRevision: null,
     };
     restoreSharded(work, { routing: new Routing(SHARDS), replicas: 3 });
   }

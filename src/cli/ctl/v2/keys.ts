@@ -113,7 +113,10 @@ function command(
 ): Command {
   const [name, ...args] = usage.split(" ");
   return {
-    ...{ name: name!, args: args.join(" "), summary, flags },
+    name: name!,
+    args: args.join(" "),
+    summary,
+    flags,
     async run(invocation) {
       if (!FORMATS.includes(invocation.flags.text("output"))) {
         throw failure(V2Exit.badArgs, `--output must be one of ${FORMATS.join(", ")}`);

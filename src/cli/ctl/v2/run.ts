@@ -41,7 +41,10 @@ function memberCommand(
 ): Command {
   const [name, ...args] = usage.split(" ");
   return {
-    ...{ name: name!, args: args.join(" "), argCount: args.length, summary },
+    name: name!,
+    args: args.join(" "),
+    argCount: args.length,
+    summary,
     async run(invocation) {
       invocation.io.out(await run(await Api.open(invocation), invocation.args));
       return 0;

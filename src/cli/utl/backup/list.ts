@@ -31,7 +31,11 @@ async function run(invocation: Invocation): Promise<number> {
   for (const backup of backups) missing.push(await repository.missingFiles(backup));
   if (textFlag(flags, "write-out") === "json") {
     const items = backups.map(({ id, clusterId, hasChanges, start, end, storedBytes }, at) => ({
-      ...{ id, clusterId, hasChanges, followsGap: isAfterGap(at), storedBytes },
+      id,
+      clusterId,
+      hasChanges,
+      followsGap: isAfterGap(at),
+      storedBytes,
       from: { revision: start.revision, time: new Date(start.timeMs) },
       to: { revision: end.revision, time: new Date(Math.max(start.timeMs, end.completeMs)) },
       missingFiles: missing[at],

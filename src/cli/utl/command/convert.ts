@@ -31,7 +31,11 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const progress = newProgress(world);
   try {
     const files = convertMember({
-      ...{ disk: world.disk, keys, direction, dataDir, walDir },
+      disk: world.disk,
+      keys,
+      direction,
+      dataDir,
+      walDir,
       onProgress: (file, done, total) => progress.show(file.split("/").at(-1)!, done, total),
     });
     progress.end();

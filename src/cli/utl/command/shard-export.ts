@@ -76,7 +76,9 @@ function write({ world, flags }: Invocation, path: string, scratchDir: string): 
   const progress = newProgress(world);
   try {
     const exported = exportShards({
-      ...{ ...world, scratchDir, members: membersOf(flags) },
+      ...world,
+      scratchDir,
+      members: membersOf(flags),
       output: { disk, file, path: part },
       allowsMissingShards: flags.flag("allow-missing-shards"),
       isCommittedOnly: flags.flag("committed-only"),

@@ -36,7 +36,10 @@ const put = fc
 const range = key.map((each) => encodeRangeRequestToBytes({ ...createRangeRequest(), key: each }));
 const compare = key.map((each) => {
   const one: Compare = {
-    ...{ result: 0, target: 0, key: each, rangeEnd: each },
+    result: 0,
+    target: 0,
+    key: each,
+    rangeEnd: each,
     targetUnion: { case: "version", value: 3 },
   };
   return field(TxnTag.compare, encodeCompareToBytes(one));

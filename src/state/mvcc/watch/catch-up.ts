@@ -129,7 +129,17 @@ class Lane {
 
   #newRun(): Run | null {
     if (this.#runs.length === GROUPS_PER_LANE) return null;
-    const group = new WatcherGroup({ ...this.#options, isLive: false }, 0);
+    const group = new WatcherGroup(
+      {
+        store: this.#options.store,
+        hashSeed: this.#options.hashSeed,
+        onScheduled: this.#options.onScheduled,
+        onJoined: this.#options.onJoined,
+        onRefused: this.#options.onRefused,
+        isLive: false,
+      },
+      0,
+    );
     const run: Run = { group, isActive: false, entering: new Set() };
     this.#runs.push(run);
     return run;

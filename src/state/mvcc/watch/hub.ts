@@ -59,11 +59,21 @@ export class WatchHub {
     };
     const onJoined = (watcher: Watcher): void => this.#setState(watcher, "live");
     this.#live = new WatcherGroup(
-      { ...groupOptions, isLive: true, onJoined },
+      {
+        store: groupOptions.store,
+        hashSeed: groupOptions.hashSeed,
+        onScheduled: groupOptions.onScheduled,
+        onRefused: groupOptions.onRefused,
+        isLive: true,
+        onJoined,
+      },
       store.currentRevision,
     );
     this.#catchUp = new CatchUp({
-      ...groupOptions,
+      store: groupOptions.store,
+      hashSeed: groupOptions.hashSeed,
+      onScheduled: groupOptions.onScheduled,
+      onRefused: groupOptions.onRefused,
       live: this.#live,
       onJoined: (watcher) => this.#setState(watcher, "behind"),
       onCaughtUp: (watcher) => this.#live.join(watcher),

@@ -35,7 +35,11 @@ export function readTold(bytes: Uint8Array): Told {
   if (fields.has(6)) parts.push(textOf(fields.get(6)![0]!));
   const answer = parts.filter((part) => part !== "").join(", ");
   return {
-    ...{ id: number(2), revision, isCreated, isCanceled, isFragment: fields.has(7) },
+    id: number(2),
+    revision,
+    isCreated,
+    isCanceled,
+    isFragment: fields.has(7),
     answer: answer === "" ? "" : `${answer}, at revision ${revision}`,
     events: (fields.get(11) ?? []) as Uint8Array[],
   };

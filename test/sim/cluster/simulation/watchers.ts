@@ -88,8 +88,12 @@ export class Watchers {
     const { key, end, prevKv, without } = judge.watched;
     judge.began();
     const value = {
-      ...{ ...createWatchCreateRequest(), prevKv, progressNotify: true },
-      ...{ key: utf8(key), rangeEnd: utf8(end ?? ""), startRevision: judge.next },
+      ...createWatchCreateRequest(),
+      prevKv,
+      progressNotify: true,
+      key: utf8(key),
+      rangeEnd: utf8(end ?? ""),
+      startRevision: judge.next,
       filters: without === null ? [] : [without === "put" ? 0 : 1],
     };
     const request = encodeWatchRequestToBytes({

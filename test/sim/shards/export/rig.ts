@@ -46,8 +46,16 @@ export async function exportFrom(files: Files, dirs: readonly string[], ...flags
   let said = "";
   const say = (line: string): void => void (said += line);
   const world = {
-    ...{ clock, disk, crypto: nodeCrypto, newDigest: () => nodeCrypto.newSha256(), hashSeed: 7 },
-    ...{ isTerminal: false, env: {}, out: say, err: say, sleep: () => Promise.resolve() },
+    clock,
+    disk,
+    crypto: nodeCrypto,
+    newDigest: () => nodeCrypto.newSha256(),
+    hashSeed: 7,
+    isTerminal: false,
+    env: {},
+    out: say,
+    err: say,
+    sleep: () => Promise.resolve(),
   };
   const args = [...dirs.map((dir) => `--data-dir=${dir}`), ...flags, "/out"];
   const code = await runUtl(["shard", "export", ...args], world, "9.9.9");

@@ -17,8 +17,12 @@ export function run(options: LongOptions): Promise<LongResult> {
     );
   }
   const suite = {
-    ...{ name: "shard-policy-sim", worker: path.join(import.meta.dirname, "worker.ts") },
-    ...{ runPlan, troubleMsMax, faults: FAULTS, happenings: HAPPENINGS },
+    name: "shard-policy-sim",
+    worker: path.join(import.meta.dirname, "worker.ts"),
+    runPlan,
+    troubleMsMax,
+    faults: FAULTS,
+    happenings: HAPPENINGS,
     seeds: { ci: 4, full: 300 },
     twiceEvery: { ci: 20, full: 50 },
   };
