@@ -94,12 +94,12 @@ export class AdminService {
   }
 
   #beginFederation(isDryRun: boolean, reply: Reply): void {
-    const { state, replica, propose } = this.#context;
+    const { state, host, propose } = this.#context;
     const response = pb.encodePromoteResponseToBytes({
       ...pb.createPromoteResponse(),
       header: this.#options.status().header,
       epoch: 1,
-      revision: replica.store.currentRevision,
+      revision: host.store.currentRevision,
       behindMs: -1,
       warnings: [
         "This cluster begins a new federation with the keys and users that it has now.",
@@ -239,12 +239,12 @@ export class AdminService {
   }
 
   #outlook({ epoch, lossless, removesWitness }: Plan): Omit<pb.PromoteResponse, "header"> {
-    const { state, replica, now } = this.#context;
+    const { state, host, now } = this.#context;
     const { links } = this.#options;
     const shared = state.shared!;
     const primary = state.isPrimary ? "any other primary" : nameOf(shared, state.epoch!.primary);
     const fenced = lossless || (shared.witness !== undefined && !removesWitness);
-    const revision = replica.store.currentRevision;
+    const revision = host.store.currentRevision;
     const behindMs = Number.isFinite(links.completeMs) ? Math.round(now() - links.completeMs) : -1;
     const age = behindMs < 0 ? "" : ` This cluster last had all of them ${behindMs} ms ago.`;
     const isSynchronous =

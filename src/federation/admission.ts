@@ -2,12 +2,12 @@
 import { AlarmRequestAlarmAction, decodeInternalRaftRequest } from "../proto/gen/etcdserverpb.ts";
 import { decodeControl } from "../proto/gen/federationpb.ts";
 import type { ConfigureRequest } from "../proto/gen/skeinpb.ts";
+import { RequestField } from "../proto/log-request.ts";
 import { EntryType } from "../raft/types.ts";
-import type { Replica } from "../replica/replica.ts";
+import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { ForwardedProposals } from "../service/propose/forwarded.ts";
-import { RequestField } from "../service/propose/proposer.ts";
 import { ANONYMOUS } from "../state/auth/auth-store.ts";
 import { requestCost } from "../state/kv/gate.ts";
 import { kindOf, requestFieldOf } from "./entries.ts";
@@ -36,10 +36,7 @@ export const PRIMARY_DISK_FULL: Refusal = {
 
 /** Why a standby's request is malformed, or null. Such an entry would stop all clusters. */
 export function requestsProblem(requests: readonly Uint8Array[]): string | null {
-  const validator = new ForwardedProposals({
-    shard: () => NO_REQUEST,
-    federation: () => NO_REQUEST,
-  });
+  const validator = new ForwardedProposals(() => NO_REQUEST);
   for (const data of requests) {
     const problem = validator.problemOf({ type: EntryType.normal, index: 0, term: 0, data });
     if (problem !== null || kindOf(data) !== "request") return problem ?? NO_REQUEST;
@@ -89,7 +86,7 @@ export function rangeProblem({ change }: ConfigureRequest): string | null {
  * request. The standby's users may be out of date, and its disk is another one.
  */
 export function refusalOf(
-  { authStore, storage, service }: Replica,
+  { authStore, authorizer, storage, service }: KeySpaceHost,
   data: Uint8Array,
 ): WireError | null {
   const isDiskShort = storage.quota.disk.isShort;
@@ -101,6 +98,6 @@ export function refusalOf(
   }
   if (!needsUser) return null;
   const isRead = request!.case === "alarm" && request!.value.action === AlarmRequestAlarmAction.GET;
-  const { authorizer, access } = service.context;
+  const { access } = service;
   return access.refuse(authorizer.checkCurrent(user, request!.case !== "leaseGrant" && !isRead));
 }

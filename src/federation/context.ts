@@ -2,7 +2,7 @@ import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { Site } from "../proto/gen/federationpb.ts";
 import type { MemberConfig } from "../replica/config.ts";
-import type { Replica } from "../replica/replica.ts";
+import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import type { Change, FederatedState } from "./state.ts";
 
 /** A switch-over or an election causes shorter problems, which need no attention. */
@@ -14,7 +14,7 @@ const LOG_INTERVAL_MS = 30_000;
 export interface Context {
   readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
-  readonly replica: Replica;
+  readonly host: KeySpaceHost;
   readonly state: FederatedState;
   /** The primary admits no more requests while its queue fills this account. */
   readonly memory: MemoryAccount;
@@ -43,7 +43,7 @@ export interface Context {
 }
 
 /** True if the member has a leader, and has applied all that earlier leaders have committed. */
-export function hasAppliedTerm({ group }: Replica): boolean {
+export function hasAppliedTerm({ group }: KeySpaceHost): boolean {
   return group.leader !== 0n && group.appliedTerm === group.term;
 }
 

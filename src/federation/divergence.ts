@@ -22,18 +22,18 @@ type Files = Pick<Context, "platform" | "config">;
  * @throws DiskError.
  */
 export function* writingReport(context: Context, fork: Fork, seed: BackendReader): Sliced<void> {
-  const { platform, config, replica, state } = context;
+  const { platform, host, state } = context;
   const { disk, logger } = platform;
-  const { currentRevision: lastRevision, compactRevision } = replica.store;
+  const { currentRevision: lastRevision, compactRevision } = host.store;
   const afterRevision = Math.min(fork.revision, lastRevision);
   const hasOwnRequests = state.shared === undefined || state.appliedSequence > fork.sequence;
   const others = [
-    ...(hasOwnRequests ? differingAccounts(replica.storage.backend, seed) : []),
+    ...(hasOwnRequests ? differingAccounts(host.storage.backend, seed) : []),
     ...pendingRequests(context, fork),
   ];
   if (lastRevision === afterRevision && others.length === 0) return;
   const epoch = state.epoch?.number ?? 0;
-  const dir = `${config.dataDir}/member`;
+  const dir = host.reportsDir;
   const file = disk.openSync(`${dir}/divergence.part`, { write: true, create: true });
   let text = `${JSON.stringify({ epoch, afterRevision, lastRevision, compactRevision })}\n`;
   let [offset, count] = [0, others.length];
@@ -46,7 +46,7 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   };
   try {
     disk.truncateSync(file, 0);
-    const changes = replica.store.newChangeCursor();
+    const changes = host.store.newChangeCursor();
     changes.seek(afterRevision + 1, 0);
     while (changes.next()) {
       const { bytes, start, end } = changes.value;
@@ -114,8 +114,8 @@ function lineOf(revision: number, isTombstone: boolean, stored: Uint8Array): str
 }
 
 /** This member's reports, oldest first. They stay until an operator deletes the files. */
-export function listReports({ platform, config }: Files): DivergenceReport[] {
-  const dir = `${config.dataDir}/member`;
+export function listReports({ platform, host }: Files): DivergenceReport[] {
+  const dir = host.reportsDir;
   const reports = platform.disk.listSync(dir).flatMap((name) => {
     const [epoch, afterRevision, lastRevision] = NAME.exec(name)?.slice(1).map(Number) ?? [];
     return epoch === undefined

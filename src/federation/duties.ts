@@ -9,7 +9,7 @@ import {
   type Step,
 } from "../proto/gen/federationpb.ts";
 import { encodeSettingsChangeToBytes, SynchronousState } from "../proto/gen/skeinpb.ts";
-import { RequestField } from "../service/propose/proposer.ts";
+import { RequestField } from "../proto/log-request.ts";
 import { pollMembers } from "../service/settings/member-reports.ts";
 import { ttlMinSeconds } from "../state/lease/limits.ts";
 import { type Context, hasAppliedTerm, newId, Problem } from "./context.ts";
@@ -58,10 +58,10 @@ export class PrimaryDuties {
   }
 
   progressed({ site, revision, lagMs }: Progress): void {
-    const { state, replica, now } = this.#context;
+    const { state, host, now } = this.#context;
     // A report in the WAL says nothing about the present.
-    if (!hasAppliedTerm(replica)) return;
-    const lagRevisions = Math.max(0, replica.store.currentRevision - revision);
+    if (!hasAppliedTerm(host)) return;
+    const lagRevisions = Math.max(0, host.store.currentRevision - revision);
     this.reports.set(site, {
       epoch: state.epoch!.number,
       atMs: now(),
@@ -81,8 +81,8 @@ export class PrimaryDuties {
 
   /** Call on each tick. */
   tick(): void {
-    const { state, replica, now, propose } = this.#context;
-    const isLeading = state.isPrimary && replica.group.isLeader;
+    const { state, host, now, propose } = this.#context;
+    const isLeading = state.isPrimary && host.group.isLeader;
     const awaited = state.shared?.waitsFor ?? 0;
     if (!isLeading || (awaited !== 0 && awaited !== this.#awaited)) this.#ledSinceMs = now();
     this.#awaited = awaited;
@@ -158,11 +158,11 @@ export class Enrolment {
 
   /** Call on each tick until the first seed. `wantsPrimary`: `--standby-of` is in effect. */
   tick(fence: Fence | undefined, wantsPrimary: boolean): void {
-    const { platform, replica, state, now, timeoutMs, propose, ownSite } = this.#context;
+    const { platform, host, state, now, timeoutMs, propose, ownSite } = this.#context;
     // For an empty cluster, the flag says the same as the command `rejoin`.
-    const rejoins = fence !== undefined && wantsPrimary && !hasData(replica);
+    const rejoins = fence !== undefined && wantsPrimary && !hasData(host);
     if (state.stored !== null && !rejoins) return;
-    const { membership, group, service, start } = replica;
+    const { membership, group, service, memberId } = host;
     if (now() < this.#dueMs || group.leader === 0n) return;
     this.#dueMs = now() + 2 * timeoutMs;
     const end = (): void => void (this.#dueMs = 0);
@@ -171,7 +171,7 @@ export class Enrolment {
       const site = { ...ownSite(), id: newId(platform) };
       return void propose({ case: "init", value: { ...createInit(), site, fence } }, end);
     }
-    pollMembers(platform, start.memberId, membership, (members) => {
+    pollMembers(platform, memberId, membership, (members) => {
       const lacking = members.find(({ capabilities }) => !capabilities.includes(FEDERATION));
       const fault = lacking?.reachable === true ? "runs etcd or an older Skein" : "is not running";
       this.problem.set(lacking === undefined ? "" : `member ${lacking.id.toString(16)} ${fault}`);

@@ -1,8 +1,8 @@
 /** Tells the log entries that all clusters apply from those that concern only one. */
 import { decodeRequestHeader } from "../proto/gen/etcdserverpb.ts";
+import { RequestField } from "../proto/log-request.ts";
 import { peekV2Method } from "../proto/v2-request.ts";
 import { Cursor, readLength, readTag, skipField } from "../proto/wire.ts";
-import { RequestField } from "../service/propose/proposer.ts";
 import { ownId } from "../state/apply/put-entry.ts";
 
 const FIELD_HEADER = 100;

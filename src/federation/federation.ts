@@ -1,20 +1,26 @@
 // The composition root: builds a member's part of a federation, and connects it to the replica.
 
-import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
+import type { Sliced } from "../base/sliced.ts";
+import { copyOf } from "../base/span.ts";
 import type { TimerHandle } from "../platform/clock.ts";
 import { FEDERATION } from "../proto/features.ts";
 import * as fed from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
-import type { ReplicaFederation } from "../replica/federation-slot.ts";
-import type { Replica, ReplicaOptions } from "../replica/replica.ts";
+import { type KeySpaceRequest, RequestField } from "../proto/log-request.ts";
+import type { Entry } from "../raft/types.ts";
+import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import { StartError } from "../replica/start-error.ts";
-import type { Call } from "../rpc/call.ts";
+import type { Handler } from "../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
-import type { RpcMethod } from "../rpc/methods.ts";
+import { type MethodPath, METHODS, type RpcMethod } from "../rpc/methods.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
 import { type CallId, Code } from "../rpc/rpc.ts";
-import type { Consensus } from "../service/consensus.ts";
-import { proposalTimeoutMs, RequestField } from "../service/propose/proposer.ts";
+import type { ClusterConsensus, KeyConsensus } from "../service/consensus.ts";
+import type { ServiceHandlers } from "../service/handlers.ts";
+import type { KeySpace, KeyStorage, SomeHandlers } from "../service/key-space.ts";
+import { revocationsIn } from "../service/lease/pending-revocations.ts";
+import { proposalTimeoutMs } from "../service/propose/proposer.ts";
+import type { RunEntry } from "../state/apply/results.ts";
 import { AdminService, type Reply } from "./admin-service.ts";
 import { controlProblem, PRIMARY_DISK_FULL } from "./admission.ts";
 import { type Context, hasAppliedTerm } from "./context.ts";
@@ -44,12 +50,14 @@ const TICK_MS = 100;
 /** How long a cluster that may have lost its state waits for the hello of one that remembers it. */
 const LISTEN_MS = 1.5 * HELLO_INTERVAL_MS;
 
-/** A member's part of a federation. It lives as long as its replica. */
-export class Federation implements ReplicaFederation {
-  readonly router: FederatedState;
-  readonly consensus: Consensus;
-  readonly keeper: FederatedKeeper;
-  readonly #options: ReplicaOptions;
+/** The key space of a cluster in a federation. It lives as long as its replica. */
+export class FederatedKeySpace implements KeySpace {
+  readonly state: FederatedState;
+  readonly storage: KeyStorage;
+  readonly consensus: KeyConsensus;
+  readonly leaseKeeper: FederatedKeeper;
+  readonly #host: KeySpaceHost;
+  readonly #local: KeySpace;
   readonly #context: Context;
   readonly #fencing: Fencing;
   readonly #refusals: Refusals;
@@ -81,21 +89,28 @@ export class Federation implements ReplicaFederation {
   #isWaking = false;
   #phase: "built" | "running" | "stopped" = "built";
 
-  /** @throws StartError if a new standby has data of its own. */
-  constructor(replica: Replica, options: ReplicaOptions) {
-    this.#options = options;
-    this.router = this.#newState(replica);
-    const context = this.#newContext(replica);
-    const { consensus: local, leaseKeeper, data } = replica.service.context;
+  /**
+   * `local` is the key space that this one replaces. `replicaPhase` is `opening` while the replica
+   * is built, and so has applied no entry.
+   * @throws StartError if a new standby has data of its own.
+   */
+  constructor(host: KeySpaceHost, local: KeySpace, replicaPhase: "opening" | "running") {
+    const isOpening = replicaPhase === "opening";
+    const { clusterConsensus, keyReads } = host.service;
+    this.#host = host;
+    this.#local = local;
+    this.storage = local.storage;
+    this.state = this.#newState(host);
+    const context = this.#newContext(host);
     this.#context = context;
-    this.#isEnabled = replica.membership.features.includes(FEDERATION);
+    this.#isEnabled = host.membership.features.includes(FEDERATION);
     // A feature that an entry has just enabled has no records, unless a restore left old ones.
-    if (this.#isEnabled && replica.federation.isOpening) this.router.load();
-    else if (this.#isEnabled) this.router.erase();
+    if (this.#isEnabled && isOpening) this.state.load();
+    else if (this.#isEnabled) this.state.erase();
     this.#readFlag();
-    this.#hasAsked = !replica.federation.isOpening && hasAppliedTerm(replica);
+    this.#hasAsked = !isOpening && hasAppliedTerm(host);
     const refusal = this.#standbyRefusal();
-    if (refusal !== null && replica.federation.isOpening) throw refusal;
+    if (refusal !== null && isOpening) throw refusal;
     const fencing = (this.#fencing = new Fencing(context, () => this.#wantsPrimary));
     const links = (this.#links = new Links(context, fencing));
     this.#witness = new CurrentWitness(context);
@@ -106,14 +121,14 @@ export class Federation implements ReplicaFederation {
     const hasAsked = (): boolean => this.#hasAsked;
     const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
     this.#refusals = refusals;
-    const outbox = (this.#outbox = new Outbox(context, links, local, refusals));
+    const outbox = (this.#outbox = new Outbox(context, links, clusterConsensus, refusals));
     this.#enrolment = new Enrolment(context);
-    this.#reads = new FederatedReads(context, links, data.reads);
+    this.#reads = new FederatedReads(context, links, keyReads);
     this.#follower = new Follower(context, links);
-    this.#installer = new Installer(context, (error) => options.events.onFatal(error));
+    this.#installer = new Installer(context, host.onFatal);
     this.#lessor = new LessorDuty(context);
-    this.keeper = new FederatedKeeper(context, links, leaseKeeper);
-    this.consensus = this.#newConsensus(local);
+    this.leaseKeeper = new FederatedKeeper(context, links, host.leaderLeases);
+    this.consensus = this.#newConsensus(clusterConsensus);
     const startedMs = context.now();
     this.#status = () => statusOf(context, { links, duties, lease, refusals, problem, startedMs });
     const status = (): pb.FederationStatus => this.status();
@@ -128,41 +143,60 @@ export class Federation implements ReplicaFederation {
       isEnabled,
     });
     registerMetrics(
-      options.platform.metrics,
+      host.platform.metrics,
       context,
       this.#status,
       () => listReports(context).length,
     );
-    replica.storage.committer.beforeCommit = () => this.router.save();
+    host.storage.committer.beforeCommit = () => this.state.save();
     this.#adjustReplica();
   }
 
   get isStandby(): boolean {
-    const { stored, isPrimary } = this.router;
+    const { stored, isPrimary } = this.state;
     return stored === null ? this.#wantsPrimary || this.#fencing.fence !== undefined : !isPrimary;
+  }
+
+  get mayCompact(): boolean {
+    return !this.isStandby;
+  }
+
+  get isBlocked(): boolean {
+    return this.state.isBlocked;
+  }
+
+  applyEntry(entry: Entry, run: RunEntry): Sliced<void> {
+    return this.state.apply(entry.index, entry.term, entry.data, (data) => run(entry, data));
+  }
+
+  applyRequest(): boolean {
+    return false;
   }
 
   start(): void {
     if (this.#phase !== "built") return;
     this.#phase = "running";
-    this.#timer = this.#options.platform.clock.startTimer(0, this.#tick);
+    this.#timer = this.#host.platform.clock.startTimer(0, this.#tick);
   }
 
   stop(): void {
     this.#phase = "stopped";
-    this.#options.platform.clock.cancelTimer(this.#timer);
+    this.#host.platform.clock.cancelTimer(this.#timer);
     for (const part of [this.#links, this.#follower, this.#installer, this.#admin]) part.stop();
     this.#witness.close();
   }
 
+  /** The calls that wait for the primary are in the service's proposer and pending reads. */
+  endCalls(): void {}
+
   featuresChanged(features: readonly string[]): void {
     if (features.includes(FEDERATION) === this.#isEnabled) return;
     this.#isEnabled = !this.#isEnabled;
-    const { storage, start } = this.#context.replica;
-    const { stored, shared } = this.router;
-    if (stored !== null) writeLeft(storage.backend, start.clusterId);
+    const { storage, clusterId } = this.#host;
+    const { stored, shared } = this.state;
+    if (stored !== null) writeLeft(storage.backend, clusterId);
     if (shared !== undefined) leaveLineage(storage.backend, shared.lineage);
-    this.router.erase();
+    this.state.erase();
     this.#readFlag();
     this.#adjustReplica();
   }
@@ -171,11 +205,11 @@ export class Federation implements ReplicaFederation {
     this.#wake();
   }
 
-  confirm(round: number): void {
+  readable(round: number): void {
     this.#reads.confirm(round);
   }
 
-  admit({ method }: Call): WireError | null {
+  admit(method: RpcMethod): WireError | null {
     return this.#refusals.admit(method);
   }
 
@@ -185,12 +219,28 @@ export class Federation implements ReplicaFederation {
     return this.#links.primary?.view!.isDiskShort ? [PRIMARY_DISK_FULL] : NO_REFUSALS;
   }
 
-  problemOf(control: Uint8Array): string | null {
-    return controlProblem(control);
+  problemOf(request: KeySpaceRequest): string | null {
+    if (request.case !== "federation") return this.#local.problemOf(request);
+    return controlProblem(request.value);
   }
 
-  handle(callId: CallId, { name }: RpcMethod, request: unknown): void {
-    const { sink } = this.#options.dispatcher;
+  handlers(usual: ServiceHandlers): SomeHandlers {
+    const handler: Handler = {
+      request: (callId, bytes, start, end) => {
+        const { method } = this.#host.dispatcher.calls.find(callId)!;
+        // The request outlives this function, so it is decoded from a copy.
+        this.#handle(callId, method, method.decode(copyOf(bytes, start, end), 0, end - start));
+      },
+    };
+    const handlers = this.#local.handlers(usual);
+    for (const { service, path } of METHODS) {
+      if (service === "skeinpb.Federation") handlers[path as MethodPath] = handler;
+    }
+    return handlers;
+  }
+
+  #handle(callId: CallId, { name }: RpcMethod, request: unknown): void {
+    const { sink } = this.#host.dispatcher;
     const reply: Reply = (result) => {
       if (result instanceof Uint8Array) return sink.reply(callId, result, 0, result.length);
       const refusal = { code: Code.failedPrecondition, message: result };
@@ -214,9 +264,9 @@ export class Federation implements ReplicaFederation {
 
   /** A promoted standby usually keeps its flags, also after it has disabled the feature. */
   #readFlag(): void {
-    const { replica, config, platform } = this.#context;
+    const { host, config, platform } = this.#context;
     if (config.federation.standbyOf.length === 0) return;
-    this.#wantsPrimary = !readLeft(replica.storage.backend, replica.start.clusterId);
+    this.#wantsPrimary = !readLeft(host.storage.backend, host.clusterId);
     if (this.#wantsPrimary) return;
     const remedy = "Remove the flag. A new standby needs empty data directories.";
     platform.logger.log("warn", "ignoring --standby-of: this cluster has left its federation", {
@@ -225,7 +275,7 @@ export class Federation implements ReplicaFederation {
   }
 
   #mayServe(): boolean {
-    const { stored, isPrimary, epoch } = this.router;
+    const { stored, isPrimary, epoch } = this.state;
     const { fence, highestEpoch } = this.#fencing;
     if (!this.#hasAsked || fence !== undefined) return false;
     if (stored === null) return !this.#wantsPrimary;
@@ -234,12 +284,11 @@ export class Federation implements ReplicaFederation {
 
   /** Only the applied log says which other clusters there are. */
   #finishAsking(): void {
-    if (this.#hasAsked || !hasAppliedTerm(this.#context.replica)) return;
+    if (this.#hasAsked || !hasAppliedTerm(this.#host)) return;
     const nowMs = this.#context.now();
     this.#caughtUpMs ??= nowMs;
     this.#links.refresh();
-    const listens =
-      !this.#isEnabled && this.#context.replica.start.hardState.term <= BOOTSTRAP_TERM;
+    const listens = !this.#isEnabled && this.#host.isFirstStart;
     if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
     this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
   }
@@ -249,7 +298,7 @@ export class Federation implements ReplicaFederation {
    * already, so a renewal must not rely on an earlier confirmation of leadership.
    */
   #isEnding(): boolean {
-    const { group } = this.#context.replica;
+    const { group } = this.#host;
     const { lastIndex, appliedIndex } = group;
     if (lastIndex !== this.#ending.lastIndex || appliedIndex !== this.#ending.appliedIndex) {
       const isFound = group.isLeader && group.unapplied().some(isEnd);
@@ -258,41 +307,41 @@ export class Federation implements ReplicaFederation {
     return this.#ending.isFound;
   }
 
-  #newState(replica: Replica): FederatedState {
-    const { service, start, store, storage } = replica;
+  #newState(host: KeySpaceHost): FederatedState {
+    const { service, memberId, store, storage } = host;
     const take = (data: Uint8Array): CallId =>
-      service.proposer.take(requestIdOf(start.memberId, data), "timeout");
+      service.proposer.take(requestIdOf(memberId, data), "timeout");
     return new FederatedState({
-      ...storeEffects(replica, storage.backend),
-      clusterId: start.clusterId,
+      ...storeEffects(host, storage.backend),
+      clusterId: host.clusterId,
       bump: (amount) => {
         const revision = store.currentRevision;
         store.bumpRevision(amount);
-        service.watch.hub.bumped(revision);
+        host.watch().hub.bumped(revision);
         storage.compact();
       },
       applying: (data) => {
-        if (!this.router.isPrimary || this.#mayServe()) return;
+        if (!this.state.isPrimary || this.#mayServe()) return;
         // The request takes effect, but a primary that may not serve does not confirm that.
         const { code, message } = WIRE_ERRORS.timeout;
         const callId = take(data);
-        if (callId >= 0) this.#options.dispatcher.sink.finish(callId, code, message);
+        if (callId >= 0) this.#host.dispatcher.sink.finish(callId, code, message);
       },
       refused: (data) => this.#outbox.refused(data),
       progressed: (progress) => this.#duties.progressed(progress),
       changed: (data) => {
         this.#fencing.changed();
         this.#adjustReplica();
-        service.proposer.take(requestIdOf(start.memberId, data));
+        service.proposer.take(requestIdOf(memberId, data));
         this.#wake();
       },
     });
   }
 
-  #newContext(replica: Replica): Context {
-    const { platform, config } = this.#options;
-    const { proposer, reads } = replica.service;
-    const state = this.router;
+  #newContext(host: KeySpaceHost): Context {
+    const { platform, config } = this.#host;
+    const { proposer, clusterReads } = host.service;
+    const state = this.state;
     const encode = (change: Change): Uint8Array =>
       fed.encodeControlToBytes({ epoch: state.epoch?.number ?? 0, change });
     // Nothing may be proposed while an entry is applied, or a round of reads is completed.
@@ -302,7 +351,7 @@ export class Federation implements ReplicaFederation {
     return {
       platform,
       config,
-      replica,
+      host,
       state,
       memory: platform.memory.account("federation"),
       isStandby: () => this.isStandby,
@@ -319,34 +368,38 @@ export class Federation implements ReplicaFederation {
         return proposer.proposeAsLeader(RequestField.federation, encode(change), settle) === null;
       },
       afterLocalRead: (done) =>
-        void reads.add(
+        void clusterReads.add(
           () => later(done, true),
           () => later(done, false),
         ),
       mayServe: () => this.#mayServe(),
       ownSite: () => {
         const { name, advertiseUrls } = config.federation;
-        const voters = replica.membership.list().filter(({ isLearner }) => !isLearner);
+        const voters = host.membership.list().filter(({ isLearner }) => !isLearner);
         const urls =
           advertiseUrls.length > 0 ? advertiseUrls : voters.flatMap((each) => each.clientUrls);
-        const own = state.stored ?? { id: 0, name: name || replica.start.clusterId.toString(16) };
+        const own = state.stored ?? { id: 0, name: name || host.clusterId.toString(16) };
         return { id: own.id, name: own.name, urls: [...urls] };
       },
       wake: () => this.#wake(),
     };
   }
 
-  #newConsensus(local: Consensus): Consensus {
+  #newConsensus(local: ClusterConsensus): KeyConsensus {
     return {
-      ...local,
+      scope: "keys",
+      readIndex: () => local.readIndex(),
+      appliedTerm: () => local.appliedTerm(),
+      status: () => local.status(),
       // The entry that enables the feature on a new standby has no primary to go to.
       propose: (data, hasPriority) =>
-        this.router.stored === null && requestFieldOf(data) === RequestField.settingsChange
+        this.state.stored === null && requestFieldOf(data) === RequestField.settingsChange
           ? local.propose(data, hasPriority)
           : this.#outbox.propose(data, hasPriority),
       proposeAsLeader: (data) =>
         (kindOf(data) !== "request" || this.#mayServe()) && local.proposeAsLeader(data),
-      unapplied: () => [...this.router.queue.all(), ...local.unapplied()],
+      pendingRevocations: () =>
+        revocationsIn([...this.state.queue.all(), ...this.#host.group.unapplied()]),
       // A standby's requests are not lost with its leader.
       lostBeforeMs: () => (this.isStandby ? Number.NEGATIVE_INFINITY : local.lostBeforeMs()),
       readNow: () => local.readNow() && this.#mayServe(),
@@ -357,18 +410,15 @@ export class Federation implements ReplicaFederation {
   }
 
   #adjustReplica(): void {
-    const { replica } = this.#context;
-    adjustStores(replica, this.router);
-    replica.storage.quota.isSuspended = this.isStandby;
+    const { host } = this.#context;
+    adjustStores(host, this.state);
+    host.storage.quota.isSuspended = this.isStandby;
   }
 
   #standbyRefusal(): StartError | null {
-    const { replica, config } = this.#context;
-    if (this.router.stored !== null || !this.#wantsPrimary) return null;
-    if (this.#options.extend !== undefined) {
-      return new StartError("a sharded cluster cannot be a standby", "Remove --standby-of.");
-    }
-    if (!hasData(replica)) return null;
+    const { host, config } = this.#context;
+    if (this.state.stored !== null || !this.#wantsPrimary) return null;
+    if (!hasData(host)) return null;
     return new StartError(
       `--standby-of would overwrite the keys, leases or users in ${config.dataDir}`,
       "Remove the flag; or move the data aside, and start a standby with empty data directories.",
@@ -378,7 +428,7 @@ export class Federation implements ReplicaFederation {
   #wake(): void {
     if (this.#isWaking || this.#phase !== "running") return;
     this.#isWaking = true;
-    this.#options.platform.clock.defer(this.#update);
+    this.#host.platform.clock.defer(this.#update);
   }
 
   readonly #update = (): void => {
@@ -395,26 +445,26 @@ export class Federation implements ReplicaFederation {
     if (this.#hasAsked) this.#takeover.update();
     this.#installer.update();
     this.#admin.update();
-    this.#context.memory.set(this.router.queue.bytes + this.#follower.inFlightBytes);
+    this.#context.memory.set(this.state.queue.bytes + this.#follower.inFlightBytes);
   };
 
   readonly #tick = (): void => {
-    const { platform, events } = this.#options;
+    const { platform, onFatal } = this.#host;
     const refusal = this.#standbyRefusal();
-    if (refusal !== null) return events.onFatal(refusal);
+    if (refusal !== null) return onFatal(refusal);
     this.#timer = platform.clock.startTimer(TICK_MS, this.#tick);
-    if (this.router.shared === undefined && this.isStandby)
+    if (this.state.shared === undefined && this.isStandby)
       this.#enrolment.tick(this.#fencing.fence, this.#wantsPrimary);
     this.#links.refresh();
     this.#refusals.tick();
     if (this.#hasAsked) this.#duties.tick();
-    this.keeper.tick();
+    this.leaseKeeper.tick();
     this.#logRole();
     this.#update();
   };
 
   #logRole(): void {
-    const { shared, epoch, isPrimary } = this.router;
+    const { shared, epoch, isPrimary } = this.state;
     if (shared === undefined) return;
     const fields = {
       role: isPrimary ? "primary" : "standby",
@@ -424,14 +474,14 @@ export class Federation implements ReplicaFederation {
     };
     const text = Object.values(fields).join();
     if (text !== this.#loggedRole)
-      this.#options.platform.logger.log("info", "federation changed", fields);
+      this.#host.platform.logger.log("info", "federation changed", fields);
     this.#loggedRole = text;
   }
 
   #problem(): string {
     const login = { problem: this.#links.loginProblem };
     const parts = [this.#links, login, this.#follower, this.#lease, this.#takeover];
-    const all = this.router.stored === null ? [this.#enrolment] : parts;
+    const all = this.state.stored === null ? [this.#enrolment] : parts;
     return all
       .map(({ problem }) => problem.text)
       .filter(Boolean)
@@ -440,8 +490,8 @@ export class Federation implements ReplicaFederation {
 
   /** The response of Federation.Status. */
   status(): pb.FederationStatus {
-    const { store, service } = this.#context.replica;
-    const header = service.context.header.toObject(store.currentRevision);
+    const { store, service } = this.#host;
+    const header = service.header.toObject(store.currentRevision);
     return { ...this.#status(), header, reports: listReports(this.#context) };
   }
 }

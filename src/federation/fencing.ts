@@ -134,13 +134,13 @@ export class Fencing {
 
   /** The claim is of another lineage. It counts if it expects one of its clusters in this place. */
   #lostState({ lineage, name, addressee }: Claim): Fence | null {
-    const { state, config, replica, ownSite } = this.#context;
+    const { state, config, host, ownSite } = this.#context;
     const servesOwnData = state.stored === null ? !this.#wantsPrimary() : state.isPrimary;
     if (addressee === undefined || !servesOwnData) return null;
     // A mistake in a URL must not stop an unrelated cluster.
     const isKnownByAddress = addressee.isAdvertised && config.federation.name === "";
     if (!isKnownByAddress && addressee.name !== ownSite().name) return null;
-    if (hasLeftLineage(replica.storage.backend, lineage)) return null;
+    if (hasLeftLineage(host.storage.backend, lineage)) return null;
     const follow =
       state.shared === undefined
         ? "run skeinctl federation rejoin here"

@@ -77,8 +77,8 @@ export class Follower {
   }
 
   update(): void {
-    const { state, replica, now } = this.#context;
-    const { group } = replica;
+    const { state, host, now } = this.#context;
+    const { group } = host;
     // A cluster that has lost its state may be on a wrong directory, which a seed would hide.
     const mayFollow = state.stored !== null && !state.awaitsRejoin;
     const isDue = group.isLeader && mayFollow && !state.isPrimary && !state.isBlocked;
@@ -100,9 +100,9 @@ export class Follower {
   }
 
   #isOutdated({ term, own, theirs, isSeeding }: Session): boolean {
-    const { state, replica } = this.#context;
+    const { state, host } = this.#context;
     const next = this.#links.primary?.view!.epoch;
-    if (term !== replica.group.term || own?.number !== state.epoch?.number) return true;
+    if (term !== host.group.term || own?.number !== state.epoch?.number) return true;
     if (theirs === undefined) return false;
     const isStreaming = !isSeeding && theirs.number === own?.number;
     if (isStreaming && state.shared!.ended) return true;
@@ -114,7 +114,7 @@ export class Follower {
   }
 
   #begin(): void {
-    const { state, replica, now, timeoutMs } = this.#context;
+    const { state, host, now, timeoutMs } = this.#context;
     const link = this.#links.primary;
     if (link === undefined) return;
     const remote = this.#remote;
@@ -124,7 +124,7 @@ export class Follower {
       remote.use(link.remote.urls, link.remote.url);
     }
     const session: Session = {
-      term: replica.group.term,
+      term: host.group.term,
       own: state.epoch,
       theirs: undefined,
       call: null,
@@ -253,7 +253,7 @@ export class Follower {
   }
 
   #propose(session: Session, change: Change, bytes: number, done?: () => void): void {
-    const { replica, proposeAsLeader, now } = this.#context;
+    const { host, proposeAsLeader, now } = this.#context;
     const settle = (isApplied: boolean): void => {
       if (!isApplied) return this.#end(session, "", 0);
       session.inFlightBytes -= bytes;
@@ -262,17 +262,17 @@ export class Follower {
       done?.();
     };
     session.inFlightBytes += bytes;
-    const isTaken = session.term === replica.group.term && proposeAsLeader(change, settle);
+    const isTaken = session.term === host.group.term && proposeAsLeader(change, settle);
     if (!isTaken) this.#end(session, "");
   }
 
   /** With a `failure`, the next session uses another member of the primary. */
   #end(session: Session, failure: string, pauseMs = RETRY_MS): void {
     if (session !== this.#session) return;
-    const { replica, now, wake } = this.#context;
+    const { host, now, wake } = this.#context;
     this.#session = null;
     session.call?.cancel();
-    this.#proposed = { term: session.term, index: replica.group.lastIndex };
+    this.#proposed = { term: session.term, index: host.group.lastIndex };
     this.#retryMs = now() + (session.isSeeding ? SEED_RETRY_MS : pauseMs);
     if (failure !== "") {
       this.problem.set(failure);
@@ -284,7 +284,7 @@ export class Follower {
 
   /** What is applied here is committed in this cluster, so a promotion will have it. */
   #report(): void {
-    const { state, replica, now, wake, timeoutMs, ownSite } = this.#context;
+    const { state, host, now, wake, timeoutMs, ownSite } = this.#context;
     const remote = this.#links.current;
     if (remote === undefined || this.#session?.isAccepted !== true) return;
     const shared = state.shared!;
@@ -301,7 +301,7 @@ export class Follower {
     const value = {
       site,
       sequence,
-      revision: replica.store.currentRevision,
+      revision: host.store.currentRevision,
       lagMs: this.#links.lag.ms,
     };
     callPeer(this.#context, { remote, timeoutMs }, { case: "progress", value }, () => {

@@ -3,7 +3,6 @@ import type { Sliced } from "../base/sliced.ts";
 import { copyOfSpan } from "../base/span.ts";
 import { assert } from "../base/assert.ts";
 import type { Shared, Stored } from "../proto/gen/federationpb.ts";
-import { seedPathOf } from "../replica/federation-slot.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../storage/bolt/tree/bolt-backend.ts";
 import { writeConsistentIndex } from "../storage/schema/consistent-index.ts";
@@ -43,7 +42,7 @@ export class Installer {
   constructor(context: Context, onFatal: (error: Error) => void) {
     this.#context = context;
     this.#onFatal = onFatal;
-    this.#temporary = `${seedPathOf(context.config.dataDir)}.part`;
+    this.#temporary = `${context.host.seedPath}.part`;
   }
 
   update(): void {
@@ -66,7 +65,7 @@ export class Installer {
 
   /** Returns false if the seed must not be installed. */
   *#building(): Sliced<boolean> {
-    const { platform, state, replica } = this.#context;
+    const { platform, state, host } = this.#context;
     const own = state.stored!;
     yield* this.#writing(own.seed!.chunks);
     const { disk } = platform;
@@ -75,22 +74,22 @@ export class Installer {
     const theirs = readSettings(next).features.includes(FEDERATION) ? readStored(next) : null;
     if (theirs?.shared === undefined || !isUsable(own, theirs.id, theirs.shared)) return false;
     yield* writingReport(this.#context, forkOf(own.shared, theirs.shared), next);
-    copyLocalRecords(replica.storage.backend, next);
+    copyLocalRecords(host.storage.backend, next);
     const cursor = own.seed!.position;
     writeStored(next, { ...own, shared: theirs.shared, cursor, seed: undefined, fence: undefined });
-    writeConsistentIndex(next, replica.storage.committer.applied);
+    writeConsistentIndex(next, host.storage.committer.applied);
     next.commit();
     return true;
   }
 
   *#writing(chunks: number): Sliced<void> {
-    const { platform, replica } = this.#context;
+    const { platform, host } = this.#context;
     const { disk } = platform;
     if (disk.existsSync(this.#temporary)) disk.unlinkSync(this.#temporary);
     const file = disk.openSync(this.#temporary, { write: true, create: true });
     try {
       for (let index = 0, offset = 0; index < chunks; index += 1) {
-        const chunk = readEntry(replica.storage.backend, chunkPlace(index));
+        const chunk = readEntry(host.storage.backend, chunkPlace(index));
         assert(chunk !== null, "federation: a chunk of the seed is missing");
         disk.writeSync(file, chunk, offset);
         offset += chunk.length;
@@ -104,15 +103,15 @@ export class Installer {
 
   #finish(isUsable: boolean): void {
     if (this.#isStopped) return;
-    const { platform, config, state, replica, wake } = this.#context;
+    const { platform, state, host, wake } = this.#context;
     const { disk, clock, logger } = platform;
     if (!this.#next!.isIdle) return void clock.startTimer(POLL_MS, () => this.#finish(isUsable));
     this.#next!.close();
     this.#next = null;
     if (isUsable) {
-      disk.renameSync(this.#temporary, seedPathOf(config.dataDir));
+      disk.renameSync(this.#temporary, host.seedPath);
       logger.log("info", "installing the primary's database");
-      return replica.replaceDatabase();
+      return host.replaceDatabase();
     }
     disk.unlinkSync(this.#temporary);
     logger.log(

@@ -104,8 +104,8 @@ export class LessorDuty {
   }
 
   update(): void {
-    const { replica, state, config, mayServe, now } = this.#context;
-    const { group, lessor } = replica;
+    const { host, state, config, mayServe, now } = this.#context;
+    const { group, lessor } = host;
     if (!group.isLeader || !mayServe()) {
       if (lessor.isPrimary) lessor.demote();
       this.#barrier = null;

@@ -94,7 +94,7 @@ export class Links {
   constructor(context: Context, fencing: Fencing) {
     this.#fencing = fencing;
     this.#context = context;
-    this.#restored = readStored(context.replica.storage.backend)?.shared;
+    this.#restored = readStored(context.host.storage.backend)?.shared;
     this.problem = new Problem(context, "cannot reach the primary");
     this.loginProblem = new Problem(context, "cannot log in to another cluster");
     this.#foundMs = this.#startedMs = context.now();
@@ -306,7 +306,7 @@ export class Links {
   }
 
   #aim(view: pb.View, atMs: number): void {
-    const revisions = Math.max(0, view.revision - this.#context.replica.store.currentRevision);
+    const revisions = Math.max(0, view.revision - this.#context.host.store.currentRevision);
     this.#lag = { revisions, ms: this.#lag.ms };
     if ((this.#goal?.view.epoch?.number ?? -1) !== view.epoch?.number) this.#goal = { view, atMs };
     this.#checkGoal(true);

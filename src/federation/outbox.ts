@@ -1,8 +1,8 @@
 import { Queue } from "../base/queue.ts";
+import { RequestField } from "../proto/log-request.ts";
 import type { WireError } from "../rpc/errors.ts";
 import { Code } from "../rpc/rpc.ts";
-import type { Consensus } from "../service/consensus.ts";
-import { RequestField } from "../service/propose/proposer.ts";
+import type { ClusterConsensus, Consensus } from "../service/consensus.ts";
 import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
@@ -40,7 +40,7 @@ interface Batch {
 export class Outbox {
   readonly #context: Context;
   readonly #links: Links;
-  readonly #local: Consensus;
+  readonly #local: ClusterConsensus;
   readonly #refusals: Refusals;
   /** Bounded by the proposer, which counts the bytes of all calls that wait. */
   readonly #held = new Queue<Request>();
@@ -48,7 +48,7 @@ export class Outbox {
   #inFlight = 0;
   #retryMs = 0;
 
-  constructor(context: Context, links: Links, local: Consensus, refusals: Refusals) {
+  constructor(context: Context, links: Links, local: ClusterConsensus, refusals: Refusals) {
     this.#refusals = refusals;
     this.#context = context;
     this.#links = links;
@@ -74,9 +74,9 @@ export class Outbox {
 
   /** Call for a request of this cluster's log that came after the primary stepped down. */
   refused(data: Uint8Array): void {
-    const { now, replica } = this.#context;
+    const { now, host } = this.#context;
     if (this.#isAwaited(data)) return this.#hold({ data, hasPriority: false, atMs: now() });
-    replica.service.proposer.take(requestIdOf(replica.start.memberId, data), "notLeader");
+    host.service.proposer.take(requestIdOf(host.memberId, data), "notLeader");
   }
 
   update(): void {
@@ -90,7 +90,7 @@ export class Outbox {
     while (held.size > 0 && this.isOpen) {
       const { data, hasPriority } = held.peek()!;
       // This cluster may have been a standby that lagged when it admitted the call.
-      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.replica, data) : null;
+      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.host, data) : null;
       if (refusal !== null) this.#reject(data, refusal);
       else if (this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
@@ -106,13 +106,13 @@ export class Outbox {
   }
 
   #reject(data: Uint8Array, error: WireError): void {
-    const { service, start } = this.#context.replica;
-    service.proposer.reject(requestIdOf(start.memberId, data), error);
+    const { service, memberId } = this.#context.host;
+    service.proposer.reject(requestIdOf(memberId, data), error);
   }
 
   #isAwaited(data: Uint8Array): boolean {
-    const { service, start } = this.#context.replica;
-    return service.proposer.wants(requestIdOf(start.memberId, data));
+    const { service, memberId } = this.#context.host;
+    return service.proposer.wants(requestIdOf(memberId, data));
   }
 
   /**

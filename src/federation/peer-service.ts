@@ -92,14 +92,14 @@ export class PeerService {
 
   /** A linearizable read needs the lease, so this is where a standby's requests are fenced. */
   #afterRead(message: pb.Request, reply: Reply, run: () => void): void {
-    const { consensus, reads } = this.#context.replica.service.context.data;
+    const { keyConsensus, keyReads } = this.#context.host.service;
     const check = (): void => (this.#isPrimaryOf(message) ? run() : reply(NOT_PRIMARY));
-    if (consensus.readNow()) check();
-    else reads.add(check, () => reply(NOT_SERVING));
+    if (keyConsensus.readNow()) check();
+    else keyReads.add(check, () => reply(NOT_SERVING));
   }
 
   #view(): pb.View {
-    const { state, replica } = this.#context;
+    const { state, host } = this.#context;
     const { stored, shared, epoch } = state;
     const { fencing, refusals, problem } = this.#options;
     const isFenced = fencing.fence !== undefined;
@@ -111,16 +111,16 @@ export class PeerService {
       generation: shared?.generation ?? 0,
       problem: problem(),
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
-      isDiskShort: replica.storage.quota.disk.isShort,
+      isDiskShort: host.storage.quota.disk.isShort,
       site: stored?.id ?? 0,
       lineage: shared?.lineage ?? 0,
       epoch,
       isPrimary,
       isHandingOver: epoch?.primary === stored?.id && (shared?.successor ?? 0) !== 0,
       isFree: stored === null && !this.#context.isStandby(),
-      hasLeader: replica.group.leader !== 0n,
+      hasLeader: host.group.leader !== 0n,
       sequence: state.appliedSequence,
-      revision: replica.store.currentRevision,
+      revision: host.store.currentRevision,
       primaryUrls: (shared && findSite(shared, epoch!.primary)?.urls) ?? [],
     };
   }
@@ -176,14 +176,14 @@ export class PeerService {
   }
 
   #forward({ requests: all }: pb.Requests, reply: Reply): void {
-    const { replica, propose } = this.#context;
+    const { host, propose } = this.#context;
     const problem = requestsProblem(all);
     if (problem !== null) return reply(problem);
     if (!this.#options.outbox.isOpen) return reply("too many writes wait");
     const requests: Uint8Array[] = [];
     const refusals: pb.Refusal[] = [];
     for (const [index, data] of all.entries()) {
-      const refusal = refusalOf(replica, data);
+      const refusal = refusalOf(host, data);
       if (refusal === null) requests.push(data);
       else refusals.push({ index, ...refusal });
     }
@@ -192,17 +192,17 @@ export class PeerService {
   }
 
   #renew(id: bigint, reply: Reply): void {
-    const { lessor, service } = this.#context.replica;
+    const { lessor, peerLeases, leaderLeases } = this.#context.host;
     const done = (result: number | KeeperFailure | "not now"): void => replyTtl(result, reply);
-    if (lessor.isPrimary) service.leases.peers.renew(id, done);
-    else service.context.leaseKeeper.renew(id, done);
+    if (lessor.isPrimary) peerLeases().renew(id, done);
+    else leaderLeases.renew(id, done);
   }
 
   #timeToLive(id: bigint, reply: Reply): void {
-    const { replica, now } = this.#context;
-    const { lessor, service } = replica;
+    const { host, now } = this.#context;
+    const { lessor, leaderLeases } = host;
     if (!lessor.isPrimary) {
-      return service.context.leaseKeeper.secondsLeft(id, (result) => replyTtl(result, reply));
+      return leaderLeases.secondsLeft(id, (result) => replyTtl(result, reply));
     }
     // The standby has made a linearizable read before.
     const leftMs = lessor.has(id) ? lessor.expiryMsOf(lessor.find(id)) - now() : null;

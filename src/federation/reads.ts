@@ -23,7 +23,7 @@ interface Answer {
 export class FederatedReads {
   readonly #context: Context;
   readonly #links: Links;
-  readonly #pending: PendingReads;
+  readonly #pending: PendingReads<"keys">;
   /** The last round that this cluster has confirmed, and the last that went to the primary. */
   #confirmed = 0;
   #asked = 0;
@@ -32,7 +32,7 @@ export class FederatedReads {
   #inFlight = 0;
   #retryMs = 0;
 
-  constructor(context: Context, links: Links, pending: PendingReads) {
+  constructor(context: Context, links: Links, pending: PendingReads<"keys">) {
     this.#context = context;
     this.#links = links;
     this.#pending = pending;

@@ -5,8 +5,8 @@
 import { assert } from "../base/assert.ts";
 import { Queue } from "../base/queue.ts";
 import { copyOfSpan } from "../base/span.ts";
+import { FEDERATION_RECORD } from "../proto/features.ts";
 import { decodeStored, encodeStoredToBytes, type Stored } from "../proto/gen/federationpb.ts";
-import { FEDERATION_RECORD } from "../replica/federation-slot.ts";
 import type { Backend, BackendReader } from "../storage/backend/backend.ts";
 import { deleteEntry, readEntry, writeEntry } from "../storage/schema/entry.ts";
 import type { Place } from "../storage/schema/error.ts";

@@ -17,10 +17,6 @@ const CUT_OFF_MS = 10_000;
 /** A write has waited for the synchronous standby for this long, or would have: two reports. */
 const STALLED_MS = 2000;
 
-/** What an unseeded standby answers. It has no users yet, so it would serve anybody. */
-const ALLOWED_UNSEEDED = /^grpc\.health|\/(?:Status|MemberList|Peer|Authenticate)$/u;
-/** What a fenced cluster answers too, so that an operator can end the fence. */
-const ALLOWED_FENCED = /Federation\/(?:Promote|Rejoin|Divergence)$|\.Cluster\//u;
 const REJOINING =
   "this cluster waits for a seed from the primary; to go on with its own data instead, run " +
   "skeinctl federation promote --force here";
@@ -101,14 +97,13 @@ export class Refusals {
   }
 
   /** Refuses calls while this cluster has no data that it may show. */
-  admit({ path }: RpcMethod): WireError | null {
+  admit({ path, withoutData }: RpcMethod): WireError | null {
     // No later entry applies to this database, so a backup could not continue from it.
     if (this.#context.state.isBlocked && path === "skeinpb.Changes/Snapshot") return INSTALLING;
     const reason = this.#withoutData();
-    if (reason === null || ALLOWED_UNSEEDED.test(path)) return null;
-    // The chunks of a seed are in the database, and this cluster's users have no right to them.
-    const savesOwnData = path.endsWith("Maintenance/Snapshot") && !this.#context.state.stored?.seed;
-    const isAllowed = reason.name === "FENCED" && (savesOwnData || ALLOWED_FENCED.test(path));
+    if (reason === null || withoutData === "allowed") return null;
+    const savesOwnData = withoutData === "ifFencedWithoutSeed" && !this.#context.state.stored?.seed;
+    const isAllowed = reason.name === "FENCED" && (savesOwnData || withoutData === "ifFenced");
     return isAllowed ? null : errorOf(reason);
   }
 

@@ -1,9 +1,11 @@
 import type { Sliced } from "../base/sliced.ts";
 import { FEDERATION } from "../proto/features.ts";
-import type { EntryRouter, RunRequest } from "../state/apply/results.ts";
+import type { Entry } from "../raft/types.ts";
+import type { ApplyHook, RunEntry } from "../state/apply/results.ts";
+import type { Stores } from "../state/apply/stores.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { FederatedState } from "./state.ts";
-import { adjustStores, storeEffects, type Stores } from "./store-effects.ts";
+import { adjustStores, storeEffects } from "./store-effects.ts";
 
 const ignore = (): void => {};
 
@@ -12,7 +14,7 @@ const ignore = (): void => {};
  * many requests, so those after `lastRevision` are left out. The federation's record is not saved,
  * as a restored cluster is in none.
  */
-export class ReplayRouter implements EntryRouter {
+export class ReplayRouter implements ApplyHook {
   readonly isBlocked = false;
   readonly #stores: Stores;
   readonly #state: FederatedState;
@@ -41,10 +43,14 @@ export class ReplayRouter implements EntryRouter {
     return this.#state.isBlocked;
   }
 
-  *apply(index: number, term: number, data: Uint8Array, run: RunRequest): Sliced<void> {
+  applyRequest(): boolean {
+    return false;
+  }
+
+  *applyEntry(entry: Entry, run: RunEntry): Sliced<void> {
     const isOver = (): boolean => this.#isOver;
-    yield* this.#state.apply(index, term, data, function* (request) {
-      if (!isOver()) yield* run(request);
+    yield* this.#state.apply(entry.index, entry.term, entry.data, function* (request) {
+      if (!isOver()) yield* run(entry, request);
     });
     if (this.#stores.membership.features.includes(FEDERATION) === this.#isEnabled) return;
     this.#isEnabled = !this.#isEnabled;

@@ -3,9 +3,8 @@ import type { Sliced } from "../base/sliced.ts";
 import { copyOf } from "../base/span.ts";
 import * as pb from "../proto/gen/federationpb.ts";
 import { type Position, SynchronousState } from "../proto/gen/skeinpb.ts";
+import { RequestField } from "../proto/log-request.ts";
 import { type Entry, EntryType } from "../raft/types.ts";
-import { RequestField } from "../service/propose/proposer.ts";
-import type { EntryRouter, RunRequest } from "../state/apply/results.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { deleteEntry, writeEntry } from "../storage/schema/entry.ts";
 import { fieldOf, kindOf } from "./entries.ts";
@@ -19,6 +18,9 @@ import {
   writeStored,
 } from "./records.ts";
 import * as rules from "./shared.ts";
+
+/** Applies one encoded InternalRaftRequest to the stores. */
+type RunRequest = (data: Uint8Array) => Sliced<void>;
 
 /** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
 export const REVISION_BUMP = 2 ** 36;
@@ -60,7 +62,7 @@ export interface StateHost {
  * Invariant: requests are applied by sequence number, and only up to `released`.
  * Invariant: applying an entry again after a commit in its middle only does the rest.
  */
-export class FederatedState implements EntryRouter {
+export class FederatedState {
   /** Null while the cluster is in no federation. */
   stored: pb.Stored | null = null;
   readonly queue: RequestQueue;

@@ -25,7 +25,7 @@ export interface StatusSources {
 
 /** The status without its header and its reports. It reads only memory. */
 export function statusOf(context: Context, sources: StatusSources): pb.FederationStatus {
-  const { state, replica, mayServe, ownSite } = context;
+  const { state, host, mayServe, ownSite } = context;
   const { stored, shared, epoch, isPrimary } = state;
   if (!isPrimary && !context.isStandby()) return pb.createFederationStatus();
   const isReachable = isPrimary ? mayServe() : sources.links.current !== undefined;
@@ -33,7 +33,7 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
   const problem = sources.problem();
   // The message of an unseeded standby only refers to this status.
   const reason = refusal === null || refusal.name === "UNSEEDED" ? "" : refusal.message;
-  const isConfirmed = isReachable && replica.group.leader !== 0n;
+  const isConfirmed = isReachable && host.group.leader !== 0n;
   return {
     ...pb.createFederationStatus(),
     role: isPrimary ? Role.PRIMARY : Role.STANDBY,
@@ -88,7 +88,7 @@ function foundPrimary({ links }: StatusSources): pb.FederationCluster[] {
 }
 
 function clusterOf(
-  { state, replica, now }: Context,
+  { state, host, now }: Context,
   { links, duties, startedMs }: StatusSources,
   { id, name, urls: clientUrls }: Site,
 ): pb.FederationCluster {
@@ -105,14 +105,14 @@ function clusterOf(
   const report = duties.reports.get(id);
   const silentMs = Math.round(now() - (report?.atMs ?? startedMs));
   if (report === undefined) {
-    const lagRevisions = replica.store.currentRevision - state.epoch!.revision;
+    const lagRevisions = host.store.currentRevision - state.epoch!.revision;
     // For all that this member knows, the standby has nothing of this epoch.
     return { ...standby, lagMs: silentMs, lagRevisions: lagRevisions % REVISION_BUMP };
   }
   const connected = silentMs <= SILENT_MS;
   const lagRevisions = connected
     ? report.lagRevisions
-    : replica.store.currentRevision - report.revision;
+    : host.store.currentRevision - report.revision;
   return { ...standby, connected, lagRevisions, lagMs: report.lagMs + (connected ? 0 : silentMs) };
 }
 

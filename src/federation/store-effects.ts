@@ -1,20 +1,9 @@
 /** What the federation's entries do to keys and leases, in a member or a backup's replay. */
-import type { AuthStore } from "../state/auth/auth-store.ts";
-import type { Lessor } from "../state/lease/lessor.ts";
-import type { Membership } from "../state/membership/membership.ts";
-import type { KvStore } from "../state/mvcc/store/store.ts";
+import type { Stores } from "../state/apply/stores.ts";
 import { FIRST_REVISION } from "../state/mvcc/types.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { writeLease } from "../storage/schema/leases.ts";
 import type { FederatedState, StateHost } from "./state.ts";
-
-/** The parts of the state machine that a federation changes. */
-export interface Stores {
-  readonly store: KvStore;
-  readonly lessor: Lessor;
-  readonly authStore: AuthStore;
-  readonly membership: Membership;
-}
 
 /** True if there are keys, leases, users or roles, or ever were keys. */
 export function hasData({ store, lessor, authStore }: Stores): boolean {
@@ -47,6 +36,6 @@ export function storeEffects(
 export function adjustStores({ membership, lessor }: Stores, state: FederatedState): void {
   const { stored, shared, epoch, isPrimary } = state;
   const isAlone = isPrimary && shared!.sites.length === 1 && shared!.witness === undefined;
-  membership.isFederated = stored !== null && !isAlone;
+  membership.hasOtherClusters = stored !== null && !isAlone;
   if (epoch !== undefined) lessor.ttlMinSeconds = epoch.ttlMinSeconds;
 }

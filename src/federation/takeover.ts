@@ -57,13 +57,13 @@ export class Takeover {
   }
 
   update(): void {
-    const { state, replica, now, timeoutMs, afterLocalRead } = this.#context;
+    const { state, host, now, timeoutMs, afterLocalRead } = this.#context;
     const { shared, stored } = state;
     const isHandedOver = shared?.ended === true && shared.successor === stored!.id;
     if (isHandedOver && !this.#isHandedOver) this.#dueMs = 0;
     this.#isHandedOver = isHandedOver;
     const isWatching = shared?.witness !== undefined || isHandedOver;
-    if (!isWatching || state.isPrimary || state.isBlocked || !replica.group.isLeader) {
+    if (!isWatching || state.isPrimary || state.isBlocked || !host.group.isLeader) {
       this.#vacant = null;
       return this.problem.set("");
     }

@@ -16,14 +16,15 @@ export function healthSource(host: ReplicaHost, dispatcher: Dispatcher): HealthS
     refusals: () => dispatcher.refusals(),
     hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
     isLearner: () => host.isOpen && host.replica.service.cluster.isRestricted,
-    shardProblem: () =>
-      host.isOpen ? host.replica.service.extension?.monitor.problem() : undefined,
+    keySpaceCheck: (name) =>
+      host.isOpen ? host.replica.keySpace.storage.healthChecks.get(name) : undefined,
     read: (kind, done) => {
       if (!host.isOpen) return done("the member is opening its storage");
       if (kind === "serializable") return done(null);
       if (!host.isServing) return done("the member is waiting for its cluster");
-      const { context } = host.replica.service;
-      const { consensus, reads } = kind === "quorum" ? context : context.data;
+      const { shared } = host.replica.service;
+      const consensus = kind === "quorum" ? shared.clusterConsensus : shared.keyConsensus;
+      const reads = kind === "quorum" ? shared.clusterReads : shared.keyReads;
       if (consensus.readNow()) return done(null);
       reads.add(
         () => done(null),

@@ -7,7 +7,7 @@ import { socketPair } from "../platform/memory-socket.ts";
 import type { ByteSocket } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
 import { type ProcessPlatform, withResources } from "../platform/sched/resources.ts";
-import { type MemberConfig, shardsDirOf } from "../replica/config.ts";
+import type { MemberConfig } from "../replica/config.ts";
 import { guardedPlatform } from "../replica/guarded-platform.ts";
 import { type MemberRun, restartConfig, Restarts } from "../replica/repair/restarts.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
@@ -15,8 +15,9 @@ import { OtherLayoutError } from "../replica/start-error.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { installInterceptors } from "./interceptors.ts";
+import { adoptLayout, chooseKeySpace, type KeySpaceChoice } from "./key-spaces.ts";
 import { Listeners, logClientListeners } from "./listeners.ts";
-import { ReplicaHost, type ReplicaHostOptions } from "./replica-host.ts";
+import { ReplicaHost } from "./replica-host.ts";
 import { StartSequence } from "./start-sequence.ts";
 import { MemberTls } from "./tls-network.ts";
 
@@ -67,8 +68,6 @@ export interface StartTuning extends ReplicaTuning {
   readonly mounts?: (platform: ProcessPlatform) => readonly HttpMount[];
 }
 
-type OwnTuning = StartTuning & Pick<ReplicaHostOptions, "newSharding">;
-
 /**
  * Starts one member and resolves when it serves.
  * @throws StartError, WalError, DiskError, or the reason of `signal`, by rejection; everything is
@@ -77,19 +76,17 @@ type OwnTuning = StartTuning & Pick<ReplicaHostOptions, "newSharding">;
 export async function startMember(
   given: MemberConfig,
   platform: Platform,
-  { signal, ...rest }: StartTuning = {},
+  tuning: StartTuning = {},
 ): Promise<Member> {
-  const isSharded = given.shards > 0 || platform.disk.existsSync(shardsDirOf(given));
-  const shards = isSharded ? await import("../shards/sharding.ts") : undefined;
-  const config = shards?.controlConfig(platform.disk, given) ?? given;
-  const tuning: OwnTuning = { ...rest, newSharding: shards?.newSharding };
+  const { signal } = tuning;
+  const { config, newProvider } = await chooseKeySpace(platform.disk, given);
   signal?.throwIfAborted();
   let lastStatus: MemberStatus;
   const newRun = (metrics: Platform["metrics"], isRestart: boolean): RunningMember => {
     const own = { ...platform, metrics };
-    if (!isRestart) return new RunningMember(config, own, tuning);
+    if (!isRestart) return new RunningMember(config, own, newProvider, tuning);
     if (runs.hasServed) lastStatus = runs.run.status();
-    return new RunningMember(restartConfig(config, runs.run.clientUrls), own, tuning);
+    return new RunningMember(restartConfig(config, runs.run.clientUrls), own, newProvider, tuning);
   };
   const { promise: serving, resolve: onServing } = Promise.withResolvers<void>();
   const { promise: closed, resolve: onClosed } = Promise.withResolvers<Error | null>();
@@ -100,8 +97,8 @@ export async function startMember(
   const failure = await Promise.race([serving, closed]);
   signal?.removeEventListener("abort", abort);
   if (failure instanceof OtherLayoutError) {
-    (await import("../shards/sharding.ts")).adoptLayout(platform.disk, given, failure);
-    return startMember(given, platform, { signal, ...rest });
+    await adoptLayout(platform.disk, given, failure);
+    return startMember(given, platform, tuning);
   }
   if (failure !== undefined) throw failure ?? signal!.reason;
   return {
@@ -139,7 +136,12 @@ class RunningMember implements MemberRun {
   #onFailed = (): void => {};
 
   /** Builds the parts. Touches neither disk nor network. */
-  constructor(config: MemberConfig, world: Platform, { mounts = () => [], ...tuning }: OwnTuning) {
+  constructor(
+    config: MemberConfig,
+    world: Platform,
+    newProvider: KeySpaceChoice["newProvider"],
+    { mounts = () => [], walSegmentBytes }: StartTuning,
+  ) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
@@ -151,8 +153,8 @@ class RunningMember implements MemberRun {
     this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
     this.#host = new ReplicaHost({
-      newSharding: tuning.newSharding,
-      walSegmentBytes: tuning.walSegmentBytes,
+      newProvider,
+      walSegmentBytes,
       platform,
       dispatcher,
       transport: new Transport(platform),

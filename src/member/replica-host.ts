@@ -9,29 +9,17 @@ import type { Versions } from "../edge/http/health-source.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
-import { loadModule } from "../platform/node/assets.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
+import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
-import {
-  openingReplica,
-  type Replica,
-  type ReplicaOptions,
-  type ReplicaTuning,
-} from "../replica/replica.ts";
+import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
-import type * as federation from "../federation/federation.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "../replica/token-provider.ts";
-import type { Sharding, ShardingOptions } from "../shards/sharding.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
-
-const newFederation: ReplicaOptions["newFederation"] = (replica, options) => {
-  const { Federation } = loadModule("src/federation/federation.ts") as typeof federation;
-  return new Federation(replica, options);
-};
 
 /** The parts of the process, all of which outlive a replica. */
 export interface ReplicaHostOptions extends ReplicaTuning {
@@ -45,8 +33,7 @@ export interface ReplicaHostOptions extends ReplicaTuning {
   readonly onClusterChange?: () => void;
   /** A Raft snapshot is durable, and the replica is about to be replaced. */
   readonly onSnapshotInstalled?: () => void;
-  /** Only for a member of a sharded cluster, whose replica is then the control group. */
-  readonly newSharding?: ((options: ShardingOptions) => Sharding) | undefined;
+  readonly newProvider: (options: ProviderOptions) => KeySpaceProvider;
   /** Intercepts the start of each replica's Raft group, for tests. */
   readonly beforeRun?: (replica: Replica, run: () => void) => void;
 }
@@ -57,8 +44,7 @@ export interface ReplicaHostOptions extends ReplicaTuning {
  * Invariant: dispatcher and peer port are never attached to a replica that is being replaced.
  */
 export class ReplicaHost {
-  /** Null unless the cluster is sharded. */
-  readonly sharding: Sharding | null;
+  readonly keySpaces: KeySpaceProvider;
   readonly #options: ReplicaHostOptions;
   #replica: Replica | null = null;
   #phase: "empty" | "opening" | "open" | "installing" = "empty";
@@ -73,7 +59,8 @@ export class ReplicaHost {
   constructor(options: ReplicaHostOptions) {
     this.#options = options;
     const onFatal = (error: Error): void => this.#fatal(error);
-    this.sharding = options.newSharding?.({ ...options, onFatal }) ?? null;
+    const { platform, transport } = options;
+    this.keySpaces = options.newProvider({ platform, transport, onFatal });
     options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
   }
 
@@ -122,17 +109,18 @@ export class ReplicaHost {
     const events = this.#events(config, metrics);
     try {
       const tokens = (this.#tokens ??= newTokenProvider(this.#options.platform, config.authToken));
-      if (this.sharding !== null) yield* this.sharding.opening(config);
-      const own = {
+      yield* this.keySpaces.opening(config);
+      this.#replica = yield* openingReplica({
         platform,
         config,
         events,
         tokens,
-        newFederation,
-        extend: this.sharding?.extend,
-      };
-      this.#replica = yield* openingReplica({ ...this.#options, ...own });
-      this.sharding?.opened();
+        dispatcher: this.#options.dispatcher,
+        transport: this.#options.transport,
+        walSegmentBytes: this.#options.walSegmentBytes,
+        newKeySpace: (host) => this.keySpaces.newKeySpace(host),
+      });
+      this.keySpaces.opened();
     } catch (error) {
       this.#phase = "empty";
       metrics.release();
@@ -168,24 +156,20 @@ export class ReplicaHost {
    */
   fail(config: MemberConfig, error: Error): boolean {
     this.#isStopping = true;
-    this.sharding?.fail();
+    this.keySpaces.fail();
     if (this.#replica === null) return false;
     this.#replica.failed();
-    const cause = this.sharding?.damageOf(error) ?? error;
+    const cause = this.keySpaces.damageOf(error) ?? error;
     return markForRepair(this.#options.platform.disk, config, this.#replica, cause);
   }
 
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
   close(done: (error: Error | null) => void): void {
     this.#isStopping = true;
-    const closed = (error: Error | null): void => {
-      if (this.sharding === null) done(error);
-      else this.sharding.close(() => done(error));
-    };
+    const closed = (error: Error | null): void => this.keySpaces.close(() => done(error));
     if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
     else if (this.#replica === null) closed(null);
-    else if (this.sharding === null) this.#replica.close(closed);
-    else this.sharding.handOver(() => this.replica.close(closed));
+    else this.keySpaces.handOver(() => this.replica.close(closed));
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {
@@ -199,7 +183,7 @@ export class ReplicaHost {
         // Watch streams record their positions now, while the old store is still readable.
         dispatcher.detach();
         // Health checks are not calls, and the stopped group would never answer their reads.
-        this.replica.service.reads.expire(Infinity);
+        this.replica.service.clusterReads.expire(Infinity);
       },
       onSnapshotInstalled: () => {
         onSnapshotInstalled?.();
@@ -249,7 +233,7 @@ export class ReplicaHost {
       changes: service.cluster.changes,
       hashes: service.hashes,
       statuses: service.cluster.statuses,
-      reads: service.reads,
+      reads: service.clusterReads,
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),
       isRemoved: (id) => membership.isRemoved(id),
@@ -259,7 +243,7 @@ export class ReplicaHost {
     peerPort.attach(
       (exchange, connection) =>
         refuseFork(exchange, transport) ??
-        this.sharding?.servePeer(exchange, connection) ??
+        this.keySpaces.servePeer(exchange, connection) ??
         routes.serve(exchange, connection),
     );
   }

@@ -14,3 +14,6 @@ export const FEDERATION = "federation";
  * behaviour changes, the feature needs a new name.
  */
 export const CAPABILITIES: readonly string[] = [DELETE_DENIAL, MEMBER_DEMOTION, FEDERATION];
+
+/** Where the database has a federation's state. A restore keeps it, but disables the feature. */
+export const FEDERATION_RECORD = { bucket: "cluster", key: "skein/federation/record" } as const;

@@ -112,8 +112,8 @@ export interface MemberConfig {
   readonly shardZone: string;
   /** The replicas of a member that is unreachable for this long are rebuilt on others. */
   readonly shardReplaceAfterMs: number;
-  /** Not a flag: `ShardRules.layout` as the data directory has it. Empty without shards. */
-  readonly shardLayout: string;
+  /** Not a flag: `MembershipRules.layout` as the data directory has it. Empty without shards. */
+  readonly clusterLayout: string;
 
   readonly listenPeerUrls: readonly MemberUrl[];
   /** gRPC, and HTTP too unless `listenClientHttpUrls` is not empty. */
@@ -250,11 +250,6 @@ export const DEFAULT_FEATURE_GATES: FeatureGates = {
   TxnModeWriteWithSharedBuffer: true,
 };
 
-/** The folder that only a member of a sharded cluster has. */
-export function shardsDirOf({ dataDir }: Pick<MemberConfig, "dataDir">): string {
-  return `${dataDir}/shards`;
-}
-
 /** Whether the URL's scheme uses TLS. */
 export function isSecure({ scheme }: MemberUrl): boolean {
   return scheme === "https" || scheme === "unixs";
@@ -312,7 +307,7 @@ const DEFAULT_BEHAVIOUR = {
   shardReplicas: 3,
   shardZone: "",
   shardReplaceAfterMs: 300_000,
-  shardLayout: "",
+  clusterLayout: "",
   maxClusterVersion: "" as const,
   cors: [],
   hostWhitelist: ["*"],

@@ -14,7 +14,7 @@ export interface LeaseEventsParts {
   readonly metrics: Metrics;
   readonly config: MemberConfig;
   readonly membership: Membership;
-  readonly service: Service;
+  readonly service: () => Service;
 }
 
 /** The side effects of applied lease entries. */
@@ -31,7 +31,7 @@ export function leaseEvents({
   });
   return {
     onLeaseGranted: (ttlSeconds) => ttls.observe(ttlSeconds),
-    onLeaseRevoked: (id) => service.leases.keepAlives.leaseRevoked(id),
+    onLeaseRevoked: (id) => service().leases.keepAlives.leaseRevoked(id),
     storesCheckpoints: () => {
       const { clusterVersion } = membership;
       const version = clusterVersion === null ? null : parseVersion(clusterVersion);

@@ -1,12 +1,16 @@
+import { assert } from "../base/assert.ts";
+import type { KeySpace } from "../service/key-space.ts";
+import { type ServiceOptions, SharedParts } from "../service/shared-parts.ts";
 import { Applier } from "../state/apply/applier.ts";
-import type { ApplyEvents } from "../state/apply/results.ts";
+import type { ApplyEvents, ApplyObserver } from "../state/apply/results.ts";
+import type { Stores } from "../state/apply/stores.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
 import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
 import { CommittedLog } from "../consensus/group/committed-log.ts";
 import { Group } from "../consensus/group/group.ts";
-import type { TermHistory } from "../consensus/group/term-history.ts";
+import { BOOTSTRAP_TERM, type TermHistory } from "../consensus/group/term-history.ts";
 import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
@@ -20,8 +24,9 @@ import {
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
-import { Service, type ServiceContext, type ServiceExtension } from "../service/service.ts";
+import { Service } from "../service/service.ts";
 import { newAutoCompactor } from "./compactor/auto-compaction.ts";
+import type { KeySpaceHost } from "./key-space/host.ts";
 import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
 import { Peers } from "./peers/peers.ts";
@@ -30,7 +35,7 @@ import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
 import { commitMetrics } from "./metrics/disk-metrics.ts";
-import { requestMetrics } from "./metrics/request-metrics.ts";
+import { requestMetrics, type RequestObserver } from "./metrics/request-metrics.ts";
 import { openHistory } from "./storage/history-file.ts";
 import { ReplicaStorage } from "./storage/replica-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
@@ -43,19 +48,17 @@ import {
 } from "./storage/open-storage.ts";
 import { Authorizer } from "../state/kv/authorizer.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
-import { pollPeers } from "../service/cluster/peer-poll.ts";
-import { pollMembers } from "../service/settings/member-reports.ts";
+import { seedPathOf } from "./storage/seed.ts";
 import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
-import { FederationSlot, mayBeRemembered, type ReplicaFederation } from "./federation-slot.ts";
 import type { ReplicaEvents } from "./replica-events.ts";
 
 /** Settings for tests only: operators cannot change them. */
 export interface ReplicaTuning {
-  readonly walSegmentBytes?: number;
+  readonly walSegmentBytes?: number | undefined;
 }
 
 /** What the process hands to a replica. */
@@ -63,13 +66,10 @@ export interface ReplicaOptions extends ReplicaTuning {
   readonly platform: ProcessPlatform;
   readonly dispatcher: Dispatcher;
   readonly config: MemberConfig;
-  /** Loads `federation`, and builds its part of a replica. */
-  readonly newFederation: (replica: Replica, options: ReplicaOptions) => ReplicaFederation;
+  readonly newKeySpace: (host: KeySpaceHost) => KeySpace;
   readonly transport: Transport;
   readonly tokens: TokenProvider;
   readonly events: ReplicaEvents;
-  /** Makes this replica the control group of a sharded cluster. Called while it is constructed. */
-  readonly extend?: ((context: ServiceContext, replica: Replica) => ServiceExtension) | undefined;
 }
 
 /**
@@ -96,21 +96,7 @@ export function* openingReplica(options: ReplicaOptions): Sliced<Replica> {
   try {
     opened = yield* openingStorage({ platform, config, wal, onCommit });
     const lessor = yield* openingLessor(platform, config, opened);
-    replica = new Replica(
-      {
-        dispatcher: options.dispatcher,
-        config,
-        newFederation: options.newFederation,
-        transport: options.transport,
-        tokens: options.tokens,
-        events,
-        extend: options.extend,
-        walSegmentBytes,
-        platform,
-      },
-      opened,
-      lessor,
-    );
+    replica = new Replica(options, platform, opened, lessor);
     return replica;
   } catch (error) {
     // Release the file locks, or the next start in this process would fail.
@@ -125,7 +111,7 @@ export function* openingReplica(options: ReplicaOptions): Sliced<Replica> {
  * One replica of one Raft group. It wires storage, state machine, consensus and service together,
  * and defines the order in which they start, tick and stop.
  */
-export class Replica {
+export class Replica implements Stores {
   /** The ids and entries that were read from the WAL. */
   readonly start: StartState;
   readonly membership = new Membership();
@@ -133,13 +119,13 @@ export class Replica {
   readonly lessor: Lessor;
   readonly storage: ReplicaStorage;
   readonly authStore: AuthStore;
+  readonly authorizer: Authorizer;
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
   readonly history: TermHistory;
   readonly forks: Peers["forks"];
   readonly lateHeartbeats: LateHeartbeats;
-  readonly federation: FederationSlot;
   /** Null if self-repair is off. */
   readonly selfCheck: SelfCheck | null;
   readonly #platform: ProcessPlatform;
@@ -147,7 +133,8 @@ export class Replica {
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
   readonly #peers: Peers;
-  readonly #authorizer: Authorizer;
+  #keySpace: KeySpace;
+  #isKeySpaceRunning = false;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
   #isClosed = false;
@@ -157,14 +144,21 @@ export class Replica {
   #closers: ((error: Error | null) => void)[] | null = [];
 
   /** Use `openingReplica`. Each part reaches parts created after it through callbacks. */
-  constructor(options: ReplicaOptions, opened: OpenedStorage, lessor: Lessor) {
-    const { platform, config, events, transport } = options;
+  constructor(
+    options: ReplicaOptions,
+    platform: ProcessPlatform,
+    opened: OpenedStorage,
+    lessor: Lessor,
+  ) {
+    const { config, events, transport } = options;
     this.#platform = platform;
     this.#config = config;
     this.#events = events;
     this.start = opened.start;
     this.lessor = lessor;
     this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
+
+    // The replicated state, as the database has it.
     this.#restoreCluster(opened);
     this.storage = new ReplicaStorage({
       platform,
@@ -178,19 +172,29 @@ export class Replica {
     this.store = this.storage.store;
     this.history = openHistory(platform.disk, config.dataDir, this);
     this.authStore = new AuthStore(this.storage.backend);
-    this.#authorizer = new Authorizer(this.authStore, lessor, this.store);
-    this.federation = new FederationSlot(() => options.newFederation(this, options));
+    this.authorizer = new Authorizer(this.authStore, lessor, this.store);
+
+    // The connections to the other members.
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(transport);
     this.forks = this.#peers.forks;
-    this.service = this.#newService(options);
-    this.group = this.#newGroup();
-    const parts = { ...options, replica: this, onFatal: this.#stopFor };
-    this.selfCheck = config.selfRepair === "off" ? null : new SelfCheck(parts);
-    const isWanted =
-      config.federation.standbyOf.length > 0 ||
-      (options.extend === undefined && mayBeRemembered(config, opened));
-    this.federation.update(this.membership.features, isWanted);
+
+    // The path of a write: the service's proposer, the Raft group, and the applier.
+    const serviceOptions = this.#serviceOptions(options);
+    const shared = new SharedParts(serviceOptions, () => this.service);
+    const observers = requestMetrics(platform, shared, config.warningApplyDurationMs);
+    this.group = this.#newGroup(this.#newApplier(shared, observers.applyTimes));
+
+    // The key space needs all of the above, and the handlers need the key space.
+    const host = this.#keySpaceHost(options.dispatcher, shared, observers.observeRequest);
+    this.#keySpace = options.newKeySpace(host);
+    this.service = new Service(serviceOptions, shared);
+    this.selfCheck = config.selfRepair === "off" ? null : this.#newSelfCheck();
+  }
+
+  /** The current key space. An applied entry or a call can replace it. */
+  get keySpace(): KeySpace {
+    return this.#keySpace;
   }
 
   /**
@@ -204,7 +208,8 @@ export class Replica {
     this.#phase = "running";
     this.#peers.start();
     this.group.start();
-    this.federation.start();
+    this.#isKeySpaceRunning = true;
+    this.#keySpace.start();
     this.storage.resume();
     this.selfCheck?.start();
   }
@@ -240,9 +245,17 @@ export class Replica {
     if (!this.#isClosed) this.#transfer.install(snapshot);
   }
 
-  /** Stops this replica, so that the next one adopts a standby's seed as its database. */
-  replaceDatabase(): void {
-    if (!this.#isClosed) this.#transfer.replace();
+  #replaceKeySpace(next: KeySpace): void {
+    assert(next.storage === this.#keySpace.storage, "replica: the keys must stay where they are");
+    this.#keySpace.stop();
+    this.#keySpace = next;
+    this.service.bindKeySpace();
+    if (this.#isKeySpaceRunning) next.start();
+  }
+
+  #stopKeySpace(): void {
+    this.#isKeySpaceRunning = false;
+    this.#keySpace.stop();
   }
 
   #tick(): void {
@@ -262,7 +275,7 @@ export class Replica {
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */
   failed(): void {
     this.storage.seal();
-    this.federation.stop();
+    this.#stopKeySpace();
     this.selfCheck?.stop();
     this.#peers.stop();
     this.group.stop();
@@ -286,7 +299,7 @@ export class Replica {
 
   #stop(): void {
     this.#transfer.stop();
-    this.federation.stop();
+    this.#stopKeySpace();
     this.#peers.stop();
     this.group.stop();
     this.#autoCompactor?.stop();
@@ -325,13 +338,13 @@ export class Replica {
       group: () => this.group,
       isReached: (id) => this.#peers.transport.activeSinceMs(id) !== null,
       onBegin: () => {
-        this.federation.stop();
+        this.#stopKeySpace();
         this.selfCheck?.stop();
         this.group.stop();
         this.#peers.stop();
         this.storage.toBeReplaced();
         this.#events.onSnapshotInstalling();
-        this.service.context.data.reads.expire(Infinity);
+        this.service.shared.keyReads.expire(Infinity);
       },
       onReplaced: () => this.#events.onSnapshotInstalled(),
       onFatal: this.#stopFor,
@@ -350,6 +363,7 @@ export class Replica {
       lessor: this.lessor,
       group: () => this.group,
       service: () => this.service,
+      keySpace: () => this.#keySpace,
       openSnapshot: () => this.#transfer.openSnapshot(),
       onMismatch: () => this.selfCheck?.differed(),
       onPeerService: (isOn) => this.#events.onPeerService(isOn),
@@ -357,65 +371,82 @@ export class Replica {
     });
   }
 
-  #newService({ dispatcher, tokens, extend }: ReplicaOptions): Service {
-    const { storage, membership, alarms, lessor } = this;
-    const { store, backend, quota } = storage;
-    const platform = this.#platform;
-    const { clock, random, logger } = platform;
-    const { memberId, clusterId } = this.start;
-    const { maxTxnOps, maxRequestBytes, electionTimeoutMs } = this.#config;
+  #serviceOptions({ dispatcher, tokens }: ReplicaOptions): ServiceOptions {
+    const group = (): Group => this.group;
+    const { wal, committer } = this.storage;
     const keptEntries = this.#config.snapshotCatchupEntries;
-    return new Service({
+    return {
+      platform: this.#platform,
+      config: this.#config,
+      clusterId: this.start.clusterId,
+      memberId: this.start.memberId,
       dispatcher,
-      scheduler: platform.scheduler.scope(),
-      memory: platform.memory,
-      clock,
-      random,
-      logger,
-      newSha256: () => platform.crypto.newSha256(),
-      memberId,
-      clusterId,
+      tokens,
+      stores: this,
+      database: this.storage,
+      log: new CommittedLog({ group, wal, keptEntries, applying: committer }),
+      control: this.#peers.control,
+      clusterConsensus: consensusOf(group),
+      keySpace: () => this.#keySpace,
+    };
+  }
+
+  #keySpaceHost(
+    dispatcher: Dispatcher,
+    service: SharedParts,
+    observeRequest: RequestObserver,
+  ): KeySpaceHost {
+    const { store, lessor, authStore, authorizer, membership, alarms, start } = this;
+    const { dataDir } = this.#config;
+    return {
+      platform: this.#platform,
+      config: this.#config,
+      clusterId: start.clusterId,
+      memberId: start.memberId,
+      isFirstStart: start.hardState.term <= BOOTSTRAP_TERM,
+      store,
+      lessor,
+      authStore,
+      authorizer,
       membership,
       alarms,
-      lessor,
-      store,
-      backend,
-      quota,
-      maxTxnOps,
-      maxRequestBytes,
-      electionTimeoutMs,
-      maxTxnRepeatedKeys: this.#config.maxTxnRepeatedKeys,
-      authStore: this.authStore,
-      authorizer: this.#authorizer,
-      tokens,
-      passwords: platform.crypto.passwords,
-      prioritizesRevoke: this.#config.featureGates.PriorityRequest,
-      renewsAfterApply: !this.#config.featureGates.FastLeaseKeepAlive,
-      bcryptCost: this.#config.bcryptCost,
-      metrics: platform.metrics,
-      watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
-      consensus: consensusOf(() => this.group),
-      log: new CommittedLog({
-        group: () => this.group,
-        wal: storage.wal,
-        keptEntries,
-        applying: storage.committer,
-      }),
-      leaseKeeper: this.#peers.leases,
-      federation: this.federation,
-      control: this.#peers.control,
-      pollPeers: (poll) => pollPeers(platform, poll),
-      pollMembers: (done) => pollMembers(platform, memberId, membership, done),
-      isCompacting: () => storage.isCompacting,
-      defragment: (done) => storage.defragment(done),
-      openRoot: () => storage.openRoot(),
-      openSnapshot: () => storage.openSnapshot(),
-      storageVersion: () => storage.versionText,
-      extend: extend && ((context) => extend(context, this)),
+      dispatcher,
+      storage: this.storage,
+      group: this.group,
+      service,
+      leaderLeases: this.#peers.leases,
+      forks: this.forks,
+      reportsDir: `${dataDir}/member`,
+      seedPath: seedPathOf(dataDir),
+      watch: () => this.service.watch,
+      peerLeases: () => this.service.leases.peers,
+      memberChanges: () => this.service.cluster.changes,
+      observeRequest,
+      replaceKeySpace: (next) => this.#replaceKeySpace(next),
+      replaceDatabase: () => {
+        if (!this.#isClosed) this.#transfer.replace();
+      },
+      onFatal: (error) => this.#events.onFatal(error),
+    };
+  }
+
+  #newSelfCheck(): SelfCheck {
+    const { start, membership, storage, group, history, service } = this;
+    return new SelfCheck({
+      platform: this.#platform,
+      config: this.#config,
+      transport: this.#peers.transport,
+      start,
+      membership,
+      storage,
+      group,
+      history,
+      service,
+      onFatal: this.#stopFor,
     });
   }
 
-  #newGroup(): Group {
+  #newGroup(stateMachine: Applier): Group {
     const { clock, random, logger } = this.#platform;
     const { heartbeatIntervalMs, electionTimeoutMs, preVote } = this.#config;
     return new Group({
@@ -429,7 +460,7 @@ export class Replica {
       start: this.storage.logStart(),
       log: this.storage.wal,
       history: this.history,
-      stateMachine: this.#newApplier(),
+      stateMachine,
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),
       keptEntriesMax: this.#config.snapshotCatchupEntries,
@@ -446,8 +477,8 @@ export class Replica {
     });
   }
 
-  #newApplier(): Applier {
-    const { membership, alarms, lessor, service } = this;
+  #newApplier(shared: SharedParts, times: ApplyObserver): Applier {
+    const { membership, alarms, lessor } = this;
     const { store, backend, committer, quota } = this.storage;
     return new Applier({
       store,
@@ -460,28 +491,28 @@ export class Replica {
       memberId: this.start.memberId,
       clock: this.#platform.clock,
       authStore: this.authStore,
-      authorizer: this.#authorizer,
-      results: service.results,
-      extension: service.extension,
-      events: this.#applyEvents(),
-      federation: this.federation,
-      times: requestMetrics(this.#platform, service, this.#config.warningApplyDurationMs),
+      authorizer: this.authorizer,
+      results: shared.results,
+      hook: () => this.#keySpace,
+      events: this.#applyEvents(shared),
+      times,
       learnersMax: this.#config.maxLearners,
       applyConfChange: (change) => this.group.applyConfChange(change),
     });
   }
 
   /** The side effects of applied entries. */
-  #applyEvents(): ApplyEvents {
-    const { storage, membership, service } = this;
-    const { metrics, logger } = this.#platform;
+  #applyEvents({ noSpace, proposer }: SharedParts): ApplyEvents {
+    const { storage, membership } = this;
+    const service = (): Service => this.service;
+    const { clock, metrics, logger } = this.#platform;
     const logChanges = membershipLog(logger, membership, this.start);
     return {
       ...leaseEvents({ metrics, config: this.#config, membership, service }),
       onCompaction: () => storage.compact(),
       // Not during WAL replay: space may have been freed since.
       onOverQuota: () => {
-        if (storage.isReplayed) service.noSpace.raise();
+        if (storage.isReplayed) noSpace.raise();
       },
       onClusterChange: () => {
         logChanges();
@@ -489,23 +520,13 @@ export class Replica {
         storage.clusterChanged();
         this.#events.onClusterChange();
       },
-      onTermBegun: (term) => this.#termBegun(term),
-      onSettingsChange: () => this.federation.update(membership.features),
+      onTermBegun: (term) => {
+        // All earlier terms are applied, so the proposals that still wait from then were lost.
+        clock.defer(() => proposer.expire());
+        this.#keySpace.termBegun(term);
+      },
+      onSettingsChange: () => this.#keySpace.featuresChanged(membership.features),
     };
-  }
-
-  /**
-   * Called when the first entry of a term is applied, and with it all earlier terms. Fails the
-   * proposals that were lost with the old leader. A new leader promotes its lessor only now, when
-   * it knows every granted lease.
-   */
-  #termBegun(term: number): void {
-    const { clock } = this.#platform;
-    clock.defer(() => this.service.proposer.expire());
-    if (this.federation.active !== null) return this.federation.active.termBegun();
-    // A refused conf change is also an empty entry, so the lessor may be primary already.
-    if (this.lessor.isPrimary || !this.group.isLeader || term !== this.group.term) return;
-    this.lessor.promote(this.#config.electionTimeoutMs, clock.monotonicMs());
   }
 
   #ceasedToLead(): void {
@@ -522,7 +543,7 @@ export class Replica {
     this.#autoCompactor = newAutoCompactor(this.#platform, autoCompaction, {
       store: this.store,
       proposer: this.service.proposer,
-      isLeader: () => this.group.isLeader && this.federation.active?.isStandby !== true,
+      isLeader: () => this.group.isLeader && this.#keySpace.mayCompact,
     });
     this.#autoCompactor.start();
   }

@@ -61,7 +61,7 @@ export class UnknownClusterError extends StartError {
 
 /** A member without data has found that its cluster has other shards than its directory. */
 export class OtherLayoutError extends StartError {
-  /** The cluster's `ShardRules.layout`; empty if it has no shards. */
+  /** The cluster's `MembershipRules.layout`; empty if it has no shards. */
   readonly layout: string;
 
   constructor(layout: string) {
@@ -92,5 +92,20 @@ export function learnersError(
   return new StartError(
     "membership: too many learner members in cluster",
     "Give --max-learners the same value on all members.",
+  );
+}
+
+/** The remedy for members whose logs have different histories. */
+export function forkRemedy({ clusterLayout }: { readonly clusterLayout: string }): string {
+  const recovery =
+    clusterLayout === ""
+      ? "and start one of that side with --force-new-cluster"
+      : "run skeinutl shard export on the directories of that side only, and restore its " +
+        "snapshot with skeinutl snapshot restore --shards";
+  return (
+    "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
+    "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
+    `If it has no majority, stop all members, ${recovery}. Otherwise move the other side's ` +
+    "directories aside, start those members with --rejoin, and run skeinctl alarm disarm."
   );
 }

@@ -113,7 +113,7 @@ export class CallTable implements ReplySink {
   }
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const call = this.find(callId);
+    const call = this.#answerable(callId);
     if (call === null) return;
     call.responseBytes = end - start;
     this.#replying(call, bytes, start, end);
@@ -121,7 +121,7 @@ export class CallTable implements ReplySink {
   }
 
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
-    const call = this.find(callId);
+    const call = this.#answerable(callId);
     if (call === null) return source.release();
     call.responseBytes = totalBytes;
     const isTapped = this.interceptors.some((each) => each.replying !== undefined);
@@ -130,7 +130,7 @@ export class CallTable implements ReplySink {
   }
 
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#frontEnd(callId)?.send(callId, bytes, start, end) ?? true;
+    return this.#answerable(callId)?.frontEnd!.send(callId, bytes, start, end) ?? true;
   }
 
   sendFramed(
@@ -140,7 +140,7 @@ export class CallTable implements ReplySink {
     end: number,
     messages: number,
   ): boolean {
-    const frontEnd = this.#frontEnd(callId);
+    const frontEnd = this.#answerable(callId)?.frontEnd ?? null;
     if (frontEnd === null) return true;
     return (
       frontEnd.sendFramed?.(callId, bytes, start, end, messages) ??
@@ -149,7 +149,7 @@ export class CallTable implements ReplySink {
   }
 
   sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
-    const frontEnd = this.#frontEnd(callId);
+    const frontEnd = this.#answerable(callId)?.frontEnd ?? null;
     if (frontEnd === null) source.release();
     else frontEnd.sendFrom(callId, totalBytes, this.#track(callId, totalBytes, source));
   }
@@ -209,6 +209,14 @@ export class CallTable implements ReplySink {
     });
   }
 
+  /** Like `find`, but fails a call whose handler answers before it has checked the permissions. */
+  #answerable(callId: CallId): Call | null {
+    const call = this.find(callId);
+    if (call === null || !call.needsCheck) return call;
+    this.fault(callId, new Error(`${call.method.path} answered without a permission check`));
+    return null;
+  }
+
   #frontEnd(callId: CallId): FrontEnd | null {
     return this.find(callId)?.frontEnd ?? null;
   }
@@ -235,7 +243,7 @@ export class CallTable implements ReplySink {
     const frontEnd = call.frontEnd!;
     this.#deadlines.remove(call);
     call.deadlineMs = 0;
-    call.isAdmitted = call.hasReadIndex = false;
+    call.isAdmitted = call.hasReadIndex = call.needsCheck = false;
     call.frontEnd = null;
     call.handler = null;
     call.caller = NO_CALLER;

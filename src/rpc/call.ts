@@ -46,6 +46,8 @@ export class Call {
   handler: Handler | null = null;
   /** True once the interceptors have admitted it. */
   isAdmitted = false;
+  /** True while the handler has yet to check the caller's permissions. It cannot answer before. */
+  needsCheck = false;
   /** True if it has waited for a read index, and is being dispatched again. */
   hasReadIndex = false;
   /** Monotonic ms; 0 when there is no deadline. */

@@ -168,7 +168,7 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
   ),
-  shardsNeedMember: failure(
+  memberNeeded: failure(
     Code.failedPrecondition,
     "skein: a shard would lose its quorum without this member; " +
       "start the members that are down, or run skeinctl shard drain first; " +
@@ -238,6 +238,10 @@ export const WIRE_ERRORS = {
   federationInUse: failure(
     Code.failedPrecondition,
     "skein: only a primary without standbys and witness can disable federation; remove them first",
+  ),
+  notSharded: failure(
+    Code.failedPrecondition,
+    "skein: this cluster has no shards; only a new cluster can have --shards",
   ),
   notFederated: failure(
     Code.failedPrecondition,

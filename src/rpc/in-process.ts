@@ -21,18 +21,18 @@ export interface InProcessCall {
 export class InProcessFrontEnd implements FrontEnd {
   readonly isInProcess = true;
   readonly #dispatcher: Dispatcher;
-  readonly #service: RpcService;
+  readonly #service: () => RpcService;
   readonly #pending = new Map<CallId, InProcessCall>();
 
   /** Calls fail while `service` is not attached, so that they never run in its successor. */
-  constructor(dispatcher: Dispatcher, service: RpcService) {
+  constructor(dispatcher: Dispatcher, service: () => RpcService) {
     this.#dispatcher = dispatcher;
     this.#service = service;
   }
 
   /** Calls a method with the identity of `caller`. */
   call(path: MethodPath, caller: Caller, request: Uint8Array, result: InProcessCall): void {
-    if (this.#dispatcher.service !== this.#service) return result.refused(WIRE_ERRORS.stopped);
+    if (this.#dispatcher.service !== this.#service()) return result.refused(WIRE_ERRORS.stopped);
     const callId = this.#begin(methodIdOf(path), caller, result);
     if (callId === NO_CALL) result.refused(WIRE_ERRORS.tooManyRequests);
     else this.#dispatcher.request(callId, request, 0, request.length);

@@ -1,5 +1,13 @@
-/** The service's interface to the Raft group. */
-export interface Consensus {
+// The service depends on two orders of events. They are the same in an ordinary cluster. In a
+// federation, a standby's own log decides about its members, and the primary's about its keys.
+import type { IdMap } from "../base/id-map.ts";
+
+/** Which order a value belongs to. The compiler refuses one in place of the other. */
+export type Scope = "cluster" | "keys";
+
+/** Proposals and linearizable reads in one scope. */
+export interface Consensus<S extends Scope = Scope> {
+  readonly scope: S;
   /** Returns null if accepted; `data` must not change afterwards. Waits for a leader if needed. */
   propose(
     data: Uint8Array,
@@ -10,8 +18,6 @@ export interface Consensus {
    * forwarded, because another leader may have decided differently.
    */
   proposeAsLeader(data: Uint8Array): boolean;
-  /** The entries of this member's log that are not wholly applied, committed or not. */
-  unapplied(): readonly { readonly data: Uint8Array }[];
   /**
    * Proposals made before this time (monotonic ms) and still not applied were lost with an old
    * leader.
@@ -34,6 +40,19 @@ export interface Consensus {
   /** Term of the last applied entry: what response headers show. */
   appliedTerm(): number;
   status(): ConsensusStatus;
+}
+
+/** This cluster's Raft group: for members, versions, logins and maintenance. */
+export type ClusterConsensus = Consensus<"cluster">;
+
+/** For keys, leases, locks, users and settings. The `KeySpace` supplies it. */
+export interface KeyConsensus extends Consensus<"keys"> {
+  /**
+   * The ids of leases whose revocation is proposed and not applied yet. The leader must add no
+   * entry about them: entries name a lease only by its id, and a grant in between may give that id
+   * to another lease.
+   */
+  pendingRevocations(): IdMap<true>;
 }
 
 /** Numbers for Status and health. */

@@ -1,7 +1,7 @@
 /** Binds each method of the method table to the code that implements it. */
 import { decodeSeedRequest } from "../proto/gen/skeinpb.ts";
 import type { Handler } from "../rpc/call.ts";
-import { type MethodPath, METHODS } from "../rpc/methods.ts";
+import type { KeySpaceMethod, MethodPath } from "../rpc/methods.ts";
 import type { AuthService } from "./auth/auth-service.ts";
 import type { ChangeStreams } from "./changes/change-streams.ts";
 import type { ClusterCalls } from "./cluster/cluster-calls.ts";
@@ -26,9 +26,6 @@ export interface HandlerParts {
   readonly ranges: RangeService;
   readonly compactions: CompactionWaits;
   readonly reads: Pick<PendingReads, "cancel">;
-  readonly federation: Handler;
-  /** For every method of skeinpb.Shards. A sharded cluster replaces it. */
-  readonly unsharded: Handler;
   readonly watch: WatchService;
   readonly leases: LeaseCalls;
   readonly cluster: ClusterCalls;
@@ -46,14 +43,14 @@ export interface HandlerParts {
 
 type Request = NonNullable<Handler["request"]>;
 type Cancellable = Required<Pick<Handler, "cancel">>;
-/** The compiler requires an entry for every method. Null means not supported. */
-type Handlers<Prefix extends string = ""> = Record<
-  Extract<MethodPath, `${Prefix}${string}`>,
-  Handler | null
->;
+/** The compiler requires an entry for every method whose path has this prefix. */
+type Handlers<Prefix extends string> = Record<Extract<MethodPath, `${Prefix}${string}`>, Handler>;
 
-/** Returns the handlers indexed by method id. */
-export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
+/** A handler for every method but those that only a key space answers. */
+export type ServiceHandlers = Record<Exclude<MethodPath, KeySpaceMethod>, Handler>;
+
+/** Returns the handlers by path. */
+export function bindHandlers(parts: HandlerParts): ServiceHandlers {
   const { kv, ranges, reads, maintenance, health, settings } = parts;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
@@ -67,7 +64,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
       owner.cancel(callId);
     },
   });
-  const handlers: Handlers = {
+  return {
     "etcdserverpb.KV/Range": { request: kv.range.bind(kv), cancel: kv.cancelRange.bind(kv) },
     "etcdserverpb.KV/RangeStream": {
       ...afterRead(kv.rangeStream.bind(kv), ranges),
@@ -98,10 +95,8 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),
     ...authHandlers(parts),
     ...changeHandlers(parts),
-    ...federationHandlers(parts),
     ...insightHandlers(parts),
     ...membersHandlers(parts.cluster),
-    ...shardHandlers(parts),
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
@@ -122,7 +117,6 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "v3lockpb.Lock/Lock": afterRead(locks.lock.bind(locks), waiters),
     "v3lockpb.Lock/Unlock": { request: locks.unlock.bind(locks) },
   };
-  return METHODS.map(({ path }) => handlers[path as MethodPath]);
 }
 
 function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
@@ -144,28 +138,6 @@ function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
     "etcdserverpb.Auth/RoleGet": auth.proposing("authRoleGet"),
     "etcdserverpb.Auth/RoleGrantPermission": auth.proposing("authRoleGrantPermission"),
     "etcdserverpb.Auth/RoleRevokePermission": auth.proposing("authRoleRevokePermission"),
-  };
-}
-
-function federationHandlers({ federation }: HandlerParts): Handlers<"skeinpb.Federation/"> {
-  return {
-    "skeinpb.Federation/Status": federation,
-    "skeinpb.Federation/Configure": federation,
-    "skeinpb.Federation/Remove": federation,
-    "skeinpb.Federation/Switchover": federation,
-    "skeinpb.Federation/Promote": federation,
-    "skeinpb.Federation/Rejoin": federation,
-    "skeinpb.Federation/Divergence": federation,
-    "skeinpb.Federation/Peer": federation,
-  };
-}
-
-function shardHandlers({ unsharded }: HandlerParts): Handlers<"skeinpb.Shards/"> {
-  return {
-    "skeinpb.Shards/Rules": unsharded,
-    "skeinpb.Shards/SetRule": unsharded,
-    "skeinpb.Shards/Drain": unsharded,
-    "skeinpb.Shards/Status": unsharded,
   };
 }
 

@@ -1,5 +1,5 @@
 import type { Clock } from "../platform/clock.ts";
-import type { Consensus } from "./consensus.ts";
+import type { Consensus, Scope } from "./consensus.ts";
 import { type CallId, type ReplySink, rethrow } from "../rpc/rpc.ts";
 
 interface PendingRead {
@@ -13,7 +13,8 @@ interface PendingRead {
 }
 
 /** Linearizable reads that wait for their read index. */
-export class PendingReads {
+export class PendingReads<S extends Scope = Scope> {
+  readonly scope: S;
   readonly #consensus: Consensus;
   readonly #clock: Clock;
   readonly #fault: ReplySink["fault"];
@@ -24,7 +25,8 @@ export class PendingReads {
   /** When the read that is being run or failed began to wait; Infinity outside of that. */
   runningSinceMs = Number.POSITIVE_INFINITY;
 
-  constructor(consensus: Consensus, clock: Clock, fault: ReplySink["fault"] = rethrow) {
+  constructor(consensus: Consensus<S>, clock: Clock, fault: ReplySink["fault"] = rethrow) {
+    this.scope = consensus.scope;
     this.#fault = fault;
     this.#consensus = consensus;
     this.#clock = clock;

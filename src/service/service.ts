@@ -1,317 +1,150 @@
-import { WriteGate } from "./auth/write-gate.ts";
-import { ReplyBuffers } from "./reply-buffers.ts";
-import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
-import type { Quota, SizedBackend } from "../state/apply/quota.ts";
-import type { AuthStore } from "../state/auth/auth-store.ts";
-import type { Alarms } from "../state/membership/alarms.ts";
-import type { Membership } from "../state/membership/membership.ts";
-import type { Lessor } from "../state/lease/lessor.ts";
-import type { KvStore, OperationCounts } from "../state/mvcc/store/store.ts";
-import type { Clock } from "../platform/clock.ts";
-import type { Digest, Passwords } from "../platform/crypto.ts";
-import type { Logger } from "../platform/logger.ts";
-import type { Random } from "../platform/random.ts";
-import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
-import type { Scheduler } from "../platform/sched/scheduler.ts";
+import { type MethodPath, METHODS } from "../rpc/methods.ts";
+import type { AuthRequest } from "../state/apply/auth-entries.ts";
+import { pollPeers } from "./cluster/peer-poll.ts";
+import type { SomeHandlers } from "./key-space.ts";
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
-import type { Dispatcher } from "../rpc/dispatcher.ts";
-import type { BackendReader, BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
-import type { CommittedLog } from "../consensus/group/committed-log.ts";
 import { ChangeStreams } from "./changes/change-streams.ts";
-import type { ClusterControl } from "./cluster/cluster-control.ts";
-import type { MemberStatusesOptions } from "./cluster/member-statuses.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import { isServedByLearner } from "./cluster/learner-calls.ts";
-import type { Consensus } from "./consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
-import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
-import { InProcessFrontEnd } from "../rpc/in-process.ts";
-import {
-  federatedConsensus,
-  federatedKeeper,
-  federationHandler,
-  type FederationSeam,
-} from "./federation.ts";
-import { HeaderWriter } from "./header.ts";
+import type { Refusal } from "../rpc/refusal.ts";
 import { HealthService } from "./health/health-service.ts";
 import { InsightService } from "./insight/insight-service.ts";
-import { CompactionWaits } from "./kv/compaction-waits.ts";
-import { KvResults } from "./kv/kv-results.ts";
 import { KvService } from "./kv/kv-service.ts";
-import { LargeReplies } from "./kv/large-replies.ts";
-import { ReadTimes } from "./kv/read-times.ts";
 import { ReadTxns } from "./kv/read-txns.ts";
 import { LeaderAbsence } from "./leader-absence.ts";
-import type { RenewalCheck } from "./lease/keep-alives.ts";
 import { LeaseCalls } from "./lease/lease-calls.ts";
-import type { LeaseKeeper } from "./lease/lease-keeper.ts";
 import { LockCalls } from "./lock/lock-calls.ts";
-import { LocalLockStore, type LockStore } from "./lock/lock-store.ts";
 import { BackendHashes } from "./maintenance/backend-hashes.ts";
 import { DefragmentCalls } from "./maintenance/defragment-calls.ts";
-import { type DatabaseSnapshot, SnapshotStreams } from "./maintenance/snapshot-streams.ts";
+import { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import { KvHashes } from "./maintenance/kv-hashes.ts";
 import { MaintenanceService } from "./maintenance/maintenance-service.ts";
-import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
-import { Proposer, proposalTimeoutMs } from "./propose/proposer.ts";
-import { timeoutReason } from "./propose/timeout-reason.ts";
+import { proposalTimeoutMs, type Proposer } from "./propose/proposer.ts";
 import { RangeService } from "./range/range-service.ts";
-import { PendingReads } from "./reads.ts";
-import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
-import { unshardedHandler } from "./cluster/unsharded.ts";
-import { UnreadReplies } from "./unread-replies.ts";
-import { bindHandlers, type HandlerParts } from "./handlers.ts";
-import { WatchService, type WatchServiceOptions } from "./watch/watch-service.ts";
-import { AccessControl } from "./auth/access-control.ts";
-import type { TokenProvider } from "./auth/authenticator.ts";
-import type { Authorizer } from "../state/kv/authorizer.ts";
-import type { Metrics } from "../platform/metrics.ts";
-import { SettingsService, type SettingsServiceOptions } from "./settings/settings-service.ts";
+import type { PendingReads } from "./reads.ts";
+import { type CallId, needsLeader } from "../rpc/rpc.ts";
+import { pollMembers } from "./settings/member-reports.ts";
+import type { ServiceOptions, SharedParts } from "./shared-parts.ts";
+import { bindHandlers, type HandlerParts, type ServiceHandlers } from "./handlers.ts";
+import { WatchService } from "./watch/watch-service.ts";
+import { SettingsService } from "./settings/settings-service.ts";
 
 const BUILT_IN_ERRORS = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError];
 
-export interface ServiceOptions {
-  readonly dispatcher: Dispatcher;
-  readonly clock: Clock;
-  /** A scope for this service alone, which `stop` stops. */
-  readonly scheduler: Scheduler;
-  readonly memory: MemoryBudget;
-  readonly random: Random;
-  readonly store: KvStore;
-  readonly consensus: Consensus;
-  readonly log: CommittedLog;
-  readonly membership: Membership;
-  readonly alarms: Alarms;
-  readonly lessor: Lessor;
-  readonly authStore: AuthStore;
-  readonly authorizer: Authorizer;
-  readonly tokens: TokenProvider;
-  readonly passwords: Passwords;
-  readonly bcryptCost: number;
-  readonly metrics: Metrics;
-  readonly backend: SizedBackend & BackendReader;
-  readonly clusterId: bigint;
-  readonly memberId: bigint;
-  readonly maxTxnOps: number;
-  readonly maxTxnRepeatedKeys: number;
-  readonly maxRequestBytes: number;
-  readonly electionTimeoutMs: number;
-  readonly quota: Quota;
-  readonly logger: Logger;
-  /** --watch-progress-notify-interval. */
-  readonly watchProgressIntervalMs: number;
-  /** True while an accepted compaction is not finished. */
-  readonly isCompacting: () => boolean;
-  /** Defragments the database file; calls `done` at the end. */
-  readonly defragment: (done: () => void) => void;
-  /** Opens the present state of the database; null when that is not possible at this moment. */
-  readonly openRoot: () => BackendRoot | null;
-  /** Commits and opens a database snapshot. Null means: retry later. */
-  readonly openSnapshot: () => DatabaseSnapshot | null;
-  readonly newSha256: () => Digest;
-  /** Forwards lease requests to the leader while this member is not the primary lessor. */
-  readonly leaseKeeper: LeaseKeeper;
-  readonly federation?: FederationSeam;
-  readonly control: ClusterControl;
-  readonly pollPeers: MemberStatusesOptions["pollPeers"];
-  readonly pollMembers: SettingsServiceOptions["pollMembers"];
-  /** The storage version of the database; empty when it has none. */
-  readonly storageVersion: () => string;
-  /** The gate PriorityRequest: LeaseRevoke is accepted at twice the usual apply backlog. */
-  readonly prioritizesRevoke?: boolean;
-  /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
-  readonly renewsAfterApply?: boolean;
-  readonly extend?: ((context: Context) => ServiceExtension) | undefined;
-}
-
-/** What an extension is built on. */
-export type ServiceContext = Context;
-
-/** What etcd's metrics say about the keys that a member holds. */
-export interface KeyFigures {
-  readonly backend: SizedBackend;
-  keyCount(): number;
-  count(name: keyof OperationCounts): number;
-}
-
-/** Gets the time of a finished request. `type` is etcd's name for it, as in "ReadonlyTxn". */
-export type RequestObserver = (type: string, isSuccess: boolean, durationMs: number) => void;
-
-/** Replaces the parts that need local keys, in the control group of a sharded cluster. */
-export interface ServiceExtension extends ApplyExtension {
-  readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
-  readonly lockStore: LockStore;
-  readonly leaseChecks: RenewalCheck;
-  /** The database with the member's keys, for the sizes in its status. */
-  readonly backend: SizedBackend;
-  /** `problem` tells why the health check of the shards fails, or is null. */
-  readonly monitor: {
-    registerMetrics(metrics: Metrics): KeyFigures;
-    problem(): string | null;
-    refusals(): readonly Refusal[];
-  };
-  /** For the KV requests that the extension answers. */
-  requestObserver: RequestObserver;
-  /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
-  bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
-  /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */
-  problemOf(record: Uint8Array): string | null;
-  stop(): void;
-}
-
-/** What most parts of the service need. Each part declares the subset that it uses. */
-interface Context extends ServiceOptions {
-  readonly sink: ReplySink;
-  readonly access: AccessControl;
-  readonly gate: WriteGate;
-  readonly header: HeaderWriter;
-  readonly reads: PendingReads;
-  /** For keys and leases. In a federation these also wait for the primary cluster. */
-  readonly data: { readonly consensus: Consensus; readonly reads: PendingReads };
-  readonly rangeTimes: ReadTimes;
-  readonly txnTimes: ReadTimes;
-  readonly buffers: ReplyBuffers;
-  readonly inProcess: InProcessFrontEnd;
-  readonly compactions: CompactionWaits;
-  readonly proposer: Proposer;
-  readonly noSpace: NoSpaceAlarm;
-}
-
 /**
- * etcd's API for one replica. Calls arrive from the dispatcher once the service is attached to it,
- * and the applier reports the outcome of writes through `results`.
+ * etcd's API for one replica: the handlers of all methods, built on `SharedParts` and the key
+ * space. Calls arrive from the dispatcher once the service is attached to it.
  */
 export class Service implements RpcService {
-  readonly handlers: readonly (Handler | null)[];
-  readonly results: ApplyResults;
+  handlers: readonly (Handler | null)[] = [];
+  readonly shared: SharedParts;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
-  readonly noSpace: NoSpaceAlarm;
-  /** Latencies of Range and of read-only transactions. */
-  readonly rangeTimes: ReadTimes;
-  readonly txnTimes: ReadTimes;
+  readonly clusterReads: PendingReads<"cluster">;
   readonly watch: WatchService;
   readonly leases: LeaseCalls;
   readonly locks: LockCalls;
   readonly cluster: ClusterCalls;
   readonly hashes: KvHashes;
   readonly backendHashes: BackendHashes;
-  readonly extension: ServiceExtension | null;
-  /** For `federation`, which is built later, and for the checks of what peers propose. */
-  readonly context: Pick<
-    Context,
-    | "consensus"
-    | "reads"
-    | "data"
-    | "leaseKeeper"
-    | "access"
-    | "header"
-    | "authorizer"
-    | "federation"
-  >;
-  readonly #context: Context;
+  readonly #options: ServiceOptions;
   readonly #parts: HandlerParts;
-  readonly #unread: UnreadReplies;
+  readonly #usualHandlers: ServiceHandlers;
   readonly #leaderAbsence: LeaderAbsence;
   #isStopping = false;
 
   /** Builds the parts in dependency order. */
-  constructor(options: ServiceOptions) {
-    const context = newContext(options, this);
-    const { clock, store, consensus, compactions, noSpace, memory } = context;
-    this.context = this.#context = context;
-    this.extension = options.extend?.(context) ?? null;
-    this.proposer = context.proposer;
-    this.reads = context.reads;
-    this.noSpace = noSpace;
-    this.rangeTimes = context.rangeTimes;
-    this.txnTimes = context.txnTimes;
-    this.#leaderAbsence = new LeaderAbsence(options.electionTimeoutMs, clock.monotonicMs());
+  constructor(options: ServiceOptions, shared: SharedParts) {
+    const { platform, config, database } = options;
+    const { clock } = platform;
+    const { store } = options.stores;
+    const { scheduler, sink, header, access, rangeTimes, clusterReads, keyReads } = shared;
+    this.#options = options;
+    this.shared = shared;
+    this.proposer = shared.proposer;
+    this.clusterReads = clusterReads;
+    this.#leaderAbsence = new LeaderAbsence(config.electionTimeoutMs, clock.monotonicMs());
 
-    // Transactions, deletions and lease lists share one account for their large replies.
-    const replyMemory = memory.account("replies");
-    this.#unread = new UnreadReplies(replyMemory);
-    const data = { ...context, ...context.data };
-    const replying = { ...data, memory: replyMemory, unread: this.#unread };
-
-    // KV: reads are answered from the store, writes from the results of apply.
-    const replies = new LargeReplies(replying);
-    const ranges = new RangeService(data, memory);
-    const readTxns = new ReadTxns({ ...replying, leases: options.lessor, replies });
-    const onPhysicalCompaction = compactions.expect.bind(compactions);
-    const kv = new KvService({ ...data, ranges, readTxns, onPhysicalCompaction });
-    const afterNoSpace = noSpace.afterRaise.bind(noSpace);
-    const onAuth: ApplyResults["auth"] = (...entry) => this.#parts.auth.applied(...entry);
-    this.results = new KvResults({ ...context, replies, afterNoSpace, onAuth });
-
-    // Locks and elections are built on keys, leases and watches.
+    // Locks and elections are built on keys, watches and leases.
+    const ranges = new RangeService(
+      { clock, store, header, scheduler, sink, access, rangeTimes },
+      platform.memory,
+    );
+    const kv = this.#newKv(ranges);
     this.watch = this.#newWatch();
-    this.leases = new LeaseCalls({
-      ...replying,
-      renewalCheck: this.extension?.leaseChecks,
-      memoryLimitBytes: memory.limitBytes,
-      keepAliveMemory: memory.account("keepAlives"),
-      keeper: federatedKeeper(options.leaseKeeper, options.federation),
-    });
+    this.leases = this.#newLeases();
     this.locks = this.#newLocks();
 
-    // Administration is not on a hot path, so it uses the generated encoders and header objects.
-    const header = (revision = store.currentRevision) => context.header.toObject(revision);
-    const admin = { ...context, header };
-    this.cluster = new ClusterCalls({ ...admin, ownStatus: () => this.#parts.maintenance.own() });
-    this.hashes = new KvHashes(admin);
-    this.backendHashes = new BackendHashes(admin);
-
+    this.cluster = this.#newCluster();
+    this.hashes = new KvHashes({ clock, store, scheduler });
+    const openRoot = () => database.openRoot();
+    this.backendHashes = new BackendHashes({ openRoot, scheduler, sink, header: this.#header });
     this.#parts = {
       kv,
       ranges,
-      compactions,
-      maintenance: this.#newMaintenance(header),
-      reads: { cancel: (id) => [this.reads, data.reads].forEach((reads) => reads.cancel(id)) },
-      federation: federationHandler(admin),
-      unsharded: unshardedHandler(admin),
+      compactions: shared.compactions,
+      reads: { cancel: (id) => [clusterReads, keyReads].forEach((reads) => reads.cancel(id)) },
       watch: this.watch,
       leases: this.leases,
       locks: this.locks,
       cluster: this.cluster,
-      settings: new SettingsService({ ...admin, ...context.data }),
-      insight: new InsightService({ ...admin, watch: this.watch }),
-      changes: new ChangeStreams(admin),
+      maintenance: this.#newMaintenance(),
       backendHashes: this.backendHashes,
-      defragmentation: new DefragmentCalls(admin),
-      snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
-      auth: new AuthService(admin),
-      health: new HealthService(context),
+      defragmentation: new DefragmentCalls({
+        sink,
+        defragment: (done) => database.defragment(done),
+      }),
+      snapshots: this.#newSnapshots(),
+      settings: this.#newSettings(),
+      insight: this.#newInsight(),
+      changes: this.#newChanges(),
+      auth: this.#newAuth(),
+      health: new HealthService({ sink, logger: platform.logger, dispatcher: options.dispatcher }),
     };
-    const handlers = bindHandlers(this.#parts);
-    this.handlers = this.extension?.bind(handlers, replies) ?? handlers;
+    this.#usualHandlers = bindHandlers(this.#parts);
+    this.bindKeySpace();
+  }
+
+  /** Gives new calls to the handlers of the current key space. */
+  bindKeySpace(): void {
+    const own = this.#options.keySpace().handlers(this.#usualHandlers);
+    const usual: SomeHandlers = this.#usualHandlers;
+    this.handlers = METHODS.map(
+      ({ path }) => own[path as MethodPath] ?? usual[path as MethodPath] ?? null,
+    );
+  }
+
+  /** See `ApplyResults.auth`. */
+  authApplied(requestId: number, request: AuthRequest, index: number): void {
+    if (request.case === "authDisable") this.shared.access.waiveAll();
+    this.#parts.auth.applied(requestId, request, index);
   }
 
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { data, sink, access, gate, federation } = this.#context;
-    const unseeded = federation?.active?.admit(call) ?? null;
-    if (unseeded !== null) return unseeded;
+    const { keyConsensus, sink, access, gate } = this.shared;
+    const refusal = this.#options.keySpace().admit(method);
+    if (refusal !== null) return refusal;
     if (this.cluster.isRestricted) {
-      const { learnerReads } = this.#context.control;
+      const { learnerReads } = this.#options.control;
       if (!isServedByLearner(call, learnerReads, { bytes, start, end })) {
         return WIRE_ERRORS.learnerUnsupported;
       }
     }
-    if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
+    if (!keyConsensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
   }
 
   get isAuthEnabled(): boolean {
-    return this.#context.access.isEnabled;
+    return this.shared.access.isEnabled;
   }
 
   userOf(token: string | undefined, tlsIdentity: string | null): string | null {
-    return this.#context.access.authenticator.userOf(token, tlsIdentity);
+    return this.shared.access.authenticator.userOf(token, tlsIdentity);
   }
 
   /**
@@ -323,19 +156,13 @@ export class Service implements RpcService {
   }
 
   refusals(): readonly Refusal[] {
-    return [
-      ...(this.#context.federation?.active?.refusals() ?? NO_REFUSALS),
-      ...(this.extension?.monitor.refusals() ?? NO_REFUSALS),
-      ...this.noSpace.refusals(),
-    ];
+    return [...this.#options.keySpace().refusals(), ...this.shared.noSpace.refusals()];
   }
 
   /** The applied state has everything that this cluster committed before a ReadIndex round. */
   readable(round: number): void {
-    const { data, federation } = this.#context;
-    this.reads.readable(round);
-    if (federation?.active) federation.active.confirm(round);
-    else data.reads.readable(round);
+    this.clusterReads.readable(round);
+    this.#options.keySpace().readable(round);
   }
 
   beforeFlush(): void {
@@ -344,20 +171,21 @@ export class Service implements RpcService {
 
   /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
   tick(): void {
-    const { clock, store, electionTimeoutMs, data, sink } = this.#context;
-    const nowMs = clock.monotonicMs();
-    if (this.#leaderAbsence.check(data.consensus.hasLeader(), nowMs)) {
+    const { platform, config, stores } = this.#options;
+    const { keyConsensus, keyReads, sink, unread } = this.shared;
+    const nowMs = platform.clock.monotonicMs();
+    if (this.#leaderAbsence.check(keyConsensus.hasLeader(), nowMs)) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }
     this.proposer.expire();
-    this.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
-    data.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
-    store.expireViews(nowMs);
+    this.clusterReads.expire(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
+    keyReads.expire(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
+    stores.store.expireViews(nowMs);
     this.#parts.snapshots.expire(nowMs);
     this.#parts.changes.tick(nowMs);
     this.#parts.health.tick(nowMs);
-    this.#unread.expire(nowMs);
+    unread.expire(nowMs);
     this.#parts.ranges.tick(nowMs);
     this.#parts.kv.tick();
     this.leases.tick();
@@ -366,7 +194,7 @@ export class Service implements RpcService {
 
   /** Call when all compaction work is done. */
   compactionFinished(): void {
-    this.#context.compactions.finished();
+    this.shared.compactions.finished();
   }
 
   /** Begins a graceful shutdown: ends long-lived calls and refuses new ones. */
@@ -380,7 +208,7 @@ export class Service implements RpcService {
   /** Stops all work, and answers waiting writes with `server stopped`. The store may close next. */
   stop(): void {
     this.endStreams();
-    this.extension?.stop();
+    this.#options.keySpace().endCalls();
     this.#parts.kv.stop();
     this.leases.stop();
     this.proposer.stop();
@@ -390,46 +218,12 @@ export class Service implements RpcService {
     this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();
-    this.#context.scheduler.stop();
-  }
-
-  #newWatch(): WatchService {
-    const context = this.#context;
-    return new WatchService({
-      ...context,
-      memory: context.memory.account("watchers"),
-      calls: context.dispatcher.calls,
-      progressIntervalMs: context.watchProgressIntervalMs,
-      newHub: this.extension?.newHub,
-    });
-  }
-
-  #newLocks(): LockCalls {
-    const context = this.#context;
-    return new LockCalls({
-      ...context,
-      ...context.data,
-      memory: context.memory.account("locks"),
-      hub: this.watch.hub,
-      lockStore: this.extension?.lockStore ?? new LocalLockStore(context.store, context.clock),
-    });
-  }
-
-  #newMaintenance(header: (revision: number) => ResponseHeader): MaintenanceService {
-    const { quota } = this.#context;
-    return new MaintenanceService({
-      ...this.#context,
-      header,
-      backend: this.extension?.backend ?? this.#context.backend,
-      hashes: this.hashes,
-      isLearner: () => this.cluster.isLearner,
-      quotaBytes: quota.configuredBytes,
-    });
+    this.shared.scheduler.stop();
   }
 
   /** Ends the matching Watch, LeaseKeepAlive and Observe streams that this service handles. */
   #abortStreams(error: WireError, matches: (callId: CallId) => boolean): void {
-    const { calls } = this.#context.dispatcher;
+    const { calls } = this.#options.dispatcher;
     const streams = calls.select(
       ({ method, handler }) =>
         method.isLongLived &&
@@ -439,45 +233,255 @@ export class Service implements RpcService {
     );
     for (const callId of streams) if (matches(callId)) calls.abort(callId, error);
   }
-}
 
-function newContext(options: ServiceOptions, service: RpcService): Context {
-  const { clock, consensus, dispatcher, clusterId, memberId } = options;
-  const { sink } = dispatcher;
-  const reads = new PendingReads(consensus, clock, dispatcher.calls.fault);
-  const federated = federatedConsensus(consensus, options.federation);
-  const data = {
-    consensus: federated,
-    reads: new PendingReads(federated, clock, dispatcher.calls.fault),
-  };
-  const access = new AccessControl({ ...options, reads });
-  const inProcess = new InProcessFrontEnd(dispatcher, service);
-  const compactions = new CompactionWaits(options.isCompacting);
-  const proposer = new Proposer({
-    waitingBytesMax: options.memory.capBytes("proposals"),
-    ...options,
-    consensus: federated,
-    access,
-    sink,
-    proposeChange: (change) => options.control.proposeChange(change),
-    timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
-    onGivenUp: (callId) => compactions.cancel(callId),
-    lateHandlerOf: (callId) => inProcess.beginLate(callId),
-  });
-  return {
-    ...options,
-    access,
-    gate: new WriteGate({ ...options, ...data, access }),
-    sink,
-    reads,
-    data,
-    inProcess,
-    compactions,
-    proposer,
-    header: new HeaderWriter({ clusterId, memberId, term: () => consensus.appliedTerm() }),
-    buffers: new ReplyBuffers(options.scheduler, options.memory),
-    rangeTimes: new ReadTimes(clock, data.reads),
-    txnTimes: new ReadTimes(clock, data.reads),
-    noSpace: new NoSpaceAlarm({ ...options, proposer }),
-  };
+  /** For the handlers that are not on a hot path, and so use the generated encoders. */
+  readonly #header = (revision = this.#options.stores.store.currentRevision): ResponseHeader =>
+    this.shared.header.toObject(revision);
+
+  #newKv(ranges: RangeService): KvService {
+    const { platform, config, database } = this.#options;
+    const { clock, memory } = platform;
+    const { store, lessor, alarms } = this.#options.stores;
+    const { shared } = this;
+    const { header, scheduler, sink, access, txnTimes } = shared;
+    const readTxns = new ReadTxns({
+      clock,
+      store,
+      leases: lessor,
+      header,
+      scheduler,
+      sink,
+      access,
+      replies: shared.replies,
+      memory: shared.replyMemory,
+      txnTimes,
+    });
+    return new KvService({
+      clock,
+      memory,
+      store,
+      alarms,
+      header,
+      scheduler,
+      sink,
+      access,
+      gate: shared.gate,
+      consensus: shared.keyConsensus,
+      reads: shared.keyReads,
+      proposer: shared.proposer,
+      ranges,
+      readTxns,
+      rangeTimes: shared.rangeTimes,
+      txnTimes,
+      maxTxnOps: config.maxTxnOps,
+      maxTxnRepeatedKeys: config.maxTxnRepeatedKeys,
+      maxRequestBytes: config.maxRequestBytes,
+      quota: database.quota,
+      noSpace: shared.noSpace,
+      onPhysicalCompaction: (callId) => shared.compactions.expect(callId),
+    });
+  }
+
+  #newWatch(): WatchService {
+    const { platform, config, stores, dispatcher, keySpace } = this.#options;
+    const { buffers, header, scheduler, sink, access } = this.shared;
+    return new WatchService({
+      clock: platform.clock,
+      random: platform.random,
+      memory: platform.memory.account("watchers"),
+      store: stores.store,
+      buffers,
+      header,
+      scheduler,
+      sink,
+      access,
+      calls: dispatcher.calls,
+      maxRequestBytes: config.maxRequestBytes,
+      progressIntervalMs: config.watchProgressNotifyIntervalMs,
+      newHub: keySpace().storage.newHub,
+    });
+  }
+
+  #newLeases(): LeaseCalls {
+    const { platform, config, stores, database, keySpace } = this.#options;
+    const { shared } = this;
+    return new LeaseCalls({
+      clock: platform.clock,
+      store: stores.store,
+      lessor: stores.lessor,
+      alarms: stores.alarms,
+      header: shared.header,
+      scheduler: shared.scheduler,
+      sink: shared.sink,
+      access: shared.access,
+      consensus: shared.keyConsensus,
+      reads: shared.keyReads,
+      proposer: shared.proposer,
+      quota: database.quota,
+      noSpace: shared.noSpace,
+      memory: shared.replyMemory,
+      unread: shared.unread,
+      keepAliveMemory: platform.memory.account("keepAlives"),
+      memoryLimitBytes: platform.memory.limitBytes,
+      electionTimeoutMs: config.electionTimeoutMs,
+      renewsAfterApply: !config.featureGates.FastLeaseKeepAlive,
+      renewalCheck: keySpace().storage.renewalCheck,
+      keeper: {
+        renew: (id, done, owner) => keySpace().leaseKeeper.renew(id, done, owner),
+        secondsLeft: (id, done, owner) => keySpace().leaseKeeper.secondsLeft(id, done, owner),
+      },
+    });
+  }
+
+  #newLocks(): LockCalls {
+    const { platform, config, stores, keySpace } = this.#options;
+    const { inProcess, buffers, header, scheduler, sink, access } = this.shared;
+    return new LockCalls({
+      clock: platform.clock,
+      memory: platform.memory.account("locks"),
+      store: stores.store,
+      alarms: stores.alarms,
+      inProcess,
+      buffers,
+      header,
+      scheduler,
+      sink,
+      access,
+      consensus: this.shared.keyConsensus,
+      reads: this.shared.keyReads,
+      maxRequestBytes: config.maxRequestBytes,
+      hub: this.watch.hub,
+      lockStore: keySpace().storage.lockStore,
+    });
+  }
+
+  #newCluster(): ClusterCalls {
+    const { platform, config, stores, memberId, control } = this.#options;
+    const { clusterConsensus, clusterReads, proposer, access, sink } = this.shared;
+    return new ClusterCalls({
+      clock: platform.clock,
+      memberId,
+      membership: stores.membership,
+      consensus: clusterConsensus,
+      reads: clusterReads,
+      proposer,
+      control,
+      access,
+      sink,
+      header: this.#header,
+      electionTimeoutMs: config.electionTimeoutMs,
+      pollPeers: (poll) => pollPeers(platform, poll),
+      ownStatus: () => this.#parts.maintenance.own(),
+    });
+  }
+
+  #newMaintenance(): MaintenanceService {
+    const { stores, database, dispatcher, keySpace } = this.#options;
+    const { clusterConsensus, clusterReads, proposer, sink } = this.shared;
+    return new MaintenanceService({
+      store: stores.store,
+      alarms: stores.alarms,
+      membership: stores.membership,
+      consensus: clusterConsensus,
+      reads: clusterReads,
+      proposer,
+      dispatcher,
+      sink,
+      header: this.#header,
+      hashes: this.hashes,
+      backend: keySpace().storage.backend,
+      quotaBytes: database.quota.configuredBytes,
+      storageVersion: () => database.versionText,
+      isLearner: () => this.cluster.isLearner,
+    });
+  }
+
+  #newSnapshots(): SnapshotStreams {
+    const { platform, stores, database } = this.#options;
+    const { scheduler, sink, clusterConsensus } = this.shared;
+    return new SnapshotStreams({
+      clock: platform.clock,
+      logger: platform.logger,
+      membership: stores.membership,
+      scheduler,
+      sink,
+      writes: () => clusterConsensus.status(),
+      openSnapshot: () => database.openSnapshot(),
+      storageVersion: () => database.versionText,
+      newSha256: () => platform.crypto.newSha256(),
+    });
+  }
+
+  #newSettings(): SettingsService {
+    const { platform, database, memberId } = this.#options;
+    const { membership } = this.#options.stores;
+    const { keyConsensus, keyReads, proposer, access, sink } = this.shared;
+    return new SettingsService({
+      backend: database.backend,
+      membership,
+      consensus: keyConsensus,
+      reads: keyReads,
+      proposer,
+      access,
+      sink,
+      header: this.#header,
+      pollMembers: (done) => pollMembers(platform, memberId, membership, done),
+    });
+  }
+
+  #newInsight(): InsightService {
+    const { platform, stores, dispatcher } = this.#options;
+    const { scheduler, sink } = this.shared;
+    return new InsightService({
+      clock: platform.clock,
+      random: platform.random,
+      store: stores.store,
+      watch: this.watch,
+      scheduler,
+      dispatcher,
+      sink,
+      header: this.#header,
+    });
+  }
+
+  #newChanges(): ChangeStreams {
+    const { platform, dispatcher, log, clusterId } = this.#options;
+    const { scheduler, sink, access, clusterReads, keyReads } = this.shared;
+    return new ChangeStreams({
+      clock: platform.clock,
+      clusterId,
+      log,
+      clusterReads,
+      keyReads,
+      scheduler,
+      dispatcher,
+      sink,
+      access,
+      header: this.#header,
+    });
+  }
+
+  #newAuth(): AuthService {
+    const { platform, config, stores, dispatcher, tokens } = this.#options;
+    const { memory, random, logger, metrics } = platform;
+    const { clusterConsensus, clusterReads, proposer, gate, scheduler, sink } = this.shared;
+    return new AuthService({
+      memory,
+      random,
+      logger,
+      metrics,
+      passwords: platform.crypto.passwords,
+      bcryptCost: config.bcryptCost,
+      authStore: stores.authStore,
+      tokens,
+      consensus: clusterConsensus,
+      reads: clusterReads,
+      proposer,
+      gate,
+      scheduler,
+      dispatcher,
+      sink,
+      header: this.#header,
+    });
+  }
 }

@@ -2,16 +2,16 @@
 
 import type { Sliced } from "../base/sliced.ts";
 import type { PeerConnection } from "../consensus/transport/snapshot-receiver.ts";
-import type { Transport } from "../consensus/transport/transport.ts";
 import { type ProcessPlatform, releaseResources } from "../platform/sched/resources.ts";
 import { scopeResources } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
-import type { Replica } from "../replica/replica.ts";
+import type { KeySpaceHost } from "../replica/key-space/host.ts";
+import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
 import { type DamageError, StartError, UnknownClusterError } from "../replica/start-error.ts";
-import type { ServiceContext } from "../service/service.ts";
+import type { KeySpace } from "../service/key-space.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { Exchange, Serve } from "../wire/http1/server.ts";
-import { ShardService } from "./api/shard-service.ts";
+import { ShardedKeySpace } from "./api/sharded-key-space.ts";
 import { claimFiles, shardDamage } from "./node/damage.ts";
 import { openLayout, sharedDirOf } from "./node/directory.ts";
 import { type LogTuning, ShardNode } from "./node/shard-node.ts";
@@ -22,43 +22,32 @@ import { openingShardDatabase, type ShardDatabase } from "./store/shard-database
 
 export { adoptLayout, controlConfig } from "./node/directory.ts";
 
-export interface ShardingOptions {
-  readonly platform: ProcessPlatform;
-  /** Of the control group. It tells which members are reachable. */
-  readonly transport: Transport;
-  readonly onFatal: (error: Error) => void;
-  readonly shardLogTuning?: LogTuning;
-}
-
 /** What `opening` finds. */
 interface Files {
   readonly config: MemberConfig;
   readonly layout: Layout;
-  /** See `ShardRules.layout`. */
+  /** See `MembershipRules.layout`. */
   readonly layoutLine: string;
   readonly database: ShardDatabase;
 }
 
-/** For `ReplicaHostOptions`. */
-export function newSharding(options: ShardingOptions): Sharding {
-  return new Sharding(options);
-}
-
 /**
- * The life cycle: `opening`, then `extend` and `opened` for the control replica, and `close`. All
- * but the last are repeated when a Raft snapshot replaces that replica; the shards keep running.
+ * The shards of a process. The member's replica is their control group. The shards keep running
+ * when a Raft snapshot replaces that replica.
  */
-export class Sharding {
-  readonly #options: ShardingOptions;
+export class Sharding implements KeySpaceProvider {
+  readonly #options: ProviderOptions;
+  readonly #logTuning: LogTuning;
   readonly #platform: ProcessPlatform;
   #files: Files | null = null;
-  #control: { replica: Replica; service: ShardService } | null = null;
+  #control: { host: KeySpaceHost; keySpace: ShardedKeySpace } | null = null;
   #node: ShardNode | null = null;
   /** Callbacks for the end of `#stop`; null once it has ended. */
   #afterStop: (() => void)[] | null = [];
   #isStopped = false;
 
-  constructor(options: ShardingOptions) {
+  constructor(options: ProviderOptions, logTuning: LogTuning = {}) {
+    this.#logTuning = logTuning;
     this.#options = options;
     this.#platform = scopeResources(options.platform);
   }
@@ -69,11 +58,11 @@ export class Sharding {
   }
 
   get ledger(): Ledger {
-    return this.#control!.service.sequencer.ledger;
+    return this.#control!.keySpace.sequencer.ledger;
   }
 
   get placement(): Placement {
-    return this.#control!.service.sequencer.placement;
+    return this.#control!.keySpace.sequencer.placement;
   }
 
   get database(): ShardDatabase {
@@ -103,24 +92,21 @@ export class Sharding {
     }
   }
 
-  /** For `ReplicaOptions.extend`. */
-  readonly extend = (context: ServiceContext, replica: Replica): ShardService => {
-    const files = this.#files!;
-    const service = new ShardService({
-      layout: files.layout,
-      database: files.database,
-      context,
-      replica,
-      heartbeatMs: files.config.heartbeatIntervalMs,
+  newKeySpace(host: KeySpaceHost): KeySpace {
+    const { layout, layoutLine, database } = this.#files!;
+    const keySpace = new ShardedKeySpace({
+      host,
+      layout,
+      database,
       node: () => this.node,
       isReachable: this.#isReachable,
     });
-    const { placement } = service.sequencer;
+    const { placement } = keySpace.sequencer;
     const canLose = placement.canLose.bind(placement);
-    replica.membership.shards = { layout: files.layoutLine, canLose };
-    this.#control = { replica, service };
-    return service;
-  };
+    host.membership.rules = { layout: layoutLine, choosesVoters: true, canLose };
+    this.#control = { host, keySpace };
+    return keySpace;
+  }
 
   /** Starts the shards, once a control replica is open. @throws Error for damaged files. */
   opened(): void {
@@ -151,7 +137,7 @@ export class Sharding {
     this.#options.transport.activeSinceMs(member) !== null;
 
   #startNode(): void {
-    const { memberId, clusterId } = this.#control!.replica.start;
+    const { memberId, clusterId } = this.#control!.host;
     // The node stops its scheduler before the database, which needs one, is closed.
     this.#node = new ShardNode({
       config: this.#files!.config,
@@ -160,11 +146,11 @@ export class Sharding {
       platform: scopeResources(this.#platform),
       memberId,
       clusterId,
-      urlsOf: (member) => this.#control!.replica.membership.get(member)?.peerUrls ?? [],
-      control: () => this.#control!.service.sequencer,
-      replica: () => this.#control!.replica,
+      urlsOf: (member) => this.#control!.host.membership.get(member)?.peerUrls ?? [],
+      control: () => this.#control!.keySpace.sequencer,
+      host: () => this.#control!.host,
       isReachable: this.#isReachable,
-      logTuning: this.#options.shardLogTuning ?? {},
+      logTuning: this.#logTuning,
       onFatal: this.#options.onFatal,
     });
     this.#node.start();

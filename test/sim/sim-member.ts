@@ -1,5 +1,6 @@
 import { inOneGo } from "../../src/base/sliced.ts";
 import { MetricsRegistry } from "../../src/base/metrics/registry.ts";
+import { type KeySpaceChoice, singleGroupProvider } from "../../src/member/key-spaces.ts";
 import { type MemberConfig, memberConfig } from "../../src/replica/config.ts";
 import { prepareDirectories } from "../../src/replica/storage/directories.ts";
 import type { Replica } from "../../src/replica/replica.ts";
@@ -160,7 +161,8 @@ export interface SimMemberOptions {
   /** Default: nothing is logged. */
   readonly logger?: Logger;
   /** For a member of a sharded cluster. */
-  readonly shards?: Pick<typeof sharding, "adoptLayout" | "controlConfig" | "newSharding">;
+  readonly shards?: Pick<typeof sharding, "adoptLayout" | "controlConfig"> &
+    Pick<KeySpaceChoice, "newProvider">;
   /** Other settings of the member. */
   readonly config?: Partial<MemberConfig>;
   /**
@@ -295,7 +297,7 @@ export class SimMember implements MemberRun {
       transport: new Transport(shared),
       peerPort,
       onFatal,
-      newSharding: options.shards?.newSharding,
+      newProvider: options.shards?.newProvider ?? singleGroupProvider,
       beforeRun: (replica, go) => beforeRun(replica, { platform, config }, go),
     });
     if (run === undefined) {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryBudget } from "../../src/platform/sched/memory-budget.ts";
 import { Scheduler } from "../../src/platform/sched/scheduler.ts";
-import type { KeySpace } from "../../src/state/mvcc/store/key-space.ts";
+import type { StoreData } from "../../src/state/mvcc/store/store-data.ts";
 import {
   createCompactionRequest,
   createHashKVRequest,
@@ -289,7 +289,7 @@ test("no event-loop iteration passes over all the keys that are absent at the re
     const request = encodeTxnRequestToBytes({ ...createTxnRequest(), success });
     assert.equal(world.settle(world.call("KV/Txn", request)).end, "ok");
   }
-  const { index } = member.replica.store as unknown as KeySpace;
+  const { index } = member.replica.store as unknown as StoreData;
   const stateAt = index.stateAt.bind(index);
   let visits = 0;
   index.stateAt = (record, atRevision, out) => {

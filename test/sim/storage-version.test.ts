@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeClusterVersionSetRequestToBytes } from "../../src/proto/gen/membershippb.ts";
-import { RequestField } from "../../src/service/propose/proposer.ts";
+import { RequestField } from "../../src/proto/log-request.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { readStorageVersion } from "../../src/storage/schema/storage-version.ts";

@@ -2,7 +2,7 @@ import { resolve } from "node:path";
 import { DiskError } from "../../platform/disk.ts";
 import type { FileId } from "../../platform/disk.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ToolError, Exit } from "../common/exit.ts";
 import type { World } from "./world.ts";

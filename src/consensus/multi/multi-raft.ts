@@ -19,6 +19,8 @@ import {
 } from "./types.ts";
 
 const MIB = 1024 * 1024;
+/** The default size of a segment of the shared log. */
+export const SEGMENT_BYTES = 16 * MIB;
 /** Voters of a group. More only slow it down, and the size of a `state` record relies on this. */
 const VOTERS_MAX = 9;
 /** With fewer ticks, a single late ping would make a node count as down. */
@@ -260,7 +262,7 @@ function tuningOf(options: Partial<Tuning>): Tuning {
     sleepTicks: options.sleepTicks ?? 10,
     requestTimeoutMs: options.requestTimeoutMs ?? 10_000,
     logBytes: options.logBytes ?? 32 * MIB,
-    segmentBytes: options.segmentBytes ?? 16 * MIB,
+    segmentBytes: options.segmentBytes ?? SEGMENT_BYTES,
     pendingBytesMax: options.pendingBytesMax ?? 64 * MIB,
   };
   for (const [name, value] of Object.entries(tuning)) {

@@ -24,6 +24,8 @@ export const HISTORY_FIELD = "x-skein-history";
 
 /** In the response to `/members` of a sharded cluster: its layout. */
 export const LAYOUT_FIELD = "x-skein-shards";
+/** The answer to a peer that would ignore that field. */
+export const LAYOUT_REFUSAL = "etcd cannot join a sharded cluster";
 
 /** Why a peer that sent these header fields is refused while `features` are enabled, or null. */
 export function capabilityRefusal(

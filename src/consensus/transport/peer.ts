@@ -39,11 +39,11 @@ export interface PeerOptions {
   readonly logger: Logger;
   readonly identity: Identity;
   /** --raft-read-timeout. Default: 5 s. */
-  readonly readTimeoutMs?: number;
+  readonly readTimeoutMs?: number | undefined;
   /** --raft-write-timeout. Default: 5 s. */
-  readonly writeTimeoutMs?: number;
+  readonly writeTimeoutMs?: number | undefined;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
-  readonly features?: () => readonly string[];
+  readonly features?: (() => readonly string[]) | undefined;
   readonly id: bigint;
   readonly urls: readonly string[];
   readonly scheduler: Scheduler;

@@ -26,7 +26,7 @@ export interface PipelineOptions {
   readonly network: Network;
   readonly identity: Identity;
   /** --raft-write-timeout. Default: 5 s. */
-  readonly writeTimeoutMs?: number;
+  readonly writeTimeoutMs?: number | undefined;
   readonly urls: PeerUrls;
   /** Reports the size of each message written. */
   readonly onBytes: (count: number) => void;

@@ -24,9 +24,9 @@ export interface StreamDialerOptions {
   readonly network: Network;
   readonly identity: Identity;
   /** --raft-read-timeout. Default: 5 s. */
-  readonly readTimeoutMs?: number;
+  readonly readTimeoutMs?: number | undefined;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
-  readonly features?: () => readonly string[];
+  readonly features?: (() => readonly string[]) | undefined;
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;

@@ -1,9 +1,10 @@
 import type { FairShare } from "../../platform/sched/fair-share.ts";
+import type { Lane } from "../../rpc/method-table/columns.ts";
 import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { H2Connection } from "../../wire/h2/connection.ts";
-import type { Lane, MethodKind } from "../../rpc/methods.ts";
+import type { MethodKind } from "../../rpc/methods.ts";
 import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
 

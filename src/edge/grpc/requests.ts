@@ -1,7 +1,8 @@
 import { copyOf } from "../../base/span.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { unreadableRequest } from "../../rpc/errors.ts";
-import type { Lane, RpcMethod } from "../../rpc/methods.ts";
+import type { Lane } from "../../rpc/method-table/columns.ts";
+import type { RpcMethod } from "../../rpc/methods.ts";
 import { Code, NO_CALL } from "../../rpc/rpc.ts";
 import {
   type MessageHandler,

@@ -19,8 +19,12 @@ export interface HealthSource {
   refusals(): readonly Refusal[];
   hasLeader(): boolean;
   isLearner(): boolean;
-  /** Why some shards accept no writes, or null. Undefined in a cluster without shards. */
-  shardProblem?(): string | null | undefined;
+  /**
+   * The key space's check for `/readyz/NAME`, if it has one, which returns its problem or null. It
+   * is no part of `/readyz`: it fails on all members at once, and a load balancer would then also
+   * stop the requests for healthy keys.
+   */
+  keySpaceCheck?(name: string): (() => string | null) | undefined;
   /**
    * Checks that a read of this kind could be served. Calls `done` once, with null or an error text.
    * The source enforces the timeout.

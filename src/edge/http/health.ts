@@ -47,12 +47,6 @@ const dataCorruption: Check = (source, done) =>
 const nonLearner: Check = (source, done) =>
   done(source.isLearner() ? "not supported for learner" : null);
 
-/**
- * `/readyz/shards`. It is no part of `/readyz`: it fails on all members at once, and a load
- * balancer would then also stop the requests for healthy shards.
- */
-const shards: Check = (source, done) => done(source.shardProblem?.() ?? null);
-
 /** The checks of each endpoint, as in etcd. */
 const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
   livez: new Map([["serializable_read", liveness]]),
@@ -134,8 +128,8 @@ export class Health {
       const chosen = [...checks].filter(([each]) => !excluded.includes(each));
       return this.#run(type, chosen, query, respond);
     }
-    const isOfShards = path === "/readyz/shards" && this.#source.shardProblem?.() !== undefined;
-    const check = isOfShards ? shards : checks.get(name);
+    const own = type === "readyz" ? this.#source.keySpaceCheck?.(name) : undefined;
+    const check: Check | undefined = own ? (_, done) => done(own()) : checks.get(name);
     if (check === undefined) return respond(notFound());
     this.#run(type, [[name, check]], query, respond);
   }

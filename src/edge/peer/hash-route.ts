@@ -32,7 +32,7 @@ const BUSY = "too many hashes are being computed";
 /** What a hash request of self-repair needs. */
 export interface Comparing {
   readonly helper: RepairHelper;
-  readonly reads: Pick<PendingReads, "add">;
+  readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
 }
 
 /** Serves `/members/hashkv`, which members use for corruption checks. */

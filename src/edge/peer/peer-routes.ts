@@ -19,7 +19,11 @@ import { serveSnapshotRequest } from "./snapshot-route.ts";
 import { RaftRoutes, type RaftRoutesOptions } from "../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { Versions } from "../http/health-source.ts";
-import { capabilityRefusal, LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
+import {
+  capabilityRefusal,
+  LAYOUT_FIELD,
+  LAYOUT_REFUSAL,
+} from "../../consensus/transport/identity.ts";
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
@@ -34,7 +38,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
   readonly statuses: Pick<MemberStatuses, "own">;
-  readonly reads: Pick<PendingReads, "add">;
+  readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
   readonly repairHelper: RepairHelper | null;
@@ -99,11 +103,11 @@ export class PeerRoutes {
   #members(exchange: Exchange): void {
     const { membership } = this.#options;
     const body = `[${membership.list().map(encodeMember).join(",")}]\n`;
-    const layout = membership.shards?.layout;
-    if (layout === undefined) this.#answerGet(exchange, "application/json", body);
+    const { layout } = membership.rules;
+    if (layout === "") this.#answerGet(exchange, "application/json", body);
     else if (exchange.request.headers.has("x-skein-capabilities")) {
       this.#answerGet(exchange, "application/json", body, [[LAYOUT_FIELD, layout]]);
-    } else exchange.reply(errorReply(412, "etcd cannot join a sharded cluster"));
+    } else exchange.reply(errorReply(412, LAYOUT_REFUSAL));
   }
 
   #features(exchange: Exchange): void {

@@ -10,7 +10,7 @@ import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 export function serveSnapshotRequest(
   { request, reply }: Exchange,
   helper: RepairHelper,
-  reads: Pick<PendingReads, "add">,
+  reads: Pick<PendingReads<"cluster">, "scope" | "add">,
 ): void {
   const from = request.headers.get("x-server-from") ?? "";
   if (request.method !== "POST") return reply(methodNotAllowed("POST"));

@@ -40,7 +40,7 @@ export class WitnessSetup {
   }
 
   #grant(at: number, done: Done): void {
-    const { platform, replica, afterLocalRead } = this.#context;
+    const { platform, host, afterLocalRead } = this.#context;
     const id = BigInt(newId(platform));
     this.#members[at]!.grant({ id, ttl: CHECK_TTL_S }, (result) => {
       if (result instanceof CallError) {
@@ -48,7 +48,7 @@ export class WitnessSetup {
       }
       afterLocalRead((isCurrent) => {
         if (!isCurrent) done("this cluster has no quorum");
-        else if (replica.lessor.has(id)) done(NOT_INDEPENDENT);
+        else if (host.lessor.has(id)) done(NOT_INDEPENDENT);
         else this.#compare(at, at + 1, id, done);
       });
     });

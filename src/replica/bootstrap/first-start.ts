@@ -21,7 +21,7 @@ type Done = (error: StartError | null) => void;
 
 /** A peer's answer to `/members`. */
 export interface ReportedCluster extends Omit<Joining, "memberId"> {
-  /** See `ShardRules.layout`; empty without shards. */
+  /** See `MembershipRules.layout`; empty without shards. */
   readonly layout: string;
 }
 

@@ -48,7 +48,7 @@ export function joinCluster(
   tryUrls(platform, request, readCluster, (reported) => {
     if (reported === null) return done(unreached(urls));
     const { layout } = reported;
-    const otherLayout = layout === config.shardLayout ? null : new OtherLayoutError(layout);
+    const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
     if (config.rejoin) {
       return done(otherLayout ?? new MissingDataError(`${config.walDir} has no log`));
     }

@@ -3,7 +3,7 @@ import {
   encodeClusterMemberAttrSetRequestToBytes,
   encodeClusterVersionSetRequestToBytes,
 } from "../../proto/gen/membershippb.ts";
-import { RequestField } from "../../service/propose/proposer.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { versionText } from "../../storage/schema/version.ts";
 import { versionCeiling } from "../peers/version-monitor.ts";
 import type { MemberConfig } from "../config.ts";

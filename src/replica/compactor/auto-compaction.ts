@@ -1,8 +1,9 @@
+import { RequestField } from "../../proto/log-request.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { encodeCompactionRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type AutoCompaction, AutoCompactor, planOf } from "./auto-compactor.ts";
-import { type Proposer, RequestField } from "../../service/propose/proposer.ts";
+import type { Proposer } from "../../service/propose/proposer.ts";
 
 /** What automatic compaction needs of a member. */
 export interface AutoCompactionParts {

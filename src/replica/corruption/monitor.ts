@@ -1,10 +1,10 @@
+import { RequestField } from "../../proto/log-request.ts";
 import { AlarmType } from "../../state/membership/alarms.ts";
 import {
   AlarmRequestAlarmAction,
   encodeAlarmRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
-import { RequestField } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Requester, requestHashes } from "./peer-hashes.ts";
@@ -65,7 +65,7 @@ export class CorruptionMonitor {
           if (suspect !== null) this.#raise(suspect.id, suspect.reason);
           done();
         };
-        service().reads.add(() => this.#ownHash(done, judge), done);
+        service().clusterReads.add(() => this.#ownHash(done, judge), done);
       });
     });
   }

@@ -1,8 +1,8 @@
+import type { KeyFigures } from "../../service/key-space.ts";
 import { alarmName } from "../../state/membership/alarms.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { stopwatch } from "../../platform/metrics.ts";
-import type { KeyFigures } from "../../service/service.ts";
 import { DEFAULT_FEATURE_GATES, type FeatureGates, type MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { registerClusterMetrics } from "./cluster-metrics.ts";
@@ -23,11 +23,7 @@ export function registerMemberMetrics(
     metrics.sampled({ name, help, type: "counter" }, read);
   registerServer(replica, config, gauge, counter);
   registerClusterMetrics(metrics, replica);
-  const keys: KeyFigures = replica.service.extension?.monitor.registerMetrics(metrics) ?? {
-    backend: replica.storage.backend,
-    keyCount: () => replica.store.keyCount,
-    count: (name) => replica.store.counts[name],
-  };
+  const keys = replica.keySpace.storage.registerMetrics(metrics);
   registerStore(replica, keys, gauge);
   registerOperations(replica, keys, gauge, counter);
   metrics.sampled(
@@ -94,8 +90,8 @@ function registerServer(
   );
 }
 
-function registerStore({ store }: Replica, keys: KeyFigures, gauge: Register): void {
-  const { backend } = keys;
+function registerStore({ keySpace, store }: Replica, keys: KeyFigures, gauge: Register): void {
+  const { backend } = replica.keySpace.storage;
   gauge(
     "etcd_mvcc_db_total_size_in_bytes",
     "Bytes of the database, free pages included.",

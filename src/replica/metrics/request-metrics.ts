@@ -1,7 +1,7 @@
 import type { Histogram, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ReadObserver } from "../../service/kv/read-times.ts";
-import type { Service } from "../../service/service.ts";
+import type { SharedParts } from "../../service/shared-parts.ts";
 import { ApplyTimes } from "./apply-times.ts";
 import { exponentialBuckets } from "./disk-metrics.ts";
 import { durationText } from "../../base/units.ts";
@@ -9,16 +9,19 @@ import { durationText } from "../../base/units.ts";
 /** Bounds for work in memory: 0.1 ms to 52 s. */
 const WORK_BUCKETS = exponentialBuckets(0.0001, 2, 20);
 
+/** Gets the time of a finished request. `type` is etcd's name for it, as in "ReadonlyTxn". */
+export type RequestObserver = (type: string, isSuccess: boolean, durationMs: number) => void;
+
 /**
  * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
- * applier reports to. What exactly is timed is in docs/reference/metrics.md. Work on the store that
+ * applier and the key space report to. What exactly is timed is in docs/reference/metrics.md. Work on the store that
  * takes longer than `thresholdMs` is also logged.
  */
 export function requestMetrics(
   { metrics, clock, logger }: Platform,
-  service: Service,
+  service: Pick<SharedParts, "rangeTimes" | "txnTimes" | "proposer">,
   thresholdMs: number,
-): ApplyTimes {
+): { applyTimes: ApplyTimes; observeRequest: RequestObserver } {
   const requests = metrics.histograms({
     name: "etcd_server_request_duration_seconds",
     help: "Seconds until a request had its answer; those answered together count as the oldest.",
@@ -59,11 +62,9 @@ export function requestMetrics(
     worked: (_isSuccess, eachMs, count) => checkReads("txn", eachMs * count, count),
     answered: byOutcome(requests, "ReadonlyTxn"),
   };
-  if (service.extension) {
-    service.extension.requestObserver = (type, isSuccess, durationMs) =>
-      requests.with(String(isSuccess), type).observe(durationMs / 1000, 1);
-  }
-  return new ApplyTimes({
+  const observeRequest: RequestObserver = (type, isSuccess, durationMs) =>
+    requests.with(String(isSuccess), type).observe(durationMs / 1000, 1);
+  const applyTimes = new ApplyTimes({
     clock,
     slow: { thresholdMs, report },
     proposedMs: (requestId) => service.proposer.proposedMs(requestId),
@@ -76,6 +77,7 @@ export function requestMetrics(
       };
     },
   });
+  return { applyTimes, observeRequest };
 }
 
 /** Observes in a family whose first label is `success`. */

@@ -1,12 +1,12 @@
 import type { Group } from "../../consensus/group/group.ts";
-import type { Consensus } from "../../service/consensus.ts";
+import type { ClusterConsensus } from "../../service/consensus.ts";
 
 /** The service's view of the Raft group. `group` is a function because it is created later. */
-export function consensusOf(group: () => Group): Consensus {
+export function consensusOf(group: () => Group): ClusterConsensus {
   return {
+    scope: "cluster",
     propose: (data, hasPriority) => group().propose(data, hasPriority),
     proposeAsLeader: (data) => group().proposeAsLeader(data),
-    unapplied: () => group().unapplied(),
     lostBeforeMs: () => group().lostBeforeMs(),
     readNow: () => group().readNow(),
     readIndex: () => group().readIndex(),

@@ -11,21 +11,8 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
+import { forkRemedy } from "../start-error.ts";
 import { saveHistory } from "../storage/history-file.ts";
-
-function remedyFor({ shardLayout }: MemberConfig): string {
-  const recovery =
-    shardLayout === ""
-      ? "and start one of that side with --force-new-cluster"
-      : "run skeinutl shard export on the directories of that side only, and restore its " +
-        "snapshot with skeinutl snapshot restore --shards";
-  return (
-    "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
-    "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
-    `If it has no majority, stop all members, ${recovery}. Otherwise move the other side's ` +
-    "directories aside, start those members with --rejoin, and run skeinctl alarm disarm."
-  );
-}
 
 export interface ForkGuardOptions {
   readonly platform: Platform;
@@ -71,7 +58,7 @@ export class ForkGuard {
   /** For `Dispatcher.refusals`. The side that has a leader shows the CORRUPT alarm instead. */
   refusals(): readonly Refusal[] {
     if (!this.isOutnumbered) return NO_REFUSALS;
-    const remedy = remedyFor(this.#options.config);
+    const remedy = forkRemedy(this.#options.config);
     const message = `this member's data has another history than that of its peers. ${remedy}`;
     return [{ name: "OTHER_HISTORY", message, refusesReads: true, explainsNoLeader: true }];
   }
@@ -99,7 +86,7 @@ export class ForkGuard {
     if (!isMember) return false;
     if (!this.#forked.has(id)) {
       this.#forked.add(id);
-      const fields = { "remote-peer-id": id.toString(16), remedy: remedyFor(config) };
+      const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
       platform.logger.log("error", "refusing a member whose data has another history", fields);
     }
     this.#raiseAlarm(id);

@@ -1,3 +1,5 @@
+import { RequestField } from "../../proto/log-request.ts";
+import type { KeySpace } from "../../service/key-space.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
@@ -9,7 +11,7 @@ import type { Platform } from "../../platform/platform.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershippb.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
-import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { ForwardedProposals } from "../../service/propose/forwarded.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
@@ -44,6 +46,7 @@ export interface PeersOptions {
   readonly lessor: Lessor;
   readonly group: () => Group;
   readonly service: () => Service;
+  readonly keySpace: () => KeySpace;
   /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
   readonly openSnapshot: () => OutgoingSnapshot | null;
   /** See `ReplicaEvents.onPeerService`. */
@@ -66,16 +69,9 @@ export class Peers {
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
   readonly #options: PeersOptions;
-  readonly #forwarded = new ForwardedProposals({
-    shard: (record) => {
-      const { extension } = this.#options.service();
-      return extension === null ? "the cluster has no shards" : extension.problemOf(record);
-    },
-    federation: (control) => {
-      const active = this.#options.service().context.federation?.active;
-      return active ? active.problemOf(control) : "the cluster is in no federation";
-    },
-  });
+  readonly #forwarded = new ForwardedProposals((request) =>
+    this.#options.keySpace().problemOf(request),
+  );
   #warnedMs = Number.NEGATIVE_INFINITY;
   /** The transport belongs to this replica only while it is `started` or `serving`. */
   #phase: "new" | "started" | "serving" | "stopped" = "new";

@@ -44,7 +44,7 @@ export class SelfPromotion {
 
   #try(): void {
     const { platform, config, memberId: nodeId } = this.#options;
-    const { reads, proposer } = this.#options.service();
+    const { clusterReads: reads, proposer } = this.#options.service();
     const endMs = platform.clock.monotonicMs() + config.electionTimeoutMs;
     const done = (): void => void (this.#phase = "idle");
     this.#phase = "trying";

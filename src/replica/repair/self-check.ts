@@ -39,20 +39,16 @@ const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 const ATTEMPTS = 3;
 
-interface ReplicaParts {
+export interface SelfCheckOptions {
   readonly start: StartState;
   readonly membership: Membership;
   readonly storage: ReplicaStorage;
   readonly group: Group;
   readonly history: TermHistory;
   readonly service: Service;
-}
-
-export interface SelfCheckOptions {
   readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly transport: Transport;
-  readonly replica: ReplicaParts;
   /** This replica must stop. */
   readonly onFatal: (error: Error) => void;
 }
@@ -62,7 +58,7 @@ export interface SelfCheckOptions {
  * request can start a comparison here, but never supplies its result.
  */
 export class SelfCheck implements RepairHelper {
-  readonly #options: SelfCheckOptions & ReplicaParts;
+  readonly #options: SelfCheckOptions;
   readonly #marks: Marks;
   readonly #checks: Routine;
   readonly #scrubber: Scrubber;
@@ -79,9 +75,8 @@ export class SelfCheck implements RepairHelper {
   #wokenMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SelfCheckOptions) {
-    const { platform, config } = options;
-    const { start, membership, storage, group, history, service } = options.replica;
-    this.#options = { ...options, start, membership, storage, group, history, service };
+    const { platform, config, start, storage, group } = options;
+    this.#options = options;
     this.#marks = new Marks(platform.disk, config.dataDir);
     this.#isCopy = this.#marks.has("copied");
     this.#checks = new Routine(platform);
@@ -230,7 +225,7 @@ export class SelfCheck implements RepairHelper {
   /** The hash at the cluster's newest revision; null if there is no leader. */
   *#ownHash(): Steps<KvHash | null> {
     const { service, config } = this.#options;
-    const { reads, hashes } = service;
+    const { clusterReads: reads, hashes } = service;
     const own = yield* this.#checks.request<KvHash | null>((_platform, done) => {
       const hash = (): void =>
         void hashes.fresh(0, (at) => done(typeof at === "string" ? null : at));

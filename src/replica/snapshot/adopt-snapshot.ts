@@ -1,5 +1,5 @@
 import type { Disk } from "../../platform/disk.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
 import { Marks } from "../repair/marks.ts";

@@ -18,7 +18,7 @@ import {
   openingBolt,
 } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
 import { beginAuthRevision } from "../../storage/schema/auth.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
@@ -30,12 +30,12 @@ import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
-import { adoptSeed } from "../federation-slot.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState, termAt } from "./open-log.ts";
+import { adoptSeed } from "./seed.ts";
 
 /** The opened WAL and database of a replica. */
 export interface OpenedStorage {

@@ -2,6 +2,9 @@
  * Applies the permission rules to calls. There are three moments for that: `admit` for rules that
  * depend only on the method, `check` when a handler reads, and apply for what goes through the log.
  * `WriteGate` anticipates the refusals of apply.
+ *
+ * Invariant: if a method's rule leaves a check to its handler, the call table sends no response
+ * until the call has passed a check, or the handler has waived it (`Call.needsCheck`).
  */
 import type { Sliced } from "../../base/sliced.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -9,6 +12,7 @@ import type { Counter, Metrics } from "../../platform/metrics.ts";
 import { decodeAlarmRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Call, Wait } from "../../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { Access } from "../../rpc/method-table/columns.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { ANONYMOUS, type AuthInfo, ROOT } from "../../state/auth/auth-store.ts";
 import type { AuthError } from "../../state/auth/errors.ts";
@@ -19,6 +23,18 @@ import { Authenticator, type AuthenticatorOptions, type Identity } from "./authe
 
 /** AlarmRequest.AlarmAction.GET. */
 const ALARM_GET = 0;
+/** Whether a rule depends on the request, so that only the handler can check it. */
+const IS_CHECKED_BY_HANDLER: Readonly<Record<Access, boolean>> = {
+  keys: true,
+  leaseKeys: true,
+  perMessage: true,
+  atApply: true,
+  none: false,
+  authenticated: false,
+  delegated: false,
+  rootToChange: false,
+  root: false,
+};
 /** The errors that refuse a call for its identity or permissions, with their metric labels. */
 const REFUSALS: ReadonlyMap<RequestError, string> = new Map([
   ["userEmpty", "no_user"],
@@ -38,7 +54,7 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 }
 
 /** What handlers that read keys need. */
-export type ReadAccess = Pick<AccessControl, "isEnabled" | "check" | "checkGet">;
+export type ReadAccess = Pick<AccessControl, "isEnabled" | "check" | "checkGet" | "waive">;
 
 /** Each check returns the error that the caller must be given, or null if it may proceed. */
 export class AccessControl {
@@ -64,6 +80,7 @@ export class AccessControl {
   /** Resolves the user of a new call and enforces the method's rule. @throws ProtoError */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { access } = call.method;
+    call.needsCheck = this.isEnabled && IS_CHECKED_BY_HANDLER[access];
     if (!this.isEnabled) return null;
     if (access === "none") {
       // The stream needs no user, but it counts against the share of its user if it has one.
@@ -103,7 +120,25 @@ export class AccessControl {
     if (info === ANONYMOUS && request.case === "leaseKeepAlive") return "userEmpty";
     const verdict = this.#options.authorizer.check(info, request);
     const isKvRead = request.case === "range" || request.case === "txn";
-    return verdict ?? (isKvRead ? this.#checkCaughtUp(info) : null);
+    return this.record(callId, verdict ?? (isKvRead ? this.#checkCaughtUp(info) : null));
+  }
+
+  /** Takes the authorizer's verdict on a call, and returns it. Null lets the handler answer. */
+  record<Verdict extends RequestError | null>(callId: CallId, verdict: Verdict): Verdict {
+    if (verdict === null) this.waive(callId);
+    return verdict;
+  }
+
+  /** Lets a handler answer without a check. Only for a response that reveals no key. */
+  waive(callId: CallId): void {
+    const call = this.#options.dispatcher.calls.find(callId);
+    if (call !== null) call.needsCheck = false;
+  }
+
+  /** Authentication was disabled, so the handlers will skip the checks of the calls in flight. */
+  waiveAll(): void {
+    const { calls } = this.#options.dispatcher;
+    for (const callId of calls.select((call) => call.needsCheck)) this.waive(callId);
   }
 
   /** Like `check`, for the get fast path. */
@@ -111,14 +146,14 @@ export class AccessControl {
     const info = this.authenticator.identify(callId);
     if (typeof info === "string") return this.refuse(info);
     const verdict = this.#options.authorizer.checkKey(info, "read", key);
-    return this.refuse(verdict ?? this.#checkCaughtUp(info));
+    return this.refuse(this.record(callId, verdict ?? this.#checkCaughtUp(info)));
   }
 
   /** Checks LeaseLeases, in steps. */
   *checkAllLeases(callId: CallId): Sliced<WireError | null> {
     const info = this.authenticator.identify(callId);
     if (typeof info === "string") return this.refuse(info);
-    return this.refuse(yield* this.#options.authorizer.checkAllLeases(info));
+    return this.refuse(this.record(callId, yield* this.#options.authorizer.checkAllLeases(info)));
   }
 
   /** Checks again that a long call has the root role. */

@@ -15,7 +15,7 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import { refusedByAlarm, type Request, requestCost } from "../../state/kv/gate.ts";
 import { isLongTxn, LongTxn } from "../../state/kv/txn/long-txn.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { AccessControl } from "./access-control.ts";
 import { PENDING_READS_MAX } from "./authenticator.ts";
@@ -33,9 +33,8 @@ export interface WriteGateOptions {
   readonly access: AccessControl;
   readonly authorizer: Authorizer;
   readonly alarms: Alarms;
-  /** In a federation, these two must also wait for the primary cluster. */
-  readonly consensus: Consensus;
-  readonly reads: PendingReads;
+  readonly consensus: KeyConsensus;
+  readonly reads: PendingReads<"keys">;
   readonly maxRequestBytes: number;
 }
 
@@ -74,7 +73,7 @@ export class WriteGate {
     const { access, authorizer, alarms } = this.#options;
     const user = access.authenticator.identify(callId);
     if (typeof user === "string") return user;
-    const verdict = authorizer.check(user, request);
+    const verdict = access.record(callId, authorizer.check(user, request));
     return verdict && (refusedByAlarm(alarms, request.case, requestCost(request)) ?? verdict);
   }
 
@@ -84,7 +83,7 @@ export class WriteGate {
     const { access, authorizer, alarms } = this.#options;
     const user = access.authenticator.identify(callId);
     if (typeof user === "string") return user;
-    const verdict = yield* authorizer.checkLongTxn(user, txn);
+    const verdict = access.record(callId, yield* authorizer.checkLongTxn(user, txn));
     return verdict && (refusedByAlarm(alarms, "txn", cost) ?? verdict);
   }
 

@@ -15,6 +15,7 @@ import {
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import { Cursor, readTag, skipField } from "../../proto/wire.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
@@ -22,7 +23,6 @@ import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
 import type { AccessControl } from "../auth/access-control.ts";
-import { RequestField } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 
 /** Each stream holds about 1 MB for reading the WAL, and one unread message. */
@@ -45,9 +45,8 @@ export interface ChangeStreamsOptions {
   readonly dispatcher: Dispatcher;
   readonly sink: ReplySink;
   readonly access: Pick<AccessControl, "checkRoot">;
-  readonly reads: PendingReads;
-  /** The reads of clients, which in a federation also wait for the primary cluster. */
-  readonly data: { readonly reads: PendingReads };
+  readonly clusterReads: PendingReads<"cluster">;
+  readonly keyReads: PendingReads<"keys">;
   readonly log: CommittedLog;
   readonly clusterId: bigint;
   readonly header: (revision?: number) => ResponseHeader;
@@ -115,7 +114,7 @@ export class ChangeStreams {
   tick(nowMs: number): void {
     if (this.#streams.size === 0 || this.#isConfirming) return;
     if (nowMs - this.#confirmedMs < CONFIRM_INTERVAL_MS) return;
-    const { reads, data, clock, log, dispatcher } = this.#options;
+    const { clusterReads, keyReads, clock, log, dispatcher } = this.#options;
     // A stream that begins later may have a position that this read index does not cover.
     const streams = [...this.#streams];
     const startMs = Math.floor(clock.wallMs());
@@ -125,7 +124,7 @@ export class ChangeStreams {
     };
     this.#isConfirming = true;
     this.#confirmedMs = nowMs;
-    reads.add(
+    clusterReads.add(
       () => {
         this.#isConfirming = false;
         confirm(0);
@@ -137,7 +136,7 @@ export class ChangeStreams {
     );
     // Only the primary of a federation knows that nothing is missing. Without its word the streams
     // go on, because a standby must still get the last entries of a primary that has stepped down.
-    data.reads.add(
+    keyReads.add(
       () => confirm(startMs),
       () => {},
     );

@@ -1,7 +1,7 @@
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import { type Proposer, proposalTimeoutMs } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
@@ -16,9 +16,9 @@ export interface ClusterCallsOptions extends MemberStatusesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
   readonly membership: Membership;
-  readonly consensus: Consensus;
+  readonly consensus: ClusterConsensus;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"cluster">;
   readonly access: AccessControl;
   readonly control: ClusterControl;
   readonly electionTimeoutMs: number;
@@ -78,6 +78,6 @@ export class ClusterCalls {
 
   /** True for a learner that refuses most calls. In a sharded cluster, learners serve all. */
   get isRestricted(): boolean {
-    return this.isLearner && this.#options.membership.shards === null;
+    return this.isLearner && !this.#options.membership.rules.choosesVoters;
   }
 }

@@ -14,7 +14,7 @@ import {
   type Member,
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
@@ -23,8 +23,8 @@ import type { AccessControl } from "../auth/access-control.ts";
 
 export interface ClusterServiceOptions {
   readonly membership: Membership;
-  readonly consensus: Consensus;
-  readonly reads: PendingReads;
+  readonly consensus: ClusterConsensus;
+  readonly reads: PendingReads<"cluster">;
   readonly access: AccessControl;
   readonly changes: MemberChanges;
   readonly sink: ReplySink;

@@ -5,7 +5,7 @@ import {
   decodeMoveLeaderRequest,
   encodeMoveLeaderResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
@@ -24,7 +24,7 @@ export interface LeaderMovesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
   readonly membership: Membership;
-  readonly consensus: Consensus;
+  readonly consensus: ClusterConsensus;
   readonly control: ClusterControl;
   /** Timeout of a leadership transfer, in ms. */
   readonly timeoutMs: number;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Membership } from "../../state/membership/membership.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import type { PendingReads } from "../reads.ts";
@@ -31,10 +31,10 @@ test("a change is answered once the Raft core can accept the next one", () => {
     clock: new VirtualClock(),
     memberId: 1n,
     membership,
-    consensus: { readNow: () => true } as Consensus,
+    consensus: { readNow: () => true } as ClusterConsensus,
     proposer,
     access: {} as AccessControl,
-    reads: {} as PendingReads,
+    reads: {} as PendingReads<"cluster">,
     control,
     leader: { transferAwayFrom: (_id, done) => done() },
   });

@@ -17,7 +17,7 @@ import {
 import type { Clock } from "../../platform/clock.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { NO_DATA } from "../../raft/types.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ClusterControl } from "./cluster-control.ts";
@@ -38,9 +38,9 @@ export interface MemberChangesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
   readonly membership: Membership;
-  readonly consensus: Consensus;
+  readonly consensus: ClusterConsensus;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"cluster">;
   readonly access: AccessControl;
   readonly control: ClusterControl;
   readonly leader: Pick<LeaderMoves, "transferAwayFrom">;
@@ -98,7 +98,7 @@ export class MemberChanges {
 
   remove(id: bigint, done: ChangeDone): void {
     const refusalNow = (): RequestError | null =>
-      this.#refusalOfRemoval(id) ?? this.#refusalByShards(id);
+      this.#refusalOfRemoval(id) ?? this.#refusalByKeySpace(id);
     const refusal = refusalNow();
     if (refusal !== null) {
       done(refusal);
@@ -111,12 +111,12 @@ export class MemberChanges {
   }
 
   /** The state machine makes the same check, but cannot know which members are reachable. */
-  #refusalByShards(id: bigint): RequestError | null {
+  #refusalByKeySpace(id: bigint): RequestError | null {
     const { control, membership, memberId } = this.#options;
     const isUp = (other: bigint): boolean =>
       other === memberId || control.activeSinceMs(other) !== null;
-    const isNeeded = control.isStrict && membership.shards?.canLose(id, isUp) === false;
-    return isNeeded && membership.get(id) !== undefined ? "shardsNeedMember" : null;
+    const isNeeded = control.isStrict && !membership.rules.canLose(id, isUp);
+    return isNeeded && membership.get(id) !== undefined ? "memberNeeded" : null;
   }
 
   #refusalOfRemoval(id: bigint): RequestError | null {

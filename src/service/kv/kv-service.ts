@@ -1,6 +1,7 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../base/span.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { hasFilter, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
 import { putCost, refusedByAlarm, txnCost } from "../../state/kv/gate.ts";
@@ -20,7 +21,7 @@ import { unreadableRequest, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
 import type { WriteGate } from "../auth/write-gate.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { Proposer } from "../propose/proposer.ts";
 import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
 import { copyRequest } from "../range/range-messages.ts";
@@ -30,7 +31,7 @@ import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./
 import { LongTxns } from "./long-txns.ts";
 import type { ReadTimes } from "./read-times.ts";
 import { mayBeLong, PART_BYTES, type ReadTxns } from "./read-txns.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { TxnWork } from "./txn-work.ts";
 import { WaitingRanges } from "./waiting-ranges.ts";
 
@@ -38,11 +39,11 @@ import { WaitingRanges } from "./waiting-ranges.ts";
 const INLINE_STEPS = 4;
 
 export interface KvServiceOptions extends RangeContext {
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly gate: WriteGate;
   readonly alarms: Alarms;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly ranges: RangeService;
   readonly readTxns: ReadTxns;
   readonly rangeTimes: ReadTimes;

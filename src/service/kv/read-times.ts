@@ -22,14 +22,14 @@ const UNTIMED = -1;
 export class ReadTimes {
   observer: ReadObserver | null = null;
   readonly #clock: Clock;
-  readonly #reads: Pick<PendingReads, "runningSinceMs">;
+  readonly #reads: Pick<PendingReads<"keys">, "runningSinceMs">;
   /** Short reads since the one that was timed; -1: the next one is timed. */
   #untimed = -1;
   #workMs = 0;
   #wholeMs = 0;
   #isHandedOver = false;
 
-  constructor(clock: Clock, reads: Pick<PendingReads, "runningSinceMs">) {
+  constructor(clock: Clock, reads: Pick<PendingReads<"keys">, "runningSinceMs">) {
     this.#clock = clock;
     this.#reads = reads;
   }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { WaitingRanges, type WaitingRangesOptions } from "./waiting-ranges.ts";
@@ -26,8 +26,8 @@ function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): Wa
     fail,
     memory: new MemoryBudget().account("pendingReads"),
     scheduler: new Scheduler(clock),
-    consensus: { readIndex } as unknown as Consensus,
-    reads: { add: onRead } as unknown as PendingReads,
+    consensus: { readIndex } as unknown as KeyConsensus,
+    reads: { add: onRead } as unknown as PendingReads<"keys">,
   });
 }
 

@@ -1,7 +1,7 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 
@@ -27,8 +27,8 @@ interface Batch {
 export interface WaitingRangesOptions {
   /** A cancelled range stays charged until its batch ends, because its bytes stay in the batch. */
   readonly memory: MemoryAccount;
-  readonly consensus: Consensus;
-  readonly reads: PendingReads;
+  readonly consensus: KeyConsensus;
+  readonly reads: PendingReads<"keys">;
   readonly scheduler: Scheduler;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
   readonly answer: (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;

@@ -1,10 +1,10 @@
+import { RequestField } from "../../proto/log-request.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { DueCheckpoint, Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeLeaseCheckpointRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
-import { pendingRevocations } from "./pending-revocations.ts";
+import type { KeyConsensus } from "../consensus.ts";
+import type { Proposer } from "../propose/proposer.ts";
 
 /** Leases in one entry (etcd). */
 const ENTRY_LEASES_MAX = 1000;
@@ -14,7 +14,7 @@ const ENTRIES_MAX = 16;
 export interface CheckpointsOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly proposer: Proposer;
 }
 
@@ -42,7 +42,7 @@ export class Checkpoints {
 
   #propose(taken: readonly DueCheckpoint[]): void {
     const { proposer, lessor, consensus } = this.#options;
-    const ending = pendingRevocations(consensus);
+    const ending = consensus.pendingRevocations();
     lessor.dropCheckpoints(taken.filter(({ id }) => ending.has(id)));
     const due = taken.filter(({ id }) => !ending.has(id));
     if (due.length === 0) return;

@@ -1,12 +1,12 @@
+import { RequestField } from "../../proto/log-request.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { encodeLeaseRevokeRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
-import { pendingRevocations } from "./pending-revocations.ts";
+import type { KeyConsensus } from "../consensus.ts";
+import type { Proposer } from "../propose/proposer.ts";
 
 /**
  * Maximum revocations in flight. Enough that the disk limits the expiry rate (etcd: 1000 a second),
@@ -27,7 +27,7 @@ export interface ExpiryOptions {
   readonly scheduler: Scheduler;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly proposer: Proposer;
 }
 
@@ -58,7 +58,7 @@ export class Expiry {
     const ids: bigint[] = [];
     lessor.takeExpired(nowMs, REVOKING_MAX - this.#revoking, ids);
     if (ids.length === 0) return;
-    const ending = pendingRevocations(consensus);
+    const ending = consensus.pendingRevocations();
     for (const id of ids) {
       // It stays due, as the revocation in the log may be refused when it is applied.
       if (ending.has(id)) this.#retry(id);

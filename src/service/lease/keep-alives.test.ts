@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { IdMap } from "../../base/id-map.ts";
 import { ownId } from "../../state/apply/put-entry.ts";
 import { Lessor } from "../../state/lease/lessor.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
@@ -12,7 +13,7 @@ import { ProtoError } from "../../proto/wire.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
@@ -35,7 +36,7 @@ class Rig {
   readonly lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
   readonly said: string[] = [];
   readonly proposed: Uint8Array[] = [];
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly keepAlives: KeepAlives;
   readonly proposer: Proposer;
   isCaughtUp = true;
@@ -46,13 +47,14 @@ class Rig {
   constructor(renewsAfterApply = false) {
     const { clock, lessor, said, proposed } = this;
     lessor.promote(0, 0);
-    const consensus: Consensus = {
+    const consensus: KeyConsensus = {
       propose: (data) => {
         proposed.push(data);
         return null;
       },
       proposeAsLeader: () => true,
-      unapplied: () => [],
+      scope: "keys",
+      pendingRevocations: () => new IdMap(),
       lostBeforeMs: () => Number.NEGATIVE_INFINITY,
       readNow: () => this.isCaughtUp,
       readIndex: () => 1,

@@ -11,7 +11,7 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { Code, type CallId, type ReplySink, ownerOf } from "../../rpc/rpc.ts";
 import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
@@ -81,13 +81,13 @@ export interface KeepAlivesOptions {
   readonly header: RangeContext["header"];
   readonly lessor: Lessor;
   readonly memory: MemoryAccount;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly scheduler: Scheduler;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly proposer: Proposer;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
-  readonly renewalCheck?: RenewalCheck | undefined;
+  readonly renewalCheck?: RenewalCheck | null;
   readonly keeper: LeaseKeeper;
   readonly leadership: LeadershipCheck;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */

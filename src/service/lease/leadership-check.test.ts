@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ReadRounds } from "../../consensus/group/read-rounds.ts";
 import { Lessor } from "../../state/lease/lessor.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 
 const TICK_MS = 100;
@@ -19,12 +19,12 @@ class Leader {
     const lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
     lessor.promote(0, 0);
     lessor.grant(1n, 5, 0);
-    const asked: Partial<Consensus> = {
+    const asked: Partial<KeyConsensus> = {
       readNow: () => false,
       readIndex: () => rounds.request(),
       ledMs: () => rounds.ledMs,
     };
-    const consensus = asked as Consensus;
+    const consensus = asked as KeyConsensus;
     this.#leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
   }
 

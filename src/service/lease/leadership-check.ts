@@ -1,11 +1,11 @@
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 
 export interface LeadershipCheckOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly electionTimeoutMs: number;
 }
 

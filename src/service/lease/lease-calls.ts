@@ -1,7 +1,7 @@
 import type { Quota } from "../../state/apply/quota.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
@@ -21,11 +21,11 @@ import type { AccessControl } from "../auth/access-control.ts";
 export interface LeaseCallsOptions extends RangeContext {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly access: AccessControl;
-  readonly renewalCheck?: RenewalCheck | undefined;
+  readonly renewalCheck: RenewalCheck | null;
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly memoryLimitBytes: number;
@@ -37,7 +37,7 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
-  readonly renewsAfterApply?: boolean;
+  readonly renewsAfterApply: boolean;
 }
 
 /** The Lease service, and the parts that make leases expire. */
@@ -71,7 +71,6 @@ export class LeaseCalls {
       header: options.header,
       scheduler: options.scheduler,
       sink: options.sink,
-      rangeTimes: options.rangeTimes,
       lists: this.lists,
     });
     this.keepAlives = new KeepAlives({

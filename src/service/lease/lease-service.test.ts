@@ -8,7 +8,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { anonymousCaller, type ReplySink } from "../../rpc/rpc.ts";
 import { LeaseService, type LeaseServiceOptions } from "./lease-service.ts";
@@ -25,11 +25,11 @@ test("a lagging member forwards one request for a lease that the leader has revo
     },
   };
   let questions = 0;
-  const consensus: Partial<Consensus> = { readNow: () => true };
+  const consensus: Partial<KeyConsensus> = { readNow: () => true };
   const options: Partial<LeaseServiceOptions> = {
     clock,
     lessor,
-    consensus: consensus as Consensus,
+    consensus: consensus as KeyConsensus,
     sink: sink as ReplySink,
     store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),

@@ -1,3 +1,4 @@
+import { RequestField } from "../../proto/log-request.ts";
 import { LEASE_GRANT_BYTES, refusedByAlarm } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
@@ -15,10 +16,10 @@ import {
   encodeLeaseRevokeRequestToBytes,
   type LeaseTimeToLiveRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import { type CallId, Code, ownerOf } from "../../rpc/rpc.ts";
@@ -46,9 +47,9 @@ const TOO_MANY_LEASES: WireError = {
 export interface LeaseServiceOptions extends RangeContext {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly access: AccessControl;
   readonly quota: Quota;
   readonly memoryLimitBytes: number;
@@ -184,6 +185,7 @@ export class LeaseService {
     splitLeaseId(id, this.#id);
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, TTL_UNKNOWN);
+    this.#options.access.waive(callId);
     this.#options.sink.reply(callId, out.bytes, 0, out.length);
   }
 
@@ -201,8 +203,9 @@ export class LeaseService {
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, Math.min(TTL_FOREVER_S, leftS));
     writeNumberField(out, LeaseTag.grantedTtl, lessor.ttlOf(slot));
-    if (keys) lists.keys(callId, out, slot, access.readableKeys(callId));
-    else sink.reply(callId, out.bytes, 0, out.length);
+    if (keys) return lists.keys(callId, out, slot, access.readableKeys(callId));
+    access.waive(callId);
+    sink.reply(callId, out.bytes, 0, out.length);
   }
 
   #begin(): ByteWriter {

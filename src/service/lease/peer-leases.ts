@@ -19,7 +19,7 @@ export type NoLease = "not found" | "not now";
 export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store"> {
   readonly lessor: Lessor;
   readonly scheduler: Scheduler;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly proposer: Proposer;
   readonly leadership: LeadershipCheck;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */

@@ -1,7 +1,7 @@
 import { Queue } from "../../base/queue.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Caller } from "../../rpc/rpc.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { keyOf } from "./key-names.ts";
 import type { FoundKey, LockStore } from "./lock-store.ts";
 import type { WaitQueues } from "./wait-queues.ts";
@@ -43,7 +43,7 @@ interface Deletion {
 
 export interface WaiterKeysOptions {
   readonly lockStore: LockStore;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly client: InProcessClient;
   readonly queues: WaitQueues;
   readonly scheduler: Scheduler;

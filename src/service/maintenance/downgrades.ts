@@ -5,6 +5,7 @@ import {
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
 import { encodeDowngradeInfoSetRequestToBytes } from "../../proto/gen/membershippb.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId, ReplySink } from "../../rpc/rpc.ts";
 import type { Membership } from "../../state/membership/membership.ts";
@@ -14,16 +15,16 @@ import {
   type Version,
   versionText,
 } from "../../storage/schema/version.ts";
-import type { Consensus } from "../consensus.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { ClusterConsensus } from "../consensus.ts";
+import type { Proposer } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 
 type Refusal = keyof typeof WIRE_ERRORS;
 
 export interface DowngradesOptions {
   readonly membership: Membership;
-  readonly consensus: Pick<Consensus, "readNow">;
-  readonly reads: Pick<PendingReads, "add">;
+  readonly consensus: Pick<ClusterConsensus, "scope" | "readNow">;
+  readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
   readonly proposer: Pick<Proposer, "proposeInternal">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;

@@ -1,3 +1,4 @@
+import { RequestField } from "../../proto/log-request.ts";
 import { type Alarm, alarmName, AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import {
   EMULATED_VERSION,
@@ -16,9 +17,9 @@ import {
   type ResponseHeader,
   type StatusResponse,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { Proposer } from "../propose/proposer.ts";
 import { revisionError } from "../range/range-messages.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -30,7 +31,7 @@ import type { KvHash, KvHashes } from "./kv-hashes.ts";
 /** What the Maintenance service answers from. */
 export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership" | "reads"> {
   readonly store: KvStore;
-  readonly consensus: Consensus;
+  readonly consensus: ClusterConsensus;
   readonly proposer: Proposer;
   readonly alarms: Alarms;
   readonly dispatcher: Pick<Dispatcher, "refusals">;

@@ -1,3 +1,4 @@
+import { RequestField } from "../../proto/log-request.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import { humanBytes } from "../../base/units.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
@@ -8,7 +9,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { Proposer } from "../propose/proposer.ts";
 
 const DISK_FULL: Refusal = {
   name: "DISK_FULL",

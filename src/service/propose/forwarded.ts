@@ -1,6 +1,7 @@
 import { AssertionError } from "../../base/assert.ts";
 import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import { decodeConfChange } from "../../proto/gen/raftpb.ts";
+import { isKeySpaceRequest, type KeySpaceRequest } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import {
   Cursor,
@@ -30,13 +31,8 @@ const TAG_USERNAME = 2 * 8 + 2;
 /** Fields of InternalRaftRequest that hold no request: ID, v2 and header. */
 const OTHER_FIELDS: ReadonlySet<number> = new Set([1, 2, 100]);
 
-/** The checks of opt-in features. Each says why the bytes must not enter the log, or null. */
-interface FeatureChecks {
-  /** For the record of a ShardEntry. @throws ProtoError */
-  readonly shard: (record: Uint8Array) => string | null;
-  /** For a federationpb.Control. @throws ProtoError */
-  readonly federation: (control: Uint8Array) => string | null;
-}
+/** See `KeySpace.problemOf`. */
+type KeySpaceCheck = (request: KeySpaceRequest) => string | null;
 
 /**
  * Validates the proposals that peers forward. A committed entry that cannot be applied would stop
@@ -44,10 +40,10 @@ interface FeatureChecks {
  */
 export class ForwardedProposals {
   readonly #cursor = new Cursor(NO_DATA, 0, 0);
-  readonly #features: FeatureChecks;
+  readonly #check: KeySpaceCheck;
 
-  constructor(features: FeatureChecks) {
-    this.#features = features;
+  constructor(check: KeySpaceCheck) {
+    this.#check = check;
   }
 
   /** Returns the reason why `entry` must not enter the log, or null. */
@@ -57,7 +53,7 @@ export class ForwardedProposals {
       if (type !== EntryType.normal) return "unsupported entry type";
       // The state machine would take it for the first entry of a term.
       if (data.length === 0) return "empty entry";
-      return this.#isPlain(data) ? null : requestProblem(data, this.#features);
+      return this.#isPlain(data) ? null : requestProblem(data, this.#check);
     } catch (error) {
       // The Raft library's decoder asserts, because it normally reads only the log.
       if (error instanceof ProtoError || error instanceof AssertionError) return error.message;
@@ -81,7 +77,7 @@ export class ForwardedProposals {
   }
 }
 
-function requestProblem(data: Uint8Array, features: FeatureChecks): string | null {
+function requestProblem(data: Uint8Array, check: KeySpaceCheck): string | null {
   const v2Method = peekV2Method(data, 0, data.length);
   if (v2Method !== undefined) return v2Method === "PUT" ? v2Problem(data) : null;
   // A federation routes an entry by its first request, and the decoder keeps the last.
@@ -101,10 +97,6 @@ function requestProblem(data: Uint8Array, features: FeatureChecks): string | nul
       return versionProblem(request.value.ver);
     case "downgradeInfoSet":
       return request.value.enabled ? versionProblem(request.value.ver) : null;
-    case "shardEntry":
-      return features.shard(request.value.record);
-    case "federation":
-      return features.federation(request.value);
     case "settingsChange":
       return readKnownChange(request.value) === null ? "unknown settings change" : null;
     case "authUserAdd":
@@ -117,7 +109,7 @@ function requestProblem(data: Uint8Array, features: FeatureChecks): string | nul
     case "authRoleAdd":
       return isNameTooLong(request.value.name) ? "name too long" : null;
     default:
-      return null;
+      return isKeySpaceRequest(request!) ? check(request) : null;
   }
 }
 

@@ -1,4 +1,5 @@
 import { Queue } from "../../base/queue.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
@@ -6,7 +7,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { ConfChange } from "../../raft/conf-change.ts";
 import { type EncodedConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { canonicalEntry } from "./canonical-entry.ts";
@@ -48,42 +49,6 @@ const REENCODED_BYTES_PER_OP = 1024;
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
-/** Field numbers of requests in InternalRaftRequest. */
-export const RequestField = {
-  put: 4,
-  deleteRange: 5,
-  txn: 6,
-  compaction: 7,
-  leaseGrant: 8,
-  leaseRevoke: 9,
-  alarm: 10,
-  leaseCheckpoint: 11,
-  authEnable: 1000,
-  authDisable: 1011,
-  authenticate: 1012,
-  authStatus: 1013,
-  authUserAdd: 1100,
-  authUserDelete: 1101,
-  authUserGet: 1102,
-  authUserChangePassword: 1103,
-  authUserGrantRole: 1104,
-  authUserRevokeRole: 1105,
-  authUserList: 1106,
-  authRoleList: 1107,
-  authRoleAdd: 1200,
-  authRoleDelete: 1201,
-  authRoleGet: 1202,
-  authRoleGrantPermission: 1203,
-  authRoleRevokePermission: 1204,
-  clusterVersionSet: 1300,
-  clusterMemberAttrSet: 1301,
-  downgradeInfoSet: 1302,
-  shardEntry: 2046,
-  federation: 2045,
-  settingsChange: 2047,
-} as const;
-export type RequestField = (typeof RequestField)[keyof typeof RequestField];
-
 /** How a proposal of the member itself ended; null: it was applied. */
 type InternalDone = (error: RequestError | null) => void;
 
@@ -97,7 +62,7 @@ interface InternalProposal {
 export interface ProposerOptions {
   readonly clock: Clock;
   readonly random: Random;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly memberId: bigint;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;

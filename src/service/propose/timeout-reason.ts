@@ -1,13 +1,13 @@
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { ClusterControl } from "../cluster/cluster-control.ts";
-import type { Consensus } from "../consensus.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 
 /** What a member knows about its cluster. */
 export interface Surroundings {
   readonly memberId: bigint;
   readonly membership: Membership;
-  readonly consensus: Consensus;
+  readonly consensus: ClusterConsensus;
   readonly control: Pick<ClusterControl, "activeSinceMs">;
 }
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
-import type { KeySpace } from "../../state/mvcc/store/key-space.ts";
+import type { StoreData } from "../../state/mvcc/store/store-data.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { decodeRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -23,7 +23,7 @@ const requestOf = (i: number) => Uint8Array.of(0x0a, keyOf(i).length, ...keyOf(i
 function newRig() {
   const backend = openMemoryBackend();
   const store = openStore({ backend, hashSeed: 7 });
-  (store as unknown as KeySpace).index.hashOf = ({ bytes, end }) => bytes[end - 1];
+  (store as unknown as StoreData).index.hashOf = ({ bytes, end }) => bytes[end - 1];
   for (let i = 0; i < 100; i++) {
     store.begin();
     store.put(newSpan(keyOf(i)), newSpan(Buffer.alloc(i * 50, i)), 0n);

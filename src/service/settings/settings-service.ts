@@ -2,6 +2,7 @@ import { copyOf } from "../../base/span.ts";
 import { CAPABILITIES } from "../../proto/features.ts";
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
 import { type Change, planChange } from "../../state/apply/settings-entries.ts";
@@ -10,15 +11,15 @@ import type { Membership } from "../../state/membership/membership.ts";
 import type { BackendReader } from "../../storage/backend/backend.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
 import type { AccessControl } from "../auth/access-control.ts";
-import type { Consensus } from "../consensus.ts";
-import { type Proposer, RequestField } from "../propose/proposer.ts";
+import type { KeyConsensus } from "../consensus.ts";
+import type { Proposer } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 
 export interface SettingsServiceOptions {
   readonly backend: BackendReader;
   readonly membership: Membership;
-  readonly consensus: Pick<Consensus, "readNow">;
-  readonly reads: Pick<PendingReads, "add">;
+  readonly consensus: Pick<KeyConsensus, "scope" | "readNow">;
+  readonly reads: Pick<PendingReads<"keys">, "scope" | "add">;
   readonly proposer: Pick<Proposer, "proposeAs">;
   readonly access: Pick<AccessControl, "verdict" | "proposerOf">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;

@@ -7,6 +7,7 @@ export const OPEN_ACCESS = {
   isEnabled: false,
   check: () => null,
   checkGet: () => null,
+  waive: () => {},
   proposerOf: () => ANONYMOUS,
   isReadOnly: () => false,
   root: () => ANONYMOUS,

@@ -1,6 +1,6 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { type WatcherHub, WatchHub, type WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -31,8 +31,7 @@ export interface WatchServiceOptions {
   readonly maxRequestBytes: number;
   /** --watch-progress-notify-interval. */
   readonly progressIntervalMs: number;
-  /** Default: a hub on `store`. */
-  readonly newHub?: ((options: WatchHubOptions) => WatcherHub) | undefined;
+  readonly newHub: (options: WatchHubOptions) => WatcherHub;
 }
 
 /** The Watch service: connects the clients' streams to the watch hub. */
@@ -50,7 +49,7 @@ export class WatchService implements Handler {
   constructor(options: WatchServiceOptions) {
     this.#options = options;
     const { clock, random, store, scheduler, maxRequestBytes, progressIntervalMs } = options;
-    const { sink, memory, newHub = (hubOptions) => new WatchHub(hubOptions) } = options;
+    const { sink, memory, newHub } = options;
     this.memory = memory;
     this.hub = newHub({
       store,

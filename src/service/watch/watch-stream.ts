@@ -150,6 +150,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
    * them.
    */
   sendProgress(revision: number, watcher: StreamWatcher | null): void {
+    if (watcher === null) this.#context.access.waive(this.callId);
     this.#control(revision, watcher ?? NO_WATCH_ID, {});
   }
 
@@ -265,6 +266,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     calls.watchAnswered(this.callId, request, reason, revision);
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
+      this.#context.access.waive(this.callId);
       this.#control(revision, NO_WATCH_ID, refusal);
       return;
     }

@@ -5,6 +5,8 @@ import { compareBytes } from "../../base/text.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
+import type { RequestObserver } from "../../replica/metrics/request-metrics.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { CallId } from "../../rpc/rpc.ts";
@@ -14,7 +16,6 @@ import { isReadOnly } from "../../service/kv/check.ts";
 import { isSerializable } from "../../service/kv/kv-service.ts";
 import type { LargeReplies } from "../../service/kv/large-replies.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import type { RequestObserver, ServiceContext } from "../../service/service.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
@@ -36,7 +37,7 @@ const FAN_OUT_BYTES_MAX = 8 * 1024 * 1024;
 const NESTING_MAX = 400;
 
 export interface KvCallsOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   readonly flows: Flows;
   readonly coordinator: Coordinator;
   readonly sequencer: Sequencer;
@@ -60,8 +61,8 @@ export class KvCalls {
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
-    this.#memory = options.context.memory.account("proposals");
-    this.#encoding = options.context.memory.account("ranges");
+    this.#memory = options.host.platform.memory.account("proposals");
+    this.#encoding = options.host.platform.memory.account("ranges");
   }
 
   range(...raw: Raw): void {
@@ -90,7 +91,7 @@ export class KvCalls {
 
   txn(...raw: Raw): void {
     const txn = decodeOwn(pb.decodeTxnRequest, raw);
-    const error = checkTxn(txn, this.#options.context.maxTxnOps);
+    const error = checkTxn(txn, this.#options.host.config.maxTxnOps);
     const isRead = error === null && isReadOnly(txn);
     const flow = isRead
       ? this.#read(raw[0], txn, sizeOf(raw))
@@ -100,7 +101,7 @@ export class KvCalls {
 
   /** The keys are those of the lease's shards. The rest comes from the unsharded service. */
   timeToLiveWithKeys(callId: CallId, id: bigint): void {
-    const { inProcess, sink } = this.#options.context;
+    const { inProcess, sink } = this.#options.host.service;
     const request = pb.encodeLeaseTimeToLiveRequestToBytes({ id, keys: false });
     inProcess.call("etcdserverpb.Lease/LeaseTimeToLive", sink.caller(callId), request, {
       answered: (bytes, start, end) => {
@@ -119,30 +120,30 @@ export class KvCalls {
     const value = { ...request, revision: Math.max(0, request.revision) };
     const txn = txnOf({ case: "requestRange", value });
     const { revision, response } = yield* this.#read(callId, txn, bytes);
-    const header = this.#options.context.header.toObject(revision);
+    const header = this.#options.host.service.header.toObject(revision);
     return { ...(response.responses[0]!.response!.value as pb.RangeResponse), header };
   }
 
   /** Answers a unary call with the message or the failure of `flow`. */
   run(callId: CallId, flow: Flow<Message>, onEnd?: (isSuccess: boolean) => void): void {
-    const { context, flows, replies } = this.#options;
+    const { host, flows, replies } = this.#options;
     flows.run(flow, (outcome) => {
       onEnd?.(!(outcome instanceof Failure));
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
       if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome);
       const bytes = outcome.length;
-      if (bytes <= SMALL_REPLY_BYTES) context.sink.reply(callId, outcome, 0, bytes);
+      if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
       else replies.chunks(callId, outcome, NO_CHUNKS);
     });
   }
 
   /** Ends a call with a failure, which counts in the metrics if it is a denial. */
   refuse(callId: CallId, { code }: Failure): void {
-    this.fail(callId, this.#options.context.access.refuseCall(callId, code));
+    this.fail(callId, this.#options.host.service.access.refuseCall(callId, code));
   }
 
   fail(callId: CallId, { code, message }: WireError): void {
-    this.#options.context.sink.finish(callId, code, message);
+    this.#options.host.service.sink.finish(callId, code, message);
   }
 
   #runTimed(type: string, callId: CallId, flow: Flow<Message>): void {
@@ -158,14 +159,14 @@ export class KvCalls {
   }
 
   *#encodeTxn(flow: Flow<Outcome>): Flow<Message> {
-    const { header } = this.#options.context;
+    const { header } = this.#options.host.service;
     const { revision, response } = yield* flow;
     const value = { ...response, header: header.toObject(revision) };
     return yield* this.#encode({ case: "responseTxn", value });
   }
 
   #read(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Outcome> {
-    const { access } = this.#options.context;
+    const { access } = this.#options.host.service;
     // oxlint-disable-next-line require-yield
     return this.#execute(txn, new Footprint(txn), bytes, function* () {
       failOn(access.verdict(callId, { case: "txn", value: txn }));
@@ -179,24 +180,24 @@ export class KvCalls {
     invalid: RequestError | null,
     bytes: number,
   ): Flow<Outcome> {
-    const { context, quota, flows, permissions } = this.#options;
+    const { host, quota, flows, permissions } = this.#options;
     const cost = txnCost(txn);
     if (
       !quota.admits(cost) &&
-      context.gate.denialOf(callId, { case: "txn", value: txn }) === null
+      host.service.gate.denialOf(callId, { case: "txn", value: txn }) === null
     ) {
       const error = yield* flows.wait<RequestError>(Infinity, (done) =>
-        context.noSpace.refuse(done),
+        host.service.noSpace.refuse(done),
       );
       throw new Failure(error!);
     }
     failOn(invalid);
-    if (entryBytes(bytes, permissions.userOf(callId)) > context.maxRequestBytes)
+    if (entryBytes(bytes, permissions.userOf(callId)) > host.config.maxRequestBytes)
       throw new Failure("requestTooLarge");
     const footprint = new Footprint(txn);
     const refusal = (user: AuthInfo): RequestError | null =>
-      refusedByAlarm(context.alarms, kind, cost) ??
-      context.authorizer.check(user, { case: "txn", value: txn });
+      refusedByAlarm(host.alarms, kind, cost) ??
+      host.authorizer.check(user, { case: "txn", value: txn });
     const demand = { user: callId, right: "write", leases: footprint.leases, refusal } as const;
     const untilMs = this.#deadlineMs();
     return yield* this.#execute(txn, footprint, bytes, () => permissions.check(demand, untilMs));
@@ -238,7 +239,7 @@ export class KvCalls {
   *#encodeOnly(flow: Flow<Outcome>): Flow<Message> {
     const { revision, response } = yield* flow;
     const only = response.responses[0]!.response!;
-    only.value.header = this.#options.context.header.toObject(revision);
+    only.value.header = this.#options.host.service.header.toObject(revision);
     return yield* this.#encode(only);
   }
 
@@ -263,12 +264,13 @@ export class KvCalls {
       return cut.leaseKeys(id, shards ?? [], 0);
     });
     permissions.checkKeys(callId, "read", keys);
+    this.#options.host.service.access.record(callId, null);
     return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });
   }
 
   #deadlineMs(): number {
-    const { flows, context } = this.#options;
-    return flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
+    const { flows, host } = this.#options;
+    return flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
   }
 }
 

@@ -5,12 +5,12 @@ import {
   decodeLeaseLeasesRequest,
   decodeLeaseRevokeRequest,
 } from "../../proto/gen/etcdserverpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import type { RenewalCheck } from "../../service/lease/keep-alives.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import { refusedByAlarm } from "../../state/kv/gate.ts";
 import { Failure, type Flows } from "./flows.ts";
 import type { Demand, Permissions } from "./permissions.ts";
@@ -19,12 +19,12 @@ type CallDemand = Demand & { readonly user: CallId };
 
 /** Root, and every caller while authentication is disabled, passes without a wait. */
 export class LeaseChecks implements RenewalCheck {
-  readonly #context: ServiceContext;
+  readonly #host: KeySpaceHost;
   readonly #flows: Flows;
   readonly #permissions: Permissions;
 
-  constructor(context: ServiceContext, flows: Flows, permissions: Permissions) {
-    this.#context = context;
+  constructor(host: KeySpaceHost, flows: Flows, permissions: Permissions) {
+    this.#host = host;
     this.#flows = flows;
     this.#permissions = permissions;
   }
@@ -45,7 +45,7 @@ export class LeaseChecks implements RenewalCheck {
   beforeRevoke(handler: Handler): Handler {
     return this.#before(handler, (user, request) => {
       const { id } = decodeLeaseRevokeRequest(request, 0, request.length);
-      const refusal = () => refusedByAlarm(this.#context.alarms, "leaseRevoke", 0);
+      const refusal = () => refusedByAlarm(this.#host.alarms, "leaseRevoke", 0);
       return { user, right: "delete", leases: [id], refusal };
     });
   }
@@ -58,7 +58,8 @@ export class LeaseChecks implements RenewalCheck {
   }
 
   #before(handler: Handler, demandOf: (user: CallId, request: Uint8Array) => CallDemand): Handler {
-    const { sink, dispatcher } = this.#context;
+    const { sink } = this.#host.service;
+    const { dispatcher } = this.#host;
     return {
       ...handler,
       request: (callId, bytes, start, end) => {
@@ -73,7 +74,8 @@ export class LeaseChecks implements RenewalCheck {
   }
 
   #run(demand: CallDemand, done: Parameters<RenewalCheck["check"]>[2]): void {
-    const { access, electionTimeoutMs } = this.#context;
+    const { access } = this.#host.service;
+    const { electionTimeoutMs } = this.#host.config;
     const untilMs = this.#flows.nowMs + proposalTimeoutMs(electionTimeoutMs);
     this.#flows.run(this.#permissions.check(demand, untilMs), (outcome) => {
       done(outcome instanceof Failure ? access.refuseCall(demand.user, outcome.code) : null);

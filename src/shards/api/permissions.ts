@@ -4,8 +4,8 @@
 import { createPutRequest } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
@@ -27,7 +27,7 @@ export interface Demand {
 }
 
 export interface PermissionsOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   readonly flows: Flows;
   readonly client: ShardClient;
   readonly sequencer: Sequencer;
@@ -44,14 +44,15 @@ export class Permissions {
   /** @throws Failure for a bad token. */
   userOf(user: Demand["user"]): AuthInfo {
     if (typeof user === "object") return user;
-    const identity = this.#options.context.access.authenticator.identify(user);
+    const identity = this.#options.host.service.access.authenticator.identify(user);
     if (typeof identity === "string") throw new Failure(identity);
     return identity;
   }
 
   /** True if the keys of leases cannot matter: for root, and while authentication is disabled. */
   isExempt(user: Demand["user"]): boolean {
-    const { access, authorizer } = this.#options.context;
+    const { access } = this.#options.host.service;
+    const { authorizer } = this.#options.host;
     const info = typeof user === "object" ? user : access.authenticator.identify(user);
     return typeof info === "object" && authorizer.checkRoot(info) === null;
   }
@@ -62,6 +63,12 @@ export class Permissions {
    * @throws Failure
    */
   *check(demand: Demand, untilMs: number): Flow<void> {
+    yield* this.#check(demand, untilMs);
+    if (typeof demand.user !== "object")
+      this.#options.host.service.access.record(demand.user, null);
+  }
+
+  *#check(demand: Demand, untilMs: number): Flow<void> {
     const { sequencer } = this.#options;
     const { user, right, leases, refusal = () => null } = demand;
     const needsKeys = (): boolean => leases.length > 0 && !this.isExempt(user);
@@ -79,18 +86,18 @@ export class Permissions {
   /** Checks keys that belong to a lease. @throws Failure */
   checkKeys(user: Demand["user"], right: LeaseRight, keys: readonly Uint8Array[]): void {
     if (keys.length === 0 || this.isExempt(user)) return;
-    const { authorizer } = this.#options.context;
+    const { authorizer } = this.#options.host;
     const info = this.userOf(user);
     for (const key of keys) failOn(authorizer.check(info, requestFor(right, key)));
   }
 
   /** Some keys of the leases. If any of their keys is forbidden, one of these is. */
   *#suspects(user: AuthInfo, { right, leases }: Demand, untilMs: number): Flow<Uint8Array[]> {
-    const { context, sequencer, flows } = this.#options;
+    const { host, sequencer, flows } = this.#options;
     const { ledger } = sequencer;
     // An old token permits nothing.
-    const isCurrent = user.authRevision >= context.authStore.revision;
-    const account = isCurrent ? context.authStore.account(user.username) : null;
+    const isCurrent = user.authRevision >= host.authStore.revision;
+    const account = isCurrent ? host.authStore.account(user.username) : null;
     const permitted = account?.[right === "read" ? "read" : "write"].ranges ?? [];
     // A delete denial lies within the permitted ranges.
     const needsAll = right === "delete" && Boolean(account?.undeletable);

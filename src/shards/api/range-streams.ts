@@ -2,26 +2,26 @@
 
 import { joinBytes } from "../../base/span.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import { checkRange } from "../../service/kv/check.ts";
 import { checkStream } from "../../service/kv/kv-service.ts";
 import { FIRST_CHUNK_KEYS } from "../../service/range/range-stream.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import { SortTarget } from "../../state/kv/range/range-plan.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import { decodeOwn, type KvCalls } from "./kv-calls.ts";
 
 /** Sends the next chunk when the client has taken the last. */
 export class RangeStreams implements Handler {
-  readonly #context: ServiceContext;
+  readonly #host: KeySpaceHost;
   readonly #flows: Flows;
   readonly #kv: KvCalls;
   /** The open calls, each with the function that ends its wait for the client. */
   readonly #calls = new Map<CallId, () => void>();
 
-  constructor(context: ServiceContext, flows: Flows, kv: KvCalls) {
-    this.#context = context;
+  constructor(host: KeySpaceHost, flows: Flows, kv: KvCalls) {
+    this.#host = host;
     this.#flows = flows;
     this.#kv = kv;
   }
@@ -32,7 +32,7 @@ export class RangeStreams implements Handler {
     this.#flows.run(this.#stream(callId, request, end - start), (outcome) => {
       this.#calls.delete(callId);
       if (outcome instanceof Failure) this.#kv.refuse(callId, outcome);
-      else this.#context.sink.finish(callId, Code.ok, "");
+      else this.#host.service.sink.finish(callId, Code.ok, "");
     });
   }
 
@@ -47,7 +47,7 @@ export class RangeStreams implements Handler {
 
   *#stream(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<void> {
     failOn(checkRange(request) ?? checkStream(request));
-    const { maxRequestBytes } = this.#context;
+    const { maxRequestBytes } = this.#host.config;
     let left = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
     let next = { ...request, sortTarget: SortTarget.key as number };
     let first: pb.RangeResponse | null = null;
@@ -84,7 +84,10 @@ export class RangeStreams implements Handler {
 
   *#send(callId: CallId, rangeResponse: pb.RangeResponse): Flow<void> {
     const message = pb.encodeRangeStreamResponseToBytes({ rangeResponse });
-    if (this.#context.sink.send(callId, message, 0, message.length) || !this.#calls.has(callId))
+    if (
+      this.#host.service.sink.send(callId, message, 0, message.length) ||
+      !this.#calls.has(callId)
+    )
       return;
     yield* this.#flows.wait(Infinity, (done) => this.#calls.set(callId, () => done(null)));
   }

@@ -4,10 +4,10 @@ import * as etcd from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import * as skein from "../../proto/gen/skeinpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import { Footprint } from "../protocol/footprint.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { type CutReader, Overtaken } from "./cut-reader.ts";
@@ -19,7 +19,7 @@ import type { Sequencer } from "./sequencer.ts";
 import { settled, type ShardClient } from "./shard-client.ts";
 
 export interface RuleCallsOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   readonly flows: Flows;
   readonly client: ShardClient;
   readonly sequencer: Sequencer;
@@ -54,14 +54,14 @@ export class RuleCalls {
   };
 
   *#answer(callId: CallId, rule: pb.Rule | null): Flow<Uint8Array> {
-    const { context, flows, sequencer, permissions } = this.#options;
-    const untilMs = flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
-    const check = (): void => failOn(context.authorizer.checkRoot(permissions.userOf(callId)));
+    const { host, flows, sequencer, permissions } = this.#options;
+    const untilMs = flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
+    const check = (): void => failOn(host.authorizer.checkRoot(permissions.userOf(callId)));
     yield* sequencer.catchUp(untilMs);
     check();
     if (rule !== null) yield* this.#change(rule, untilMs, check);
     const { revision, routing } = sequencer.ledger;
-    const header = context.header.toObject(revision);
+    const header = host.service.header.toObject(revision);
     return skein.encodeShardRulesToBytes({ header, rules: routing.rules.list });
   }
 

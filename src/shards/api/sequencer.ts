@@ -3,11 +3,12 @@
 import { inOneGo } from "../../base/sliced.ts";
 import { encodeShardEntryToBytes, type ShardEntry } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import type { Entry } from "../../raft/types.ts";
-import { RequestField } from "../../service/propose/proposer.ts";
-import type { ServiceContext } from "../../service/service.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import type { Quota } from "../../state/apply/quota.ts";
+import type { Stores } from "../../state/apply/stores.ts";
 import { AlarmType } from "../../state/membership/alarms.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import type { Control } from "../node/control.ts";
@@ -17,7 +18,7 @@ import { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface SequencerOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   /** The control group's database. */
   readonly backend: Backend;
   readonly layout: Layout;
@@ -25,9 +26,6 @@ export interface SequencerOptions {
   readonly quota: Quota;
   readonly flows: Flows;
 }
-
-/** The stores of the control group that its records read and change. */
-type Stores = Pick<ServiceContext, "store" | "lessor" | "membership" | "authStore" | "alarms">;
 
 /**
  * Applies the control group's records. Its store holds no keys, but has the revision and the
@@ -89,7 +87,7 @@ export class Sequencer extends RecordApplier implements Control {
   readonly #waiting = new Set<() => void>();
 
   constructor(options: SequencerOptions) {
-    super(options.context, options.backend, options.layout);
+    super(options.host, options.backend, options.layout);
     this.#options = options;
   }
 
@@ -108,20 +106,20 @@ export class Sequencer extends RecordApplier implements Control {
       record: pb.encodeRecordToBytes({ record }),
       revokedLease,
     });
-    const { proposer } = this.#options.context;
+    const { proposer } = this.#options.host.service;
     if (proposer.proposeUrgent(RequestField.shardEntry, entry, done) !== null) done();
   }
 
   checkQuota(): void {
-    if (!this.#options.quota.hasCapacity(1)) this.#options.context.noSpace.raise();
+    if (!this.#options.quota.hasCapacity(1)) this.#options.host.service.noSpace.raise();
   }
 
   /** Waits until the ledger has everything that was acknowledged or read before now. */
   *catchUp(untilMs: number): Flow<void> {
-    const { context, flows } = this.#options;
-    if (context.consensus.readNow()) return;
+    const { host, flows } = this.#options;
+    if (host.service.clusterConsensus.readNow()) return;
     const isCurrent = yield* flows.wait<true>(untilMs, (done) => {
-      context.reads.add(
+      host.service.clusterReads.add(
         () => done(true),
         () => done(null),
       );

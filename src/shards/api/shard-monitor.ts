@@ -3,19 +3,18 @@
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Metrics } from "../../platform/metrics.ts";
 import { quorumOf } from "../../raft/quorum/vote-result.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
-import type { KeyFigures, ServiceContext } from "../../service/service.ts";
+import type { KeyFigures } from "../../service/key-space.ts";
 import type { KvStore, OperationCounts } from "../../state/mvcc/store/store.ts";
 import type { ShardReplica } from "../node/shard-replica.ts";
 import type { Layout } from "../protocol/layout.ts";
 import type { Placement } from "../protocol/placement.ts";
-import type { ShardDatabase } from "../store/shard-database.ts";
 
 export interface ShardMonitorOptions {
-  readonly context: Pick<ServiceContext, "memberId" | "membership">;
+  readonly host: Pick<KeySpaceHost, "memberId" | "membership">;
   readonly layout: Layout;
   readonly placement: Placement;
-  readonly database: ShardDatabase;
   readonly node: () => { readonly raft: MultiRaft<ShardReplica> };
   readonly isReachable: (member: bigint) => boolean;
 }
@@ -49,7 +48,7 @@ export class ShardMonitor {
 
   /** No metric has a series for each shard. Returns the sums for etcd's metrics. */
   registerMetrics(metrics: Metrics): KeyFigures {
-    const { context, placement, database, node } = this.#options;
+    const { host, placement, node } = this.#options;
     const statusOf = (shard: number) => node().raft.status(shard);
     const gauge = (name: string, help: string, isCounted: (shard: number) => boolean): void =>
       metrics.sampled({ name, help, type: "gauge" }, () => this.#count(isCounted));
@@ -67,14 +66,13 @@ export class ShardMonitor {
     gauge(
       "skein_shards_led",
       "Shards that this member leads.",
-      (shard) => statusOf(shard)?.leader === context.memberId,
+      (shard) => statusOf(shard)?.leader === host.memberId,
     );
     const counters = new Map<keyof OperationCounts, () => number>();
     for (const name of ["puts", "putBytes", "deletes", "ranges", "txns"] as const) {
       counters.set(name, this.#counter(name));
     }
     return {
-      backend: database.backend,
       keyCount: () => this.#stores().reduce((sum, { keyCount }) => sum + keyCount, 0),
       count: (name) => counters.get(name)!(),
     };
@@ -85,8 +83,8 @@ export class ShardMonitor {
   }
 
   #reachableReplicas(shard: number): number {
-    const { context, placement, isReachable } = this.#options;
-    const isUp = (id: bigint): boolean => id === context.memberId || isReachable(id);
+    const { host, placement, isReachable } = this.#options;
+    const isUp = (id: bigint): boolean => id === host.memberId || isReachable(id);
     return placement.replicasOf(shard).filter(isUp).length;
   }
 
@@ -97,8 +95,8 @@ export class ShardMonitor {
   }
 
   #lacksReplicas(shard: number): boolean {
-    const { context, layout } = this.#options;
-    const wanted = Math.min(layout.replicas, context.membership.list().length);
+    const { host, layout } = this.#options;
+    const wanted = Math.min(layout.replicas, host.membership.list().length);
     return this.#reachableReplicas(shard) < wanted;
   }
 

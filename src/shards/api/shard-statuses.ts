@@ -2,17 +2,17 @@
 
 import { createRequest, type HeldReplica, type Inventory } from "../../proto/gen/shardpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import type { Link } from "../node/link.ts";
 import type { Layout } from "../protocol/layout.ts";
 import type { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface ShardStatusesOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   readonly layout: Layout;
   readonly placement: Placement;
   readonly flows: Flows;
@@ -42,15 +42,15 @@ export class ShardStatuses implements Handler {
     this.#waiting.set(callId, pb.decodeShardStatusRequest(bytes, start, end).all);
     if (this.#isPolling) return;
     this.#isPolling = true;
-    const { context, flows } = this.#options;
-    const polls = context.membership.list().map(({ id, name }) => this.#poll(id, name));
+    const { host, flows } = this.#options;
+    const polls = host.membership.list().map(({ id, name }) => this.#poll(id, name));
     flows.run(flows.all(polls), (polled) => {
       const calls = [...this.#waiting];
       this.#waiting.clear();
       this.#isPolling = false;
       if (!(polled instanceof Failure)) return this.#answer(calls, this.#statusOf(polled));
       const { code, message } = WIRE_ERRORS[polled.code];
-      for (const [id] of calls) context.sink.finish(id, code, message);
+      for (const [id] of calls) host.service.sink.finish(id, code, message);
     });
   }
 
@@ -59,10 +59,10 @@ export class ShardStatuses implements Handler {
   }
 
   *#poll(id: bigint, name: string): Flow<Polled> {
-    const { context, flows, node, isReachable } = this.#options;
-    if (id !== context.memberId && !isReachable(id)) return { id, name, inventory: null };
+    const { host, flows, node, isReachable } = this.#options;
+    if (id !== host.memberId && !isReachable(id)) return { id, name, inventory: null };
     const request = { ...createRequest(), kind: { case: "inventory", value: true } } as const;
-    const untilMs = flows.nowMs + context.electionTimeoutMs;
+    const untilMs = flows.nowMs + host.config.electionTimeoutMs;
     const inventory = yield* flows.wait<Inventory>(untilMs, (done) => {
       node().link.ask(id, request, (answer) => done(answer.inventory ?? null));
     });
@@ -78,12 +78,12 @@ export class ShardStatuses implements Handler {
     const short = pb.encodeShardStatusToBytes({ ...status, shards: notable });
     for (const [callId, wantsAll] of calls) {
       const reply = wantsAll ? full : short;
-      this.#options.context.sink.reply(callId, reply, 0, reply.length);
+      this.#options.host.service.sink.reply(callId, reply, 0, reply.length);
     }
   }
 
   #statusOf(polled: readonly Polled[]): pb.ShardStatus {
-    const { context, layout, placement } = this.#options;
+    const { host, layout, placement } = this.#options;
     const held = layout.all.map(() => new Map<bigint, HeldReplica>());
     for (const { id, inventory } of polled) {
       for (const replica of inventory?.replicas ?? []) held[replica.shard]?.set(id, replica);
@@ -92,7 +92,7 @@ export class ShardStatuses implements Handler {
       return shardInfo(shard, placement.moves.get(shard)?.to ?? placement.replicasOf(shard), own);
     });
     return {
-      header: context.header.toObject(context.store.currentRevision),
+      header: host.service.header.toObject(host.store.currentRevision),
       shardCount: shards.length,
       replicaCount: Math.min(layout.replicas, polled.length),
       members: polled.map((member) => memberInfo(member, shards, placement)),

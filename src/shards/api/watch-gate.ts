@@ -3,10 +3,10 @@
 import { copyOf } from "../../base/span.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { decodeWatchRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import type { ServiceContext } from "../../service/service.ts";
 
 /** Memory of a waiting request, besides its bytes. */
 const REQUEST_BYTES = 200;
@@ -22,15 +22,15 @@ interface Suspended {
  * requests of the stream wait behind it.
  */
 export class WatchGate implements Handler {
-  readonly #context: ServiceContext;
+  readonly #host: KeySpaceHost;
   readonly #watch: Handler;
   readonly #memory: MemoryAccount;
   readonly #waiting = new Map<CallId, Uint8Array[]>();
 
-  constructor(context: ServiceContext, watch: Handler) {
-    this.#context = context;
+  constructor(host: KeySpaceHost, watch: Handler) {
+    this.#host = host;
     this.#watch = watch;
-    this.#memory = context.memory.account("watchers");
+    this.#memory = host.platform.memory.account("watchers");
   }
 
   open(callId: CallId): void {
@@ -38,10 +38,11 @@ export class WatchGate implements Handler {
   }
 
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { consensus, dispatcher } = this.#context;
+    const { clusterConsensus } = this.#host.service;
+    const { dispatcher } = this.#host;
     const isCreation = decodeWatchRequest(bytes, start, end).requestUnion?.case === "createRequest";
     const waiting = this.#waiting.get(callId);
-    if (waiting === undefined && (!isCreation || consensus.readNow())) {
+    if (waiting === undefined && (!isCreation || clusterConsensus.readNow())) {
       this.#watch.message!(callId, bytes, start, end);
     } else if (!this.#memory.tryTake(REQUEST_BYTES + end - start)) {
       dispatcher.calls.abort(callId, WIRE_ERRORS.tooManyRequests);
@@ -82,17 +83,17 @@ export class WatchGate implements Handler {
     };
     // Without a quorum it waits on, as the stream would wait for events.
     const again = (): void => {
-      if (this.#context.dispatcher.calls.find(callId) === null) this.#forget(callId);
+      if (this.#host.dispatcher.calls.find(callId) === null) this.#forget(callId);
       else this.#wait(callId, requests);
     };
     this.#waiting.set(callId, requests);
-    this.#context.reads.add(release, again, callId);
+    this.#host.service.clusterReads.add(release, again, callId);
   }
 
   #forget(callId: CallId): readonly Uint8Array[] {
     const requests = this.#waiting.get(callId) ?? [];
     this.#waiting.delete(callId);
-    this.#context.reads.cancel(callId);
+    this.#host.service.clusterReads.cancel(callId);
     this.#memory.release(bytesOf(requests));
     return requests;
   }

@@ -7,8 +7,9 @@ import type { Entry } from "../../raft/types.ts";
 import type { Applier } from "../../state/apply/applier.ts";
 import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import { OfflineState } from "../../state/apply/offline-state.ts";
+import { type ApplyHook, NO_HOOK } from "../../state/apply/results.ts";
 import { readKnownChange } from "../../state/apply/settings-entries.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import type { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { RecordApplier } from "../api/sequencer.ts";
 import { LEARNERS_MAX } from "../node/directory.ts";
@@ -71,8 +72,8 @@ export class ControlReplay implements Disposable {
     this.records = new RecordApplier(state, state.backend, member.layout);
     this.#disk = disk;
     this.#logged = member.layout.all.map((shard) => this.records.ledger.count(shard).logged);
-    const extension = { apply: this.#applyRequest };
-    this.#applier = state.newApplier(clock, { extension, learnersMax: LEARNERS_MAX });
+    const hook: ApplyHook = { ...NO_HOOK, applyRequest: this.#applyRequest };
+    this.#applier = state.newApplier(clock, hook, LEARNERS_MAX);
   }
 
   /** Applies committed entries, and returns the ledger after them. */

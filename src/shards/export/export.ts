@@ -16,7 +16,7 @@ import { TTL_MIN_S } from "../../state/apply/offline-state.ts";
 import { writeCompactionMarks } from "../../state/mvcc/store/compaction.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { META_PAGES } from "../../storage/bolt/pages/format.ts";
-import type { MemberDirs } from "../../storage/encryption/directory.ts";
+import type { MemberDirs } from "../../storage/member-dirs.ts";
 import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { scanSnapshot } from "../../storage/restore/snapshot-file.ts";
 import { writeLease } from "../../storage/schema/leases.ts";

@@ -11,12 +11,13 @@
 import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
-import { type MemberConfig, shardsDirOf } from "../../replica/config.ts";
+import type { MemberConfig } from "../../replica/config.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import { type OtherLayoutError, StartError } from "../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { refuseHalfRestored } from "../../replica/storage/open-storage.ts";
 import { memberId } from "../../state/membership/identity.ts";
+import { shardsDirOf } from "../../storage/member-dirs.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import { Layout } from "../protocol/layout.ts";
 
@@ -83,7 +84,7 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
     shards,
     shardReplicas: replicas,
     initialClusterToken: config.initialClusterToken + tokenSuffixOf({ shards, replicas }),
-    shardLayout: stored === null ? "unknown" : lineOf(stored),
+    clusterLayout: stored === null ? "unknown" : lineOf(stored),
     maxLearners: LEARNERS_MAX,
     selfRepair: replicas < REPAIR_REPLICAS_MIN ? "off" : config.selfRepair,
   };
@@ -143,7 +144,7 @@ export function writeLayout(disk: Disk, dir: string, layout: StoredLayout): void
   writeTextFile(disk, `${dir}/layout`, `${lineOf(layout).replaceAll(", ", "\n")}\n`);
 }
 
-/** See `ShardRules.layout`. */
+/** See `MembershipRules.layout`. */
 function lineOf({ shards, replicas, members, isRestored }: StoredLayout): string {
   const ids = members.map((id) => id.toString(16)).sort();
   const line = `shards ${shards}, replicas ${replicas}, members ${ids.join(" ")}`;

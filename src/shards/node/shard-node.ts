@@ -1,12 +1,12 @@
 // The shards that one process holds, and its connections to those of the others.
 
 import { damaged } from "../../consensus/multi/files.ts";
-import { MultiRaft } from "../../consensus/multi/multi-raft.ts";
+import { MultiRaft, SEGMENT_BYTES } from "../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import type { Replica } from "../../replica/replica.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { Balancer } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
@@ -37,7 +37,7 @@ export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" |
   readonly database: ShardDatabase;
   /** A Raft snapshot of the control group replaces these two. */
   readonly control: () => Control;
-  readonly replica: () => Replica;
+  readonly host: () => KeySpaceHost;
   readonly isReachable: (member: bigint) => boolean;
   readonly logTuning: LogTuning;
   readonly onFatal: (error: Error) => void;
@@ -76,7 +76,7 @@ export class ShardNode {
       network: platform.network,
       clusterId: options.clusterId,
       urlsOf: options.urlsOf,
-      forks: () => options.replica().forks,
+      forks: () => options.host().forks,
     });
     this.#server = new ShardServer({
       clock,
@@ -124,7 +124,7 @@ export class ShardNode {
       logger: platform.logger,
       config,
       layout,
-      replica: options.replica,
+      host: options.host,
       control,
       isReachable: options.isReachable,
     });
@@ -134,10 +134,9 @@ export class ShardNode {
     this.#memory = platform.memory.account("multiRaft");
     const logBytes = Math.floor(this.#memory.capBytes * LOG_FRACTION);
     this.raft = new MultiRaft({
-      logBytes,
+      logBytes: options.logTuning.logBytes ?? logBytes,
+      segmentBytes: options.logTuning.segmentBytes ?? SEGMENT_BYTES,
       pendingBytesMax: this.#memory.capBytes - logBytes,
-      logBytes: options.logTuning.logBytes,
-      segmentBytes: options.logTuning.segmentBytes,
       id: memberId,
       dir: `${sharedDirOf(config)}/log`,
       platform,

@@ -4,7 +4,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import type { Replica } from "../../replica/replica.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Control } from "../node/control.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { type Health, planMoves, type PlanMember } from "./planner.ts";
@@ -16,7 +16,7 @@ export interface BalancerOptions {
   readonly config: MemberConfig;
   readonly layout: Layout;
   /** A Raft snapshot of the control group replaces these two. */
-  readonly replica: () => Replica;
+  readonly host: () => KeySpaceHost;
   readonly control: () => Control;
   readonly isReachable: (member: bigint) => boolean;
 }
@@ -40,9 +40,9 @@ export class Balancer {
   /** Call at every heartbeat interval. */
   tick(): void {
     const { clock, config, control } = this.#options;
-    const { group, start, membership } = this.#options.replica();
+    const { group, memberId, membership } = this.#options.host();
     const { placement } = control();
-    const [member, zone] = [start.memberId, config.shardZone];
+    const [member, zone] = [memberId, config.shardZone];
     if (!group.isLeader) this.#awaySinceMs.clear();
     if (this.#proposingTo === control()) return;
     if (group.leader === 0n || membership.get(member) === undefined) return;
@@ -59,10 +59,10 @@ export class Balancer {
 
   #members(nowMs: number): PlanMember[] {
     const { config, control, isReachable } = this.#options;
-    const { membership, start } = this.#options.replica();
+    const { membership, memberId } = this.#options.host();
     const { placement } = control();
     const healthOf = (id: bigint): Health => {
-      if (placement.zoneOf(id) !== undefined && (id === start.memberId || isReachable(id))) {
+      if (placement.zoneOf(id) !== undefined && (id === memberId || isReachable(id))) {
         this.#awaySinceMs.delete(id);
         return "up";
       }
@@ -87,20 +87,20 @@ export class Balancer {
       return { shard, epoch: placement.epochOf(shard), target: [...target] };
     });
     for (const { shard, target } of moves) {
-      const [from, to] = [shards[shard]!.replicas, target].map((ids) => ids.map(hex).sort());
+      const [from, to] = [shards[shard]!.hosts, target].map((ids) => ids.map(hex).sort());
       if (String(from) !== String(to)) logger.log("info", "moving a shard", { shard, from, to });
     }
     if (moves.length > 0) this.#propose({ moves });
   }
 
   #changeVoters(members: readonly PlanMember[]): void {
-    const { membership, start, service } = this.#options.replica();
+    const { membership, memberId, memberChanges } = this.#options.host();
     const { voters } = membership.confState();
     this.#voters = [...new Set([...this.#voters.filter((id) => voters.includes(id)), ...voters])];
     const candidates = members.map((member): VoterCandidate => {
       const { isLearner, isDemoted = false } = membership.get(member.id)!;
       const role = isLearner ? (isDemoted ? "spare" : "learner") : "voter";
-      return { ...member, role, isLeader: member.id === start.memberId };
+      return { ...member, role, isLeader: member.id === memberId };
     });
     const age = ({ id }: VoterCandidate): number => this.#voters.indexOf(id);
     const change = planVoters(candidates.sort((a, b) => age(a) - age(b)));
@@ -108,8 +108,8 @@ export class Balancer {
     // A change that is refused, for example by the strict checks, is planned again.
     const done = (): void => void (this.#changingVotersAt = null);
     this.#changingVotersAt = this.#options.control();
-    if (change.kind === "promote") service.cluster.changes.promoteHere(change.id, done);
-    else service.cluster.changes.demote(change.id, done);
+    if (change.kind === "promote") memberChanges().promoteHere(change.id, done);
+    else memberChanges().demote(change.id, done);
   }
 
   #propose(fields: Partial<pb.PlacementChange>): void {

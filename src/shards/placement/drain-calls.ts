@@ -2,17 +2,17 @@
 
 import { createPlacementChange } from "../../proto/gen/shardpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import { Failure, type Flow, type Flows } from "../api/flows.ts";
 import type { Sequencer } from "../api/sequencer.ts";
 import type { Layout } from "../protocol/layout.ts";
 
 export interface DrainCallsOptions {
-  readonly context: ServiceContext;
+  readonly host: KeySpaceHost;
   readonly layout: Layout;
   readonly flows: Flows;
   readonly sequencer: Sequencer;
@@ -27,22 +27,23 @@ export class DrainCalls implements Handler {
   }
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { context, flows } = this.#options;
+    const { host, flows } = this.#options;
     flows.run(this.#drain(pb.decodeShardDrainRequest(bytes, start, end)), (outcome) => {
       if (outcome instanceof Failure) {
         const { code, message } = WIRE_ERRORS[outcome.code];
-        return context.sink.finish(callId, code, message);
+        return host.service.sink.finish(callId, code, message);
       }
       const reply = pb.encodeShardDrainResponseToBytes(outcome);
-      context.sink.reply(callId, reply, 0, reply.length);
+      host.service.sink.reply(callId, reply, 0, reply.length);
     });
   }
 
   *#drain({ id: member, action }: pb.ShardDrainRequest): Flow<pb.ShardDrainResponse> {
-    const { context, layout, flows, sequencer } = this.#options;
-    const { membership, header, store } = context;
+    const { host, layout, flows, sequencer } = this.#options;
+    const { membership, store } = host;
+    const { header } = host.service;
     const { placement } = sequencer;
-    const untilMs = flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
+    const untilMs = flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
     const undrained = (): bigint[] =>
       membership.list().flatMap(({ id }) => (placement.isDrained(id) ? [] : [id]));
     const isDrained = action === pb.ShardDrainRequestAction.DRAIN;

@@ -3,9 +3,10 @@
 import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
 import { joinBytes } from "../../base/span.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
+import type { Digest } from "../../platform/crypto.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { AnswerStatus } from "../../proto/gen/shardpb.ts";
-import type { Replica } from "../../replica/replica.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
@@ -14,7 +15,6 @@ import { SNAPSHOT_CHUNK_BYTES } from "../../service/maintenance/snapshot-streams
 import { SNAPSHOT_IDLE_MAX_MS } from "../../service/maintenance/snapshot-streams.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { revisionError } from "../../service/range/range-messages.ts";
-import type { ServiceContext } from "../../service/service.ts";
 import { KEY_BUCKET_NAME } from "../../state/mvcc/store/revision-key.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import { Failure, type Flow, type Flows } from "../api/flows.ts";
@@ -32,8 +32,7 @@ const STEP_CHANGES = 500;
 const RENEWALS = 2;
 
 export interface HistoryCallsOptions {
-  readonly context: ServiceContext;
-  readonly replica: Replica;
+  readonly host: KeySpaceHost;
   readonly layout: Layout;
   readonly flows: Flows;
   readonly client: ShardClient;
@@ -61,7 +60,7 @@ class HistoryCall {
   #timer: TimerHandle | null = null;
 
   constructor(options: HistoryCallsOptions, id: CallId) {
-    const { random } = options.context;
+    const { random } = options.host.platform;
     this.#options = options;
     this.id = id;
     this.#holdId = random.uint32() * 2 ** 20 + (random.uint32() >>> 12);
@@ -69,8 +68,10 @@ class HistoryCall {
 
   /** Returns the history up to `last`, with the present compaction point. */
   hold(last: number): HistorySource {
-    const { context, layout, flows, client } = this.#options;
-    const { clock, store, electionTimeoutMs } = context;
+    const { host, layout, flows, client } = this.#options;
+    const { clock } = host.platform;
+    const { store } = host;
+    const { electionTimeoutMs } = host.config;
     const { compactRevision } = store;
     const renew = (): void => {
       this.#tellMembers(compactRevision, false);
@@ -94,7 +95,7 @@ class HistoryCall {
 
   release(): void {
     if (this.#timer === null) return;
-    this.#options.context.clock.cancelTimer(this.#timer);
+    this.#options.host.platform.clock.cancelTimer(this.#timer);
     this.#timer = null;
     this.#tellMembers(0, true);
   }
@@ -106,13 +107,13 @@ class HistoryCall {
 
   /** Waits for a time slice of background work. */
   *pause(): Flow<void> {
-    const { context, flows } = this.#options;
+    const { host, flows } = this.#options;
     yield* flows.wait(Infinity, (done) => {
       const step = (): boolean => {
         done(null);
         return true;
       };
-      context.scheduler.add({ step });
+      host.service.scheduler.add({ step });
     });
     this.#failIfCancelled();
   }
@@ -132,9 +133,9 @@ class HistoryCall {
   }
 
   #tellMembers(revision: number, isOver: boolean): void {
-    const { context, node } = this.#options;
+    const { host, node } = this.#options;
     const kind = { case: "hold", value: { id: this.#holdId, revision, isOver } } as const;
-    for (const { id } of context.membership.list()) {
+    for (const { id } of host.membership.list()) {
       node().link.ask(id, { shard: 0, slots: 0, needsSpace: false, kind }, () => {});
     }
   }
@@ -163,7 +164,7 @@ export class HistoryCalls {
     decode: (bytes: Uint8Array, start: number, end: number) => Request,
     run: (call: HistoryCall, request: Request) => Flow<void>,
   ): Handler {
-    const { context, flows } = this.#options;
+    const { host, flows } = this.#options;
     const queue = new CallQueue(CALLS_MAX);
     const calls = new Map<CallId, HistoryCall>();
     const begin = (call: HistoryCall, request: Request): (() => void) | null => {
@@ -175,7 +176,7 @@ export class HistoryCalls {
         call.release();
         if (calls.delete(call.id) && outcome instanceof Failure) {
           const error = outcome instanceof CallFailure ? outcome.wire : WIRE_ERRORS[outcome.code];
-          context.sink.finish(call.id, error.code, error.message);
+          host.service.sink.finish(call.id, error.code, error.message);
         }
         queue.finished(call.id);
       });
@@ -202,19 +203,19 @@ export class HistoryCalls {
    * it, and once to send it. That needs no disk space, of which a member has only its share.
    */
   *#snapshot(call: HistoryCall): Flow<void> {
-    const { context, replica } = this.#options;
-    const { backend, committer } = replica.storage;
+    const { host } = this.#options;
+    const { backend, committer } = host.storage;
     while (committer.hasPartialEntry) yield* call.pause();
     // The commit writes the consistent index and its term, from which etcd tells the version.
     committer.commit();
     const control = backend.openRoot();
     try {
-      const source = call.hold(context.store.currentRevision);
+      const source = call.hold(host.store.currentRevision);
       const meta = yield* new DatabaseStream(() => call.pause()).write(
         control,
         new History(source),
       );
-      const sender = new SnapshotSender(context, call, meta.endPage * meta.pageBytes);
+      const sender = new SnapshotSender(host, call, meta.endPage * meta.pageBytes);
       yield* sender.send(metaPages(meta));
       const stream = new DatabaseStream((pages) => sender.send(pages));
       const { endPage, rootPage } = yield* stream.write(control, new History(source));
@@ -234,7 +235,8 @@ export class HistoryCalls {
     wanted: number,
     encode: (response: pb.HashKVResponse) => Uint8Array,
   ): Flow<void> {
-    const { store, header, sink } = this.#options.context;
+    const { store } = this.#options.host;
+    const { header, sink } = this.#options.host.service;
     const hashRevision = wanted === 0 ? store.currentRevision : wanted;
     const error = wanted < 0 ? null : store.checkRevision(hashRevision);
     if (error !== null) throw new CallFailure(revisionError(error));
@@ -266,19 +268,19 @@ export class HistoryCalls {
 
 /** Sends a file in etcd's messages as fast as the client takes them, and then its SHA-256. */
 class SnapshotSender {
-  readonly #context: ServiceContext;
+  readonly #host: KeySpaceHost;
   readonly #call: HistoryCall;
-  readonly #digest: ReturnType<ServiceContext["newSha256"]>;
+  readonly #digest: Digest;
   #remainingBytes: number;
   /** Bytes that do not fill a message yet. */
   #rest: Uint8Array = new Uint8Array(0);
   /** A slow client may not hold back compaction for ever: see VIEW_PROGRESS_BYTES. */
   #progress = { bytes: 0, waitedMs: 0 };
 
-  constructor(context: ServiceContext, call: HistoryCall, totalBytes: number) {
-    this.#context = context;
+  constructor(host: KeySpaceHost, call: HistoryCall, totalBytes: number) {
+    this.#host = host;
     this.#call = call;
-    this.#digest = context.newSha256();
+    this.#digest = host.platform.crypto.newSha256();
     this.#remainingBytes = totalBytes;
   }
 
@@ -300,11 +302,11 @@ class SnapshotSender {
 
   finish(): void {
     this.#sendBlob(this.#digest.finish());
-    this.#context.sink.finish(this.#call.id, Code.ok, "");
+    this.#host.service.sink.finish(this.#call.id, Code.ok, "");
   }
 
   *#drain(): Flow<void> {
-    const { clock } = this.#context;
+    const { clock } = this.#host.platform;
     const sinceMs = clock.monotonicMs();
     if (!(yield* this.#call.drain(sinceMs + SNAPSHOT_IDLE_MAX_MS - this.#progress.waitedMs))) {
       const message = "skein: the snapshot was given up, nobody read it for 30 s";
@@ -314,12 +316,12 @@ class SnapshotSender {
   }
 
   #sendBlob(blob: Uint8Array): boolean {
-    const { sink, storageVersion } = this.#context;
+    const { sink } = this.#host.service;
     const message = pb.encodeSnapshotResponseToBytes({
       ...pb.createSnapshotResponse(),
       blob,
       remainingBytes: this.#remainingBytes,
-      version: storageVersion(),
+      version: this.#host.storage.versionText,
     });
     return sink.send(this.#call.id, message, 0, message.length);
   }

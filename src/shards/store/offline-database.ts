@@ -1,6 +1,6 @@
 import { COMMIT_BYTES_MAX } from "../../storage/backend/backend.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { type BoltBackend, openBolt } from "../../storage/bolt/tree/bolt-backend.ts";
+import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import type { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 
 /** A database that a tool writes in batches, with blocking calls. */

@@ -36,13 +36,7 @@ import { LeaseEntries } from "./lease-entries.ts";
 import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
-import type {
-  ApplyEvents,
-  ApplyExtension,
-  ApplyObserver,
-  ApplyResults,
-  EntryRouter,
-} from "./results.ts";
+import type { ApplyEvents, ApplyHook, ApplyObserver, ApplyResults, RunEntry } from "./results.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
@@ -62,12 +56,8 @@ const CLOCK_EVERY_ENTRIES = 16;
 const PREFETCH_ENTRIES = 32;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
-/** Entries that change no state: reads, etcd's test entry, and a federation's after its end. */
-const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
-  "range",
-  "downgradeVersionTest",
-  "federation",
-]);
+/** Entries that change no state: reads, and etcd's test entry. */
+const WITHOUT_EFFECT: ReadonlySet<string> = new Set(["range", "downgradeVersionTest"]);
 
 export interface ApplierOptions {
   /** This member's id, used to recognise the requests that it proposed. */
@@ -84,7 +74,8 @@ export interface ApplierOptions {
   readonly authorizer: Authorizer;
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
-  readonly federation?: { readonly active: { readonly router: EntryRouter } | null };
+  /** Returns the current hook. An applied entry may replace it. */
+  readonly hook: () => ApplyHook;
   readonly quota: Quota;
   /** For metrics. */
   readonly times?: ApplyObserver;
@@ -92,7 +83,6 @@ export interface ApplierOptions {
   readonly learnersMax: number;
   /** Reports a change of membership to the Raft core; returns the configuration after it. */
   readonly applyConfChange: (change: ConfChangeV2) => ConfState;
-  readonly extension?: ApplyExtension | null;
 }
 
 /**
@@ -137,8 +127,8 @@ export class Applier implements StateMachine {
   }
 
   get isBlocked(): boolean {
-    const { committer, federation } = this.#options;
-    return committer.isBehind || federation?.active?.router.isBlocked === true;
+    const { committer, hook } = this.#options;
+    return committer.isBehind || hook().isBlocked;
   }
 
   get replayBarrier(): number {
@@ -189,12 +179,12 @@ export class Applier implements StateMachine {
       this.#options.events.onTermBegun(entry.term);
       return;
     }
-    const router = this.#options.federation?.active?.router;
-    if (router === undefined) return this.#startRequest(entry);
-    const { index, term, type } = entry;
-    const run = (data: Uint8Array) => this.#runRequest({ index, term, type, data });
-    this.#long = router.apply(index, term, entry.data, run);
+    this.#long = this.#options.hook().applyEntry(entry, this.#run);
+    if (this.#long === null) this.#startRequest(entry);
   }
+
+  readonly #run: RunEntry = ({ index, term, type }, data) =>
+    this.#runRequest({ index, term, type, data });
 
   /** Applies a request as a part of the long entry in progress. */
   *#runRequest(entry: Entry): Sliced<void> {
@@ -240,7 +230,7 @@ export class Applier implements StateMachine {
       this.#fail(requestId, refused);
       return;
     }
-    if (this.#options.extension?.apply(entry, requestId, inner, this.#leases, user)) return;
+    if (this.#options.hook().applyRequest(entry, requestId, inner, this.#leases, user)) return;
     switch (inner.case) {
       case "deleteRange":
         this.#long = this.#applyDelete(requestId, inner.value);

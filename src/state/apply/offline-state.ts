@@ -18,10 +18,11 @@ import { openStore } from "../mvcc/store/kv-store.ts";
 import { IndexBuilder, reportLeases } from "../mvcc/store/restore.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { LeaseChange } from "../mvcc/types.ts";
-import { Applier, type ApplierOptions } from "./applier.ts";
+import { Applier } from "./applier.ts";
 import { Committer } from "./committer.ts";
 import { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyResults } from "./results.ts";
+import type { ApplyEvents, ApplyHook, ApplyResults } from "./results.ts";
+import type { Stores } from "./stores.ts";
 
 /** That of a member with the default election timeout. A member raises it to its own at start. */
 export const TTL_MIN_S = 2;
@@ -54,13 +55,14 @@ const NO_EVENTS: ApplyEvents = {
 };
 
 /** The stores of one database. The caller closes `backend`. */
-export class OfflineState {
+export class OfflineState implements Stores {
   readonly backend: BoltBackend;
   /** As the file had it when it was opened. */
   readonly schema: SchemaState;
   readonly store: KvStore;
   readonly lessor: Lessor;
   readonly authStore: AuthStore;
+  readonly authorizer: Authorizer;
   readonly committer: Committer;
   readonly alarms = new Alarms();
   /** It has the cluster's version and features, but no members until the caller restores them. */
@@ -88,19 +90,16 @@ export class OfflineState {
     this.membership.features = readSettings(backend).features;
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
     this.authStore = new AuthStore(backend);
+    this.authorizer = new Authorizer(this.authStore, lessor, this.store);
     this.committer = new Committer(backend, { index: schema.consistentIndex, term: schema.term });
   }
 
   /** An applier that discards all results. */
-  newApplier(
-    clock: Clock,
-    options: Pick<ApplierOptions, "federation" | "extension" | "learnersMax">,
-  ): Applier {
+  newApplier(clock: Clock, hook: ApplyHook, learnersMax: number): Applier {
     const { store, backend, committer, membership, alarms, lessor, authStore } = this;
     return new Applier({
-      federation: options.federation,
-      learnersMax: options.learnersMax,
-      extension: options.extension,
+      hook: () => hook,
+      learnersMax,
       clock,
       store,
       backend,
@@ -110,7 +109,7 @@ export class OfflineState {
       lessor,
       authStore,
       memberId: 0n,
-      authorizer: new Authorizer(authStore, lessor, store),
+      authorizer: this.authorizer,
       results: NO_RESULTS,
       events: NO_EVENTS,
       quota: new Quota(backend, NO_QUOTA, { freeBytes: Infinity, isShort: false }),

@@ -1,4 +1,4 @@
-import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { LogRequest } from "../../proto/log-request.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { AuthInfo } from "../auth/auth-store.ts";
@@ -57,34 +57,38 @@ export interface ApplyEvents extends LeaseEvents {
   onSettingsChange?(): void;
 }
 
-/** Applies the entries of a cluster whose keys are stored elsewhere (ADR 0042). */
-export interface ApplyExtension {
+/** Lets a key space decide what log entries mean. It must be deterministic. */
+export interface ApplyHook {
+  /** True while no entry may be applied. */
+  readonly isBlocked: boolean;
+  /**
+   * Sees each normal entry that has data. Returns null to have the entry applied as one request.
+   * Otherwise it returns steps, which call `run` for any number of requests. The database may be
+   * committed between two of them, so the hook must record how far it is.
+   */
+  applyEntry(entry: Entry, run: RunEntry): Sliced<void> | null;
   /**
    * Sees each permitted request except puts and long transactions. Returns true if it has applied
-   * the request, and will report the result. Returns false to leave it to the applier.
+   * the request, and will report the result. Returns false to leave the request to the applier.
    */
-  apply(
+  applyRequest(
     entry: Entry,
     requestId: number,
-    request: NonNullable<InternalRaftRequest["request"]>,
+    request: LogRequest,
     leases: LeaseEntries,
     user: AuthInfo,
   ): boolean;
 }
 
-/** Decides which requests a log entry stands for, in a federation (ADR 0040). */
-export interface EntryRouter {
-  /** No entry may be applied for now. */
-  readonly isBlocked: boolean;
-  /**
-   * Applies the normal entry at `index` by calling `run` for any number of encoded requests. The
-   * database may be committed between two of them, so the router must record how far it is.
-   */
-  apply(index: number, term: number, data: Uint8Array, run: RunRequest): Sliced<void>;
-}
+/** Applies the encoded InternalRaftRequest `data` as a part of `entry`. */
+export type RunEntry = (entry: Entry, data: Uint8Array) => Sliced<void>;
 
-/** Applies one encoded InternalRaftRequest. */
-export type RunRequest = (data: Uint8Array) => Sliced<void>;
+/** The hook that leaves all entries to the applier. */
+export const NO_HOOK: ApplyHook = {
+  isBlocked: false,
+  applyEntry: () => null,
+  applyRequest: () => false,
+};
 
 /** Observes apply for metrics. It is called for every entry, so it must be cheap. */
 export interface ApplyObserver {

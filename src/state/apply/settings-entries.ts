@@ -41,7 +41,7 @@ export function planChange(reader: BackendReader, membership: Membership, change
     case "enable":
       return planEnable(settings, membership, change.value);
     case "disable":
-      if (change.value.name === FEDERATION && membership.isFederated) return "federationInUse";
+      if (change.value.name === FEDERATION && membership.hasOtherClusters) return "federationInUse";
       return planDisable(settings, change.value.name);
     case "denyDelete":
       return planDenial(settings, reader, change.value);

@@ -15,6 +15,7 @@ import type {
   RequestOp,
   TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
+import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import type { Account, AuthInfo, AuthStore } from "../auth/auth-store.ts";
 import type { AuthError } from "../auth/errors.ts";
 import type { KeySet } from "../auth/key-set.ts";
@@ -100,10 +101,9 @@ export class Authorizer {
       case "clusterMemberAttrSet":
       case "downgradeInfoSet":
       case "downgradeVersionTest":
-      case "shardEntry":
         return null;
       default:
-        return this.checkRoot(info);
+        return isKeySpaceRequest(request) ? null : this.checkRoot(info);
     }
   }
 

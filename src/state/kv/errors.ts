@@ -54,7 +54,7 @@ export type RequestError =
   | "demotionDisabled"
   | "memberNotVoter"
   | "lastVoter"
-  | "shardsNeedMember"
+  | "memberNeeded"
   | "lastUndrained"
   | "learnerUnsupported"
   | "notLeader"

@@ -14,7 +14,7 @@ type Refusal =
   | "memberNotLearner"
   | "notEnoughStarted"
   | "peerUrlExists"
-  | "shardsNeedMember"
+  | "memberNeeded"
   | "tooManyLearners";
 
 /**
@@ -34,7 +34,7 @@ export function refusalOfChange(
     // make etcd panic at every start.
     if (membership.isOnlyVoter(nodeId)) return "notEnoughStarted";
     const isMember = (id: bigint): boolean => membership.get(id) !== undefined;
-    return membership.shards?.canLose(nodeId, isMember) === false ? "shardsNeedMember" : null;
+    return membership.rules.canLose(nodeId, isMember) ? null : "memberNeeded";
   }
   const wanted = decodeMemberContext(context);
   assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
@@ -61,7 +61,7 @@ function refusalOfDemotion(
   id: bigint,
   learnersMax: number,
 ): Refusal | null {
-  const isEnabled = membership.shards !== null || membership.features.includes(MEMBER_DEMOTION);
+  const isEnabled = membership.rules.choosesVoters || membership.features.includes(MEMBER_DEMOTION);
   if (!isEnabled) return "demotionDisabled";
   const member = membership.get(id);
   if (member === undefined) return "memberNotFound";

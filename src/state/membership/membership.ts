@@ -20,11 +20,13 @@ export interface StoredMembership {
   readonly clusterVersion: string | null;
 }
 
-/** What the shards of a cluster add to the rules of its control group's membership (ADR 0043). */
-export interface ShardRules {
-  /** What a joining member must know about the shards, in one line. */
+/** The rules of membership that depend on the key space. Only shards change them (ADR 0043). */
+export interface MembershipRules {
+  /** What a joining member must know about the key space, in one line; empty if nothing. */
   readonly layout: string;
-  /** True if each shard of member `id` has a quorum of other members that are `usable`. */
+  /** True if the cluster chooses its voters itself. It may demote them, and learners serve all. */
+  readonly choosesVoters: boolean;
+  /** False if some keys would lose their quorum with member `id`, counting only usable members. */
   canLose(id: bigint, isUsable: (other: bigint) => boolean): boolean;
 }
 
@@ -50,9 +52,8 @@ export class Membership {
   /** Index of the entry that lowered the cluster version, or a later one; 0 if there is none. */
   downgradeIndex = 0;
   /** True while a federation has another cluster or a witness, and so cannot be disabled. */
-  isFederated = false;
-  /** Null unless the cluster is sharded. */
-  shards: ShardRules | null = null;
+  hasOtherClusters = false;
+  rules: MembershipRules = { layout: "", choosesVoters: false, canLose: () => true };
   #hasLearners = false;
 
   /**

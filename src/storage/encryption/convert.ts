@@ -1,7 +1,8 @@
 import { parentOf } from "../../base/parent-of.ts";
 import type { Disk } from "../../platform/disk.ts";
+import type { MemberDirs } from "../member-dirs.ts";
 import { checkFile, CONVERSION_TEMPORARY, databasePathOf, EncryptionError } from "./directory.ts";
-import { listMember, type MemberDirs, segmentPaths } from "./directory.ts";
+import { listMember, segmentPaths } from "./directory.ts";
 import { EncryptedDisk } from "./encrypted-disk.ts";
 import { isZero, type MasterKeys } from "./header.ts";
 

@@ -1,17 +1,12 @@
 // The files of a member as a whole. `disk` is always the disk that holds the ciphertext.
 
 import { type Disk, DiskError } from "../../platform/disk.ts";
+import { dataFolderOf, type MemberDirs, replicaDirsOf } from "../member-dirs.ts";
 import { listSegments } from "../wal/segments.ts";
 import { headerAt, type MasterKeys } from "./header.ts";
 
 /** The copy that a conversion is writing, in the directory of the original. */
 export const CONVERSION_TEMPORARY = ".converting";
-
-/** Where a member keeps its files. */
-export interface MemberDirs {
-  readonly dataDir: string;
-  readonly walDir: string;
-}
 
 /** The keys do not fit the files. Nothing was changed. */
 export class EncryptionError extends Error {
@@ -23,14 +18,6 @@ export class EncryptionError extends Error {
     super(message);
     this.remedy = remedy;
   }
-}
-
-/** The same directories, or for a member of a sharded cluster those of its control group. */
-export function replicaDirsOf(disk: Disk, { dataDir, walDir }: MemberDirs): MemberDirs {
-  if (!disk.existsSync(`${dataDir}/shards`)) return { dataDir, walDir };
-  const control = `${dataDir}/shards/control`;
-  const isUsual = walDir === `${dataDir}/member/wal`;
-  return { dataDir: control, walDir: isUsual ? `${control}/member/wal` : walDir };
 }
 
 /** The path of a member's database, which a running member locks. */
@@ -60,9 +47,8 @@ export function listMember(disk: Disk, member: MemberDirs): { files: string[]; d
     dirs.add(path);
     for (const name of names) if (name !== "lost+found") visit(`${path}/${name}`);
   };
-  const { dataDir, walDir } = replicaDirsOf(disk, member);
-  visit(`${member.dataDir}/${dataDir === member.dataDir ? "member" : "shards"}`);
-  visit(walDir);
+  visit(dataFolderOf(disk, member));
+  visit(replicaDirsOf(disk, member).walDir);
   return { files: [...files], dirs: [...dirs] };
 }
 

@@ -1,5 +1,6 @@
 import { type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
-import { listMember, type MemberDirs } from "./directory.ts";
+import type { MemberDirs } from "../member-dirs.ts";
+import { listMember } from "./directory.ts";
 import type { EncryptedDisk } from "./encrypted-disk.ts";
 import { type MasterKeys, readHeader } from "./header.ts";
 

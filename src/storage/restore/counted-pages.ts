@@ -1,7 +1,8 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { PageFile } from "../bolt/pages/page-file.ts";
-import { loadChecksums, checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { loadChecksums } from "../bolt/checksums/load-checksums.ts";
 import { PageChecksums } from "../bolt/checksums/page-checksums.ts";
+import { checksumsPathOf } from "../member-dirs.ts";
 import type { OnProgress } from "./snapshot-file.ts";
 
 /** Cache size for a program that reads each page about once: more memory would gain nothing. */

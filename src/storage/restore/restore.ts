@@ -11,7 +11,7 @@ import type { Backend } from "../backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { mainAt, REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
-import { checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { checksumsPathOf, DATA_FOLDERS } from "../member-dirs.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
 import { clearMembers, type MemberRecord, writeMember } from "../schema/members.ts";
@@ -127,8 +127,7 @@ export function removeRestored({
   dataDir,
   walDir,
 }: Pick<Restore, "disk" | "dataDir" | "walDir">): void {
-  disk.removeTreeSync(`${dataDir}/member`);
-  disk.removeTreeSync(`${dataDir}/shards`);
+  for (const folder of DATA_FOLDERS) disk.removeTreeSync(`${dataDir}/${folder}`);
   disk.removeTreeSync(walDir);
 }
 

@@ -75,29 +75,29 @@ function textOf({ bytes, start, end }: ByteSpan): string {
 }
 
 /** One Set holds at most 2^24 values; this many Sets are enough for all keys that fit on a disk. */
-const SHARDS = 256;
+const PARTS = 256;
 
 /** Counts live user keys exactly. Each key costs its length plus about 60 bytes of memory. */
 export class LiveKeys {
-  readonly #shards = Array.from({ length: SHARDS }, () => new Set<string>());
+  readonly #parts = Array.from({ length: PARTS }, () => new Set<string>());
 
   get count(): number {
-    return this.#shards.reduce((sum, { size }) => sum + size, 0);
+    return this.#parts.reduce((sum, { size }) => sum + size, 0);
   }
 
   add(key: ByteSpan): void {
-    this.#shardOf(key).add(textOf(key));
+    this.#partOf(key).add(textOf(key));
   }
 
   delete(key: ByteSpan): void {
-    this.#shardOf(key).delete(textOf(key));
+    this.#partOf(key).delete(textOf(key));
   }
 
-  #shardOf({ bytes, start, end }: ByteSpan): Set<string> {
+  #partOf({ bytes, start, end }: ByteSpan): Set<string> {
     // Keys with a running number differ in their last bytes.
     const from = Math.max(start, end - 4);
     let sum = 0;
     for (let i = from; i < end; i++) sum = (sum * 31 + bytes[i]!) & 0xff;
-    return this.#shards[sum]!;
+    return this.#parts[sum]!;
   }
 }

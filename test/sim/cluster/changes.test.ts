@@ -8,9 +8,9 @@ import {
   encodeRangeRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import { ConfChangeType } from "../../../src/raft/conf-change.ts";
 import { NO_DATA } from "../../../src/raft/types.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 

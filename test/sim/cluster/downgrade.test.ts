@@ -7,7 +7,7 @@ import {
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeDowngradeInfoSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
 import { encodeFeatureRequestToBytes } from "../../../src/proto/gen/skeinpb.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import { ClusterWorld } from "./world.ts";
 
 /** Time for an election and two of the leader's version polls. */

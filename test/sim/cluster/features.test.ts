@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { DELETE_DENIAL } from "../../../src/proto/features.ts";
 import { encodeMemberAddRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import { ownReport } from "../../../src/service/settings/member-reports.ts";
 import { writeSettings } from "../../../src/storage/schema/settings.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";

@@ -6,7 +6,7 @@ import {
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
 import { encodeLockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 

@@ -234,7 +234,7 @@ test("a member that stops as a lock comes free answers once", () => {
   world.clock.runFor(100);
   const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
   leader.member!.call("v3lockpb.Lock/Unlock", unlock, () => {});
-  const { reads } = service.context.data;
+  const reads = service.shared.keyReads;
   // The call now checks whether its key still exists.
   assert.ok(world.clock.runUntil(() => reads.size > 0, 1000));
   service.endStreams();

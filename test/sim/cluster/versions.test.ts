@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
 import { ClusterWorld } from "./world.ts";
 
 /** Time for an election and several of the leader's looks at the versions, ms. */

@@ -6,6 +6,7 @@ import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
 import { REVISION_BUMP } from "../../../src/federation/state.ts";
+import { LocalKeySpace } from "../../../src/replica/key-space/local.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Outcome } from "../sim-member.ts";
 import {
@@ -373,7 +374,7 @@ test("a primary leaves the federation after its last standby is removed", () => 
   world.kill([e]);
   world.start([e]);
   assert.equal(calls.get(e, "a"), "1");
-  assert.equal(e.member!.replica.federation.active, null);
+  assert.ok(e.member!.replica.keySpace instanceof LocalKeySpace);
 });
 
 test("a backup of either cluster replays to the same keys, and stops within an entry", () => {

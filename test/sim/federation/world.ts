@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { GrpcServer } from "../../../src/edge/grpc/server.ts";
 import { grpcLimits } from "../../../src/edge/grpc/limits.ts";
 import { ClientPort } from "../../../src/edge/client-port.ts";
+import { FederatedKeySpace } from "../../../src/federation/federation.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { NodeGzip } from "../../../src/platform/node/gzip.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
@@ -232,14 +233,15 @@ export class FederationWorld {
 
 /** The replicated state of a host's federation, if it runs and has one. */
 export function stateOf({ member }: Host): FederatedState | undefined {
-  return member?.replica.federation.active?.router as FederatedState | undefined;
+  const keySpace = member?.replica.keySpace;
+  return keySpace instanceof FederatedKeySpace ? keySpace.state : undefined;
 }
 
 /** Federation.Status, without the check of a user. Null unless the member runs. */
 export function statusOf({ member, isStalled }: Host): pb.FederationStatus | null {
   if (member === null || isStalled || !member.host.isOpen) return null;
   const { federation, service, store } = member.replica;
-  const header = service.context.header.toObject(store.currentRevision);
+  const header = service.shared.header.toObject(store.currentRevision);
   if (!member.host.isServing) return { ...pb.createFederationStatus(), header };
   const active = federation.active as { status(): pb.FederationStatus } | null;
   return active?.status() ?? { ...pb.createFederationStatus(), header };

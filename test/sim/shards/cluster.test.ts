@@ -9,7 +9,7 @@ import { controlConfig } from "../../../src/shards/sharding.ts";
 import { text, utf8 } from "../cluster/simulation/keys.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const LIMIT_MS = 30_000;
@@ -125,7 +125,7 @@ test("many freezes without a coordinator hold a write up for one timeout, not on
   assert.ok(world.put(machine, "k", "1").ok);
   const freeze = encodeCommandToBytes({ command: { case: "freeze", value: {} } });
   for (let at = 0; at < 100; at += 1)
-    machine.member!.host.sharding!.node.raft.propose(0, freeze, () => {});
+    shardingOf(machine.member!.host).node.raft.propose(0, freeze, () => {});
   assert.ok(world.put(machine, "k", "2").ok);
 });
 

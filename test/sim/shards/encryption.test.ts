@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Disk, FileId } from "../../../src/platform/disk.ts";
 import type { Machine } from "../cluster/world.ts";
-import { shardedWorld } from "./world.ts";
+import { shardedWorld, shardingOf } from "./world.ts";
 
 const MARKER = "m4rk3d";
 
@@ -43,7 +43,7 @@ function markedFiles(isEncrypted: boolean): string[] {
   world.clock.runUntil(() => false, 2000);
   spyOn(late.disk, kinds);
   world.start([late]);
-  const { database } = late.member!.host.sharding!;
+  const { database } = shardingOf(late.member!.host);
   assert.ok(world.clock.runUntil(() => database.open(0).space !== 0, 30_000));
   assert.ok(put());
   world.clock.runUntil(() => false, 1000);

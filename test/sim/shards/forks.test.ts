@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
 import type { StartError } from "../../../src/replica/start-error.ts";
 import { type Machine, peerUrl } from "../cluster/world.ts";
-import { shardedWorld } from "./world.ts";
+import { shardedWorld, shardingOf } from "./world.ts";
 
 const OWN_KEYS = ["only1", "only2", "only3"];
 const FORK_KEYS = Array.from({ length: 8 }, (_, at) => `fork${at}`);
@@ -44,7 +44,7 @@ for (const when of ["after", "before"]) {
     write(FORK_KEYS);
     if (when === "before") world.resume(a);
     else world.start([a]);
-    const { raft } = a.member!.host.sharding!.node;
+    const { raft } = shardingOf(a.member!.host).node;
     const hasLeader = () => raft.groups().some((shard) => raft.status(shard)!.leader !== null);
     assert.ok(!world.clock.runUntil(hasLeader, 4000), "a shard follows the other side");
     assert.deepEqual([keysAt(a), keysAt(b), world.fatal], [OWN_KEYS, FORK_KEYS, []]);

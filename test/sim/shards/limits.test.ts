@@ -7,7 +7,7 @@ import { ShardKeys } from "../../../src/shards/protocol/shard-keys.ts";
 import { text, utf8 } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const DELETION = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: true });
@@ -58,7 +58,7 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
   const { world, machine } = started(1, { shards: 1 }, 0.6);
   const keys = fill(world, 2500);
   const member = machine.member!;
-  const { database, node } = member.host.sharding!;
+  const { database, node } = shardingOf(member.host);
   const { store } = shardsOf(member).get(0)!.keys;
   const deletions: Outcome[] = [];
   member.call("DeleteRange", DELETION, (outcome) => deletions.push(outcome));
@@ -77,7 +77,7 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
 test("a Raft snapshot that is taken within a large write has all of it", () => {
   const { world, machine } = started(1, { shards: 1 }, 0.6);
   fill(world, 1500);
-  const replica = machine.member!.host.sharding!.node.raft.stateMachine(0)!;
+  const replica = shardingOf(machine.member!.host).node.raft.stateMachine(0)!;
   machine.member!.call("DeleteRange", DELETION, () => {});
   assert.ok(world.clock.runUntil(() => replica.state.keys.store.pendingChanges > 0, LIMIT_MS));
   const chunks = [...replica.snapshot()];
@@ -150,7 +150,7 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
   assert.ok(
     world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS),
   );
-  const routed = t.mock.method(member.host.sharding!.ledger.routing, "shardOf");
+  const routed = t.mock.method(shardingOf(member.host).ledger.routing, "shardOf");
   const scans = t.mock.method(ShardKeys.prototype, "scan");
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
   assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
@@ -161,7 +161,7 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
 test("a member with an almost full disk refuses puts to its shards, but not deletions", (t) => {
   const { world, machine } = started(2, { shards: 2, shardReplicas: 1 });
   const full = world.machines[1]!.member!;
-  const { routing } = full.host.sharding!.ledger;
+  const { routing } = shardingOf(full.host).ledger;
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   const isThere = (key: string): boolean => shardsOf(full).has(routing.shardOf(utf8(key)));
   const [there, here] = [keys.find(isThere)!, keys.find((key) => !isThere(key))!];

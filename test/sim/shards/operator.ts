@@ -9,6 +9,7 @@ import type { Field, Host } from "../cluster/simulation/field.ts";
 import { peerUrl } from "../cluster/world.ts";
 import type { Tally } from "../seeds/tally.ts";
 import type { Outcome } from "../sim-member.ts";
+import { shardingOf } from "./world.ts";
 
 /** Time between two steps of a task, in ms. */
 const STEP_MS = 100;
@@ -176,5 +177,5 @@ export class ShardOperator {
 
 function viewOf({ running }: Host): View | undefined {
   if (running?.host.isOpen !== true) return undefined;
-  return { membership: running.replica.membership, placement: running.host.sharding!.placement };
+  return { membership: running.replica.membership, placement: shardingOf(running.host).placement };
 }

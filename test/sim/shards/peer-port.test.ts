@@ -6,7 +6,7 @@ import { messageOf } from "../../../src/proto/testing/arbitrary.ts";
 import { loadCodecs, parseSchema } from "../../../src/proto/testing/model.ts";
 import { DAMAGE, damaged } from "../../../src/proto/testing/mutate.ts";
 import type { Machine } from "../cluster/world.ts";
-import { shardedWorld } from "./world.ts";
+import { shardedWorld, shardingOf } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 const RUNS = Number(process.env["RUNS"] ?? 25);
@@ -38,7 +38,7 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
   const world = shardedWorld(SEED, { members: 2, config: { shards: 1 } });
   world.start();
   assert.ok(world.put(world.newLeader(), "k", "v").ok);
-  const raftOf = ({ member }: Machine) => member!.host.sharding!.node.raft;
+  const raftOf = ({ member }: Machine) => shardingOf(member!.host).node.raft;
   const [leader, peer] = world.machines
     .map(raftOf)
     .toSorted((a) => (a.status(0)!.leader === a.id ? -1 : 1));

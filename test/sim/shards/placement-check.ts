@@ -4,6 +4,7 @@ import {
   uint32Bytes,
 } from "../../../src/shards/store/space-backend.ts";
 import type { SimMember } from "../sim-member.ts";
+import { shardingOf } from "./world.ts";
 
 /**
  * What is wrong with the placement of a cluster whose `members` all run, or null. Each shard must
@@ -12,25 +13,25 @@ import type { SimMember } from "../sim-member.ts";
  */
 export function placementProblem(members: readonly SimMember[], shards: number): string | null {
   const idOf = ({ replica }: SimMember): bigint => replica.start.memberId;
-  const { placement } = members[0]!.host.sharding!;
+  const { placement } = shardingOf(members[0]!.host);
   const usable = members.filter((member) => !placement.isDrained(idOf(member)));
   if (placement.moves.size > 0) return `shards ${[...placement.moves.keys()].join()} move`;
   for (let shard = 0; shard < shards; shard += 1) {
-    const holders = members.filter(({ host }) => host.sharding!.node.raft.status(shard));
+    const holders = members.filter(({ host }) => shardingOf(host).node.raft.status(shard));
     const ids = holders.map(idOf).sort((a, b) => (a < b ? -1 : 1));
     const placed = placement.replicasOf(shard);
     if (ids.length !== Math.min(placement.replicasWanted, usable.length)) {
       return `shard ${shard} has ${ids.length} replicas`;
     }
     for (const holder of holders) {
-      const { voters, isMoving, leader } = holder.host.sharding!.node.raft.status(shard)!;
+      const { voters, isMoving, leader } = shardingOf(holder.host).node.raft.status(shard)!;
       const isPlaced = usable.includes(holder) && placed.includes(idOf(holder));
       if (!isPlaced || isMoving || String(voters) !== String(ids))
         return `shard ${shard} is misplaced`;
       if (leader !== placed[0]) return `shard ${shard} lacks its preferred leader`;
     }
   }
-  const loads = usable.map(({ host }) => host.sharding!.node.raft.groups().length);
+  const loads = usable.map(({ host }) => shardingOf(host).node.raft.groups().length);
   if (Math.max(...loads) - Math.min(...loads) > 1) return `the members hold ${loads.join()} shards`;
   if (members.some(hasStrayData)) return "a member keeps data of a shard that it does not hold";
   const { voters } = members[0]!.replica.membership.confState();
@@ -39,7 +40,7 @@ export function placementProblem(members: readonly SimMember[], shards: number):
 }
 
 function hasStrayData({ host }: SimMember): boolean {
-  const { node, database } = host.sharding!;
+  const { node, database } = shardingOf(host);
   const used = node.raft.groups().map((shard) => database.open(shard).space);
   const cursor = database.backend.cursor(SPACES_BUCKET);
   while (cursor.next()) {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { type ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
 import { placementProblem } from "./placement-check.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
 
 const LIMIT_MS = 60_000;
 
@@ -19,7 +19,7 @@ function idOf({ member }: Machine): bigint {
 }
 
 function ledBy({ member }: Machine): number[] {
-  const { raft } = member!.host.sharding!.node;
+  const { raft } = shardingOf(member!.host).node;
   return raft.groups().filter((shard) => raft.status(shard)!.leader === raft.id);
 }
 

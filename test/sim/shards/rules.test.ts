@@ -5,7 +5,7 @@ import { encodeShardRuleToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { type Exchange, range, rangeBytes, received, watchBytes } from "../auth/world.ts";
 import { AuthWorld } from "../auth/world.ts";
 import { utf8 } from "../cluster/simulation/keys.ts";
-import { shardsOf } from "./world.ts";
+import { shardsOf, shardingOf } from "./world.ts";
 
 const rule = (segments: number): Uint8Array =>
   encodeShardRuleToBytes({ prefix: utf8("d/"), segments });
@@ -21,7 +21,7 @@ test("with a rule, a directory needs only its own shard, also after a restart", 
   const root = world.login("root");
   for (let at = 0; at < 6; at += 1) assert.equal(root.put(`d/a/${at}`), "ok");
   for (let at = 0; at < 6; at += 1) assert.equal(root.put(`e/${at}`), "ok");
-  const shard = world.first.member!.host.sharding!.ledger.routing.shardOf(utf8("d/a/0"));
+  const shard = shardingOf(world.first.member!.host).ledger.routing.shardOf(utf8("d/a/0"));
   const down = world.machines.find(
     (each) => each !== world.first && !shardsOf(each.member!).has(shard),
   )!;

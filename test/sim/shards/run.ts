@@ -1,5 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
-import type { ShardService } from "../../../src/shards/api/shard-service.ts";
+import type { ShardedKeySpace } from "../../../src/shards/api/sharded-key-space.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
@@ -24,7 +24,7 @@ import { LeaseRaces } from "./lease-races.ts";
 import { ShardOperator } from "./operator.ts";
 import { placementProblem } from "./placement-check.ts";
 import { Snapshots } from "./snapshots.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
 export const TROUBLE_MS = 10_000;
@@ -182,7 +182,7 @@ class ShardSimulation {
     const frozen = [...shardsOf(running)].filter(([, { frozenSlot }]) => frozenSlot > 0);
     if (frozen.length === 0 || prng.chance(0.5)) return;
     const [shard, { frozenSlot: slot }] = frozen[prng.below(frozen.length)]!;
-    const { sequencer } = running.replica.service.extension as ShardService;
+    const { sequencer } = running.replica.keySpace as ShardedKeySpace;
     sequencer.propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
     this.#tally.count("early abort");
   }
@@ -194,7 +194,7 @@ class ShardSimulation {
       if (running === null || !running.host.isOpen) return false;
       const { group, lessor } = running.replica;
       if (group.appliedIndex !== commitIndex || lessor.size > 0) return false;
-      const { ledger } = running.host.sharding!;
+      const { ledger } = shardingOf(running.host);
       return [...shardsOf(running)].every(([shard, { progress, pendingBytes }]) => {
         const isCurrent = progress.executed === ledger.count(shard).resolved;
         return isCurrent && pendingBytes === 0 && ledger.unlogged(shard).length === 0;
@@ -213,7 +213,7 @@ class ShardSimulation {
     for (const { name, running } of this.#field.machines) {
       if (running!.replica.alarms.list(AlarmType.corrupt).length > 0)
         problems.push(`${name}: CORRUPT`);
-      const { database, node } = running!.host.sharding!;
+      const { database, node } = shardingOf(running!.host);
       for (const [shard, { keys }] of shardsOf(running!)) {
         const cursor = keys.store.newCursor();
         const all = { bytes: Uint8Array.of(0), start: 0, end: 1 };
@@ -261,7 +261,7 @@ class ShardSimulation {
 function show({ name, running }: Host): string {
   if (running === null) return `${name} is down`;
   const { group, lessor, start, membership } = running.replica;
-  const { ledger, node, placement } = running.host.sharding!;
+  const { ledger, node, placement } = shardingOf(running.host);
   const shards = [...shardsOf(running)].map(([shard, state]) => {
     const { resolved, logged } = ledger.count(shard);
     const { applied, commit, term, leader, voters, learners, epoch } = node.raft.status(shard)!;

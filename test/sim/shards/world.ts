@@ -1,7 +1,7 @@
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import type { LogTuning } from "../../../src/shards/node/shard-node.ts";
 import type { ShardState } from "../../../src/shards/protocol/shard-state.ts";
-import { adoptLayout, controlConfig, newSharding } from "../../../src/shards/sharding.ts";
+import { adoptLayout, controlConfig, Sharding } from "../../../src/shards/sharding.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import type { SimMember } from "../sim-member.ts";
 
@@ -21,14 +21,19 @@ export function shardedWorld(seed: number, { members, ...shape }: Shape): Cluste
     shards: {
       adoptLayout,
       controlConfig,
-      newSharding: (options) => newSharding({ ...options, shardLogTuning }),
+      newProvider: (options) => new Sharding(options, shardLogTuning),
     },
   };
   return world;
 }
 
+/** What `--shards` adds to the process of a member. */
+export function shardingOf(host: SimMember["host"]): Sharding {
+  return host.keySpaces as Sharding;
+}
+
 /** The shards that a member holds, by number. */
 export function shardsOf({ host }: SimMember): Map<number, ShardState> {
-  const { raft } = host.sharding!.node;
+  const { raft } = shardingOf(host).node;
   return new Map(raft.groups().map((shard) => [shard, raft.stateMachine(shard)!.state]));
 }

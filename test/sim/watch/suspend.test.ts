@@ -6,8 +6,8 @@ import {
   encodeCompactionRequestToBytes,
   encodePutRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
 import { SeededRandom } from "../../../src/sim/world/random.ts";
 import { WatchWorld } from "./world.ts";
 

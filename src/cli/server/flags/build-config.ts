@@ -162,7 +162,7 @@ export function buildConfig(
     learnerAutoPromote: settings.bool("learner-auto-promote"),
     shards: settings.number("shards"),
     shardReplicas: settings.number("shard-replicas"),
-    shardLayout: "",
+    clusterLayout: "",
     shardZone: settings.text("shard-zone"),
     shardReplaceAfterMs: settings.number("shard-replace-after"),
     maxClusterVersion: settings.text("max-cluster-version") as MemberConfig["maxClusterVersion"],

@@ -36,8 +36,7 @@ export class Replay implements Disposable {
     this.#backend = state.backend;
     this.#committer = state.committer;
     this.#router = new ReplayRouter(state, state.backend, lastRevision);
-    const federation = { active: { router: this.#router } };
-    this.#applier = state.newApplier(world.clock, { federation, learnersMax: 0 });
+    this.#applier = state.newApplier(world.clock, this.#router, 0);
   }
 
   /** Applies the next entry of the log. */

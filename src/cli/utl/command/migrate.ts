@@ -1,8 +1,8 @@
 import { decodeInternalRaftRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../../proto/wire.ts";
 import type { Entry } from "../../../raft/types.ts";
-import { checksumsPathOf } from "../../../storage/bolt/checksums/load-checksums.ts";
 import { type BoltBackend, openBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { checksumsPathOf } from "../../../storage/member-dirs.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
 import { applyWrites } from "../../../storage/schema/migration.ts";

@@ -1,7 +1,8 @@
 import { dirname, resolve } from "node:path";
 import { type Exported, ExportError, exportShards } from "../../../shards/export/export.ts";
-import { databasePathOf, type MemberDirs } from "../../../storage/encryption/directory.ts";
+import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
+import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";

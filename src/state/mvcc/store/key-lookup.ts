@@ -4,7 +4,7 @@ import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import { newChangeBatch } from "../../../storage/backend/backend.ts";
 import { Prefetch, PREFETCH_KEYS_MAX } from "../index/prefetch.ts";
 import { newKeyState } from "../types.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 
 /** Keys of one lookup: a quarter of a ms of work. */
 export const LOOKUP_KEYS_MAX = PREFETCH_KEYS_MAX;
@@ -20,7 +20,7 @@ const TOO_LARGE = -2;
 export class KeyLookup {
   /** Keys that were added; they are numbered from 0. */
   count = 0;
-  readonly #space: KeySpace;
+  readonly #space: StoreData;
   /** Key `i` is from `#bounds[i]` to `#bounds[i + 1]`. */
   readonly #keys = new ByteWriter();
   readonly #bounds = new Int32Array(LOOKUP_KEYS_MAX + 1);
@@ -31,7 +31,7 @@ export class KeyLookup {
   readonly #key = newSpan();
   readonly #state = newKeyState();
 
-  constructor(space: KeySpace) {
+  constructor(space: StoreData) {
     this.#space = space;
     this.#prefetch = new Prefetch(space.index);
   }

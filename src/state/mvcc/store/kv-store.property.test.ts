@@ -12,7 +12,7 @@ import { newKeyState } from "../types.ts";
 import type { KeyRange, LeaseChange } from "../types.ts";
 import { readCheckpoint, readTable, writeCheckpoint } from "./checkpoint.ts";
 import { readCompactionMarks } from "./compaction.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 import { openStore } from "./kv-store.ts";
 import { newKeyValueFields, rebuildIndex, reportLeases, type RestoredIndex } from "./restore.ts";
 import { encodeRevision } from "./revision-key.ts";
@@ -320,7 +320,7 @@ class Run {
 
   /** The index has exactly the changes that are stored. */
   checkIndex(): void {
-    const { index } = this.store as unknown as KeySpace;
+    const { index } = this.store as unknown as StoreData;
     const { records, history } = index;
     const counts = new Map<string, number>();
     for (const c of this.twin.log) {
@@ -339,7 +339,7 @@ class Run {
   saved(): RestoredIndex {
     const disk = new VirtualDisk({ clock: new VirtualClock(), seed: this.seed });
     const file = disk.openSync("index", { write: true, create: true });
-    const { index, currentRevision: lastMain } = this.store as KvStore & KeySpace;
+    const { index, currentRevision: lastMain } = this.store as KvStore & StoreData;
     inOneGo(writeCheckpoint(disk, file, { index, lastMain }, ""));
     return inOneGo(readCheckpoint(disk, file, inOneGo(readTable(disk, file))!)) ?? assert.fail();
   }

@@ -12,7 +12,7 @@ import { Compaction, readCompactionMarks } from "./compaction.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import { RootHashJob } from "./hash-job.ts";
 import { KeyLookup } from "./key-lookup.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 import { KeyWriter } from "./key-writer.ts";
 import { IndexCursor } from "./range-cursor.ts";
 import { IndexMeasure } from "./range-measure.ts";
@@ -35,7 +35,7 @@ function allKeys(): KeyRange {
   return { key: newSpan(Uint8Array.of(0)), end: newSpan(Uint8Array.of(0)) };
 }
 
-class IndexedStore implements KvStore, KeySpace {
+class IndexedStore implements KvStore, StoreData {
   readonly backend: Backend;
   readonly index: KeyIndex;
   readonly batch = newChangeBatch(CHANGE_READS_MAX);

@@ -3,7 +3,7 @@
 
 import type { ByteSpan } from "../../../base/span.ts";
 import type { KeyState } from "../types.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 
 /** Finding a stored entry takes about as long as visiting this many keys of the index. */
 const LOOKUP_KEYS = 4;
@@ -19,7 +19,7 @@ export function leaseFieldCost({ hasLease, sizeBytes }: KeyState): number {
  * Points `out` at the encoded lease field of an entry; it is empty if the entry has no lease.
  * Returns false if the entry was compacted.
  */
-export function readLeaseField({ backend }: KeySpace, state: KeyState, out: ByteSpan): boolean {
+export function readLeaseField({ backend }: StoreData, state: KeyState, out: ByteSpan): boolean {
   out.start = out.end;
   if (!state.hasLease) return true;
   if (!backend.getChange(state.modRevision, state.sub, out)) return false;

@@ -5,7 +5,7 @@ import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { decodeRangeResponse } from "../../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import type { KeyRange } from "../types.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 import { openStore } from "./kv-store.ts";
 import type { FramedCopy, KvStore } from "./store.ts";
 
@@ -38,7 +38,7 @@ function sparse(): Sparse {
   for (const letter of ["a", "m", "zz"]) {
     for (let i = 0; i < ABSENT; i++) put(store, letter + String(i).padStart(7, "0"));
   }
-  const { index } = store as unknown as KeySpace;
+  const { index } = store as unknown as StoreData;
   const stateAt = index.stateAt.bind(index);
   let count = 0;
   index.stateAt = (record, atRevision, out) => {
@@ -69,7 +69,7 @@ const MEANWHILE: readonly [string, (store: KvStore, round: number) => void][] = 
       const key = span(`m${String(ABSENT - 1 - round).padStart(7, "0")}`);
       store.delete(key);
       store.end();
-      const { index } = store as unknown as KeySpace;
+      const { index } = store as unknown as StoreData;
       index.compact(index.find(key), store.currentRevision + 1);
     },
   ],

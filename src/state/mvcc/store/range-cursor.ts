@@ -7,7 +7,7 @@ import { isTombstone } from "../index/history.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
 import { readKeyOf, writeNumbers, writeTombstone } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
@@ -21,7 +21,7 @@ export class IndexCursor implements RangeCursor {
   sizeBytes = 0;
   hasLease = false;
   skipsLeft = Number.POSITIVE_INFINITY;
-  readonly #space: KeySpace;
+  readonly #space: StoreData;
   readonly #bounds = new RangeBounds();
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   readonly #stored = newSpan();
@@ -36,7 +36,7 @@ export class IndexCursor implements RangeCursor {
   #lastMod = 0;
   #lastSub = 0;
 
-  constructor(space: KeySpace) {
+  constructor(space: StoreData) {
     this.#space = space;
   }
 

@@ -4,7 +4,7 @@ import type { TreePlace } from "../index/ordered-keys.ts";
 import { FLAG_LEASE } from "../index/records.ts";
 import { newKeyState } from "../types.ts";
 import type { KeyRange } from "../types.ts";
-import type { KeySpace } from "./key-space.ts";
+import type { StoreData } from "./store-data.ts";
 import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { RangeMeasure } from "./store.ts";
@@ -20,7 +20,7 @@ export class IndexMeasure implements RangeMeasure {
   framedKeysBytes = 0;
   leasedBytes = 0;
   isCompacted = false;
-  readonly #space: KeySpace;
+  readonly #space: StoreData;
   readonly #bounds = new RangeBounds();
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   readonly #state = newKeyState();
@@ -31,7 +31,7 @@ export class IndexMeasure implements RangeMeasure {
   #kvsMax = 0;
   #isDone = true;
 
-  constructor(space: KeySpace) {
+  constructor(space: StoreData) {
     this.#space = space;
   }
 

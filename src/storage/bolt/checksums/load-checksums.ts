@@ -53,13 +53,6 @@ export interface LoadedChecksums {
   readonly crc: number;
 }
 
-/** The checksum file: `member/db.sums` for `member/snap/db`, `shards/db.sums` for `shards/db`. */
-export function checksumsPathOf(database: string): string {
-  if (/(^|\/)shards\/db$/u.test(database)) return `${database}.sums`;
-  const dir = database.slice(0, database.lastIndexOf("/") + 1);
-  return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
-}
-
 /**
  * Loads the checksums of all pages as of the commit `last`; ignores records written after it.
  * Returns why the file cannot be used, or null when there is none and none is expected. Blocks.

@@ -5,7 +5,7 @@ import { decodeKeyValue } from "../../../../src/proto/gen/mvccpb.ts";
 import { Routing } from "../../../../src/shards/protocol/routing.ts";
 import { text } from "../../cluster/simulation/keys.ts";
 import { type ClusterWorld, putBytes } from "../../cluster/world.ts";
-import { shardedWorld } from "../world.ts";
+import { shardedWorld, shardingOf } from "../world.ts";
 import { crashed, exportFrom, type Snapshot } from "./rig.ts";
 
 /** A cluster that has put 20 keys, of which the last are only in its logs. */
@@ -53,7 +53,7 @@ test("the end of a deposed shard leader's log does not replace later writes", as
   const { clock, machines, network } = world;
   clock.runFor(1000);
   const deposed = machines.find(({ member }) => {
-    return member!.host.sharding!.node.raft.status(0)!.leader === member!.replica.start.memberId;
+    return shardingOf(member!.host).node.raft.status(0)!.leader === member!.replica.start.memberId;
   })!;
   const others = machines.filter((each) => each !== deposed);
   network.partition([deposed.name], [others[0]!.name, others[1]!.name]);

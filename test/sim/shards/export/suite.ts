@@ -15,7 +15,7 @@ import { Tally } from "../../seeds/tally.ts";
 import { Bank } from "../bank.ts";
 import { Executions } from "../executions.ts";
 import { LeaseRaces } from "../lease-races.ts";
-import { shardedWorld } from "../world.ts";
+import { shardedWorld, shardingOf } from "../world.ts";
 import { crashed, exportFrom, type Files, type Snapshot } from "./rig.ts";
 
 const SHARDS = 5;
@@ -114,7 +114,7 @@ async function lagging(seed: number): Promise<void> {
       crashes.push(crashed(machines));
     }
     network.heal();
-    const { ledger } = world.newLeader(behind).member!.host.sharding!;
+    const { ledger } = shardingOf(world.newLeader(behind).member!.host);
     clock.runUntil(() => behind.member!.replica.group.leader !== 0n && ledger.revision > 0, 5000);
     for (let count = 0; count < 3; count += 1) {
       clock.runFor(prng.below(60));

@@ -2,7 +2,7 @@ import type { Backend, ChangeBatch } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
 
 /** What cursors, measures and jobs need from the store that made them. */
-export interface KeySpace {
+export interface StoreData {
   readonly backend: Backend;
   readonly index: KeyIndex;
   /** Scratch batch shared by all cursors, valid within one call. */

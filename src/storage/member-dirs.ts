@@ -1,0 +1,36 @@
+// Where a member keeps its files: in `member/` as etcd does, or in `shards/` if it is sharded.
+import type { Disk } from "../platform/disk.ts";
+
+/** The folders of a data directory that can hold a member's data. */
+export const DATA_FOLDERS = ["member", "shards"] as const;
+
+/** The directories of one member. */
+export interface MemberDirs {
+  readonly dataDir: string;
+  readonly walDir: string;
+}
+
+/** The folder that exists only in the data directory of a sharded member. */
+export function shardsDirOf({ dataDir }: Pick<MemberDirs, "dataDir">): string {
+  return `${dataDir}/shards`;
+}
+
+/** The folder with this member's data. */
+export function dataFolderOf(disk: Disk, member: MemberDirs): string {
+  return disk.existsSync(shardsDirOf(member)) ? shardsDirOf(member) : `${member.dataDir}/member`;
+}
+
+/** The same directories, or for a member of a sharded cluster those of its control group. */
+export function replicaDirsOf(disk: Disk, { dataDir, walDir }: MemberDirs): MemberDirs {
+  if (!disk.existsSync(`${dataDir}/shards`)) return { dataDir, walDir };
+  const control = `${dataDir}/shards/control`;
+  const isUsual = walDir === `${dataDir}/member/wal`;
+  return { dataDir: control, walDir: isUsual ? `${control}/member/wal` : walDir };
+}
+
+/** The checksum file: `member/db.sums` for `member/snap/db`, `shards/db.sums` for `shards/db`. */
+export function checksumsPathOf(database: string): string {
+  if (/(^|\/)shards\/db$/u.test(database)) return `${database}.sums`;
+  const dir = database.slice(0, database.lastIndexOf("/") + 1);
+  return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
+}
