@@ -1,5 +1,5 @@
 /**
- * A member inside your process: `import { startMember } from "skein"`. See
+ * A member inside your process: `import { startMember } from "skeindb"`. See
  * docs/guides/embedding.md.
  */
 export { startMember } from "./embed/embedded-member.ts";

@@ -32,7 +32,7 @@ import { Follower } from "./follower.ts";
 import { Installer } from "./install.ts";
 import { FederatedKeeper, LessorDuty } from "./leases.ts";
 import { HELLO_INTERVAL_MS, Links } from "./links.ts";
-import { Outbox } from "./outbox.ts";
+import { RequestOutbox } from "./outbox.ts";
 import { PeerService } from "./peer-service.ts";
 import { FederatedReads } from "./reads.ts";
 import { leaveLineage, readLeft, writeLeft } from "./records.ts";
@@ -66,7 +66,7 @@ export class FederatedKeySpace implements KeySpace {
   readonly #lease: WitnessLease;
   readonly #duties: PrimaryDuties;
   readonly #enrolment: Enrolment;
-  readonly #outbox: Outbox;
+  readonly #outbox: RequestOutbox;
   readonly #reads: FederatedReads;
   readonly #follower: Follower;
   readonly #installer: Installer;
@@ -121,7 +121,7 @@ export class FederatedKeySpace implements KeySpace {
     const hasAsked = (): boolean => this.#hasAsked;
     const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
     this.#refusals = refusals;
-    const outbox = (this.#outbox = new Outbox(context, links, clusterConsensus, refusals));
+    const outbox = (this.#outbox = new RequestOutbox(context, links, clusterConsensus, refusals));
     this.#enrolment = new Enrolment(context);
     this.#reads = new FederatedReads(context, links, keyReads);
     this.#follower = new Follower(context, links);
