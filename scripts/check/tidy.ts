@@ -14,6 +14,7 @@ import { checkNames } from "./tidy/names.ts";
 import type { Finding } from "./tidy/project.ts";
 import { parseProject } from "./tidy/project.ts";
 import { checkSizes } from "./tidy/sizes.ts";
+import { checkWiring } from "./tidy/wiring.ts";
 
 const root = path.join(import.meta.dirname, "..", "..");
 
@@ -24,6 +25,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkImports(project),
     ...checkDependencies(project),
     ...checkSizes(project),
+    ...checkWiring(project),
     ...checkNames(project),
     ...checkExports(project),
     ...checkClassNames(project),

@@ -14,7 +14,7 @@ const NAME = /^divergence-(\d+)-(\d+)-(\d+)\.jsonl$/u;
 /** Bytes that are written in one step, or sent in one response. */
 const PART_BYTES = 256 * 1024;
 
-type Files = Pick<Context, "platform" | "config">;
+type Files = Pick<Context, "platform" | "host">;
 
 /**
  * Writes what this cluster has after `fork`, if anything, before `seed` replaces it. The first line

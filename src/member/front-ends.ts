@@ -202,11 +202,11 @@ function httpHandlers(
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
   dispatcher: Dispatcher,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars" | "startGate">,
+  clientRoutes: Required<Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars" | "startGate">>,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host, dispatcher);
-  const options = {
+  const options: HttpRoutesOptions = {
     source,
     onFault: (error: unknown) => dispatcher.fault(NO_CALL, error),
     metrics,
@@ -225,10 +225,10 @@ function httpHandlers(
       scheduler.add({ step: () => (work(), true) }, priority, source);
     },
   };
-  return {
-    client: new HttpRoutes({ ...options, ...clientRoutes }).handle,
-    metrics: new HttpRoutes({ ...options, metricsOnly: true }).handle,
-  };
+  const { gateway, mounts, debugVars, startGate } = clientRoutes;
+  const ofClients: HttpRoutesOptions = { ...options, gateway, mounts, debugVars, startGate };
+  const ofMetrics: HttpRoutesOptions = { ...options, metricsOnly: true };
+  return { client: new HttpRoutes(ofClients).handle, metrics: new HttpRoutes(ofMetrics).handle };
 }
 
 /** A candidate is reported as a follower without a leader. */

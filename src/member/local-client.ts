@@ -19,7 +19,8 @@ export function localClient(
     ...base,
     connect: (_target, _tls, handler) => connect(member, base, handler),
   };
-  return new Client({ ...options, endpoints: ["in-process"], platform });
+  const inProcess: ClientOptions = { ...options, endpoints: ["in-process"], platform };
+  return new Client(inProcess);
 }
 
 function connect(

@@ -18,7 +18,7 @@ import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
-import { newTokenProvider } from "../replica/token-provider.ts";
+import { newTokenProvider } from "./token-provider.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 
 /** The parts of the process, all of which outlive a replica. */

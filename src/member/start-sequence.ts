@@ -4,12 +4,12 @@
 import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
-import { fetchCluster, needsLookup } from "../replica/bootstrap/first-cluster.ts";
-import { checkRestoredStart } from "../replica/bootstrap/first-start.ts";
-import { joinCluster } from "../replica/bootstrap/join.ts";
-import { publish } from "../replica/bootstrap/publish.ts";
+import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
+import { checkRestoredStart } from "./bootstrap/first-start.ts";
+import { joinCluster } from "./bootstrap/join.ts";
+import { publish } from "./bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
-import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
+import { checkBeforeServing } from "./initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
 import {
   noteWalPlace,
@@ -17,7 +17,7 @@ import {
   reasonOf,
   unlessMisplaced,
 } from "../replica/repair/damage.ts";
-import { Repairs } from "../replica/repair/repair.ts";
+import { Repairs } from "./repair/repair.ts";
 import { Routine, type Steps } from "../replica/repair/routine.ts";
 import {
   learnersError,

@@ -245,7 +245,13 @@ export class Replica implements Stores {
     if (!this.#isClosed) this.#transfer.install(snapshot);
   }
 
-  #replaceKeySpace(next: KeySpace): void {
+  /** See `KeySpaceHost.replaceDatabase`. */
+  replaceDatabase(): void {
+    if (!this.#isClosed) this.#transfer.replace();
+  }
+
+  /** See `KeySpaceHost.replaceKeySpace`. */
+  replaceKeySpace(next: KeySpace): void {
     assert(next.storage === this.#keySpace.storage, "replica: the keys must stay where they are");
     this.#keySpace.stop();
     this.#keySpace = next;
@@ -422,10 +428,8 @@ export class Replica implements Stores {
       peerLeases: () => this.service.leases.peers,
       memberChanges: () => this.service.cluster.changes,
       observeRequest,
-      replaceKeySpace: (next) => this.#replaceKeySpace(next),
-      replaceDatabase: () => {
-        if (!this.#isClosed) this.#transfer.replace();
-      },
+      replaceKeySpace: (next) => this.replaceKeySpace(next),
+      replaceDatabase: () => this.replaceDatabase(),
       onFatal: (error) => this.#events.onFatal(error),
     };
   }

@@ -32,12 +32,12 @@ import { SeededRandom } from "../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../src/sim/world/resolver.ts";
 import { ReplicaHost } from "../../src/member/replica-host.ts";
 import { StartSequence } from "../../src/member/start-sequence.ts";
-import { publish } from "../../src/replica/bootstrap/publish.ts";
-import type { MemberRun } from "../../src/replica/repair/restarts.ts";
+import { publish } from "../../src/member/bootstrap/publish.ts";
+import type { MemberRun } from "../../src/member/repair/restarts.ts";
 import { Routine } from "../../src/replica/repair/routine.ts";
 import { PeerPort } from "../../src/edge/peer/peer-port.ts";
 import { Transport } from "../../src/consensus/transport/transport.ts";
-import { guardedPlatform } from "../../src/replica/guarded-platform.ts";
+import { guardedPlatform } from "../../src/member/guarded-platform.ts";
 import { BoltError } from "../../src/storage/bolt/pages/error.ts";
 import { virtualPasswords } from "../../src/sim/world/passwords.ts";
 

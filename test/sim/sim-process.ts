@@ -1,5 +1,5 @@
 import { MetricsRegistry } from "../../src/base/metrics/registry.ts";
-import { restartConfig, Restarts } from "../../src/replica/repair/restarts.ts";
+import { restartConfig, Restarts } from "../../src/member/repair/restarts.ts";
 import { OtherLayoutError } from "../../src/replica/start-error.ts";
 import { givenConfig, SILENT, SimMember, type SimMemberOptions } from "./sim-member.ts";
 

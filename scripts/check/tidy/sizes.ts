@@ -9,16 +9,23 @@ export const LIMITS = {
   lineColumns: 100,
   folderFiles: 25,
   folderDepth: 3,
-  /** All of src/member, without tests: it only composes the process. */
-  memberLines: 2200,
+  /** A composition root lists the options of every part, and should read from top to bottom. */
+  compositionLines: 700,
   /** Five, not four: `bytes, start, end` is one thing in three words. */
   parameters: 5,
 } as const;
 
+const COMPOSITION_FILES = [
+  "src/member/member.ts",
+  "src/replica/replica.ts",
+  "src/service/service.ts",
+  "src/federation/federation.ts",
+  "src/shards/api/sharded-key-space.ts",
+];
+
 /** Lines of files and functions, columns, files in a folder, depth. */
 export function checkSizes(project: Project): readonly Finding[] {
   const findings: Finding[] = [];
-  let memberLines = 0;
   const filesIn = new Map<string, number>();
   for (const source of project.sources) {
     if (isGenerated(source.path)) continue;
@@ -27,7 +34,9 @@ export function checkSizes(project: Project): readonly Finding[] {
     };
     const lines = source.text.split("\n");
     const count = lines.at(-1) === "" ? lines.length - 1 : lines.length;
-    if (count > LIMITS.fileLines) report(1, `${count} lines, the limit is ${LIMITS.fileLines}`);
+    const isComposition = COMPOSITION_FILES.includes(source.path);
+    const linesMax = isComposition ? LIMITS.compositionLines : LIMITS.fileLines;
+    if (count > linesMax) report(1, `${count} lines, the limit is ${linesMax}`);
     lines.forEach((line, index) => {
       if (line.length > LIMITS.lineColumns && !isUnbreakable(line)) {
         report(index + 1, `${line.length} columns, the limit is ${LIMITS.lineColumns}`);
@@ -40,11 +49,6 @@ export function checkSizes(project: Project): readonly Finding[] {
     if (depth > LIMITS.folderDepth) report(1, `${depth} folders deep below src`);
     if (isTest(source.path)) continue;
     filesIn.set(folder, (filesIn.get(folder) ?? 0) + 1);
-    if (source.path.startsWith("src/member/")) memberLines += count;
-  }
-  if (memberLines > LIMITS.memberLines) {
-    const message = `${memberLines} lines, the limit is ${LIMITS.memberLines}`;
-    findings.push({ path: "src/member", line: 1, rule: "size", message });
   }
   for (const [folder, count] of filesIn) {
     if (count > LIMITS.folderFiles) {

@@ -147,7 +147,11 @@ export class Host implements ReplicaEvents {
     const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
     const incarnations = new Incarnations(dir, id, random);
     const links = new NodeLinks({
-      id, clock, random, logger, transport,
+      id,
+      clock,
+      random,
+      logger,
+      transport,
       electionTicks: tuning.electionTicks,
       incarnations,
       admits: (node, theirs, ours) => this.#admits(incarnations, node, theirs, ours),

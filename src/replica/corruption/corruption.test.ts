@@ -20,7 +20,9 @@ test("requests and responses are byte for byte etcd's", () => {
     '{"header":{"revision":6},"hash":2804068566,"compact_revision":-1,"hash_revision":5}';
   assert.equal(encodeHashAnswer(6, hash), text);
   assert.deepEqual(readHashAnswer(utf8(text)), {
-    revision: 6, hash: 2804068566, compactRevision: -1,
+    revision: 6,
+    hash: 2804068566,
+    compactRevision: -1,
   });
   assert.equal(readPeerHashRequest(utf8('{"revision":5}')), 5);
   assert.equal(readPeerHashRequest(utf8("{}")), 0);

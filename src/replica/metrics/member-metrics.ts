@@ -91,7 +91,7 @@ function registerServer(
 }
 
 function registerStore({ keySpace, store }: Replica, keys: KeyFigures, gauge: Register): void {
-  const { backend } = replica.keySpace.storage;
+  const { backend } = keySpace.storage;
   gauge(
     "etcd_mvcc_db_total_size_in_bytes",
     "Bytes of the database, free pages included.",

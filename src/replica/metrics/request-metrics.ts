@@ -14,8 +14,8 @@ export type RequestObserver = (type: string, isSuccess: boolean, durationMs: num
 
 /**
  * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
- * applier and the key space report to. What exactly is timed is in docs/reference/metrics.md. Work on the store that
- * takes longer than `thresholdMs` is also logged.
+ * applier and the key space report to. What exactly is timed is in docs/reference/metrics.md. Work
+ * on the store that takes longer than `thresholdMs` is also logged.
  */
 export function requestMetrics(
   { metrics, clock, logger }: Platform,

@@ -22,7 +22,10 @@ import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 /** Memory of a caller of Observe or Leader, besides the name. */
 const OBSERVER_BYTES = 1024;
 
-export interface ElectionServiceOptions extends WaitersOptions {
+export interface ElectionServiceOptions extends Omit<
+  WaitersOptions,
+  "alarms" | "keys" | "maxRequestBytes"
+> {
   readonly waiters: Waiters;
   readonly clock: LeaderResponsesOptions["clock"];
   readonly buffers: ReplyBuffers;
@@ -48,7 +51,9 @@ export class ElectionService {
     this.#options = options;
     this.#responses = new LeaderResponses(options);
     this.#observerContext = {
-      ...options,
+      store: options.store,
+      hub: options.hub,
+      queues: options.queues,
       responses: this.#responses,
       authorize: (callId, prefix) => this.#mayObserve(callId, prefix),
       onLost: (callId) => this.#end(callId, LOCK_ERRORS.observeEnded),

@@ -29,22 +29,43 @@ export class LockCalls {
   readonly memory: MemoryAccount;
 
   constructor(options: LockCallsOptions) {
-    this.memory = options.memory;
+    const { store, lockStore, header, consensus, reads, sink, access, memory, scheduler } = options;
+    this.memory = memory;
     const client = new InProcessClient(options.inProcess);
-    this.queues = new WaitQueues(options);
-    this.keys = new WaiterKeys({
-      lockStore: options.lockStore,
-      consensus: options.consensus,
-      scheduler: options.scheduler,
+    const queues = (this.queues = new WaitQueues(options));
+    const keys = (this.keys = new WaiterKeys({ lockStore, consensus, scheduler, client, queues }));
+    const waiters = (this.waiters = new Waiters({
+      store,
+      lockStore,
+      header,
+      consensus,
+      reads,
+      sink,
+      access,
+      memory,
       client,
-      queues: this.queues,
+      queues,
+      keys,
+      alarms: options.alarms,
+      maxRequestBytes: options.maxRequestBytes,
+    }));
+    this.locks = new LockService({ client, header, store, sink, waiters });
+    this.elections = new ElectionService({
+      store,
+      lockStore,
+      header,
+      consensus,
+      reads,
+      sink,
+      access,
+      memory,
+      client,
+      queues,
+      waiters,
+      clock: options.clock,
+      buffers: options.buffers,
+      hub: options.hub,
     });
-    const { queues, keys, memory } = this;
-    const parts = { ...options, client, queues, keys, memory };
-    this.waiters = new Waiters(parts);
-    const shared = { ...parts, waiters: this.waiters };
-    this.locks = new LockService(shared);
-    this.elections = new ElectionService(shared);
   }
 
   /** Call once per tick. */

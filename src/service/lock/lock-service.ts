@@ -7,7 +7,10 @@ import { withoutCode } from "./errors.ts";
 
 const NO_VALUE = new Uint8Array(0);
 
-export interface LockServiceOptions extends WaitersOptions {
+export interface LockServiceOptions extends Pick<
+  WaitersOptions,
+  "client" | "header" | "store" | "sink"
+> {
   readonly waiters: Waiters;
 }
 

@@ -26,7 +26,8 @@ export class WaitQueues implements Task {
 
   constructor(options: WaitQueuesOptions) {
     this.#options = options;
-    this.#context = { ...options, onWork: (queue) => this.#wake(queue) };
+    const { store, lockStore, hub } = options;
+    this.#context = { store, lockStore, hub, onWork: (queue) => this.#wake(queue) };
   }
 
   /** Number of prefixes for which callers wait. */

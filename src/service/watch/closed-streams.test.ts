@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import { ReplyBuffers } from "../reply-buffers.ts";
 import { newSpan } from "../../base/span.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
@@ -47,6 +48,7 @@ function newRig() {
   const scheduler = new StalledScheduler(clock);
   const sink = SILENT_SINK;
   const watch = new WatchService({
+    newHub: (options) => new WatchHub(options),
     access: OPEN_ACCESS,
     calls: new CallTable(clock),
     clock,

@@ -71,7 +71,13 @@ export class WatchService implements Handler {
     const responses = new WatchResponses(options.header);
     const batch = new ResponseBatch(sink, responses);
     this.#context = {
-      clock, store, hub, sink, scheduler, responses, batch,
+      clock,
+      store,
+      hub,
+      sink,
+      scheduler,
+      responses,
+      batch,
       access: options.access,
       buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,

@@ -271,10 +271,12 @@ export class ShardedKeySpace implements KeySpace {
     };
   }
 
-  #newHub(options: WatchHubOptions): ShardHub {
+  #newHub({ store, hashSeed, onWork }: WatchHubOptions): ShardHub {
     const { platform, config } = this.#options.host;
     return new ShardHub({
-      ...options,
+      store,
+      hashSeed,
+      onWork,
       ledger: this.sequencer.ledger,
       flows: this.#flows,
       client: this.#client,

@@ -128,12 +128,19 @@ export class ShardNode {
       control,
       isReachable: options.isReachable,
     });
-    const onChange = (shard: number): void => this.driver.changed(shard);
-    const onPause = (shard: number): void => void this.#paused.add(shard);
     database.discardAllBut(layout.all);
     this.#memory = platform.memory.account("multiRaft");
+    this.raft = this.#newRaft(electionTicks, requestTimeoutMs);
+  }
+
+  #newRaft(electionTicks: number, requestTimeoutMs: number): MultiRaft<ShardReplica> {
+    const options = this.#options;
+    const { platform, config, memberId, database } = options;
+    const { scheduler, random } = platform;
+    const onChange = (shard: number): void => this.driver.changed(shard);
+    const onPause = (shard: number): void => void this.#paused.add(shard);
     const logBytes = Math.floor(this.#memory.capBytes * LOG_FRACTION);
-    this.raft = new MultiRaft({
+    return new MultiRaft({
       logBytes: options.logTuning.logBytes ?? logBytes,
       segmentBytes: options.logTuning.segmentBytes ?? SEGMENT_BYTES,
       pendingBytesMax: this.#memory.capBytes - logBytes,

@@ -87,7 +87,7 @@ export class Balancer {
       return { shard, epoch: placement.epochOf(shard), target: [...target] };
     });
     for (const { shard, target } of moves) {
-      const [from, to] = [shards[shard]!.hosts, target].map((ids) => ids.map(hex).sort());
+      const [from, to] = [shards[shard]!.replicas, target].map((ids) => ids.map(hex).sort());
       if (String(from) !== String(to)) logger.log("info", "moving a shard", { shard, from, to });
     }
     if (moves.length > 0) this.#propose({ moves });

@@ -29,7 +29,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { Applier } from "./applier.ts";
 import { Committer } from "./committer.ts";
 import { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyResults } from "./results.ts";
+import { type ApplyEvents, type ApplyResults, NO_HOOK } from "./results.ts";
 import { Authorizer } from "../kv/authorizer.ts";
 
 const NO_QUOTA = -1;
@@ -77,6 +77,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
   const committer = new Committer(backend);
   const authStore = new AuthStore(backend);
   const applier = new Applier({
+    hook: () => NO_HOOK,
     memberId: 0n,
     clock,
     store,

@@ -232,3 +232,27 @@ test("an exception in a later step of a read is reported for that call", (t) => 
   );
   world.root.must("Txn", LONG_READ);
 });
+
+test("a handler that forgets its permission check cannot answer, in any way", () => {
+  const world = new AuthWorld(7, 1);
+  const reader = readerOf(world);
+  const { dispatcher, replica } = world.first.member!;
+  const { calls } = dispatcher;
+  const secret = Buffer.from("\0\0\0\0\x06secret");
+  const source = { read: () => assert.fail("the response was read"), release: () => {} };
+  const answers: ((callId: number) => void)[] = [
+    (callId) => calls.reply(callId, secret, 0, secret.length),
+    (callId) => calls.replyFrom(callId, secret.length, source),
+    (callId) => calls.send(callId, secret, 0, secret.length),
+    (callId) => calls.sendFramed(callId, secret, 0, secret.length, 1),
+    (callId) => calls.sendFrom(callId, secret.length, source),
+  ];
+  const rules = ["keys", "leaseKeys", "perMessage", "atApply"];
+  for (const answer of answers) {
+    replica.service.handlers = METHODS.map(() => ({ request: answer, message: answer, open() {} }));
+    for (const { path } of METHODS.filter(({ access }) => rules.includes(access))) {
+      // In the simulator, the fault of a handler is thrown.
+      assert.throws(() => reader.start(path), /answered without a permission check/u, path);
+    }
+  }
+});

@@ -4,7 +4,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import { alarmName } from "../../../src/state/membership/alarms.ts";
 import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
 import { serveHash } from "../../../src/edge/peer/hash-route.ts";
-import { checkBeforeServing } from "../../../src/replica/corruption/initial-check.ts";
+import { checkBeforeServing } from "../../../src/member/initial-check.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import {
   encodeAlarmRequestToBytes,

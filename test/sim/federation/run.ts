@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import { Prng } from "../../../src/base/prng.ts";
+import type { FederatedKeySpace } from "../../../src/federation/federation.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
-import type { FederatedState } from "../../../src/federation/state.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../seeds/violation.ts";
@@ -79,9 +79,9 @@ class FederationSimulation {
     if (host.cluster === witness) return {};
     return {
       beforeRun: (replica, _surroundings, run) => {
-        const { store, service, federation } = replica;
+        const { store, service } = replica;
         const epochNow = (): number =>
-          (federation.active?.router as FederatedState | undefined)?.epoch?.number ?? 0;
+          (replica.keySpace as Partial<FederatedKeySpace>).state?.epoch?.number ?? 0;
         signRenewals(replica.lessor, epochNow);
         const note = (): void => {
           const epoch = epochNow();

@@ -240,11 +240,10 @@ export function stateOf({ member }: Host): FederatedState | undefined {
 /** Federation.Status, without the check of a user. Null unless the member runs. */
 export function statusOf({ member, isStalled }: Host): pb.FederationStatus | null {
   if (member === null || isStalled || !member.host.isOpen) return null;
-  const { federation, service, store } = member.replica;
+  const { keySpace, service, store } = member.replica;
   const header = service.shared.header.toObject(store.currentRevision);
-  if (!member.host.isServing) return { ...pb.createFederationStatus(), header };
-  const active = federation.active as { status(): pb.FederationStatus } | null;
-  return active?.status() ?? { ...pb.createFederationStatus(), header };
+  if (member.host.isServing && keySpace instanceof FederatedKeySpace) return keySpace.status();
+  return { ...pb.createFederationStatus(), header };
 }
 
 /** True if all members of the cluster serve in this role, and in this epoch if one is given. */

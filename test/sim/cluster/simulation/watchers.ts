@@ -90,8 +90,12 @@ export class Watchers {
     const { key, end, prevKv, without } = watchChecker.watched;
     watchChecker.began();
     const value = {
-      ...createWatchCreateRequest(), prevKv, progressNotify: true,
-      key: utf8(key), rangeEnd: utf8(end ?? ""), startRevision: watchChecker.next,
+      ...createWatchCreateRequest(),
+      prevKv,
+      progressNotify: true,
+      key: utf8(key),
+      rangeEnd: utf8(end ?? ""),
+      startRevision: watchChecker.next,
       filters: without === null ? [] : [without === "put" ? 0 : 1],
     };
     const request = encodeWatchRequestToBytes({

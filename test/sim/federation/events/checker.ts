@@ -108,11 +108,10 @@ export class Checker {
       this.#replaced.set(host.member, [...appliedKeys(host), ...acknowledged]);
       replaceDatabase();
     };
-    const { federation } = replica;
-    const activate = federation.activate.bind(federation);
-    if (federation.active !== null) return this.#observeState(stateOf(host)!, received);
-    federation.activate = () => {
-      (federation.activate = activate)();
+    if (stateOf(host) !== undefined) return this.#observeState(stateOf(host)!, received);
+    const replaceKeySpace = replica.replaceKeySpace.bind(replica);
+    replica.replaceKeySpace = (next) => {
+      replaceKeySpace(next);
       this.#observeState(stateOf(host)!, received);
     };
   }

@@ -9,19 +9,19 @@ import type { Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
-import { readMemberList } from "../bootstrap/member-list.ts";
-import { tryUrls } from "../bootstrap/try-urls.ts";
-import type { MemberConfig } from "../config.ts";
-import { readHistory } from "../storage/history-file.ts";
-import { hasMajorityWithout } from "./damage.ts";
-import type { Routine, Steps } from "./routine.ts";
+import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { readHistory } from "../../replica/storage/history-file.ts";
+import { hasMajorityWithout } from "../../replica/repair/damage.ts";
+import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import {
   collectHashes,
   hashTimeoutMs,
   healthyMajority,
   type MemberHash,
   requestHash,
-} from "./member-hashes.ts";
+} from "../../replica/repair/member-hashes.ts";
 
 /** Election timeouts to wait for a majority: enough for a cluster whose members start together. */
 const PATIENCE_ELECTIONS = 20;

@@ -2,8 +2,8 @@ import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 import { JwtTokens } from "../service/auth/jwt-tokens.ts";
 import { SimpleTokens } from "../service/auth/simple-tokens.ts";
-import type { AuthTokenConfig } from "./config.ts";
-import { StartError } from "./start-error.ts";
+import type { AuthTokenConfig } from "../replica/config.ts";
+import { StartError } from "../replica/start-error.ts";
 
 /** Creates the token provider of a process. @throws StartError if a JWT key cannot be used. */
 export function newTokenProvider(

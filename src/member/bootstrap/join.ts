@@ -8,16 +8,21 @@ import {
   parseVersion,
   type Version,
 } from "../../storage/schema/version.ts";
-import type { InitialMember, MemberConfig } from "../config.ts";
-import { learnersError, MissingDataError, OtherLayoutError, StartError } from "../start-error.ts";
-import { tryUrls } from "./try-urls.ts";
+import type { InitialMember, MemberConfig } from "../../replica/config.ts";
+import {
+  learnersError,
+  MissingDataError,
+  OtherLayoutError,
+  StartError,
+} from "../../replica/start-error.ts";
+import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import {
   checkFirstJoin,
   checkFirstStart,
   readCluster,
   type ReportedCluster,
 } from "./first-start.ts";
-import { type Joining, saveJoining } from "./joining.ts";
+import { type Joining, saveJoining } from "../../replica/bootstrap/joining.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 
 /** etcd's request timeouts. */

@@ -5,10 +5,10 @@ import {
 } from "../../proto/gen/membershippb.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import { versionText } from "../../storage/schema/version.ts";
-import { versionCeiling } from "../peers/version-monitor.ts";
-import type { MemberConfig } from "../config.ts";
-import type { Routine, Steps } from "../repair/routine.ts";
-import type { Replica } from "../replica.ts";
+import { versionCeiling } from "../../replica/peers/version-monitor.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import type { Routine, Steps } from "../../replica/repair/routine.ts";
+import type { Replica } from "../../replica/replica.ts";
 
 /** How long a proposal that was refused waits before it is repeated. */
 const PROPOSE_AGAIN_MS = 100;

@@ -6,12 +6,12 @@ import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
-import type { MemberConfig } from "../config.ts";
-import { replacesVoter } from "../repair/replacement-id.ts";
-import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../start-error.ts";
-import type { Joining } from "./joining.ts";
-import { tryUrls } from "./try-urls.ts";
-import { readMemberList } from "./member-list.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { replacesVoter } from "../../replica/repair/replacement-id.ts";
+import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
+import type { Joining } from "../../replica/bootstrap/joining.ts";
+import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
+import { readMemberList } from "../../replica/bootstrap/member-list.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
 const RESPONSE_TIMEOUT_MS = 1000;

@@ -1,5 +1,5 @@
 import type { Platform } from "../../platform/platform.ts";
-import { httpUrl, type MemberConfig } from "../config.ts";
+import { httpUrl, type MemberConfig } from "../../replica/config.ts";
 
 /** A disk that is damaged again and again needs a person, and each repair loads the cluster. */
 const RESTARTS_MAX = 3;

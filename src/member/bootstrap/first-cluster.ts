@@ -1,6 +1,6 @@
 import { comparableUrl } from "../../base/address.ts";
-import type { MemberConfig } from "../config.ts";
-import { StartError } from "../start-error.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { StartError } from "../../replica/start-error.ts";
 import { firstClusterError } from "./own-urls.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
 import { srvCluster } from "./srv-cluster.ts";

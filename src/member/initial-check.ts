@@ -1,11 +1,11 @@
-import type { Platform } from "../../platform/platform.ts";
-import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import type { MemberConfig } from "../config.ts";
-import { collectHashes, provesCommonPast } from "../repair/member-hashes.ts";
-import type { Replica } from "../replica.ts";
-import { DamageError, StartError } from "../start-error.ts";
-import { requestHashes } from "./peer-hashes.ts";
-import { differs } from "./verdicts.ts";
+import type { Platform } from "../platform/platform.ts";
+import { proposalTimeoutMs } from "../service/propose/proposer.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import { collectHashes, provesCommonPast } from "../replica/repair/member-hashes.ts";
+import type { Replica } from "../replica/replica.ts";
+import { DamageError, StartError } from "../replica/start-error.ts";
+import { requestHashes } from "../replica/corruption/peer-hashes.ts";
+import { differs } from "../replica/corruption/verdicts.ts";
 
 /**
  * Compares this member's key hash with its peers' (etcd's gate InitialCorruptCheck). `done` gets an

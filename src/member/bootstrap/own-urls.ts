@@ -1,5 +1,5 @@
 import { comparableUrl } from "../../base/address.ts";
-import type { InitialMember } from "../config.ts";
+import type { InitialMember } from "../../replica/config.ts";
 import type { Resolved } from "./resolved-urls.ts";
 
 /** A new member's name and URLs, and its initial cluster. */

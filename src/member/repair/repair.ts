@@ -1,13 +1,13 @@
 // The repair of a member whose replica is closed. See docs/decisions/0035-self-repair.md.
 
 import type { Counter, Labelled } from "../../platform/metrics.ts";
-import type { MemberConfig } from "../config.ts";
-import { type DamagedPart, MissingDataError, StartError } from "../start-error.ts";
-import { damagedPart, reasonOf } from "./damage.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { type DamagedPart, MissingDataError, StartError } from "../../replica/start-error.ts";
+import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
 import { type RepairContext, RepairRefused } from "./find-majority.ts";
 import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
-import type { Steps } from "./routine.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
 
 /** A start may find the database damaged, and then the log. More repairs would only repeat. */
 const REPAIRS_MAX = 3;

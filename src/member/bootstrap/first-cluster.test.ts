@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualResolver } from "../../sim/world/resolver.ts";
-import { httpUrl, type MemberConfig, memberConfig } from "../config.ts";
+import { httpUrl, type MemberConfig, memberConfig } from "../../replica/config.ts";
 import { fetchCluster } from "./first-cluster.ts";
 
 const PLAIN = "_etcd-server._tcp.example.com";

@@ -1,8 +1,8 @@
 import { joinHostPort } from "../../base/address.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
-import type { InitialMember, MemberConfig } from "../config.ts";
-import { StartError } from "../start-error.ts";
+import type { InitialMember, MemberConfig } from "../../replica/config.ts";
+import { StartError } from "../../replica/start-error.ts";
 import { lookupHost } from "./resolved-urls.ts";
 
 type DnsPlatform = Pick<Platform, "resolver" | "logger">;

@@ -27,14 +27,14 @@ import {
   walExists,
   type WalSnapshot,
 } from "../../storage/wal/wal.ts";
-import { readJoining } from "../bootstrap/joining.ts";
-import { verifyingSnapshot } from "../snapshot/verify-snapshot.ts";
-import { DamageError } from "../start-error.ts";
-import { readHistory, saveHistory } from "../storage/history-file.ts";
-import { reasonOf, setDatabaseAside } from "./damage.ts";
+import { readJoining } from "../../replica/bootstrap/joining.ts";
+import { verifyingSnapshot } from "../../replica/snapshot/verify-snapshot.ts";
+import { DamageError } from "../../replica/start-error.ts";
+import { readHistory, saveHistory } from "../../replica/storage/history-file.ts";
+import { reasonOf, setDatabaseAside } from "../../replica/repair/damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
-import { Marks } from "./marks.ts";
-import type { Steps } from "./routine.ts";
+import { Marks } from "../../replica/repair/marks.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 
 /** Transfers that may fail before the member gives up. Each has a new comparison and donor. */

@@ -20,9 +20,9 @@ import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { encodeMember, readMembers } from "../../storage/schema/members.ts";
 import { createWal, DAMAGED_DIRECTORY, encodeMetadata } from "../../storage/wal/wal.ts";
-import { saveJoining } from "../bootstrap/joining.ts";
-import { readMemberList } from "../bootstrap/member-list.ts";
-import { setAside, setDatabaseAside } from "./damage.ts";
+import { saveJoining } from "../../replica/bootstrap/joining.ts";
+import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import { setAside, setDatabaseAside } from "../../replica/repair/damage.ts";
 import {
   type ClusterView,
   type Contacts,
@@ -31,11 +31,11 @@ import {
   RepairRefused,
   viewCluster,
 } from "./find-majority.ts";
-import { Marks } from "./marks.ts";
+import { Marks } from "../../replica/repair/marks.ts";
 import { snapFileMembers } from "./replace-database.ts";
-import { replacementId, replacesVoter } from "./replacement-id.ts";
-import type { Steps } from "./routine.ts";
-import { requestHash } from "./member-hashes.ts";
+import { replacementId, replacesVoter } from "../../replica/repair/replacement-id.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
+import { requestHash } from "../../replica/repair/member-hashes.ts";
 
 /** Only the member list is read from the old database. */
 const CACHE_BYTES = 1024 * 1024;
