@@ -13,14 +13,14 @@ import { type Change, REVISION_BUMP } from "./state.ts";
 import type { Plan, Takeover } from "./takeover.ts";
 import { WitnessSetup } from "./witness/witness-setup.ts";
 
-/** With the grace period and an election, a standby then takes over within 15 s. */
+/** With this TTL, the grace period and an election, a standby takes over within 15 s. */
 const WITNESS_TTL_DEFAULT_S = 8;
 /** How long a call waits for the clusters to settle. Less than a client's default time limit. */
 const SETTLE_MS = 20_000;
 /** How long a switch-over waits for the standby to catch up, before it changes anything. */
 const CATCH_UP_MS = 5000;
 
-/** A text refuses the call. */
+/** Answers a call with an encoded response, or refuses it with a message or an error. */
 export type Reply = (result: Uint8Array | string | CallError) => void;
 
 export interface AdminServiceOptions {
@@ -42,7 +42,7 @@ export class AdminService {
   readonly #context: Context;
   readonly #options: AdminServiceOptions;
   readonly #waits = new Set<Wait>();
-  /** Witnesses that are being tried. */
+  /** The checks of new witnesses that are in progress. */
   readonly #setups = new Set<WitnessSetup>();
 
   constructor(context: Context, options: AdminServiceOptions) {

@@ -1,4 +1,4 @@
-/** Reports of the changes that a cluster had, and the promoted one did not. */
+/** Reports of the changes that a cluster had applied, and that the promoted cluster lacks. */
 import type { Sliced } from "../base/sliced.ts";
 import { decodeKeyValue } from "../proto/gen/mvccpb.ts";
 import type { DivergenceReport } from "../proto/gen/skeinpb.ts";
@@ -70,7 +70,9 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   });
 }
 
-/** Users and roles have no history, so this names those that the seed lacks or has otherwise. */
+/**
+ * Users and roles have no history, so this names those that the seed lacks or that differ in it.
+ */
 function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<object> {
   for (const [type, bucket] of [
     ["USER", "authUsers"],
@@ -80,7 +82,7 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
     while (ours.next()) {
       const [key, value] = [copyOfSpan(ours.key), copyOfSpan(ours.value)];
       theirs.seek(key);
-      // The value contains the name.
+      // The stored value contains the account's name, so comparing the values is enough.
       const isEqual = theirs.next() && compareBytes(copyOfSpan(theirs.value), value) === 0;
       if (!isEqual) yield { type, name: new TextDecoder().decode(key) };
     }

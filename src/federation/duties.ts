@@ -40,15 +40,20 @@ export interface Report {
  * limit has run out.
  */
 export class PrimaryDuties {
-  /** By site. */
+  /** The last report of each standby, by its site id. */
   readonly reports = new Map<number, Report>();
   readonly #context: Context;
   readonly #fencing: Fencing;
   readonly #lease: WitnessLease;
   #isBusy = false;
-  /** Silence counts only while this member leads, as a report needs a leader. */
+  /**
+   * When this member began to lead. A standby's silence counts only from then, because its reports
+   * need a leader.
+   */
   #ledSinceMs = 0;
-  /** The standby that writes waited for at the last tick. A new one gets the full time limit. */
+  /**
+   * The standby that writes waited for at the last tick. Its successor gets the full time limit.
+   */
   #awaited = 0;
 
   constructor(context: Context, fencing: Fencing, lease: WitnessLease) {
@@ -59,7 +64,7 @@ export class PrimaryDuties {
 
   progressed({ site, revision, lagMs }: Progress): void {
     const { state, host, now } = this.#context;
-    // A report in the WAL says nothing about the present.
+    // A report that is replayed from the WAL says nothing about the standby's present state.
     if (!hasAppliedTerm(host)) return;
     const lagRevisions = Math.max(0, host.store.currentRevision - revision);
     this.reports.set(site, {
@@ -145,7 +150,10 @@ export function founding({ platform, config, ownSite }: Context, id: number): Ch
   return { case: "init", value };
 }
 
-/** Makes a cluster with `--standby-of` or a fence a standby: enables the feature, takes an id. */
+/**
+ * Turns a cluster with `--standby-of` or a fence into a standby. It enables the feature, and gives
+ * the cluster a site id.
+ */
 export class Enrolment {
   readonly problem: Problem;
   readonly #context: Context;

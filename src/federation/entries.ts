@@ -1,4 +1,4 @@
-/** Tells the log entries that all clusters apply from those that concern only one. */
+/** Separates the log entries that all clusters apply from those that concern only one cluster. */
 import { decodeRequestHeader } from "../proto/gen/etcdserverpb.ts";
 import { RequestField } from "../proto/log-request.ts";
 import { peekV2Method } from "../proto/v2-request.ts";
@@ -6,7 +6,7 @@ import { Cursor, readLength, readTag, skipField } from "../proto/wire.ts";
 import { ownId } from "../state/apply/put-entry.ts";
 
 const FIELD_HEADER = 100;
-/** Fields below it are InternalRaftRequest.ID and a v2 request. */
+/** The fields with lower numbers are InternalRaftRequest.ID and a v2 request. */
 const FIELD_FIRST_REQUEST = 3;
 const LENGTH_DELIMITED = 2;
 
@@ -54,7 +54,9 @@ export function fieldOf(data: Uint8Array, field: number): Uint8Array {
   return data.subarray(0, 0);
 }
 
-/** The id by which the proposer of member `memberId` knows an entry; 0 if another proposed it. */
+/**
+ * The request id of an entry that member `memberId` has proposed; 0 if another member proposed it.
+ */
 export function requestIdOf(memberId: bigint, data: Uint8Array): number {
   const header = fieldOf(data, FIELD_HEADER);
   return ownId(memberId, decodeRequestHeader(header, 0, header.length).id);

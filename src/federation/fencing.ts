@@ -1,4 +1,4 @@
-/** Stops a cluster that hears from a participant that remembers more than it does. */
+/** Stops a cluster when another cluster or the witness remembers a history that this one lacks. */
 import { type Claim, createFence, type Fence } from "../proto/gen/federationpb.ts";
 import type { Context } from "./context.ts";
 import { contains, isInEpoch, pointOf } from "./history.ts";
@@ -8,7 +8,10 @@ const OVERRIDE =
   "To go on with this cluster's data instead, and give up the writes that it lacks, " +
   "run skeinctl federation promote --force here";
 
-/** What this cluster remembers, for every message to another one. Undefined before it has data. */
+/**
+ * This cluster's statement of its history, which it sends with every message to another cluster.
+ * Undefined until the cluster has the federation's data.
+ */
 export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
   const { stored, shared } = state;
   if (shared === undefined) return undefined;
@@ -47,12 +50,12 @@ export class Fencing {
     this.#wantsPrimary = wantsPrimary;
   }
 
-  /** Why this member serves nothing, if so. */
+  /** The reason why this member serves nothing. Undefined if the member is not fenced. */
   get fence(): Fence | undefined {
     return this.#context.state.stored?.fence ?? this.#found?.fence;
   }
 
-  /** True while a claim waits for its verdict. */
+  /** True while the comparison of a claim with this cluster's history is unfinished. */
   get isChecking(): boolean {
     return this.#checks > 0;
   }
@@ -94,7 +97,10 @@ export class Fencing {
     if (this.#found !== null && this.#conflict(this.#found.claim) === null) this.#found = null;
   }
 
-  /** Tells the other members. For a cluster in no federation, `Enrolment` does that. */
+  /**
+   * Proposes the fence that this member has found, so that the other members stop too. In a cluster
+   * that is in no federation, `Enrolment` proposes it.
+   */
   update(): void {
     const { state, propose } = this.#context;
     const { stored } = state;
@@ -132,7 +138,10 @@ export class Fencing {
     return { ...createFence(), reason };
   }
 
-  /** The claim is of another lineage. It counts if it expects one of its clusters in this place. */
+  /**
+   * Judges a claim of another lineage. If the sender expects one of its own clusters at this
+   * address, this cluster has lost its state.
+   */
   #lostState({ lineage, name, addressee }: Claim): Fence | null {
     const { state, config, host, ownSite } = this.#context;
     const servesOwnData = state.stored === null ? !this.#wantsPrimary() : state.isPrimary;

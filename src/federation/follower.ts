@@ -14,13 +14,16 @@ import { findSite } from "./shared.ts";
 import type { Change } from "./state.ts";
 
 const RETRY_MS = 250;
-/** After a failed seed. The next one costs the primary a whole snapshot again. */
+/** The pause after a failed seed. Each attempt costs the primary a whole snapshot. */
 const SEED_RETRY_MS = 3000;
 /** The change stream has a message every second. */
 const STREAM_IDLE_MAX_MS = 5000;
-/** A snapshot may wait for others, and yields to the primary's writes. */
+/** A snapshot may wait for other snapshots, and it yields to the primary's writes. */
 const SNAPSHOT_IDLE_MAX_MS = 60_000;
-/** Proposed and not yet applied. More gains nothing, as the WAL is synced in smaller batches. */
+/**
+ * The limit for bytes that are proposed and not yet applied. A higher limit gains nothing, because
+ * the WAL is synced in smaller batches.
+ */
 const IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024;
 const CHUNK_BYTES = 256 * 1024;
 const DIGEST_BYTES = 32;
@@ -28,13 +31,13 @@ const DIGEST_BYTES = 32;
 const OTHER_HISTORY = "the position is not in this cluster's history";
 /** How often a standby reports if no write waits for it. Each report is a log entry. */
 const REPORT_INTERVAL_MS = 1000;
-/** Reports that overlap, so that a write need not wait for the round trip of an earlier one. */
+/** Reports in flight. They overlap, so that a write need not wait for an earlier round trip. */
 const REPORTS_MAX = 8;
 
-/** One attempt, on one connection. */
+/** One attempt to follow the primary, on one connection. */
 interface Session {
   readonly term: number;
-  /** The epochs of this cluster and of the primary when it began. */
+  /** The epochs of this cluster and of the primary when the session began. */
   readonly own: Epoch | undefined;
   theirs: Epoch | undefined;
   call: RemoteCall | null;
@@ -59,7 +62,7 @@ export class Follower {
   #retryMs = 0;
   /** The last index of the log when the previous session ended. */
   #proposed = { term: 0, index: 0 };
-  /** Members of the primary that in a row no longer had the entries at the cursor. */
+  /** How many members of the primary in a row no longer had the entries at the cursor. */
   #misses = 0;
   #reports = 0;
   #reported = { sequence: -1, atMs: Number.NEGATIVE_INFINITY };
@@ -71,7 +74,7 @@ export class Follower {
     this.#remote = new Remote(context.platform, context.config.federation.credentials, []);
   }
 
-  /** What is proposed and not yet applied. */
+  /** The bytes that are proposed and not yet applied. */
   get inFlightBytes(): number {
     return this.#session?.inFlightBytes ?? 0;
   }
@@ -107,7 +110,7 @@ export class Follower {
     const isStreaming = !isSeeding && theirs.number === own?.number;
     if (isStreaming && state.shared!.ended) return true;
     if (next === undefined || next.number <= theirs.number) return false;
-    // The rest of the old primary's log saves this standby a new seed.
+    // A standby that still gets the rest of the old primary's log needs no new seed.
     const isBehind =
       next.previousNumber === theirs.number && next.sequence > (state.shared?.sequence ?? 0);
     return !(isStreaming && isBehind);
@@ -120,7 +123,7 @@ export class Follower {
     const remote = this.#remote;
     if (remote.urls.join() !== link.remote.urls.join()) {
       remote.rotate();
-      // Begins with the member that is known to answer.
+      // The session begins with the member of the primary that is known to answer.
       remote.use(link.remote.urls, link.remote.url);
     }
     const session: Session = {
@@ -145,7 +148,7 @@ export class Follower {
     });
   }
 
-  /** The answer shows which history the member on this connection has. */
+  /** Registers this standby. The answer shows the history of the member on this connection. */
   #join(session: Session): void {
     const { ownSite, timeoutMs } = this.#context;
     const target = { remote: this.#remote, timeoutMs };
@@ -245,7 +248,10 @@ export class Follower {
     });
   }
 
-  /** The primary lacks an entry that it once sent, although the timelines do not show that. */
+  /**
+   * Tells the primary that it lacks an entry that it once sent, although the timelines do not show
+   * that.
+   */
   #reportRefusal(done: () => void): void {
     const claim = { ...claimOf(this.#context)!, wasRefused: true };
     const target = { remote: this.#remote, timeoutMs: this.#context.timeoutMs, claim };
@@ -282,7 +288,10 @@ export class Follower {
     wake();
   }
 
-  /** What is applied here is committed in this cluster, so a promotion will have it. */
+  /**
+   * Reports this standby's progress. An applied request is committed in this cluster, so it
+   * survives a promotion.
+   */
   #report(): void {
     const { state, host, now, wake, timeoutMs, ownSite } = this.#context;
     const remote = this.#links.current;

@@ -15,9 +15,9 @@ import type { Epoch, Point, Shared, Timeline } from "../proto/gen/federationpb.t
 import type { Entry } from "../raft/types.ts";
 import { FIRST_REVISION } from "../state/mvcc/types.ts";
 
-/** Each takes some 30 bytes of a record that every commit of the database writes. */
+/** Each timeline takes some 30 bytes of a record that every commit of the database writes. */
 const TIMELINES_MAX = 128;
-/** An id has 53 bits: the checksum, and the low bits of the index. */
+/** A timeline's id has 53 bits: the checksum, and the low bits of the index. */
 const INDEX_RANGE = 2 ** 21;
 
 /** The last state that two histories have in common. */
@@ -93,7 +93,10 @@ export function continuesWith(shared: Shared, next: Epoch): boolean {
   return isNext && next.sequence === shared.sequence && next.digest === shared.digest;
 }
 
-/** How much of `own` is provably in `other` too. It may be more than `own` has. */
+/**
+ * The last state of the history `own` that is provably in the history `other` too. The result may
+ * lie beyond the end of `own`.
+ */
 export function forkOf(own: Shared | undefined, other: Shared): Fork {
   const timelines = own?.timelines ?? [];
   for (let at = timelines.length - 1; at >= 0; at -= 1) {

@@ -15,11 +15,11 @@ import { writingReport } from "./divergence.ts";
 import { chunkPlace, readStored, writeStored } from "./records.ts";
 import { contains, epochOf, forkOf, pointOf } from "./history.ts";
 
-/** Chunks between two syncs, which block: about 4 MB. */
+/** The number of chunks between two syncs, about 4 MB. A sync blocks the event loop. */
 const SYNC_CHUNKS = 16;
 /** The interval for polling whether the new database is durable. */
 const POLL_MS = 1;
-/** Records that describe a cluster, besides its members. */
+/** The records, besides the members, that describe one cluster. A seed does not replace them. */
 const LOCAL_RECORDS = [
   { bucket: "cluster", key: "clusterVersion" },
   { bucket: "cluster", key: "downgrade" },
@@ -124,7 +124,7 @@ export class Installer {
   }
 }
 
-/** A standby never goes back: the witness may count on what it has acknowledged. */
+/** A standby never installs an older state: the witness may rely on what it has acknowledged. */
 function isUsable(own: Stored, sourceId: number, theirs: Shared): boolean {
   const epoch = epochOf(theirs);
   if (epoch.primary !== sourceId) return false;

@@ -6,7 +6,10 @@ import { callPeer, type Links } from "./links.ts";
 import { CallError } from "./remote.ts";
 
 const RETRY_MS = 50;
-/** A renewal may be repeated, so a silent member must not use up the lease. */
+/**
+ * The time limit of one attempt. A renewal is safe to repeat, and a silent member must not use up
+ * the lease's TTL.
+ */
 const ANSWER_MS = 2500;
 
 type Done = (result: number | KeeperFailure) => void;
@@ -16,7 +19,9 @@ interface Request {
   readonly id: bigint;
   readonly endMs: number;
   readonly done: Done;
-  /** Where it is now: with this cluster's leader, with the primary, or waiting until a time. */
+  /**
+   * Where the request is now: at this cluster's leader, at the primary, or waiting until a time.
+   */
   place: "local" | "remote" | number;
 }
 
@@ -91,12 +96,15 @@ export class FederatedKeeper implements LeaseKeeper {
 }
 
 /**
- * Makes the lessor the primary one exactly while this member leads a primary that may serve. Each
- * promotion restarts all TTLs, so time in which no client could renew does not count.
+ * Promotes the lessor exactly while this member leads a primary cluster that may serve. Each
+ * promotion restarts all TTLs, so the time in which no client could renew does not count.
  */
 export class LessorDuty {
   readonly #context: Context;
-  /** What must be applied first: a revocation that is on its way would undo a renewal. */
+  /**
+   * The position that must be applied before the lessor is promoted. A revocation that is still in
+   * the log would otherwise undo a renewal.
+   */
   #barrier: { readonly term: number; readonly index: number; sequence?: number } | null = null;
 
   constructor(context: Context) {

@@ -11,22 +11,27 @@ import { readStored } from "./records.ts";
 import { nameOf } from "./shared.ts";
 
 const PEER_PATH = "/skeinpb.Federation/Peer";
-/** How often each member greets each other cluster, and how often while it seeks the primary. */
+/**
+ * How often each member sends a hello to each other cluster, normally and while it seeks the
+ * primary.
+ */
 export const HELLO_INTERVAL_MS = 1000;
 const SEEK_INTERVAL_MS = 100;
 /** After this time a cluster is down rather than changing its role, and seeking slows down. */
 const SEEK_MS = 3000;
 const HELLO_TIMEOUT_MS = 2500;
-/** The key of the link to the URLs that an operator gave. */
+/** The key in `#links` of the link to the URLs that an operator gave. */
 const HINTS = 0;
-/** A URL that means another cluster on each machine, as the default advertised one does. */
+/**
+ * Matches a URL that names a different cluster on each machine, as the default advertised URL does.
+ */
 const LOCAL_URL = /^unixs?:|\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):/u;
 
 /** Where a request goes, and what it says about the sender. */
 interface Target {
   readonly remote: Remote;
   readonly timeoutMs: number;
-  /** Default: that of the present state. */
+  /** The sender's history. By default it is the claim of this cluster's present state. */
   readonly claim?: pb.Claim | undefined;
 }
 
@@ -50,18 +55,18 @@ export function callPeer(
 /** The connection to one other cluster. */
 export interface Link {
   readonly remote: Remote;
-  /** Its last answer; null after a failure. */
+  /** The other cluster's last answer; null after a failure. */
   view: pb.View | null;
   error: string;
   dueMs: number;
   isBusy: boolean;
-  /** In a row, each at another member. */
+  /** The number of failed calls in a row. Each went to another member. */
   failures: number;
   /** From this time on, the cluster counts as asked. An answer or a failure brings it forward. */
   askedMs: number;
-  /** The cluster that the link is for has answered on it, since this member's start. */
+  /** True if the expected cluster has answered on this link since this member's start. */
   wasReached: boolean;
-  /** Some cluster answers at its URLs, and refuses this member's credentials. */
+  /** True if some cluster answers at the link's URLs, and refuses this member's credentials. */
   refusesLogin: boolean;
 }
 
@@ -73,7 +78,9 @@ export interface Lag {
 
 /** Every member has its own links, because each forwards the requests of its own clients. */
 export class Links {
-  /** When this standby last had all that the primary had; −Infinity if not since its start. */
+  /**
+   * When this standby last had all of the primary's changes; −Infinity if never since this start.
+   */
   completeMs = Number.NEGATIVE_INFINITY;
   readonly problem: Problem;
   readonly loginProblem: Problem;
@@ -82,13 +89,19 @@ export class Links {
   readonly #links = new Map<number, Link>();
   /** The primary's URLs according to a standby that an operator named. */
   #referred: readonly string[] = [];
-  /** The oldest state of the primary that this member has not reached, and when it asked. */
+  /**
+   * The oldest state of the primary that this member has not reached, and when the member asked for
+   * that state.
+   */
   #goal: { readonly view: pb.View; readonly atMs: number } | null = null;
   #lag: Lag = { revisions: 0, ms: 0 };
   #foundMs: number;
   #seekUntilMs = 0;
   readonly #startedMs: number;
-  /** The record in a restored snapshot. Its users may refuse the hello of the other clusters. */
+  /**
+   * The federation's record in a restored snapshot. The restored users may refuse the hello of the
+   * other clusters, so this member uses the record to ask them itself.
+   */
   #restored: pb.Shared | undefined;
 
   constructor(context: Context, fencing: Fencing) {
@@ -119,7 +132,7 @@ export class Links {
     return isCurrent && link!.view!.isPrimary ? link!.remote : undefined;
   }
 
-  /** True once each other cluster has answered or failed to. */
+  /** True once each other cluster has answered a hello, or the hello has failed. */
   get wereTried(): boolean {
     return [...this.#links.values()].every(({ askedMs }) => this.#context.now() >= askedMs);
   }
@@ -129,9 +142,7 @@ export class Links {
     return this.#goal === null ? 0 : this.#context.now() - this.#goal.atMs;
   }
 
-  /**
-   * The last answer from the URLs of a site. It may be that of a cluster that replaced the site.
-   */
+  /** The last answer from the URLs of a site. It may come from a cluster that replaced the site. */
   viewOf(site: number): pb.View | null {
     return this.#links.get(site)?.view ?? null;
   }
@@ -143,7 +154,7 @@ export class Links {
     return view.problem === "" ? "it is catching up" : `it reports: ${view.problem}`;
   }
 
-  /** Of this cluster, as a standby. */
+  /** How far this cluster, as a standby, is behind the primary. */
   get lag(): Lag {
     const nowMs = this.#context.now();
     const silentMs = nowMs - Math.max(this.completeMs, this.#startedMs);
@@ -218,7 +229,10 @@ export class Links {
     return sites.find(({ urls }) => urls.some((url) => ownSite().urls.includes(url)));
   }
 
-  /** The claim in an answer. For a restored cluster, it says what the sender's hello would. */
+  /**
+   * The claim in an answer. For a restored cluster, the claim names an addressee, as a hello of the
+   * sender would.
+   */
   #claimIn({ claim, sites }: pb.View): pb.Claim | undefined {
     if (claim === undefined || claim.lineage !== this.#restored?.lineage) return claim;
     const own = this.#siteAtOwnAddress(sites);
@@ -264,7 +278,7 @@ export class Links {
   #claimFor(id: number, { remote, wasReached }: Link): pb.Claim | undefined {
     const { shared, epoch } = this.#context.state;
     const claim = claimOf(this.#context);
-    // A federation that began in the place of an older one must not fence that one in turn.
+    // A federation that began at the addresses of an older one must not fence the older one.
     if (claim === undefined || (this.#fencing.fence?.lineage ?? 0) !== 0) return claim;
     const site = id === HINTS ? epoch!.primary : id;
     const otherUrls = shared!.sites.flatMap((each) => (each.id === site ? [] : each.urls));
@@ -286,7 +300,7 @@ export class Links {
       const objection = view === null ? null : this.#objection(view);
       const reason = view?.hasLeader === false ? "has no leader" : objection;
       link.view = view?.hasLeader === true ? view : null;
-      // Each member of a cluster that has lost its state must hear of that.
+      // If a cluster has lost its state, each of its members must get a hello that says so.
       const isStranger = state.shared !== undefined && view?.lineage !== state.shared.lineage;
       link.failures = link.view === null || isStranger ? link.failures + 1 : 0;
       const hasOther = link.failures > 0 && link.failures % remote.urls.length > 0;

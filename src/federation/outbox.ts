@@ -10,13 +10,22 @@ import { callPeer, type Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { CallError, type Remote } from "./remote.ts";
 
-/** A gRPC message may be 512 KiB larger than the largest request, which may come on top. */
+/**
+ * The size at which a batch is closed. The last request may exceed it, and a gRPC message may be
+ * only 512 KiB larger than the largest request.
+ */
 const BATCH_BYTES = 256 * 1024;
-/** Enough to fill a long link, as each takes all requests that have come since the last. */
+/**
+ * Batches in flight. This is enough for a link with a long round trip, because each batch takes all
+ * requests that have arrived since the previous batch.
+ */
 const BATCHES_MAX = 64;
 /** The pause after the primary has refused a batch. */
 const RETRY_MS = 50;
-/** An outage may just be ending. This is less than etcdctl's time limit, so it shows the reason. */
+/**
+ * How long a request waits before it is refused, since an outage may just be ending. This is less
+ * than etcdctl's time limit, so that etcdctl shows the reason.
+ */
 const REJECT_AFTER_MS = 3000;
 
 interface Request {
@@ -42,7 +51,7 @@ export class RequestOutbox {
   readonly #links: Links;
   readonly #local: ClusterConsensus;
   readonly #refusals: Refusals;
-  /** Bounded by the proposer, which counts the bytes of all calls that wait. */
+  /** The requests that are not sent yet. The proposer bounds the bytes of all calls that wait. */
   readonly #held = new Queue<Request>();
   readonly #sent = new Queue<Batch>();
   #inFlight = 0;
@@ -116,8 +125,9 @@ export class RequestOutbox {
   }
 
   /**
-   * Forgets answered requests. When an epoch begins, all of the last one has been applied, and the
-   * rest of it can have no effect any more. Requests that still wait are then sent again.
+   * Forgets answered requests. When an epoch begins, all surviving requests of the previous epoch
+   * have been applied, and the others can have no effect any more. Requests that still wait are
+   * then sent again.
    */
   #review(): void {
     const { state, now, timeoutMs } = this.#context;

@@ -12,7 +12,7 @@ import type { Refusals } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
 import { findSite } from "./shared.ts";
 
-/** A text refuses the request, which then certainly had no effect. */
+/** Answers a request. A message refuses the request, which then certainly had no effect. */
 type Reply = (result: Partial<pb.Response> | string) => void;
 
 const NOT_PRIMARY = "this cluster is not the primary of that epoch";
@@ -90,7 +90,10 @@ export class PeerService {
     return epoch === state.epoch!.number && primary === state.epoch!.primary;
   }
 
-  /** A linearizable read needs the lease, so this is where a standby's requests are fenced. */
+  /**
+   * Answers after a linearizable read. That read needs the lease at the witness, so a primary
+   * without its lease serves no standby.
+   */
   #afterRead(message: pb.Request, reply: Reply, run: () => void): void {
     const { keyConsensus, keyReads } = this.#context.host.service;
     const check = (): void => (this.#isPrimaryOf(message) ? run() : reply(NOT_PRIMARY));

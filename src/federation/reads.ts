@@ -38,7 +38,7 @@ export class FederatedReads {
     this.#pending = pending;
   }
 
-  /** See `FederationHooks.confirm`. */
+  /** See `KeySpace.readable`. */
   confirm(round: number): void {
     this.#confirmed = round;
     this.update();

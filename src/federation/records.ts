@@ -11,10 +11,13 @@ import type { Backend, BackendReader } from "../storage/backend/backend.ts";
 import { deleteEntry, readEntry, writeEntry } from "../storage/schema/entry.ts";
 import type { Place } from "../storage/schema/error.ts";
 
-/** All keys of the federation begin with it. */
+/** The prefix of all of the federation's keys in that bucket. */
 export const KEY_PREFIX = "skein/federation/";
 const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
-/** Outlasts the other records. It has the cluster's id, as seeds and backups carry it to others. */
+/**
+ * Marks a cluster that has left its federation, and so outlasts the other records. The value is the
+ * cluster's id, because seeds and backups carry the mark to other clusters.
+ */
 const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
 const LEFT_LINEAGE_PREFIX = "skein/left-lineage/";
 /** Hexadecimal digits of a number in a key. */
@@ -22,7 +25,7 @@ const KEY_DIGITS = 14;
 /** Memory of a queued request besides its data. */
 const QUEUED_BYTES = 128;
 
-/** Null if the cluster is in no federation. @throws ProtoError */
+/** Reads the federation's record. Null if the cluster is in no federation. @throws ProtoError */
 export function readStored(reader: BackendReader): Stored | null {
   const value = readEntry(reader, FEDERATION_RECORD);
   return value === null ? null : decodeStored(value, 0, value.length);
@@ -126,7 +129,7 @@ export class RequestQueue {
     return this.#items[this.#head];
   }
 
-  /** Oldest first. */
+  /** The queued requests, oldest first. */
   all(): Queued[] {
     return this.#items.slice(this.#head);
   }

@@ -25,7 +25,7 @@ const RECEIVE_BYTES_MAX = 256 * 1024 * 1024;
 export class CallError {
   readonly code: number;
   readonly message: string;
-  /** The call certainly had no effect. */
+  /** True if the call certainly had no effect. */
   readonly isUnprocessed: boolean;
 
   constructor(code: number, message: string, isUnprocessed = false) {
@@ -38,7 +38,7 @@ export class CallError {
 /** Receives the events of a call. A handler may throw ProtoError, which ends the call. */
 export interface Receiver {
   onMessage(message: Uint8Array): void;
-  /** False withholds flow-control credit until `RemoteCall.release`. */
+  /** A result of false withholds flow-control credit until `RemoteCall.release`. */
   wantsMore?(): boolean;
   onEnd(error: CallError | null): void;
 }
@@ -54,7 +54,7 @@ interface Pending {
   readonly request: Uint8Array;
   readonly receiver: Receiver;
   live: LiveCall | null;
-  /** `failing`: its connection is gone, and its receiver is about to be told. */
+  /** `failing`: the call's connection is gone, and its receiver is about to get the error. */
   state: "ready" | "loggingIn" | "failing";
   timer: TimerHandle;
   /** A call is repeated once after a login, unless it has had a response. */
@@ -73,7 +73,7 @@ export function urlProblem(url: string): string | null {
 
 /** One connection to one of several URLs of a cluster. No callback runs inside a method. */
 export class Remote {
-  /** They take effect with the next connection. */
+  /** The cluster's URLs. A change takes effect with the next connection. */
   urls: readonly string[];
   readonly #platform: Platform;
   readonly #credentials: RemoteCredentials;
@@ -162,7 +162,7 @@ export class Remote {
     });
   }
 
-  /** No callback follows. */
+  /** Closes the connection. No callback runs afterwards. */
   close(): void {
     this.#isClosed = true;
     for (const { timer } of this.#calls) this.#platform.clock.cancelTimer(timer);

@@ -6,7 +6,9 @@ import { beginHistory, epochOf } from "./history.ts";
 
 /** Epochs that the record remembers. */
 const EPOCHS_MAX = 32;
-/** Removed sites that the record remembers. Few of them run on for long. */
+/**
+ * Removed sites that the record remembers. Few clusters keep running for long after their removal.
+ */
 const REMOVED_MAX = 32;
 
 /** The site with this id or name. */
@@ -39,7 +41,7 @@ export function beginEpoch(shared: Shared, epoch: Epoch): void {
   shared.ended = false;
   shared.successor = 0;
   shared.state = SynchronousState.OFF;
-  // Clusters that continue with this epoch may have seen different steps of the last one.
+  // The clusters that continue with this epoch may have seen different steps of the previous epoch.
   shared.waitsFor = 0;
   shared.waitsSince = 0;
   shared.generation = 1;
@@ -99,7 +101,7 @@ export function configurationProblem(shared: Shared, { change }: ConfigureReques
   return site.id === epochOf(shared).primary ? `${standby} is the primary, not a standby` : null;
 }
 
-/** Records what the operator wants. `takeStep` then gets there safely. */
+/** Records the mode or witness that the operator wants. `takeStep` then moves there safely. */
 export function configure(shared: Shared, request: ConfigureRequest): void {
   const { change, force } = request;
   if (change === undefined || configurationProblem(shared, request) !== null) return;
@@ -112,12 +114,14 @@ export function configure(shared: Shared, request: ConfigureRequest): void {
   else shared.witnessRetiring = shared.witness !== undefined;
 }
 
-/** Takes a step, if nothing has changed since it was planned. */
+/**
+ * Takes a step towards the wanted mode, unless the record has changed since the step was planned.
+ */
 export function takeStep(shared: Shared, step: Step): void {
   if (step.generation !== shared.generation) return;
   shared.generation += 1;
   if (step.removesWitness) {
-    // It outlasts the epoch, so it counts like a change of the configuration.
+    // This step outlasts the epoch, so it counts like a change of the configuration.
     shared.sequence += 1;
     return removeWitness(shared);
   }

@@ -25,15 +25,15 @@ type RunRequest = (data: Uint8Array) => Sliced<void>;
 /** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
 export const REVISION_BUMP = 2 ** 36;
 
-/** No promotion goes beyond it, so that revisions stay exact. It allows 65,536 bumps. */
+/** No promotion goes beyond this revision, so that revisions stay exact. It allows 65,536 bumps. */
 const REVISION_MAX = 2 ** 52;
-/** An `End` entry is smaller, so larger ones need not be decoded to find one. */
+/** An `End` entry is smaller than this, so the search for one need not decode larger entries. */
 const END_BYTES_MAX = 64;
 
 /** The payload of a control entry. */
 export type Change = NonNullable<pb.Control["change"]>;
 
-/** What the state needs from the replica. All of it runs while an entry is applied. */
+/** What the state needs from the replica. These functions run while an entry is applied. */
 export interface StateHost {
   readonly backend: Backend;
   readonly clusterId: bigint;
@@ -94,7 +94,7 @@ export class FederatedState {
     this.queue.save();
   }
 
-  /** Undefined until the cluster has the federation's data. */
+  /** The record that all clusters share. Undefined until this cluster has the federation's data. */
   get shared(): pb.Shared | undefined {
     return this.stored?.shared;
   }
@@ -118,12 +118,12 @@ export class FederatedState {
     return first === undefined ? (this.shared?.sequence ?? 0) : first.sequence - 1;
   }
 
-  /** Later entries belong to the database that a complete seed is about to become. */
+  /** True while a complete seed waits to be installed. Later entries belong to the new database. */
   get isBlocked(): boolean {
     return this.stored?.seed?.position !== undefined;
   }
 
-  /** Call if a complete seed turns out to be useless. Every member finds the same. */
+  /** Call if a complete seed turns out to be useless. Every member comes to the same result. */
   rejectSeed(): void {
     this.stored!.seed!.position = undefined;
     this.#isUnsaved = true;
@@ -292,7 +292,8 @@ export class FederatedState {
       default:
         return;
     }
-    // These outlast the epoch, so a standby that lacks one cannot continue in the next.
+    // These changes outlast the epoch, so a standby that lacks one of them cannot continue in the
+    // next epoch.
     shared.sequence += 1;
   }
 
@@ -307,7 +308,7 @@ export class FederatedState {
     const bump = given.lossless ? 0 : REVISION_BUMP * (given.number - epochOf(shared).number);
     if (bump > REVISION_MAX - this.#host.revision()) return;
     yield* this.#dropSeed();
-    // The old primary may have acknowledged any request that has got here.
+    // The old primary may have acknowledged any request that has reached this cluster.
     shared.released = shared.sequence;
     yield* this.#drain(shared, run);
     const previous = epochOf(shared);

@@ -65,7 +65,8 @@ function synchronousStateOf(
   const { waitsFor } = shared;
   const isReplaced =
     waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;
-  // The primary needs the witness's word. A standby's copy of the record may be out of date.
+  // The primary needs the witness's confirmation. A standby's copy of the record may be out of
+  // date.
   const isCurrent = isPrimary
     ? lease.isRecorded
     : links.primary!.view!.generation <= shared.generation;
@@ -106,7 +107,7 @@ function clusterOf(
   const silentMs = Math.round(now() - (report?.atMs ?? startedMs));
   if (report === undefined) {
     const lagRevisions = host.store.currentRevision - state.epoch!.revision;
-    // For all that this member knows, the standby has nothing of this epoch.
+    // As far as this member knows, the standby has no request of this epoch.
     return { ...standby, lagMs: silentMs, lagRevisions: lagRevisions % REVISION_BUMP };
   }
   const connected = silentMs <= SILENT_MS;

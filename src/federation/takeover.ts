@@ -13,7 +13,10 @@ import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./wit
 /** How often a standby's leader reads the witness. */
 const POLL_MS = 500;
 const RETRY_MS = 100;
-/** How long the lease must be gone. A primary that is alive then gets it back first. */
+/**
+ * How long the primary's lease must be gone before a takeover. A primary that is alive gets a new
+ * lease within this time.
+ */
 const GRACE_MS = 1500;
 /** An asynchronous standby that was this far behind when the lease ended waits for an operator. */
 export const AUTOMATIC_LAG_MAX_MS = 60_000;
@@ -26,7 +29,8 @@ export interface Plan {
   readonly lossless: boolean;
   readonly removesWitness: boolean;
   /**
-   * The record to replace. Null if there is no witness, or its record already names this cluster.
+   * The record to claim at the witness. Null if there is no witness, or if its record already names
+   * this cluster as the primary.
    */
   readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
 }
@@ -42,7 +46,10 @@ export class Takeover {
   readonly #witness: CurrentWitness;
   readonly #links: Links;
   readonly #fencing: Fencing;
-  /** Until then a round is in flight, or the next is not due. */
+  /**
+   * The earliest time of the next round. Before it, a round is in flight or the next one is not
+   * due.
+   */
   #dueMs = 0;
   #isHandedOver = false;
   /** Since when the witness has had this record and no lease. */
@@ -82,7 +89,10 @@ export class Takeover {
     });
   }
 
-  /** `done` gets the plan or why there is none. That is empty if nothing is wrong. */
+  /**
+   * `done` gets the plan of a promotion, or the reason why there is none. The reason is empty if
+   * nothing is wrong.
+   */
   plan(
     { isForced, isAutomatic }: { readonly isForced: boolean; readonly isAutomatic: boolean },
     done: (plan: Plan | string) => void,
@@ -110,7 +120,7 @@ export class Takeover {
     });
   }
 
-  /** `done` gets null once this cluster is in the new epoch, or else why it is not. */
+  /** `done` gets null once this cluster is in the new epoch, or else the reason for the failure. */
   carryOut(plan: Plan, done: (failure: string | null) => void): void {
     const { platform, state, config, propose } = this.#context;
     const { epoch: number, lossless, removesWitness, swap } = plan;
@@ -169,9 +179,11 @@ export class Takeover {
     const { highestEpoch, fence } = this.#fencing;
     const isSuccessor = shared.successor === this.#context.state.stored!.id;
     const lossless = isSuccessor && highestEpoch <= from && !isForced;
-    // A successor that was thought dead may yet take the next number. The higher one fences it.
+    // A successor that was thought dead may yet take the next epoch number. A higher number fences
+    // that successor.
     const mayBeTaken = shared.successor !== 0 && !lossless;
-    // A rival of this epoch may have bumped the revision. Each skipped number adds one bump.
+    // Another primary of this epoch may have bumped the revision. Each skipped epoch number adds
+    // one bump.
     const mayBeBumped = fence !== undefined && epochOf(shared).lossless;
     const taken = from + (mayBeTaken || mayBeBumped ? 1 : 0);
     const epoch = Math.max(taken, highestEpoch) + 1;
@@ -187,7 +199,7 @@ export class Takeover {
     const base = { from, removesWitness: false };
     const { highestEpoch } = this.#fencing;
     const swap = record === null ? null : { witness, seen };
-    // The old primary's own log has fenced it.
+    // The old primary has stepped down in its own log, which fences it.
     if (shared.successor === id && Math.max(record?.epoch ?? 0, highestEpoch) <= from) {
       return { ...base, epoch: from + 1, lossless: true, swap };
     }
@@ -215,7 +227,10 @@ export class Takeover {
     return isAutomatic ? (this.#objection(seen, isSameEpoch, lossless) ?? plan) : plan;
   }
 
-  /** The record's word counts only if nothing shows that it or this cluster was rolled back. */
+  /**
+   * True if this cluster has every acknowledged write. The witness's record proves that only if
+   * nothing shows that the witness or this cluster was rolled back.
+   */
   #hasEveryWrite({ takeover, generation, point }: WitnessRecord): boolean {
     const { stored } = this.#context.state;
     const shared = stored!.shared!;
@@ -229,7 +244,10 @@ export class Takeover {
     return isNamed || shared.successor !== 0;
   }
 
-  /** Why this cluster does not take a vacant record by itself now, or null. */
+  /**
+   * Why this cluster does not take over by itself now, although no primary holds the lease; or
+   * null.
+   */
   #objection(
     { record, modRevision }: WitnessState,
     isSame: boolean,

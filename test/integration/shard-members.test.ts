@@ -31,6 +31,10 @@ async function ctl({ clientUrls }: EmbeddedMember, args: readonly string[]): Pro
   return `${String(stderr)}${String(stdout)}`;
 }
 
+function untilPrints(member: EmbeddedMember, pattern: RegExp, args: readonly string[]) {
+  return until(String(pattern), async () => pattern.test(await ctl(member, args)));
+}
+
 test("one member grows to three, one of them is damaged, and two leave", async (t) => {
   const dir = mkdtempSync(path.join(tmpdir(), "skein-shards-"));
   const peerUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
@@ -51,15 +55,13 @@ test("one member grows to three, one of them is damaged, and two leave", async (
       initialClusterState: at === 0 ? "new" : "existing",
     });
   };
-  const prints = (pattern: RegExp, ...args: string[]) =>
-    until(String(pattern), async () => pattern.test(await ctl(members[0]!, args)));
+  const prints = (pattern: RegExp, ...args: string[]) => untilPrints(members[0]!, pattern, args);
   await start(0, { shards: 2 });
   const client = members[0]!.client();
   const allHoldAll = (count: number) =>
     until(`${count} full members`, async () => {
-      const status = await client.shards.status();
-      const full = status.members.filter(({ keys }) => keys === KEYS);
-      return status.shards.length === 0 && full.length === count;
+      const { shards, members: all } = await client.shards.status();
+      return shards.length === 0 && all.filter(({ keys }) => keys === KEYS).length === count;
     });
   await Promise.all(Array.from({ length: KEYS }, (_, at) => client.kv.put(`k${at}`, "v")));
 

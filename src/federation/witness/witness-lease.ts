@@ -24,7 +24,7 @@ interface Round {
   readonly witness: Witness;
   readonly settings: WitnessSettings;
   readonly epoch: number;
-  /** Before the first request was sent. */
+  /** The time before the round's first request was sent. */
   readonly beganMs: number;
 }
 
@@ -63,7 +63,7 @@ export class WitnessLease {
     return this.#isCurrent(this.#known) && now() < this.#validMs;
   }
 
-  /** True if the witness has recorded the present state, or there is none. */
+  /** True if the witness has recorded the present state, or if there is no witness. */
   get isRecorded(): boolean {
     const { shared } = this.#context.state;
     if (shared?.witness === undefined) return true;
@@ -178,7 +178,7 @@ export class WitnessLease {
     this.#validMs = beganMs + TRUSTED_FRACTION * ttlMs;
   }
 
-  /** Without a failure and without `isDone`, the next round begins at once. */
+  /** Ends a round. Without a failure and without `isDone`, the next round begins at once. */
   #end(round: Round, failure: string, isDone = false): void {
     if (round !== this.#round) return;
     const { now, wake } = this.#context;

@@ -3,7 +3,7 @@ import { type Context, newId } from "../context.ts";
 import { CallError } from "../remote.ts";
 import { recordOf, Witness } from "./witness.ts";
 
-/** The lease of the check only has to outlast it. */
+/** The TTL of the lease that the check grants. The lease only has to outlast the check. */
 const CHECK_TTL_S = 15;
 const NOT_INDEPENDENT =
   "the witness is a cluster of this federation; it must be a separate cluster in a third place";
@@ -18,7 +18,7 @@ type Done = (failure: string | null) => void;
 export class WitnessSetup {
   readonly #context: Context;
   readonly #endpoints: readonly string[];
-  /** One for each endpoint. Those that do not answer are passed over. */
+  /** One connection for each endpoint. The check skips the endpoints that do not answer. */
   readonly #members: readonly Witness[];
 
   constructor(context: Context, endpoints: readonly string[]) {
@@ -34,7 +34,7 @@ export class WitnessSetup {
     else this.#grant(0, done);
   }
 
-  /** No callback follows. */
+  /** Ends the check. No callback runs afterwards. */
   close(): void {
     for (const member of this.#members) member.close();
   }
@@ -63,7 +63,10 @@ export class WitnessSetup {
     });
   }
 
-  /** Only this creates the record, so a witness that lacks it later has lost its data. */
+  /**
+   * Only this method creates the record, so a witness that later lacks the record has lost its
+   * data.
+   */
   #createRecord(witness: Witness, done: Done): void {
     const record = { ...recordOf(this.#context.state.shared!), takeover: "retired" } as const;
     const seen = { record: null, modRevision: 0, lease: 0n };

@@ -11,7 +11,10 @@ import type { Context } from "../context.ts";
 import { CallError, Remote } from "../remote.ts";
 import { epochOf, pointOf } from "../history.ts";
 
-/** Short, so that a silent member of the witness costs the primary only a part of its lease. */
+/**
+ * The time limit of a call. It is short, so that a silent member of the witness costs the primary
+ * only a part of its lease.
+ */
 const WITNESS_TIMEOUT_MS = 1500;
 
 /** The record, stored as JSON. */
@@ -25,13 +28,13 @@ export interface WitnessRecord {
    * `retired`: the primary no longer needs the lease, so its absence proves nothing.
    */
   readonly takeover: "any" | "none" | "retired" | number;
-  /** The epoch began without loss. */
+  /** True if the epoch began without the loss of a write. */
   readonly lossless: boolean;
   /** The history of the cluster that wrote the record. An older version wrote none. */
   readonly point?: Point;
 }
 
-/** Both keys at one moment. */
+/** The record and the lease key, read at one revision. */
 export interface WitnessState {
   readonly record: WitnessRecord | null;
   readonly modRevision: number;
@@ -43,7 +46,10 @@ export interface WitnessState {
 export interface WitnessChange {
   readonly seen: WitnessState;
   readonly record: WitnessRecord;
-  /** `free`: there must be no lease. A lease: likewise, and this one begins. `end`: any ends. */
+  /**
+   * What happens to the primary's lease. `free`: the change requires that there is no lease. A
+   * lease id: it requires the same, and installs that lease. `end`: it ends any lease.
+   */
   readonly lease: "keep" | "free" | "end" | bigint;
 }
 
@@ -89,7 +95,7 @@ export class Witness {
     this.#remote.close();
   }
 
-  /** A linearizable read. */
+  /** Reads the record and the lease key linearizably. */
   read(done: Done<WitnessState>): void {
     const success = [this.#recordKey, this.#leaseKey].map((key): pb.RequestOp => ({
       request: { case: "requestRange", value: { ...pb.createRangeRequest(), key } },
@@ -105,7 +111,7 @@ export class Witness {
     });
   }
 
-  /** `done` gets false if a condition did not hold. */
+  /** Changes the record by compare-and-swap. `done` gets false if a condition did not hold. */
   swap({ seen, record, lease }: WitnessChange, done: Done<boolean>): void {
     const compare = [unchanged(this.#recordKey, seen.modRevision)];
     const success = [put(this.#recordKey, JSON.stringify(record), 0n)];
@@ -125,7 +131,7 @@ export class Witness {
     this.#call(METHODS.leaseGrant.path, request, pb.decodeLeaseGrantResponse, done);
   }
 
-  /** The TTL is 0 if the lease is gone. */
+  /** Renews the primary's lease. The TTL in the response is 0 if the lease is gone. */
   renew(id: bigint, done: Done<pb.LeaseKeepAliveResponse>): void {
     const request = pb.encodeLeaseKeepAliveRequestToBytes({ id });
     this.#call(METHODS.leaseKeepAlive.path, request, pb.decodeLeaseKeepAliveResponse, done);
@@ -182,7 +188,7 @@ export class CurrentWitness {
     this.#context = context;
   }
 
-  /** Null if there is none. Calls to a replaced witness are never answered. */
+  /** The witness, or null if none is configured. Calls to a replaced witness are never answered. */
   get(): Witness | null {
     const { shared } = this.#context.state;
     const endpoints = shared?.witness?.endpoints;
