@@ -1,7 +1,7 @@
 import type { Quota } from "../../state/apply/quota.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
@@ -21,11 +21,11 @@ import type { AccessControl } from "../auth/access-control.ts";
 export interface LeaseCallsOptions extends RangeContext {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly consensus: Consensus;
+  readonly consensus: KeyConsensus;
   readonly proposer: Proposer;
-  readonly reads: PendingReads;
+  readonly reads: PendingReads<"keys">;
   readonly access: AccessControl;
-  readonly renewalCheck?: RenewalCheck | undefined;
+  readonly renewalCheck: RenewalCheck | null;
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly memoryLimitBytes: number;
@@ -37,7 +37,7 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
-  readonly renewsAfterApply?: boolean;
+  readonly renewsAfterApply: boolean;
 }
 
 /** The Lease service, and the parts that make leases expire. */
@@ -55,10 +55,52 @@ export class LeaseCalls {
     this.lists = new LeaseLists(options);
     this.#leadership = new LeadershipCheck(options);
     const leadership = this.#leadership;
-    this.unary = new LeaseService({ ...options, lists: this.lists });
-    this.keepAlives = new KeepAlives({ ...options, memory: options.keepAliveMemory, leadership });
+    this.unary = new LeaseService({
+      alarms: options.alarms,
+      lessor: options.lessor,
+      consensus: options.consensus,
+      proposer: options.proposer,
+      reads: options.reads,
+      access: options.access,
+      quota: options.quota,
+      memoryLimitBytes: options.memoryLimitBytes,
+      noSpace: options.noSpace,
+      keeper: options.keeper,
+      clock: options.clock,
+      store: options.store,
+      header: options.header,
+      scheduler: options.scheduler,
+      sink: options.sink,
+      lists: this.lists,
+    });
+    this.keepAlives = new KeepAlives({
+      clock: options.clock,
+      store: options.store,
+      header: options.header,
+      lessor: options.lessor,
+      consensus: options.consensus,
+      scheduler: options.scheduler,
+      reads: options.reads,
+      proposer: options.proposer,
+      sink: options.sink,
+      access: options.access,
+      renewalCheck: options.renewalCheck,
+      keeper: options.keeper,
+      renewsAfterApply: options.renewsAfterApply,
+      memory: options.keepAliveMemory,
+      leadership,
+    });
     this.expiry = new Expiry(options);
-    this.peers = new PeerLeases({ ...options, leadership });
+    this.peers = new PeerLeases({
+      lessor: options.lessor,
+      scheduler: options.scheduler,
+      reads: options.reads,
+      proposer: options.proposer,
+      renewsAfterApply: options.renewsAfterApply,
+      clock: options.clock,
+      store: options.store,
+      leadership,
+    });
     this.#checkpoints = new Checkpoints(options);
   }
 

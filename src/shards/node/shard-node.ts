@@ -1,12 +1,12 @@
 // The shards that one process holds, and its connections to those of the others.
 
 import { damaged } from "../../consensus/multi/files.ts";
-import { MultiRaft } from "../../consensus/multi/multi-raft.ts";
+import { MultiRaft, SEGMENT_BYTES } from "../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import type { Replica } from "../../replica/replica.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { Balancer } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
@@ -37,7 +37,7 @@ export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" |
   readonly database: ShardDatabase;
   /** A Raft snapshot of the control group replaces these two. */
   readonly control: () => Control;
-  readonly replica: () => Replica;
+  readonly host: () => KeySpaceHost;
   readonly isReachable: (member: bigint) => boolean;
   readonly logTuning: LogTuning;
   readonly onFatal: (error: Error) => void;
@@ -72,22 +72,37 @@ export class ShardNode {
     const raft = (): MultiRaft<ShardReplica> => this.raft;
     this.#options = options;
     this.streams = new PeerStreams({
-      ...platform,
-      ...options,
-      forks: () => options.replica().forks,
+      clock,
+      network: platform.network,
+      clusterId: options.clusterId,
+      urlsOf: options.urlsOf,
+      forks: () => options.host().forks,
     });
     this.#server = new ShardServer({
-      ...{ clock, scheduler, database, raft, patienceMs: config.electionTimeoutMs },
+      clock,
+      scheduler,
+      database,
+      raft,
+      patienceMs: config.electionTimeoutMs,
       onCommand: () => control().checkQuota(),
       isDiskShort: () => control().isDiskShort,
       memory: platform.memory.account("replies"),
     });
     this.driver = new ShardDriver({
-      ...{ memberId, clock, scheduler, database, electionTicks, raft, control },
+      memberId,
+      clock,
+      scheduler,
+      database,
+      electionTicks,
+      raft,
+      control,
       onExecuted: (shard, executed) => this.#server.advanced(shard, executed),
     });
     this.link = new Link({
-      ...{ memberId, clock, random, patienceMs: 2 * requestTimeoutMs },
+      memberId,
+      clock,
+      random,
+      patienceMs: 2 * requestTimeoutMs,
       send: (to, message) => this.raft.send(to, message),
       onOrphanedFreeze: (shard, slot) => {
         if (shard >= layout.all.length) return;
@@ -96,21 +111,46 @@ export class ShardNode {
       serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
     });
     this.#mover = new Mover({
-      ...{ ...options, clock, electionTicks, raft },
+      memberId,
+      control,
+      isReachable: options.isReachable,
+      clock,
+      electionTicks,
+      raft,
       heartbeatMs: config.heartbeatIntervalMs,
     });
-    this.#balancer = new Balancer({ ...platform, ...options });
-    const onChange = (shard: number): void => this.driver.changed(shard);
-    const onPause = (shard: number): void => void this.#paused.add(shard);
+    this.#balancer = new Balancer({
+      clock,
+      logger: platform.logger,
+      config,
+      layout,
+      host: options.host,
+      control,
+      isReachable: options.isReachable,
+    });
     database.discardAllBut(layout.all);
     this.#memory = platform.memory.account("multiRaft");
+    this.raft = this.#newRaft(electionTicks, requestTimeoutMs);
+  }
+
+  #newRaft(electionTicks: number, requestTimeoutMs: number): MultiRaft<ShardReplica> {
+    const options = this.#options;
+    const { platform, config, memberId, database } = options;
+    const { scheduler, random } = platform;
+    const onChange = (shard: number): void => this.driver.changed(shard);
+    const onPause = (shard: number): void => void this.#paused.add(shard);
     const logBytes = Math.floor(this.#memory.capBytes * LOG_FRACTION);
-    this.raft = new MultiRaft({
-      logBytes,
+    return new MultiRaft({
+      logBytes: options.logTuning.logBytes ?? logBytes,
+      segmentBytes: options.logTuning.segmentBytes ?? SEGMENT_BYTES,
       pendingBytesMax: this.#memory.capBytes - logBytes,
-      ...options.logTuning,
-      ...{ id: memberId, dir: `${sharedDirOf(config)}/log`, platform, scheduler },
-      ...{ tickMs: config.heartbeatIntervalMs, electionTicks, requestTimeoutMs },
+      id: memberId,
+      dir: `${sharedDirOf(config)}/log`,
+      platform,
+      scheduler,
+      tickMs: config.heartbeatIntervalMs,
+      electionTicks,
+      requestTimeoutMs,
       transport: this.streams.transport,
       createStateMachine: (shard) => {
         const needsSnapshot = this.#hasStarted;

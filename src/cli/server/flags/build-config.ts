@@ -2,8 +2,8 @@ import path from "node:path";
 import type { TlsConfig, TlsRole, TlsVersion } from "../../../platform/tls.ts";
 import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
-import { firstClusterError } from "../../../replica/bootstrap/own-urls.ts";
-import { needsResolving } from "../../../replica/bootstrap/resolved-urls.ts";
+import { firstClusterError } from "../../../member/bootstrap/own-urls.ts";
+import { needsResolving } from "../../../member/bootstrap/resolved-urls.ts";
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import { StartError } from "../../../replica/start-error.ts";
 import type { Logger } from "../../../platform/logger.ts";
@@ -162,7 +162,7 @@ export function buildConfig(
     learnerAutoPromote: settings.bool("learner-auto-promote"),
     shards: settings.number("shards"),
     shardReplicas: settings.number("shard-replicas"),
-    shardLayout: "",
+    clusterLayout: "",
     shardZone: settings.text("shard-zone"),
     shardReplaceAfterMs: settings.number("shard-replace-after"),
     maxClusterVersion: settings.text("max-cluster-version") as MemberConfig["maxClusterVersion"],
