@@ -1,7 +1,7 @@
 /** The page: navigation, login, and the current view. */
 import { render } from "preact";
 import { useEffect } from "preact/hooks";
-import { heartbeat, isConnected, refusal, status } from "./api/cluster.ts";
+import { heartbeat, isConnected, refusal, status, statusDenial } from "./api/cluster.ts";
 import { currentUser, logIn, login, logOut, needsLogin } from "./api/gateway.ts";
 import { isReadOnly, isSkeinctl, server } from "./api/server.ts";
 import { Keys } from "./keys/keys.tsx";
@@ -10,7 +10,7 @@ import { link, view } from "./lib/route.ts";
 import { Overlays } from "./ui/dialog.tsx";
 import { useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
-import { Badge, Empty, Failure, Field, Loading, Notice } from "./ui/parts.tsx";
+import { Badge, Empty, Failure, Field, Loading, Notice, Unavailable } from "./ui/parts.tsx";
 import { Access } from "./views/access.tsx";
 import { Insight } from "./views/insight.tsx";
 import { Leases } from "./views/leases.tsx";
@@ -192,6 +192,10 @@ function Content() {
   useEffect(() => void (document.title = `${title} · Skein`), [title]);
   if (current === undefined) return <Empty icon="warning" title={title} />;
   if (status.value !== null) return <current.View />;
+  if (statusDenial.value !== null) {
+    const needsStatus = current.View === Overview || current.View === Operations;
+    return needsStatus ? <Unavailable error={statusDenial.value} /> : <current.View />;
+  }
   return isConnected.value ? <Loading /> : null;
 }
 

@@ -174,6 +174,10 @@ async function olderEtcd(world: World, maker: Maker): Promise<void> {
       await logIn(page, "app", PASSWORD);
       await see(page, "≥ 1 / 3");
       await world.look(page, `${maker}-one-endpoint`);
+      // Some releases of etcd answer like this.
+      const json = { code: 7, message: "etcdserver: permission denied" };
+      await page.route("**/maintenance/status", (route) => route.fulfill({ status: 403, json }));
+      await see(page, "Permission denied");
       await seeOnlyOwnKeys(page);
     });
     await world.through({ endpoints, auth: { username: "root", password: PASSWORD } }, async () => {

@@ -54,6 +54,8 @@ const ENDPOINT_TIMEOUT_MS = 3000;
 
 /** The status of the member that served the page; null until the first response. */
 export const status = signal<Status | null>(null);
+/** Some releases of etcd tell their status only to root. */
+export const statusDenial = signal<Error | null>(null);
 export const isConnected = signal(true);
 /** Why the heartbeat fails, if the member or a proxy said so. */
 export const refusal = signal("");
@@ -67,13 +69,25 @@ function isOtherHistory(before: Header, now: Header): boolean {
   return now.member_id === before.member_id && Number(now.revision) < Number(before.revision);
 }
 
+async function readStatus(): Promise<void> {
+  try {
+    const next = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
+    if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
+    status.value = next;
+  } catch (error) {
+    if (!(error instanceof Error) || !error.message.endsWith("permission denied")) throw error;
+    // Every user may ask for a lease that does not exist, and the answer has the revision.
+    await call("lease/timetolive", {}, HEARTBEAT_TIMEOUT_MS);
+    statusDenial.value ??= error;
+    status.value = null;
+  }
+}
+
 export async function heartbeat(): Promise<void> {
-  if (!needsLogin.peek() && (isVisible.peek() || status.peek() === null)) {
+  if (!needsLogin.peek() && (isVisible.peek() || server.peek() === null)) {
     try {
       server.value ??= await consoleRoute<Server>("server");
-      const next = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
-      if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
-      status.value = next;
+      await readStatus();
       isConnected.value = true;
     } catch (error) {
       refusal.value = hasCode(error, Code.network) ? "" : (error as Error).message;
