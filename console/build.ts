@@ -10,6 +10,7 @@ const STYLES = [
   "uplot/dist/uPlot.min.css",
   "./src/styles/base.css",
   "./src/styles/views.css",
+  "./src/styles/keys.css",
   "./src/styles/phone.css",
 ];
 

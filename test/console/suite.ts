@@ -6,6 +6,9 @@ import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
 import { type Deployment, DEPLOYMENTS, ETCD_SCENARIOS } from "./deployments.ts";
 import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
+import { EDITOR_SCENARIOS } from "./editor-scenarios.ts";
+import { KUBERNETES_SCENARIOS } from "./kubernetes-scenarios.ts";
+import { UNDO_SCENARIOS } from "./undo-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
 import { TRUTH_SCENARIOS } from "./truth-scenarios.ts";
 import {
@@ -25,6 +28,9 @@ import {
 const FIRST_VIEW_BYTES_MAX = 150_000;
 const SCENARIOS = [
   ...KEY_SCENARIOS,
+  ...UNDO_SCENARIOS,
+  ...EDITOR_SCENARIOS,
+  ...KUBERNETES_SCENARIOS,
   ...TRUTH_SCENARIOS,
   ...INSIGHT_SCENARIOS,
   ...SAFETY_SCENARIOS,

@@ -31,9 +31,15 @@ export function watch(
   next: Map<Bytes, number>,
   signal: AbortSignal,
   onEvents: (events: readonly WatchEvent[]) => void,
+  filters: readonly "NOPUT"[] = [],
 ): Promise<void> {
   const requests = ranges.map((keys, at) => ({
-    create_request: { ...wireRange(keys), watch_id: at + 1, start_revision: next.get(keys.start) },
+    create_request: {
+      ...wireRange(keys),
+      watch_id: at + 1,
+      start_revision: next.get(keys.start),
+      filters,
+    },
   }));
   return stream<WatchResponse>("watch", requests, signal, (response) => {
     const { header, events = [], cancel_reason: reason = "" } = response;

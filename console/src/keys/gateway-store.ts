@@ -1,0 +1,59 @@
+/** The cluster as `src/programs/keyspace` sees it, which the console shares with skeinctl. */
+import { scanPages } from "../../../src/programs/keyspace/scan.ts";
+import type { Store, Write } from "../../../src/programs/keyspace/store.ts";
+import { ApiError, call } from "../api/gateway.ts";
+import { decodeKv, type Kv, lease, type WireKv, wireRange } from "../api/kv.ts";
+import { watch } from "../api/watch.ts";
+import type { KeyRange } from "../lib/bytes.ts";
+
+/** A browser cannot refuse a large response, and large values may follow small ones. */
+const PAGE_VALUES_MAX = 500;
+
+/** The keys at `revision`, in ascending order, one page at a time. */
+export function scan(keys: KeyRange, revision: number, keysOnly = false): AsyncGenerator<Kv> {
+  return scanPages<Kv>(async (last, limit) => {
+    const { kvs = [], more = false } = await call<{ kvs?: WireKv[]; more?: boolean }>("kv/range", {
+      ...wireRange(last ? { ...keys, start: `${last.key}\0` } : keys),
+      revision,
+      limit: keysOnly ? limit : Math.min(limit, PAGE_VALUES_MAX),
+      keys_only: keysOnly,
+    });
+    return { kvs: kvs.map(decodeKv), more };
+  });
+}
+
+function operationOf({ key, past }: Write): object {
+  if (past === undefined) return { request_delete_range: { key: btoa(key) } };
+  return { request_put: { key: btoa(key), value: btoa(past.value), lease: past.lease ?? "0" } };
+}
+
+export const STORE: Store = {
+  async revision(key) {
+    return Number((await call("kv/range", { key: btoa(key), count_only: true })).header.revision);
+  },
+  scan,
+  watch: (keys, revision, signal, onEvents) =>
+    watch([keys], new Map([[keys.start, revision]]), signal, (events) =>
+      onEvents(events.map(({ kv }) => decodeKv(kv))),
+    ),
+  hasLease: async (id) => (await lease(id, false)).ttl >= 0,
+  async txn(expected, writes) {
+    type Result = { succeeded?: boolean; responses?: { response_range?: { kvs?: WireKv[] } }[] };
+    const {
+      succeeded = false,
+      header,
+      responses = [],
+    } = await call<Result>("kv/txn", {
+      compare: expected.map((each) => ({
+        key: btoa(each.key),
+        target: "MOD",
+        mod_revision: each.modRevision,
+      })),
+      success: writes.map(operationOf),
+      failure: writes.map(({ key }) => ({ request_range: { key: btoa(key), keys_only: true } })),
+    });
+    const found = responses.map((each) => Number(each.response_range?.kvs?.[0]?.mod_revision ?? 0));
+    return { succeeded, revision: Number(header.revision), found };
+  },
+  statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
+};
