@@ -6,7 +6,7 @@ import { currentUser, logIn, login, logOut, needsLogin } from "./api/gateway.ts"
 import { isReadOnly, isSkeinctl, server } from "./api/server.ts";
 import { Keys } from "./keys/keys.tsx";
 import { language, t, theme } from "./lib/i18n.ts";
-import { link, view } from "./lib/route.ts";
+import { hasUnfinishedWork, link, view } from "./lib/route.ts";
 import { Overlays } from "./ui/dialog.tsx";
 import { useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
@@ -200,16 +200,23 @@ function Content() {
 }
 
 function App() {
-  if (needsLogin.value) return <Login />;
-  return (
-    <div class="shell">
+  const isLoggedOut = needsLogin.value;
+  // An unsaved edit outlasts the end of a session, behind the login form.
+  const shell = (!isLoggedOut || hasUnfinishedWork()) && (
+    <div class="shell" hidden={isLoggedOut}>
       <Sidebar />
       <main>
         <Banner />
         <Content />
-        <Overlays />
+        {!isLoggedOut && <Overlays />}
       </main>
     </div>
+  );
+  return (
+    <>
+      {isLoggedOut && <Login />}
+      {shell}
+    </>
   );
 }
 

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 
 /** Kubernetes 1.37. It never reuses a field number, so the table also fits older releases. */
-const VERSION = "v0.37.2";
+export const VERSION = "v0.37.2";
 const OUTPUT = new URL("../../src/programs/keyspace/gen/kubernetes-schemas.ts", import.meta.url);
 /** Types that have their own JSON form, which the decoder knows by these names. */
 const CUSTOM = /^(?:\w+\.)?(Time|MicroTime|Quantity|IntOrString|FieldsV1|RawExtension)$/;

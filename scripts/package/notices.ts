@@ -2,6 +2,7 @@
 import { existsSync, globSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
+import { VERSION as KUBERNETES_VERSION } from "../generate/kubernetes-schemas.ts";
 import { type Manifest, readManifest } from "./manifest.ts";
 
 /** A library, or Node itself. */
@@ -42,6 +43,17 @@ function consoleLibraries(): Set<string> {
   return folders;
 }
 
+/** The Go modules that our table of Kubernetes' fields is generated from. */
+function kubernetesModules(): Component[] {
+  return ["k8s.io/api", "k8s.io/apimachinery"].map((name) => ({
+    name,
+    version: KUBERNETES_VERSION.slice(1),
+    license: "Apache-2.0",
+    purl: `pkg:golang/${name}@${KUBERNETES_VERSION}`,
+    texts: ["Copyright The Kubernetes Authors. The licence's text is in Skein's file LICENSE."],
+  }));
+}
+
 /** The libraries of the console, and those that `bundledFiles` (absolute paths) belong to. */
 export function bundledComponents(bundledFiles: readonly string[]): Component[] {
   const folders = bundledFiles.flatMap((file) => PACKAGE_FOLDER.exec(file)?.[0] ?? []);
@@ -52,7 +64,7 @@ export function bundledComponents(bundledFiles: readonly string[]): Component[] 
     const purl = `pkg:npm/${name.replace("@", "%40")}@${version}`;
     byPurl.set(purl, { name, version, license, purl, texts: licenseTexts(folder) });
   }
-  return [...byPurl.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1));
+  return [...kubernetesModules(), ...byPurl.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1));
 }
 
 /** The text of THIRD-PARTY-NOTICES.txt. */

@@ -10,6 +10,7 @@ import { Harness } from "../compat/programs/harness.ts";
 import { install, PACKAGES } from "../compat/programs/install.ts";
 import { KUBECONFIG, startApiServer } from "../compat/programs/kubernetes.ts";
 import { withTempDir } from "../integration/program.ts";
+import { compareWithKubectl } from "./kubernetes-scenarios.ts";
 import {
   confirm,
   eventually,
@@ -153,7 +154,10 @@ const kubernetes: Deployment = async (world, run) => {
     await world.through({ endpoints: members.flatMap(({ clientURLs }) => clientURLs), tls }, () =>
       run([
         { name: "every view", run: () => everyView(world, true, true) },
-        { name: "objects as kubectl shows them", run: () => kubectl("version") },
+        {
+          name: "objects as kubectl shows them",
+          run: async () => compareWithKubectl(await world.open("keys"), kubectl),
+        },
       ]),
     );
   } finally {

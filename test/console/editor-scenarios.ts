@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { lookTwice } from "./undo-scenarios.ts";
-import { confirm, eventually, press, type Scenario, see, type World } from "./world.ts";
+import {
+  confirm,
+  eventually,
+  logIn,
+  PASSWORD,
+  press,
+  type Scenario,
+  see,
+  type World,
+} from "./world.ts";
 
 async function editor(world: World): Promise<void> {
   await world.put("edit/json", '{"a":1}');
@@ -54,6 +63,19 @@ async function editor(world: World): Promise<void> {
   assert.deepEqual([await world.get("edit/yaml"), questions], ["a: [1", exits.length + 1]);
 }
 
+async function endedSession(world: World): Promise<void> {
+  await world.put("edit/session", "old");
+  const page = await world.open("keys?key=edit/session");
+  // The page forgets the password, so it cannot renew its token.
+  await page.reload();
+  await press(page, "Edit");
+  await page.getByLabel("Value", { exact: true }).fill("kept");
+  await world.call("auth/user/changepw", { name: "root", password: PASSWORD });
+  await logIn(page, "root", PASSWORD);
+  await press(page, "Save");
+  await eventually(async () => assert.equal(await world.get("edit/session"), "kept"));
+}
+
 async function search(world: World): Promise<void> {
   await world.putAll(Array.from({ length: 250 }, (_, at) => `find/item-${at}`));
   await world.put("find/a/Needle/b", "v");
@@ -81,5 +103,6 @@ async function search(world: World): Promise<void> {
 
 export const EDITOR_SCENARIOS: readonly Scenario[] = [
   { name: "the editor warns of broken values and unsaved changes", isPortable: true, run: editor },
+  { name: "the editor outlasts the end of a session", run: endedSession },
   { name: "search in keys and values", isPortable: true, run: search },
 ];

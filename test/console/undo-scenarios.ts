@@ -33,7 +33,7 @@ async function undoPrefix(world: World): Promise<void> {
   await press(page, "Deleted keys");
   await see(page, "154 deletions found");
   await lookTwice(world, page, "deleted-keys");
-  await press(page, "Undo to before this", "app/raced");
+  await press(page, "Undo prefix to before this", "app/raced");
   await see(page, "152 to create, 1 to update, 1 to delete. Skipping 1 key whose lease is gone.");
   await see(page, "Too large for one transaction");
   await page.locator("summary").getByText("app/config").click();

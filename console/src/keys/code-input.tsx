@@ -25,6 +25,16 @@ const THEME = EditorView.theme({
   ".cm-gutters": { border: "none", background: "var(--inset)", color: "var(--muted)" },
 });
 
+/** Chromium would keep the colour of replaced text with an inline style, which our policy forbids. */
+const REPLACE_SELECTION = EditorView.domEventHandlers({
+  beforeinput({ inputType, data }, view) {
+    if (inputType !== "insertText" || data === null || view.state.selection.main.empty)
+      return false;
+    view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type" });
+    return true;
+  },
+});
+
 export function CodeInput(props: {
   label: string;
   text: string;
@@ -44,6 +54,7 @@ export function CodeInput(props: {
       keymap.of([...defaultKeymap, ...historyKeymap]),
       syntaxHighlighting(COLORS),
       THEME,
+      REPLACE_SELECTION,
       SETTINGS.of([]),
       EditorView.lineWrapping,
       EditorView.updateListener.of(({ docChanged, state }) => {

@@ -86,7 +86,7 @@ export function DeletedKeys({ ranges }: { ranges: readonly KeyRange[] }) {
                   class="quiet"
                   onClick={() => setParams({ tab: "undo", to: String(modRevision - 1) })}
                 >
-                  {t("Undo to before this")}
+                  {t("Undo prefix to before this")}
                 </button>
               </td>
             </tr>

@@ -21,6 +21,10 @@ export function useLeaveWarning(question: string | false): void {
   });
 }
 
+export function hasUnfinishedWork(): boolean {
+  return warning !== null;
+}
+
 /** Asks the user if there is unfinished work. Call it before anything else that drops such work. */
 export function mayLeave(): boolean {
   if (warning !== null && !confirm(warning)) return false;

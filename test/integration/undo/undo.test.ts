@@ -9,17 +9,15 @@ import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
 
-/** A cluster's id is derived from these flags. Nothing connects to the URL. */
-const SAME_CLUSTER_ID = {
-  name: "m",
-  "initial-cluster-token": "undo",
-  "initial-advertise-peer-urls": "http://127.0.0.1:1",
-  "initial-cluster": "m=http://127.0.0.1:1",
-};
+/** It gives all clusters the same id, as if one was emptied. Nothing connects to it. */
+const PEER_URL = "http://127.0.0.1:1";
 
 /** A member where `p/a` and `p/b` were as `value` at revision 3, and were then deleted. */
 async function afterMistake(t: TestContext, value = "v", flags = {}) {
-  const { client, endpoints } = await testMember(t, { flags: { ...SAME_CLUSTER_ID, ...flags } });
+  const { client, endpoints } = await testMember(t, {
+    initialAdvertisePeerUrls: [PEER_URL],
+    flags: { "initial-cluster-token": "undo", ...flags },
+  });
   const { id } = await client.lease.grant(3600, { id: 7n });
   await client.kv.put("p/a", value);
   await client.kv.put("p/b", value, { lease: id });
