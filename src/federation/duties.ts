@@ -1,4 +1,5 @@
 /** The control entries that a cluster proposes by itself. */
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import { FEDERATION } from "../proto/features.ts";
 import {
   createInit,
@@ -23,7 +24,6 @@ import type { WitnessLease } from "./witness/witness-lease.ts";
 export const SILENT_MS = 5000;
 /** A standby within this lag has caught up: it may become synchronous, or the primary. */
 const CAUGHT_UP_MS = 2000;
-const ENROL_RETRY_MS = 500;
 
 /** A standby's last report, as this member has applied it. */
 export interface Report {
@@ -175,7 +175,7 @@ export class Enrolment {
       const lacking = members.find(({ capabilities }) => !capabilities.includes(FEDERATION));
       const fault = lacking?.reachable === true ? "runs etcd or an older Skein" : "is not running";
       this.problem.set(lacking === undefined ? "" : `member ${lacking.id.toString(16)} ${fault}`);
-      if (lacking !== undefined) return void (this.#dueMs = now() + ENROL_RETRY_MS);
+      if (lacking !== undefined) return void (this.#dueMs = now() + RETRY_MS.background);
       const value = { name: FEDERATION, members };
       const entry = encodeSettingsChangeToBytes({ change: { case: "enable", value } });
       service.proposer.proposeInternal(RequestField.settingsChange, entry, end);

@@ -2,6 +2,7 @@
 import { joinBytes } from "../base/span.ts";
 import { compareBytes } from "../base/text.ts";
 import { GrpcCode } from "../client/errors.ts";
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import { FEDERATION } from "../proto/features.ts";
 import type { Epoch, View } from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
@@ -13,7 +14,6 @@ import { continuesWith, isSameEpoch } from "./history.ts";
 import { findSite } from "./shared.ts";
 import type { Change } from "./state.ts";
 
-const RETRY_MS = 250;
 /** After a failed seed. The next one costs the primary a whole snapshot again. */
 const SEED_RETRY_MS = 3000;
 /** The change stream has a message every second. */
@@ -267,7 +267,7 @@ export class Follower {
   }
 
   /** With a `failure`, the next session uses another member of the primary. */
-  #end(session: Session, failure: string, pauseMs = RETRY_MS): void {
+  #end(session: Session, failure: string, pauseMs: number = RETRY_MS.stream): void {
     if (session !== this.#session) return;
     const { replica, now, wake } = this.#context;
     this.#session = null;

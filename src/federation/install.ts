@@ -2,6 +2,7 @@
 import type { Sliced } from "../base/sliced.ts";
 import { copyOfSpan } from "../base/span.ts";
 import { assert } from "../base/assert.ts";
+import { POLL_MS } from "../platform/sched/retry.ts";
 import type { Shared, Stored } from "../proto/gen/federationpb.ts";
 import { seedPathOf } from "../replica/federation-slot.ts";
 import type { Backend } from "../storage/backend/backend.ts";
@@ -18,8 +19,6 @@ import { contains, epochOf, forkOf, pointOf } from "./history.ts";
 
 /** Chunks between two syncs, which block: about 4 MB. */
 const SYNC_CHUNKS = 16;
-/** The interval for polling whether the new database is durable. */
-const POLL_MS = 1;
 /** Records that describe a cluster, besides its members. */
 const LOCAL_RECORDS = [
   { bucket: "cluster", key: "clusterVersion" },
@@ -106,7 +105,8 @@ export class Installer {
     if (this.#isStopped) return;
     const { platform, config, state, replica, wake } = this.#context;
     const { disk, clock, logger } = platform;
-    if (!this.#next!.isIdle) return void clock.startTimer(POLL_MS, () => this.#finish(isUsable));
+    if (!this.#next!.isIdle)
+      return void clock.startTimer(POLL_MS.disk, () => this.#finish(isUsable));
     this.#next!.close();
     this.#next = null;
     if (isUsable) {

@@ -1,11 +1,11 @@
 /** Only the leader of the primary tracks when leases expire. */
 import { assert } from "../base/assert.ts";
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { KeeperFailure, LeaseKeeper } from "../service/lease/lease-keeper.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
 import { CallError } from "./remote.ts";
 
-const RETRY_MS = 50;
 /** A renewal may be repeated, so a silent member must not use up the lease. */
 const ANSWER_MS = 2500;
 
@@ -81,7 +81,7 @@ export class FederatedKeeper implements LeaseKeeper {
         return this.#finish(request, result.found ? result.seconds : "not found");
       }
       this.#links.doubt();
-      request.place = now() + RETRY_MS;
+      request.place = now() + RETRY_MS.request;
     });
   }
 

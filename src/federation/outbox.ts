@@ -1,4 +1,5 @@
 import { Queue } from "../base/queue.ts";
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { WireError } from "../rpc/errors.ts";
 import { Code } from "../rpc/rpc.ts";
 import type { Consensus } from "../service/consensus.ts";
@@ -14,8 +15,6 @@ import { CallError, type Remote } from "./remote.ts";
 const BATCH_BYTES = 256 * 1024;
 /** Enough to fill a long link, as each takes all requests that have come since the last. */
 const BATCHES_MAX = 64;
-/** The pause after the primary has refused a batch. */
-const RETRY_MS = 50;
 /** An outage may just be ending. This is less than etcdctl's time limit, so it shows the reason. */
 const REJECT_AFTER_MS = 3000;
 
@@ -155,7 +154,7 @@ export class RequestOutbox {
       }
       this.#links.doubt();
       if (!result.isUnprocessed && result.code !== Code.failedPrecondition) return;
-      this.#retryMs = now() + RETRY_MS;
+      this.#retryMs = now() + RETRY_MS.request;
       for (const request of batch.requests) this.#held.push(request);
       batch.requests = [];
     });

@@ -1,3 +1,4 @@
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { PendingReads } from "../service/reads.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
@@ -5,7 +6,6 @@ import { CallError } from "./remote.ts";
 
 /** Requests to the primary that overlap, so that a read need not wait for an earlier round trip. */
 const REQUESTS_MAX = 4;
-const RETRY_MS = 50;
 
 /** The reads up to `round` may be answered once the state has reached this point. */
 interface Answer {
@@ -73,7 +73,7 @@ export class FederatedReads {
       this.#inFlight -= 1;
       if (result instanceof CallError) {
         this.#links.doubt();
-        [this.#asked, this.#retryMs] = [0, now() + RETRY_MS];
+        [this.#asked, this.#retryMs] = [0, now() + RETRY_MS.request];
       } else this.#answers.push({ round, epoch, sequence: result.sequence });
       wake();
     });

@@ -1,4 +1,5 @@
 /** Makes a standby the primary: after a switch-over, by itself, or at an operator's command. */
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import { createEpoch, type Shared } from "../proto/gen/federationpb.ts";
 import { ttlMinSeconds } from "../state/lease/limits.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
@@ -11,8 +12,7 @@ import { nameOf, wantedStandby } from "./shared.ts";
 import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness/witness.ts";
 
 /** How often a standby's leader reads the witness. */
-const POLL_MS = 500;
-const RETRY_MS = 100;
+const READ_INTERVAL_MS = 500;
 /** How long the lease must be gone. A primary that is alive then gets it back first. */
 const GRACE_MS = 1500;
 /** An asynchronous standby that was this far behind when the lease ended waits for an operator. */
@@ -70,7 +70,7 @@ export class Takeover {
     if (now() < this.#dueMs) return;
     this.#dueMs = now() + 2 * timeoutMs;
     const end = (failure: string): void => {
-      this.#dueMs = now() + (this.#isHandedOver ? RETRY_MS : POLL_MS);
+      this.#dueMs = now() + (this.#isHandedOver ? RETRY_MS.unavailable : READ_INTERVAL_MS);
       this.problem.set(failure);
     };
     afterLocalRead((isCurrent) => {

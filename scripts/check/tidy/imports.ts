@@ -77,6 +77,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
       "client",
       "base",
       "platform/resolver.ts",
+      "programs/common",
       "platform/node",
 
       "cli/common",

@@ -7,12 +7,11 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, type ClientOptions, EtcdError } from "../../client/index.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { memberId } from "../../state/membership/identity.ts";
 import type { Settings } from "./flags/settings.ts";
 
-/** The delay between attempts doubles up to 2^8 seconds, as in etcd. */
-const BACKOFF_EXPONENT_MAX = 8;
 /** gRPC's lower limit for the ping interval. Servers disconnect clients that ping too often. */
 const KEEPALIVE_MIN_MS = 10_000;
 
@@ -66,7 +65,7 @@ async function backOff(logger: Logger, error: unknown, attempt: number): Promise
   if (error.code === "AuthFailed") {
     throw new StartError(error.message, "Check --discovery-user and --discovery-password.");
   }
-  const seconds = 2 ** Math.min(attempt, BACKOFF_EXPONENT_MAX);
+  const seconds = backoffMs("discovery", attempt) / 1000;
   logger.log("warn", "retry connecting to discovery service", {
     reason: error.message,
     backoff: `${seconds}s`,

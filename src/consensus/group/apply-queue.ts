@@ -1,12 +1,11 @@
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
 import type { StateMachine } from "../state-machine.ts";
 import type { TermHistory } from "./term-history.ts";
 
-/** Retry interval while the state machine is blocked, in ms. */
-const BLOCKED_RETRY_MS = 1;
 /** An entry that takes longer counts as slow (etcd's default). */
 const SLOW_MS = 100;
 
@@ -75,7 +74,7 @@ export class ApplyQueue implements Task {
       return;
     }
     this.#isWaiting = true;
-    if (stateMachine.isBlocked) clock.startTimer(BLOCKED_RETRY_MS, () => this.step());
+    if (stateMachine.isBlocked) clock.startTimer(POLL_MS.disk, () => this.step());
     else scheduler.add(this, "apply");
   }
 

@@ -4,6 +4,7 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket } from "../../platform/network.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { uint32At } from "./files.ts";
 import { PAYLOAD_BYTES_MAX, type Transport } from "./types.ts";
 
@@ -14,8 +15,6 @@ const FRAME_BYTES_MAX = 2 * PAYLOAD_BYTES_MAX;
 const QUEUED_BYTES_MAX = 32 * 1024 * 1024;
 /** What may wait for a connection to open. */
 const DIALING_BYTES_MAX = 1024 * 1024;
-/** The least time between two attempts to connect to a node. */
-const REDIAL_MS = 100;
 
 export interface SocketTransportOptions {
   readonly clock: Clock;
@@ -90,7 +89,7 @@ export class SocketTransport implements Transport {
     const known = this.#outgoing.get(to);
     if (known !== undefined && (known.socket !== null || known.backlog !== null)) return known;
     const nowMs = this.#options.clock.monotonicMs();
-    if (known !== undefined && nowMs < known.dialedMs + REDIAL_MS) return known;
+    if (known !== undefined && nowMs < known.dialedMs + RETRY_MS.unavailable) return known;
     const outgoing: Outgoing = { dialedMs: nowMs, socket: null, backlog: new ByteWriter() };
     this.#outgoing.set(to, outgoing);
     const connected = (socket: ByteSocket): void => {

@@ -1,5 +1,6 @@
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../platform/network.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Message } from "../../raft/message.ts";
 import { encodeHead, type Head } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
@@ -17,7 +18,6 @@ export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
 const IDLE_CHECK_MS = 1250;
 /** By default a stream is closed after three missed heartbeats. */
 const READ_TIMEOUT_MS = 5000;
-const REDIAL_MS = 100;
 
 export interface StreamDialerOptions {
   readonly clock: Clock;
@@ -170,6 +170,6 @@ export class StreamDialer {
     onChange(false, reason);
     if (!this.#isUp) urls.failed(this.#url);
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
-    this.#timer = clock.startTimer(REDIAL_MS, () => this.#dial());
+    this.#timer = clock.startTimer(RETRY_MS.unavailable, () => this.#dial());
   }
 }

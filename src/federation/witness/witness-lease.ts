@@ -1,4 +1,5 @@
 import { assert } from "../../base/assert.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Shared } from "../../proto/gen/federationpb.ts";
 import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
 import { type Context, Problem } from "../context.ts";
@@ -17,7 +18,6 @@ import {
 const TRUSTED_FRACTION = 0.8;
 /** Renewals per TTL. Several may fail before the primary stops. */
 const RENEWALS_PER_TTL = 8;
-const RETRY_MS = 100;
 
 /** One round of calls, for one epoch and one witness. */
 interface Round {
@@ -184,7 +184,7 @@ export class WitnessLease {
     const { now, wake } = this.#context;
     const intervalMs = (1000 * round.settings.ttlSeconds) / RENEWALS_PER_TTL;
     this.#round = null;
-    if (failure !== "") this.#dueMs = now() + RETRY_MS;
+    if (failure !== "") this.#dueMs = now() + RETRY_MS.unavailable;
     else this.#dueMs = isDone ? round.beganMs + intervalMs : 0;
     this.problem.set(failure);
     wake();

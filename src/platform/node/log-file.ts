@@ -5,10 +5,9 @@ import fs from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import type { LogFile, LogRotation } from "../log-file.ts";
+import { RETRY_MS } from "../sched/retry.ts";
 import { LogBackups } from "./log-backups.ts";
 
-/** Delay before retrying a write after EAGAIN, in ms. */
-const RETRY_MS = 100;
 const OWNER_ONLY = 0o600;
 const NEWLINE = 0x0a;
 const NO_BYTES = new Uint8Array(0);
@@ -94,7 +93,7 @@ export class NodeLogFile implements LogFile {
         rest = rest.subarray(fs.writeSync(this.#fd, rest));
       } catch (error) {
         if (!isBusy(error)) return;
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS.unavailable);
       }
     }
   }
@@ -116,7 +115,7 @@ export class NodeLogFile implements LogFile {
       const length = this.#fittingBytes();
       if (length === 0) await this.#rotate(this.#rotating!);
       else if (!(await this.#tryWrite(length))) {
-        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+        await new Promise((resolve) => setTimeout(resolve, RETRY_MS.unavailable));
       }
     }
   }

@@ -1,4 +1,5 @@
 import type { Clock } from "../clock.ts";
+import { POLL_MS } from "./retry.ts";
 
 /** The part of the time that a transfer gets while the member has other work. */
 const SHARE = 0.3;
@@ -17,8 +18,6 @@ const SLICES_IN_A_ROW_MAX = 4;
 const ALONE_MS = 0.05;
 /** A member counts as writing for this long after a write, so also in the gaps between them. */
 const WRITING_MS = 20;
-/** Interval at which a delayed slice checks the pending writes again. */
-const POLL_MS = 1;
 
 /** A member's progress. The entries between the two indexes are pending writes. */
 export interface Writes {
@@ -90,7 +89,7 @@ export class TransferThrottle {
     const nowMs = clock.monotonicMs();
     const untilMs = nowMs - Math.min(this.#writes.ageMs(nowMs) * WRITE_AGE_FACTOR, LATE_MS_MAX);
     if (this.#dueMs > untilMs) {
-      clock.startTimer(Math.max(this.#dueMs - nowMs, POLL_MS), () => this.#try(true));
+      clock.startTimer(Math.max(this.#dueMs - nowMs, POLL_MS.disk), () => this.#try(true));
     } else if (hasYielded || clock.stepAside === undefined) {
       this.#runSlices(untilMs);
     } else {

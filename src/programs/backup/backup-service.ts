@@ -1,4 +1,6 @@
 import { EtcdError } from "../../client/index.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
+import { pause } from "../common/pause.ts";
 import { type Backup, changesFiles, link, manifestFile, newBackupId } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
 import { addAnchor, relationOf, relationUpTo } from "./history.ts";
@@ -15,19 +17,15 @@ import {
   storeSnapshot,
 } from "./snapshot.ts";
 import { TargetError } from "./target.ts";
-import { backOff, Wakeup } from "./wakeup.ts";
+import { Wakeup } from "./wakeup.ts";
 
 /** How often the status key is written. Each write adds a revision to the cluster. */
 const STATUS_INTERVAL_MS = 60_000;
-/** The longest pause while no member begins a snapshot. Such attempts cost the cluster nothing. */
-const CONNECT_BACKOFF_MAX_MS = 2000;
 /** How often the health is logged. */
 const HEALTH_INTERVAL_MS = 5000;
 /** The target is checked after this many flush intervals, for each page of an S3 listing. */
 const CHECK_FLUSHES = 3;
 const LISTING_PAGE_FILES = 1000;
-/** The longest pause between snapshots that fail, or that end in a gap at once. */
-const SNAPSHOT_BACKOFF_MAX_MS = 60_000;
 /** The schedule follows the wall clock, which can jump, so it is read at least this often. */
 const SLEEP_MAX_MS = 60_000;
 
@@ -143,8 +141,8 @@ export class BackupService {
       const hashes = hashIntervalMs > 0 && this.#current !== null;
       const hashInMs = hashes ? this.#hashedMs + hashIntervalMs - Date.now() : Infinity;
       if (snapshotInMs <= 0) {
-        if (this.#downloads > 0) await backOff(this.#downloads, SNAPSHOT_BACKOFF_MAX_MS, signal);
-        else if (attempts > 0) await backOff(attempts, CONNECT_BACKOFF_MAX_MS, signal);
+        if (this.#downloads > 0) await pause(backoffMs("snapshot", this.#downloads), signal);
+        else if (attempts > 0) await pause(backoffMs("connection", attempts), signal);
         const isStored = await this.#beginBackup();
         attempts = isStored ? 0 : attempts + 1;
         if (isStored) await this.#hash();
@@ -277,7 +275,7 @@ export class BackupService {
       failures++
     ) {
       if (signal.aborted) return;
-      await backOff(failures, SNAPSHOT_BACKOFF_MAX_MS, signal);
+      await pause(backoffMs("snapshot", failures), signal);
     }
     this.#statusDue.wake();
     if (next === null || backup.followsGap || backup.history === backup.id)

@@ -1,4 +1,6 @@
 import { type ChangeBatch, EtcdError } from "../../client/index.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
+import { pause } from "../common/pause.ts";
 import { type Backup, changesFile, type Point, type SourceHash } from "./catalog.ts";
 import type { CatalogWriter } from "./catalog-writer.ts";
 import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
@@ -6,12 +8,10 @@ import type { Member, Members } from "./members.ts";
 import type { Monitor } from "./monitor.ts";
 import { encodeBatch, FILE_BYTES, type Repository } from "./repository.ts";
 import { TargetError } from "./target.ts";
-import { backOff, Wakeup } from "./wakeup.ts";
+import { Wakeup } from "./wakeup.ts";
 
 /** Without changes, the catalog is saved this often, to record that there were none. */
 const IDLE_SAVE_MS = 10_000;
-/** The longest pause between attempts, and so the delay after an outage has ended. */
-const BACKOFF_MAX_MS = 5000;
 /** How long a member that is down is waited for, while only that member may have the entries. */
 const GAP_WAIT_MS = 20_000;
 /** The healthy delay beyond the flush interval. It allows for one move to another member. */
@@ -132,7 +132,7 @@ export class Recorder {
       lostSinceMs = Math.min(lostSinceMs, performance.now());
       this.gap = gapOf(errors, performance.now() - lostSinceMs);
       if (this.gap !== null) return;
-      await backOff(rounds, BACKOFF_MAX_MS, signal);
+      await pause(backoffMs("stream", rounds), signal);
     }
   }
 
@@ -148,7 +148,7 @@ export class Recorder {
           if (batch.position.index >= this.#finalIndex) return;
           while (this.#batchBytes >= FILE_BYTES && !signal.aborted) {
             this.#flushDue.wake();
-            await this.#hasCapacity.wait(BACKOFF_MAX_MS, signal);
+            await this.#hasCapacity.wait(backoffMs("stream", Infinity), signal);
           }
         }
       });
@@ -241,7 +241,7 @@ export class Recorder {
         this.#isStoreFailing = true;
         this.#options.monitor.failed("store", error);
         if (signal.aborted) throw error;
-        await backOff(failures, BACKOFF_MAX_MS, signal);
+        await pause(backoffMs("stream", failures), signal);
       }
     }
   }

@@ -21,11 +21,3 @@ export class Wakeup {
     this.#isSet = false;
   }
 }
-
-/** The first pause after a failure, which is about the time of an election. */
-const BACKOFF_MIN_MS = 250;
-
-/** Sleeps before the next attempt: twice as long after each of `failures`, up to `maxMs`. */
-export function backOff(failures: number, maxMs: number, signal: AbortSignal): Promise<void> {
-  return new Wakeup().wait(Math.min(maxMs, BACKOFF_MIN_MS * 2 ** failures), signal);
-}

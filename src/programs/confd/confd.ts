@@ -2,9 +2,10 @@
 
 import { setMaxListeners } from "node:events";
 import { readFile } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Gauge, Labelled, Metrics } from "../../platform/metrics.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
+import { pause } from "../common/pause.ts";
 import { type Backend, BackendError, firstOf, type Reading } from "./backend.ts";
 import { templateFunctions } from "./functions.ts";
 import { CommandError, describeChange, findChange, install, runCommand } from "./install.ts";
@@ -16,8 +17,6 @@ import { TemplateError } from "./template/values.ts";
 
 /** The pause before a rendering in watch mode, so that a burst of changes causes few reloads. */
 const SETTLE_MS = 100;
-/** In watch mode, the pause after a failure doubles from the first value up to the second. */
-const RETRY_MS = [1000, 30_000] as const;
 /** The health check reads this key, which need not exist. */
 const PROBE_PATH = "/skein-confd-health";
 const PROBE_TIMEOUT_MS = 3000;
@@ -122,18 +121,19 @@ export class Confd {
 
   async #follow(resource: Resource, first: Outcome): Promise<void> {
     const { signal } = this.#options;
-    let retryMs: number = RETRY_MS[0];
+    let failures = 0;
     for (let outcome = first; !signal.aborted; outcome = await this.#pass(resource)) {
+      const retryMs = backoffMs("configuration", failures);
       const waits = outcome.changed === undefined ? [] : [outcome.changed];
       // The cause of a failure can also end without a change of the keys.
-      if (!outcome.isOk) waits.push((own) => pause(retryMs, own));
+      if (!outcome.isOk) waits.push(async (own) => void (await pause(retryMs, own)));
       try {
         await firstOf(signal, waits);
       } catch (error) {
         this.#fail(resource, "backend", error);
         await pause(retryMs, signal);
       }
-      retryMs = outcome.isOk ? RETRY_MS[0] : Math.min(2 * retryMs, RETRY_MS[1]);
+      failures = outcome.isOk ? 0 : failures + 1;
       await pause(SETTLE_MS, signal);
     }
   }
@@ -221,9 +221,4 @@ const NO_KEYS: Reading = {
 function withoutPrefix(values: Reading["values"], prefix: string): Map<string, string> {
   const kept = [...values].filter(([key]) => !key.split("/").includes(".."));
   return new Map(kept.map(([key, value]) => [cleanPath(`/${key.slice(prefix.length)}`), value]));
-}
-
-/** Resolves early when `signal` aborts. */
-function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return sleep(ms, undefined, { signal }).catch(() => {});
 }

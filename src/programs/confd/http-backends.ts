@@ -1,17 +1,15 @@
 // The backends with an HTTP API and long polling: metad, and etcd's v2 API.
 
-import http from "node:http";
-import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import type { TlsOptions } from "../../client/platform.ts";
-import { httpsOptions } from "../../client/tls.ts";
+import { type HttpAnswer, type HttpOptions, sendHttp } from "../common/http-client.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
 
 /** A node that is silent for this long during a read counts as down. */
 const READ_TIMEOUT_MS = 10_000;
 /** A long poll cannot tell a hung node from idle keys, so a new read follows after this time. */
-const POLL_MS = 60_000;
+const LONG_POLL_MS = 60_000;
 /** etcd's default storage quota is larger, but no configuration is. */
 const RESPONSE_BYTES_MAX = 256 * 1024 * 1024;
 const V2_KEY_NOT_FOUND = 100;
@@ -69,12 +67,6 @@ function* flatten(path: string, json: unknown): Generator<readonly [string, stri
   for (const [name, child] of Object.entries(json)) {
     yield* flatten(`${path === "/" ? "" : path}/${name}`, child);
   }
-}
-
-interface Reply {
-  readonly status: number;
-  readonly headers: http.IncomingHttpHeaders;
-  readonly body: string;
 }
 
 interface Access {
@@ -136,7 +128,7 @@ export class HttpBackend implements Backend {
       throw new BackendError(message, status === 401 || status === 403);
     }
     const values = new Map<string, string>();
-    for (const [name, value] of api.entries(ancestor, status, body)) {
+    for (const [name, value] of api.entries(ancestor, status, String(body))) {
       const key = toByteString(name);
       if (paths.some((path) => isWithin(key, path))) values.set(key, toByteString(value));
     }
@@ -144,30 +136,16 @@ export class HttpBackend implements Backend {
     // finds another node, or reports the failure.
     const poll = (own: AbortSignal): Promise<unknown> =>
       this.#get(node, target + api.waitQuery(BigInt(version)), { signal: own }).catch(() => {});
-    const expire = (own: AbortSignal): Promise<void> => sleep(POLL_MS, undefined, { signal: own });
+    const expire = (own: AbortSignal): Promise<void> =>
+      sleep(LONG_POLL_MS, undefined, { signal: own });
     return { values, changed: (stop) => firstOf(stop, [poll, expire]) };
   }
 
-  async #get(node: URL, path: string, limits: https.RequestOptions): Promise<Reply> {
+  #get(node: URL, path: string, limits: HttpOptions): Promise<HttpAnswer> {
     const headers = { accept: "application/json" };
-    const { tls = {}, auth } = this.#options;
-    const options = { auth, ...limits, path, headers, agent: false };
-    const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-      const request =
-        node.protocol === "https:"
-          ? https.get(node, { ...options, ...httpsOptions(tls) }, resolve)
-          : http.get(node, options, resolve);
-      request.on("error", reject).on("timeout", () => request.destroy(new Error("timed out")));
-    });
-    const chunks: Buffer[] = [];
-    let length = 0;
-    for await (const chunk of response as AsyncIterable<Buffer>) {
-      length += chunk.length;
-      if (length > RESPONSE_BYTES_MAX) throw new Error("the response is too large");
-      chunks.push(chunk);
-    }
-    const body = Buffer.concat(chunks).toString();
-    return { status: response.statusCode!, headers: response.headers, body };
+    const { tls, auth } = this.#options;
+    const responseBytesMax = RESPONSE_BYTES_MAX;
+    return sendHttp(node, { ...limits, path, headers, tls, auth, responseBytesMax });
   }
 }
 

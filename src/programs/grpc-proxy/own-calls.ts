@@ -1,18 +1,18 @@
 // What the proxy does on its own behalf: health checks, registration, and endpoint updates.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { EtcdError, isTokenError } from "../../client/errors.ts";
 import { prefixEnd, toBytes } from "../../client/keys.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
+import { pause } from "../common/pause.ts";
 import type { Upstream } from "./upstream.ts";
 
 const CALL_TIMEOUT_MS = 5000;
 /** The time limit of a health check, as in etcd. */
 const HEALTH_TIMEOUT_MS = 1000;
-const RETRY_DELAY_MS = 1000;
 /** These errors prove that a member has handled the call. */
 const HEALTHY_ERRORS = ["PermissionDenied", "UserEmpty"];
 
@@ -92,7 +92,7 @@ export class OwnCalls {
       } catch (error) {
         this.#warn("cannot register the proxy", error);
       }
-    } while (await pause(RETRY_DELAY_MS, signal));
+    } while (await pause(RETRY_MS.configuration, signal));
     if (id === 0n) return;
     await this.#call("etcdserverpb.Lease/LeaseRevoke", pb.encodeLeaseRevokeRequestToBytes({ id }))
       // The lease expires by itself.
@@ -165,11 +165,6 @@ export class OwnCalls {
       );
     });
   }
-}
-
-/** Resolves with false as soon as `signal` is aborted. */
-function pause(delayMs: number, signal: AbortSignal): Promise<boolean> {
-  return sleep(delayMs, true, { signal }).catch(() => false);
 }
 
 /** Reads a registration in etcd's format. Other values are skipped. */

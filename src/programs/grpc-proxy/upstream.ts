@@ -4,6 +4,7 @@ import type { CallHandler, CallStatus, LiveCall } from "../../client/transport/l
 import { encodeMethodBlock } from "../../client/transport/method.ts";
 import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code, needsLeader } from "../../rpc/rpc.ts";
@@ -22,8 +23,6 @@ import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
 const CONNECT_WAIT_MS = 30_000;
 /** Concurrent calls share the round robin, so a retry may reach the same member again. */
 const ATTEMPTS_PER_ENDPOINT = 3;
-/** A read whose response has no memory asks for it again, at intervals that double. */
-const MEMORY_WAIT_MS = { first: 10, max: 500 } as const;
 /** A response that the proxy rewrites is held as it came, decoded, and encoded again. */
 const REWRITTEN_COPIES = 3;
 /** Larger than any real token. A huge header could make the member close the shared connection. */
@@ -308,7 +307,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   onEnd({ code, message, unprocessed }: CallStatus): void {
     this.#endAttempt();
-    if (this.#lackingBytes > 0) return this.#awaitMemory(MEMORY_WAIT_MS.first);
+    if (this.#lackingBytes > 0) return this.#awaitMemory(0);
     const mayRepeat =
       unprocessed ||
       message === WIRE_ERRORS.learnerUnsupported.message ||
@@ -331,12 +330,10 @@ export class UpstreamCall implements CallHandler, PacedCall {
     this.#claim = null;
   }
 
-  #awaitMemory(delayMs: number): void {
+  #awaitMemory(failures: number): void {
     const { clock } = this.#upstream.options;
-    const timer = clock.startTimer(delayMs, () => {
-      if (!this.#reserve(this.#lackingBytes, false)) {
-        return this.#awaitMemory(Math.min(2 * delayMs, MEMORY_WAIT_MS.max));
-      }
+    const timer = clock.startTimer(backoffMs("memory", failures), () => {
+      if (!this.#reserve(this.#lackingBytes, false)) return this.#awaitMemory(failures + 1);
       this.#lackingBytes = 0;
       this.#try();
     });

@@ -6,15 +6,14 @@
 
 import { type Client, EtcdError, type KeyValue, prefixEnd } from "../../client/index.ts";
 import { follow, type Source } from "../../client/recipes/follow.ts";
-import { pause } from "../../client/transport/pause.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
+import { pause } from "../common/pause.ts";
 import { DEPTH_MAX, Tree } from "./tree.ts";
 import { Pager } from "../common/pager.ts";
 
 /** The keys of mappings and rules. They are never served as data. */
 export const CONTROL_PREFIX = "/_metad/";
-/** The pause after the cluster refused a read or a watch. An administrator may repair that. */
-const REFUSED_PAUSE_MS = 1000;
 /** The most keys in a page. etcd counts the rest of the range for each page, so pages are long. */
 const PAGE_KEYS = 10_000;
 
@@ -90,7 +89,7 @@ export class Mirror {
         const refusal = `cannot follow ${prefix}: ${(error as Error).message}; ${remedy}`;
         if (this.#refusals.get(prefix) !== refusal) logger.log("warn", refusal);
         this.#refusals.set(prefix, refusal);
-        await pause(client.platform, REFUSED_PAUSE_MS, signal);
+        await pause(RETRY_MS.configuration, signal);
       }
     }
   }

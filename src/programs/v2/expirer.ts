@@ -1,13 +1,12 @@
 import { Heap } from "../../base/heap.ts";
 import { type Client, compare, type Op, ops } from "../../client/index.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
 import { encodeNode, guard, keyOf, type TreeNode } from "./layout.ts";
 import { removeAs } from "./store.ts";
 
 /** The longest sleep, so that a step of the wall clock is noticed. */
 const TICK_MS = 500;
-/** The pause before a failed deletion is repeated. It doubles, so that such nodes cost little. */
-const RETRY_MS = { first: 500, max: 8000 } as const;
 /** Deletions in flight. They share the cluster's disk syncs. */
 const BATCH_MAX = 64;
 /** A deletion that takes longer is tried again. */
@@ -108,8 +107,7 @@ export class Expirer {
     } catch (error) {
       if (this.#deadlines.get(node.path) !== deadline) return;
       // The node goes behind those that are due, so it holds none of them up.
-      const pauseMs = Math.min(RETRY_MS.first * 2 ** deadline.failures++, RETRY_MS.max);
-      deadline.dueMs = clock.wallMs() + pauseMs;
+      deadline.dueMs = clock.wallMs() + backoffMs("background", deadline.failures++);
       this.#heap.push(deadline);
       onError(error as Error);
     }

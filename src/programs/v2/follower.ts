@@ -2,7 +2,8 @@
 
 import { type Client, EtcdError, type WatchEvent } from "../../client/index.ts";
 import { WatchCompactedError } from "../../client/index.ts";
-import { pause } from "../../client/transport/pause.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
+import { pause } from "../common/pause.ts";
 import type { Expirer } from "./expirer.ts";
 import type { EventHistory } from "./history.ts";
 import { decodeNode, parentOf, REMOVAL_KEY, RESERVED_PREFIX, ROOT, textOf } from "./layout.ts";
@@ -13,8 +14,6 @@ import { hasCode, Snapshot } from "./snapshot.ts";
  * there are more than the history has events.
  */
 const REPLAY_REVISIONS = 10_000;
-/** The pause before the follower starts again after an error. */
-const RETRY_MS = 250;
 /** Time limit of one page of the scan. */
 const PAGE_TIMEOUT_MS = 10_000;
 const TOO_LARGE = /larger than max/;
@@ -52,7 +51,7 @@ export class TreeFollower {
   }
 
   async #run(): Promise<void> {
-    const { client, signal, onError } = this.#options;
+    const { signal, onError } = this.#options;
     while (!signal.aborted) {
       try {
         await this.#watch(await this.#scan()).catch((error: unknown) => this.#skipLarge(error));
@@ -65,7 +64,7 @@ export class TreeFollower {
         this.#error = error;
         this.#settled.resolve();
         onError(error);
-        await pause(client.platform, RETRY_MS, signal);
+        await pause(RETRY_MS.stream, signal);
       }
     }
     this.#options.expirer.clear();

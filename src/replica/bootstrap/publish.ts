@@ -1,4 +1,5 @@
 import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import {
   encodeClusterMemberAttrSetRequestToBytes,
   encodeClusterVersionSetRequestToBytes,
@@ -9,9 +10,6 @@ import { versionCeiling } from "../peers/version-monitor.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Routine, Steps } from "../repair/routine.ts";
 import type { Replica } from "../replica.ts";
-
-/** How long a proposal that was refused waits before it is repeated. */
-const PROPOSE_AGAIN_MS = 100;
 
 /**
  * Publishes the member's name and client URLs through the log, as etcd does at each start. Starts
@@ -78,7 +76,7 @@ function* propose(
       if (error === "timeout") attempt();
     });
     // A member that is far behind refuses proposals for now.
-    if (refusal !== null) replica.clock.startTimer(PROPOSE_AGAIN_MS, attempt);
+    if (refusal !== null) replica.clock.startTimer(RETRY_MS.unavailable, attempt);
   };
   attempt();
   try {

@@ -1,9 +1,9 @@
 import { addressOf, comparableUrl, isHostName, joinHostPort } from "../../base/address.ts";
 import type { Platform } from "../../platform/platform.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 
 /** How long etcd waits for names that DNS does not know yet. */
 const RESOLVE_MS = 30_000;
-const RETRY_MS = 1000;
 
 /** The parts of the platform that DNS lookups use. */
 export type DnsPlatform = Pick<Platform, "clock" | "resolver" | "logger">;
@@ -71,9 +71,9 @@ function resolveUrl(
         return;
       }
       const fields = { url, host, "retry-interval": "1s", error: address.message };
-      if (clock.monotonicMs() + RETRY_MS <= untilMs) {
+      if (clock.monotonicMs() + RETRY_MS.configuration <= untilMs) {
         logger.log("warn", "failed to resolve URL Host", fields);
-        clock.startTimer(RETRY_MS, attempt);
+        clock.startTimer(RETRY_MS.configuration, attempt);
         return;
       }
       logger.log("warn", "failed to resolve URL Host; returning", fields);

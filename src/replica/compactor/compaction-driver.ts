@@ -1,3 +1,4 @@
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
@@ -9,8 +10,6 @@ const WAIT_FOR_VIEWS_MS = 50;
 
 /** Keys or revisions between two clock reads. */
 const CLOCK_EVERY = 64;
-/** Polling interval while waiting for a commit or for a long entry, in ms. */
-const POLL_MS = 1;
 
 /** Watches compactions, for metrics. All times are in ms. */
 export interface CompactionObserver {
@@ -74,7 +73,7 @@ export class CompactionDriver implements Task {
     const { clock, store, committer, batchRevisions, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
     if (store.pendingChanges > 0) {
-      clock.startTimer(POLL_MS, this.#schedule);
+      clock.startTimer(POLL_MS.disk, this.#schedule);
       return true;
     }
     if (this.#left === 0) this.#left = batchRevisions;
@@ -97,7 +96,7 @@ export class CompactionDriver implements Task {
     if (this.#stopped) return;
     const { clock, store, committer, onFinished, observer } = this.#options;
     if (store.finishedCompactRevision !== store.compactRevision) this.#schedule();
-    else if (!committer.isFree) clock.startTimer(POLL_MS, this.#awaitDisk);
+    else if (!committer.isFree) clock.startTimer(POLL_MS.disk, this.#awaitDisk);
     else {
       this.#running = false;
       observer.finished(clock.monotonicMs() - this.#startMs);

@@ -1,5 +1,6 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
@@ -12,8 +13,6 @@ const PAUSE_MS = 2;
  * since the previous such pause, up to this many. An idle member does not pause.
  */
 const DISK_PAUSE_FACTOR_MAX = 4;
-/** Polling interval while waiting for a commit or for a long entry, in ms. */
-const POLL_MS = 1;
 /** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
 const HELD_PAUSE_MS = 50;
 const HELD_PAUSES_MAX = 100;
@@ -123,7 +122,7 @@ export class DefragmentationDriver implements Task {
     const { clock, store, committer } = this.#options;
     // While a long entry is being applied, nothing may be committed.
     if (!committer.isFree || store.pendingChanges > 0) {
-      clock.startTimer(POLL_MS, this.#schedule);
+      clock.startTimer(POLL_MS.disk, this.#schedule);
       return true;
     }
     if (this.#commitMs >= 0) {
@@ -144,7 +143,7 @@ export class DefragmentationDriver implements Task {
     } else if (state === "commit") {
       this.#commitMs = nowMs;
       committer.commit();
-      clock.startTimer(POLL_MS, this.#schedule);
+      clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "held" || this.#hasNewRequests()) {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);
     } else return false;

@@ -1,3 +1,4 @@
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
@@ -7,9 +8,6 @@ import type { Platform } from "../../platform/platform.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
-
-/** Pause between two attempts, ms (etcd's). */
-const RETRY_MS = 50;
 
 export interface ControlOptions {
   readonly platform: Platform;
@@ -72,14 +70,14 @@ function promoteRemotely(
     const url = urls[tries % Math.max(urls.length, 1)];
     tries += 1;
     if (url === undefined) {
-      clock.startTimer(RETRY_MS, attempt);
+      clock.startTimer(RETRY_MS.request, attempt);
       return;
     }
     const path = `/members/promote/${id}`;
     const fields = [...login, ...options.historyFields()];
     sendRequest(platform, { url, method: "POST", path, fields, timeoutMs: leftMs }, (answer) => {
       const result = answer === null ? null : resultOf(answer);
-      if (result === null) clock.startTimer(RETRY_MS, attempt);
+      if (result === null) clock.startTimer(RETRY_MS.request, attempt);
       else done(result);
     });
   };

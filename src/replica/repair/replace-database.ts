@@ -10,6 +10,7 @@ import {
   SnapshotReceiver,
 } from "../../consensus/transport/snapshot-receiver.ts";
 import type { DiskError } from "../../platform/disk.ts";
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import { ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { EntryType, type HardState, NONE } from "../../raft/types.ts";
@@ -41,8 +42,6 @@ import { errorReply } from "../../wire/http1/reply.ts";
 const TRANSFERS_MAX = 5;
 /** Election timeouts in which a donor must begin to send. */
 const BEGIN_ELECTIONS = 2;
-/** The interval for polling whether the WAL is durable. */
-const POLL_MS = 1;
 
 /** The open and locked log of the damaged member. */
 interface OwnLog extends OpenedWal {
@@ -285,6 +284,6 @@ function* durable(
   wal.flush();
   while (wal.durableTicket() < ticket) {
     if (failures.length > 0) throw failures[0];
-    yield* routine.sleep(POLL_MS);
+    yield* routine.sleep(POLL_MS.disk);
   }
 }

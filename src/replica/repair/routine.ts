@@ -3,13 +3,11 @@
 import type { Sliced } from "../../base/sliced.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import { RequestScope } from "../bootstrap/request-scope.ts";
 
 /** The steps of a routine. Each yields a function that starts an operation. */
 export type Steps<T> = Generator<(resume: (result: unknown) => void) => void, T, unknown>;
-
-/** How often `until` checks its condition. */
-const POLL_MS = 5;
 
 /** Thrown inside a routine that was stopped, so that its `finally` blocks run. */
 class Stopped extends Error {}
@@ -90,10 +88,7 @@ export class Routine {
 
   /** Polls until `condition` holds. */
   *until(condition: () => boolean): Steps<void> {
-    yield* this.request<void>(({ clock }, done) => {
-      const poll = (): void => (condition() ? done() : void clock.startTimer(POLL_MS, poll));
-      poll();
-    });
+    yield* this.request<void>(({ clock }, done) => pollUntil(clock, POLL_MS.step, condition, done));
   }
 
   *sleep(delayMs: number): Steps<void> {

@@ -1,3 +1,4 @@
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
 import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
@@ -13,8 +14,6 @@ import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiv
 import { verifyingSnapshot } from "./verify-snapshot.ts";
 
 const STOPPED = "the replica has stopped";
-/** The interval for polling whether the WAL is durable. */
-const POLL_MS = 1;
 
 export interface SnapshotTransferOptions {
   readonly platform: ProcessPlatform;
@@ -185,7 +184,7 @@ export class SnapshotTransfer {
     const { platform, storage } = this.#options;
     if (this.#isStopped) return;
     if (storage.wal.durableTicket() >= ticket) done();
-    else platform.clock.startTimer(POLL_MS, () => this.#whenDurable(ticket, done));
+    else platform.clock.startTimer(POLL_MS.disk, () => this.#whenDurable(ticket, done));
   }
 }
 

@@ -1,3 +1,4 @@
+import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import { Committer, MAINTAIN_BYTES } from "../../state/apply/committer.ts";
 import { CompactionDriver } from "../compactor/compaction-driver.ts";
 import { DefragmentationDriver } from "../compactor/defragmentation-driver.ts";
@@ -30,9 +31,6 @@ import { loggedCompaction, loggedDefragmentation, sizeFields } from "./maintenan
  * Steps of cleaning (backend, index, old segments) in one tick: 20 MB/s with ten ticks a second.
  */
 const MAINTAIN_STEPS_PER_TICK = 8;
-
-/** How often `close` checks whether the last batch is on the disk. */
-const CLOSE_POLL_MS = 1;
 
 /** A database snapshot: the bytes of the file at one moment. */
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
@@ -301,17 +299,13 @@ export class ReplicaStorage {
     // Never commit inside an entry or after a failure.
     const isWhole = error === null && !committer.isSealed && store.pendingChanges === 0;
     if (isWhole) committer.commit();
-    const wait = (): void => {
-      if (!backend.isIdle) {
-        this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
-        return;
-      }
+    const isIdle = (): boolean => backend.isIdle;
+    pollUntil(this.#platform.clock, POLL_MS.disk, isIdle, () => {
       this.#platform.scheduler.run(this.#checkpointIndex(isWhole), () => {
         backend.close();
         done(error);
       });
-    };
-    wait();
+    });
   }
 
   /** Writes an index checkpoint, if the index matches the committed database exactly. */

@@ -5,13 +5,12 @@ import type { LogFile } from "../../platform/log-file.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 
 /** Characters in one write: more than an event-loop iteration produces, and 1 ms to encode. */
 const BATCH_CHARS = 1024 * 1024;
 /** The most that a character takes in a string. */
 export const CHAR_BYTES = 2;
-/** Delay before a failed write is repeated, in ms. */
-const RETRY_MS = 500;
 /** How long a graceful shutdown waits for the file, in ms. */
 const CLOSE_TIMEOUT_MS = 2000;
 /** The least time between two warnings with the same text in the server log, in ms. */
@@ -109,7 +108,9 @@ export class AuditWriter {
     if (error !== null) {
       this.#errors.add(1);
       this.#warn("cannot write the audit log", error.message);
-      this.#retry = clock.startTimer(RETRY_MS, () => this.#file.write(unwritten, this.#written));
+      this.#retry = clock.startTimer(RETRY_MS.background, () =>
+        this.#file.write(unwritten, this.#written),
+      );
       return;
     }
     this.#memory.release(this.#batch!.chars * CHAR_BYTES);

@@ -1,3 +1,4 @@
+import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -10,8 +11,6 @@ import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 
-/** Interval between checks whether the transferee has become leader, in ms. */
-const POLL_MS = 10;
 /**
  * How long a member keeps running after a leadership transfer, in ms. Peers that do not know the
  * new leader yet still send proposals here, and this member forwards them. The time exceeds the
@@ -179,11 +178,10 @@ export class LeaderMoves {
   #transfer({ to, endMs, isOver }: Transfer, done: (error: RequestError | null) => void): void {
     const { clock, consensus, control } = this.#options;
     control.transferLeadership(to);
-    const check = (): void => {
-      if (isOver(consensus.status().leader)) done(null);
-      else if (clock.monotonicMs() >= endMs) done("leaderTransferTimeout");
-      else clock.startTimer(POLL_MS, check);
-    };
-    check();
+    const hasMoved = (): boolean => isOver(consensus.status().leader);
+    const hasEnded = (): boolean => hasMoved() || clock.monotonicMs() >= endMs;
+    pollUntil(clock, POLL_MS.leader, hasEnded, () =>
+      done(hasMoved() ? null : "leaderTransferTimeout"),
+    );
   }
 }

@@ -1,3 +1,4 @@
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
@@ -13,8 +14,6 @@ import { pendingRevocations } from "./pending-revocations.ts";
  * yet few enough to delay other requests by only about a millisecond.
  */
 const REVOKING_MAX = 128;
-/** Time after which a failed revocation is proposed again, ms. */
-const RETRY_MS = 500;
 /**
  * A revocation is not retried after these errors. Either the lease is already revoked, or the term
  * has ended and the next leader restarts all TTLs. If the first revocation is still in the log, a
@@ -95,7 +94,7 @@ export class Expiry {
 
   #retry(id: bigint): void {
     const { lessor, clock } = this.#options;
-    lessor.retry(id, clock.monotonicMs() + RETRY_MS);
+    lessor.retry(id, clock.monotonicMs() + RETRY_MS.background);
   }
 
   readonly #more: Task = {

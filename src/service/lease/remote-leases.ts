@@ -1,3 +1,4 @@
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { RoundRobin } from "../../platform/sched/round-robin.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
@@ -15,8 +16,6 @@ import { ProtoError } from "../../proto/wire.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 
-/** Pause between two attempts, ms (etcd's). */
-const RETRY_MS = 50;
 const ANSWER_MS = 2000;
 /**
  * Maximum forwarded requests in flight; further ones are queued. Each needs its own connection, and
@@ -92,7 +91,7 @@ export class RemoteLeases implements LeaseKeeper {
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
       if (result !== null) done(result);
       else if (answer?.status === 404) done("not found");
-      else clock.startTimer(RETRY_MS, attempt);
+      else clock.startTimer(RETRY_MS.request, attempt);
     };
     const attempt = (): void => {
       if (isPrimary()) {
@@ -114,7 +113,7 @@ export class RemoteLeases implements LeaseKeeper {
       const url = isKnown ? this.#answering : urls[this.#tries % Math.max(urls.length, 1)];
       this.#tries += 1;
       if (url === undefined) {
-        clock.startTimer(RETRY_MS, attempt);
+        clock.startTimer(RETRY_MS.request, attempt);
         return;
       }
       this.#inFlight += 1;

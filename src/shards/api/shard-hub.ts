@@ -3,6 +3,7 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { joinBytes, newSpan } from "../../base/span.ts";
 import type { MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
 import { Subscriptions } from "../../state/mvcc/watch/subscriptions.ts";
 import { type Subscription, type Watcher, WatchFlag } from "../../state/mvcc/watch/watcher.ts";
@@ -18,8 +19,6 @@ const BATCH_BYTES = 2 * 1024 * 1024;
 const BATCH_REVISIONS = 1000;
 /** Events that one step matches or delivers: less than a millisecond. */
 const MATCHES_PER_STEP = 500;
-/** The pause of a lane whose last round has moved no watcher on, in ms. */
-const RETRY_MS = 50;
 
 export interface ShardHubOptions extends EventFetchOptions, WatchHubOptions {
   readonly memory: MemoryBudget;
@@ -140,7 +139,8 @@ export class ShardHub implements WatcherHub {
     const fetched = yield* fetchEvents(this.#options, this.#covering(lane, watchers), lane.memory);
     const isStuck = (watcher: Watcher): boolean =>
       watcher.state === "waiting" && fetched.completeFor(watcher) < watcher.from;
-    if (watchers.length > 0 && watchers.every(isStuck)) yield* this.#options.flows.sleep(RETRY_MS);
+    if (watchers.length > 0 && watchers.every(isStuck))
+      yield* this.#options.flows.sleep(RETRY_MS.request);
     return fetched;
   }
 

@@ -1,6 +1,7 @@
 // The keys of locks and elections, read from the shards.
 
 import { newSpan } from "../../base/span.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { encodeKeyValueToBytes, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -10,9 +11,6 @@ import { SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
 import { Footprint } from "../protocol/footprint.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-
-/** The pause before a search that has failed is repeated, in ms. */
-const RETRY_MS = 100;
 
 export interface ShardLockStoreOptions {
   readonly flows: Flows;
@@ -77,7 +75,7 @@ export class ShardLockStore implements LockStore {
       return { key: { key, createRevision, kv: encodeKeyValueToBytes(kv) }, revision };
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      yield* this.#options.flows.sleep(RETRY_MS);
+      yield* this.#options.flows.sleep(RETRY_MS.unavailable);
       return null;
     }
   }

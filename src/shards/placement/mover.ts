@@ -2,6 +2,7 @@
 
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { Control } from "../node/control.ts";
 
@@ -9,8 +10,6 @@ import type { Control } from "../node/control.ts";
 const STEADY_CHECKS = 3;
 /** Leadership transfers of one check. Each pauses the writes of a shard for a round trip or two. */
 const TRANSFERS_MAX = 16;
-/** How often a graceful shutdown checks whether the transfers have ended. */
-const POLL_MS = 10;
 
 export interface MoverOptions {
   readonly memberId: bigint;
@@ -66,15 +65,11 @@ export class Mover {
       raft().transferLeader(shard, successor, () => {});
     }
     const endMs = clock.monotonicMs() + electionTicks * heartbeatMs;
-    const check = (): void => {
-      const isPending = [...successors].some(
-        ([shard, to]) => this.#leads(shard) && isReachable(to),
-      );
-      if (isPending && clock.monotonicMs() < endMs) clock.startTimer(POLL_MS, check);
-      // The new leaders may need this member's vote, and other members await its answers.
-      else clock.startTimer(heartbeatMs, done);
-    };
-    check();
+    const isOver = (): boolean =>
+      clock.monotonicMs() >= endMs ||
+      ![...successors].some(([shard, to]) => this.#leads(shard) && isReachable(to));
+    // The new leaders may need this member's vote, and other members await its answers.
+    pollUntil(clock, POLL_MS.leader, isOver, () => clock.startTimer(heartbeatMs, done));
   }
 
   #pursueMoves(): void {

@@ -2,6 +2,7 @@
 
 import { copyOfSpan, joinBytes, newSpan } from "../../base/span.ts";
 import type { Sliced } from "../../base/sliced.ts";
+import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Task } from "../../platform/sched/scheduler.ts";
@@ -26,8 +27,6 @@ const STEP_DELETIONS = 100;
 /** A snapshot is sent in chunks of about this size. */
 const CHUNK_BYTES = 256 * 1024;
 const LENGTH_BYTES = 4;
-/** How often `close` checks whether the last batch is on the disk. */
-const CLOSE_POLL_MS = 1;
 
 /** Opens or creates the file. @throws BoltError, DiskError */
 export function* openingShardDatabase(
@@ -226,12 +225,11 @@ export class ShardDatabase {
   close(done: () => void): void {
     if (!this.#committer.isSealed && !this.hasOpenWrite) this.#committer.commit();
     this.seal();
-    const wait = (): void => {
-      if (!this.backend.isIdle) return void this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
+    const isIdle = (): boolean => this.backend.isIdle;
+    pollUntil(this.#platform.clock, POLL_MS.disk, isIdle, () => {
       this.backend.close();
       done();
-    };
-    wait();
+    });
   }
 
   readonly #deleting: Task = {

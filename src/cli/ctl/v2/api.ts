@@ -1,10 +1,8 @@
 // The HTTP client of the v2 commands. Arguments and results are byte strings.
 
 import { readFileSync } from "node:fs";
-import http from "node:http";
-import https from "node:https";
 import type { TlsOptions } from "../../../client/index.ts";
-import { httpsOptions } from "../../../client/tls.ts";
+import { type HttpAnswer, sendHttp } from "../../../programs/common/http-client.ts";
 import { ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
@@ -82,7 +80,7 @@ function encode(parameters: Parameters = {}): string {
 export class Api {
   readonly #invocation: Invocation;
   #endpoints: readonly string[] = [];
-  #options: https.RequestOptions = {};
+  #tls: TlsOptions = {};
   #authorization: Record<string, string> = {};
 
   private constructor(invocation: Invocation) {
@@ -98,7 +96,7 @@ export class Api {
     const given = flags.text("endpoints") || flags.text("endpoint") || flags.text("peers");
     const endpoints = discovered.length > 0 ? discovered : (given || ENDPOINTS).split(",");
     api.#endpoints = endpoints.map((each) => (each.includes("://") ? each : `http://${each}`));
-    api.#options = tlsOptions(flags);
+    api.#tls = tlsOptions(flags);
     let login = flags.text("username");
     if (login !== "") {
       if (!login.includes(":")) login += `:${toByteString(await io.promptSecret("Password: "))}`;
@@ -146,7 +144,7 @@ export class Api {
   }
 
   /** One attempt. A watch that is cut off resolves with an empty body. Rejects with any Error. */
-  callAt(endpoint: string, call: Call, progress = { isConnected: false }): Promise<Answer> {
+  async callAt(endpoint: string, call: Call, progress = { isConnected: false }): Promise<Answer> {
     const { flags, io } = this.#invocation;
     const query = encode(call.query);
     const path = escape(call.path, /[^\w.~/-]/g) + (query === "" ? "" : `?${query}`);
@@ -158,36 +156,32 @@ export class Api {
       io.err(`cURL Command: curl -X ${call.method} '${url}'${body && ` -d '${body}'`}\n`);
     }
     const isWatch = call.query?.["wait"] === true;
-    return new Promise((resolve, reject) => {
-      const isSecure = url.startsWith("https:");
-      const options = { method: call.method, headers, agent: false };
-      const request = isSecure
-        ? https.request(url, { ...options, ...this.#options })
-        : http.request(url, options);
-      const limit = (name: string): NodeJS.Timeout | undefined => {
-        const expire = (): void => void request.destroy(new Error(`no response within --${name}`));
-        const limitMs = flags.durationMs(name);
-        return limitMs > 0 ? setTimeout(expire, limitMs).unref() : undefined;
-      };
-      const headTimer = limit("timeout");
-      if (!isWatch) limit("total-timeout");
-      request.on("error", reject).on("socket", (socket) => {
-        socket.once(
-          isSecure ? "secureConnect" : "connect",
-          () => (progress.isConnected = !socket.destroyed),
-        );
-      });
-      request.end(body).on("response", (response) => {
+    const abort = new AbortController();
+    const limit = (name: string): NodeJS.Timeout | undefined => {
+      const expire = (): void => abort.abort(new Error(`no response within --${name}`));
+      const limitMs = flags.durationMs(name);
+      return limitMs > 0 ? setTimeout(expire, limitMs).unref() : undefined;
+    };
+    const headTimer = limit("timeout");
+    if (!isWatch) limit("total-timeout");
+    let head: HttpAnswer | undefined;
+    const answer = await sendHttp(new URL(url), {
+      method: call.method,
+      headers,
+      body,
+      tls: this.#tls,
+      signal: abort.signal,
+      onConnect: () => (progress.isConnected = true),
+      onHead: (received) => {
         clearTimeout(headTimer);
-        const index = String(response.headers["x-etcd-index"] ?? "0");
-        const answer = { status: response.statusCode!, index, body: "" };
-        let text = "";
-        response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
-        response.on("end", () => resolve({ ...answer, body: text }));
-        response.on("error", isWatch ? () => resolve(answer) : reject);
-        if (isWatch) request.off("error", reject).on("error", () => resolve(answer));
-      });
+        head = received;
+      },
+    }).catch((error: unknown) => {
+      if (isWatch && head !== undefined) return head;
+      throw abort.signal.reason ?? error;
     });
+    const index = String(answer.headers["x-etcd-index"] ?? "0");
+    return { status: answer.status, index, body: String(answer.body) };
   }
 }
 
@@ -211,7 +205,7 @@ function applyEnvironment(flags: FlagSet, env: Invocation["io"]["env"]): void {
   }
 }
 
-function tlsOptions(flags: FlagSet): https.RequestOptions {
+function tlsOptions(flags: FlagSet): TlsOptions {
   const read = (name: string, option: "ca" | "cert" | "key"): TlsOptions => {
     try {
       const path = fromByteString(flags.text(name));
@@ -227,5 +221,5 @@ function tlsOptions(flags: FlagSet): https.RequestOptions {
     ...read("cert-file", "cert"),
     ...read("key-file", "key"),
   };
-  return httpsOptions(domain === "" ? files : { ...files, serverName: domain });
+  return domain === "" ? files : { ...files, serverName: domain };
 }

@@ -1,0 +1,61 @@
+import http from "node:http";
+import https from "node:https";
+import { urlToHttpOptions } from "node:url";
+import type { TlsOptions } from "../../client/platform.ts";
+import { httpsOptions } from "../../client/tls.ts";
+import type { Endpoint } from "../../client/transport/endpoint.ts";
+
+/** Node's request options. `timeout` limits the time without any traffic, in ms. */
+export interface HttpOptions extends Pick<
+  http.RequestOptions,
+  "method" | "path" | "headers" | "auth" | "signal" | "timeout"
+> {
+  /** Used only if the server's address asks for TLS. */
+  readonly tls?: TlsOptions | undefined;
+  readonly body?: string;
+  readonly responseBytesMax?: number;
+  /** From this call on, the server may have received the request. */
+  readonly onConnect?: () => void;
+  /** Gets the response as soon as its head has arrived, with an empty body. */
+  readonly onHead?: (head: HttpAnswer) => void;
+}
+
+/** A response of any status. */
+export interface HttpAnswer {
+  readonly status: number;
+  readonly headers: http.IncomingHttpHeaders;
+  readonly body: Buffer;
+}
+
+/**
+ * Makes one HTTP/1.1 request on a new connection, and verifies certificates as the client library
+ * does. Follows no redirect. @throws Error unless the whole response arrives.
+ */
+export async function sendHttp(server: URL | Endpoint, options: HttpOptions): Promise<HttpAnswer> {
+  const { tls = {}, body, responseBytesMax = Infinity, onConnect, onHead, ...given } = options;
+  const isSecure = server instanceof URL ? server.protocol === "https:" : server.tls;
+  const all = { ...addressOf(server), ...given, agent: false, ...(isSecure && httpsOptions(tls)) };
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    const request = (isSecure ? https : http).request(all, resolve).on("error", reject);
+    request.on("timeout", () => request.destroy(new Error("timed out")));
+    request.end(body).on("socket", (socket) => {
+      // A socket whose certificate was refused is already destroyed.
+      socket.once(isSecure ? "secureConnect" : "connect", () => socket.destroyed || onConnect?.());
+    });
+  });
+  const head = { status: response.statusCode!, headers: response.headers, body: Buffer.of() };
+  onHead?.(head);
+  const chunks: Buffer[] = [];
+  let length = 0;
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    length += chunk.length;
+    if (length > responseBytesMax) throw new Error("the response is too large");
+    chunks.push(chunk);
+  }
+  return { ...head, body: Buffer.concat(chunks) };
+}
+
+function addressOf(server: URL | Endpoint): http.RequestOptions {
+  if (server instanceof URL) return urlToHttpOptions(server);
+  return server.target.kind === "unix" ? { socketPath: server.target.path } : server.target;
+}
