@@ -7,7 +7,6 @@ import type { EtcdError } from "./index.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { Connection } from "./transport/connection.ts";
 import { parseEndpoint } from "./transport/endpoint.ts";
-import { encodeMethodBlock } from "./transport/method.ts";
 import { answer, outcome, rig, silent, unavailable } from "./testing/rig.ts";
 
 test("connects to every endpoint at once and spreads calls round-robin", async () => {
@@ -350,8 +349,7 @@ test("a connection that has used up its stream ids makes way for another", async
     },
   );
   await cluster.run();
-  const methodBlock = encodeMethodBlock("/etcdserverpb.KV/Put", "member", "http");
-  const request = { methodBlock, extraFields: [], message: new Uint8Array(0) };
+  const request = { path: "/etcdserverpb.KV/Put", extraFields: [], message: new Uint8Array(0) };
   const handler = {
     onMessage: () => {},
     wantsMore: () => true,

@@ -6,7 +6,7 @@ import { statusError } from "../client/transport/channel.ts";
 import { Connection } from "../client/transport/connection.ts";
 import { parseEndpoint } from "../client/transport/endpoint.ts";
 import type { CallStatus, LiveCall } from "../client/transport/live-call.ts";
-import { encodeMethodBlock, METHODS } from "../client/transport/method.ts";
+import { METHODS } from "../client/transport/method.ts";
 import type { TimerHandle } from "../platform/clock.ts";
 import type { ByteSocket } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
@@ -176,11 +176,10 @@ export class Remote {
     if (problem !== null || this.urls.length === 0)
       return this.rotate(problem ?? "no URL is known");
     const connection = (this.#connection ??= this.#connect());
-    const { authority, tls } = connection.endpoint;
     const { path, request: message, receiver } = call;
     call.live = connection.start(
       {
-        methodBlock: encodeMethodBlock(path, authority, tls ? "https" : "http"),
+        path,
         extraFields: this.#token === "" ? [] : [["token", this.#token]],
         message,
         isOpen: false,

@@ -1,9 +1,8 @@
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { encodeGrpcTimeout } from "../../wire/grpc/timeout.ts";
-import type { Connection } from "./connection.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { CallHandler, LiveCall } from "./live-call.ts";
-import { encodeMethodBlock, isGuarded } from "./method.ts";
+import { isGuarded } from "./method.ts";
 import type { Method } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Pool } from "./pool.ts";
@@ -90,7 +89,6 @@ export function closedError(): EtcdError {
 /** Starts call attempts on the pool's connections, with shared settings and credentials. */
 export class Channel {
   readonly options: ChannelOptions;
-  #blocks = new Map<string, Map<string, Uint8Array>>();
   #closers = new Set<() => void>();
   #closed = false;
 
@@ -128,10 +126,9 @@ export class Channel {
     const token = how.token ?? this.options.credentials?.token;
     if (token !== undefined) extraFields.push(["token", token]);
     if (how.forwardedFor !== undefined) extraFields.push([FORWARDED_FOR, how.forwardedFor]);
-    const methodBlock = this.#blockOf(connection, method.path);
     const isOpen = method.isOpen ?? false;
     const call = connection.start(
-      { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
+      { path: method.path, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
       this.options.pool.guard?.observe(method, handler) ?? handler,
     );
     if (call !== null) call.endpoint = connection.endpoint.text;
@@ -226,22 +223,6 @@ export class Channel {
     if (message.length <= maxSendBytes) return null;
     const text = `trying to send message larger than max (${message.length} vs. ${maxSendBytes})`;
     return new EtcdError(GrpcCode.resourceExhausted, text);
-  }
-
-  #blockOf(connection: Connection, path: string): Uint8Array {
-    const { authority, tls } = connection.endpoint;
-    const key = `${tls ? "https" : "http"}://${authority}`;
-    let blocks = this.#blocks.get(key);
-    if (blocks === undefined) {
-      blocks = new Map();
-      this.#blocks.set(key, blocks);
-    }
-    let block = blocks.get(path);
-    if (block === undefined) {
-      block = encodeMethodBlock(path, authority, tls ? "https" : "http");
-      blocks.set(path, block);
-    }
-    return block;
   }
 }
 

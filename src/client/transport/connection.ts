@@ -8,6 +8,7 @@ import { GrpcCode } from "../errors.ts";
 import type { ClientPlatform, ClientSocket, TimerHandle, TlsOptions } from "../platform.ts";
 import { LiveCall } from "./live-call.ts";
 import type { CallHandler, CallStatus } from "./live-call.ts";
+import { encodeMethodBlock } from "./method.ts";
 
 /** HTTP/2 ping settings for detecting a dead server. */
 export interface Keepalive {
@@ -46,8 +47,8 @@ export interface ConnectionEvents {
 
 /** What one call sends. */
 export interface CallRequest {
-  /** Encoded fields that are the same for all calls of the method. */
-  readonly methodBlock: Uint8Array;
+  /** Such as `/etcdserverpb.KV/Put`. The connection keeps the encoded fields of each path. */
+  readonly path: string;
   /** Fields of this call only: deadline, credentials. */
   readonly extraFields: readonly (readonly [name: string, value: string])[];
   /** Null: the messages follow one by one, see `send`. */
@@ -73,6 +74,7 @@ export class Connection implements H2Handler {
   #h2: H2Connection;
   #socket: ClientSocket;
   #calls = new Map<number, LiveCall>();
+  #methodBlocks = new Map<string, Uint8Array>();
   #state: "connecting" | "ready" | "draining" | "closed" = "connecting";
   #flushDue = false;
   #blocked = false;
@@ -137,12 +139,18 @@ export class Connection implements H2Handler {
   /** Starts a call; null when no stream can be opened now. The message is copied. */
   start(request: CallRequest, handler: CallHandler): LiveCall | null {
     if (this.#state !== "ready") return null;
-    let block = request.methodBlock;
+    let methodBlock = this.#methodBlocks.get(request.path);
+    if (methodBlock === undefined) {
+      const { authority, tls } = this.endpoint;
+      methodBlock = encodeMethodBlock(request.path, authority, tls ? "https" : "http");
+      this.#methodBlocks.set(request.path, methodBlock);
+    }
+    let block = methodBlock;
     if (request.extraFields.length > 0) {
       const extra = encodeConstantBlock(request.extraFields);
-      block = new Uint8Array(request.methodBlock.length + extra.length);
-      block.set(request.methodBlock);
-      block.set(extra, request.methodBlock.length);
+      block = new Uint8Array(methodBlock.length + extra.length);
+      block.set(methodBlock);
+      block.set(extra, methodBlock.length);
     }
     const streamId = this.#h2.openStream(block, false);
     if (streamId === 0) return null;

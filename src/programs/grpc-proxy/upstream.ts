@@ -1,7 +1,6 @@
 // The proxy's calls to the cluster. Each carries the token of the client that it is made for.
 
 import type { CallHandler, CallStatus, LiveCall } from "../../client/transport/live-call.ts";
-import { encodeMethodBlock } from "../../client/transport/method.ts";
 import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
@@ -124,7 +123,6 @@ export class Upstream {
   readonly options: UpstreamOptions;
   readonly resets: Resets;
   readonly #slots: Readonly<Record<"logins" | "blocking" | "others", CallSlots>>;
-  readonly #blocks = new Map<string, Uint8Array>();
 
   constructor(options: UpstreamOptions) {
     this.options = options;
@@ -178,11 +176,6 @@ export class Upstream {
   attempt({ path, request, metadata }: Request, handler: CallHandler): LiveCall | null {
     const connection = this.options.pool.pick();
     if (connection === null) return null;
-    const { authority, tls } = connection.endpoint;
-    const scheme = tls ? "https" : "http";
-    const url = `${scheme}://${authority}/${path}`;
-    const methodBlock = this.#blocks.get(url) ?? encodeMethodBlock(`/${path}`, authority, scheme);
-    this.#blocks.set(url, methodBlock);
     // With this field, a member never takes the name in the proxy's certificate for the user.
     const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
@@ -190,7 +183,7 @@ export class Upstream {
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const message = request as Uint8Array;
-    const start = { methodBlock, extraFields, message, isOpen, hasBackpressure: true };
+    const start = { path: `/${path}`, extraFields, message, isOpen, hasBackpressure: true };
     return connection.start(start, handler);
   }
 

@@ -2,7 +2,6 @@ import { nodePlatform } from "../../../src/client/node-socket.ts";
 import { Connection } from "../../../src/client/transport/connection.ts";
 import { parseEndpoint } from "../../../src/client/transport/endpoint.ts";
 import type { CallHandler, CallStatus, LiveCall } from "../../../src/client/transport/live-call.ts";
-import { encodeMethodBlock } from "../../../src/client/transport/method.ts";
 
 /** The answer to a call. */
 export interface WireAnswer {
@@ -41,12 +40,9 @@ const NOT_CONNECTED: CallStatus = { code: 14, message: "not connected", unproces
  */
 export class Wire {
   readonly #connection: Connection;
-  readonly #authority: string;
-  readonly #blocks = new Map<string, Uint8Array>();
 
-  private constructor(connection: Connection, authority: string) {
+  private constructor(connection: Connection) {
     this.#connection = connection;
-    this.#authority = authority;
   }
 
   /** Connects to a server. @throws Error when none answers at `endpointText`. */
@@ -58,7 +54,7 @@ export class Wire {
       const connection: Connection = new Connection(
         { platform, endpoint, tls: {}, keepalive: null, ...limits },
         {
-          onReady: () => resolve(new Wire(connection, endpoint.authority)),
+          onReady: () => resolve(new Wire(connection)),
           onGone: (reason) => reject(new Error(reason)),
           onFree: () => {},
           onClosed: () => {},
@@ -112,13 +108,8 @@ export class Wire {
     handler: CallHandler,
     token: string,
   ): LiveCall | null {
-    let methodBlock = this.#blocks.get(path);
-    if (methodBlock === undefined) {
-      methodBlock = encodeMethodBlock(path, this.#authority, "http");
-      this.#blocks.set(path, methodBlock);
-    }
     const extraFields = token === "" ? [] : [["token", token] as const];
-    const how = { methodBlock, extraFields, isOpen: message === null, hasBackpressure: false };
+    const how = { path, extraFields, isOpen: message === null, hasBackpressure: false };
     const call = this.#connection.start({ ...how, message }, handler);
     if (call === null) handler.onEnd(NOT_CONNECTED);
     return call;
