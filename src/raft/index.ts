@@ -1,4 +1,6 @@
-/** Raft as a library: `import { RawNode } from "skein/raft"`. See docs/reference/raft.md. */
+/**
+ * Raft as a library: `import { RawNode } from "skein/raft"`. See docs/reference/raft-library.md.
+ */
 export type { Peer } from "./bootstrap.ts";
 export {
   asV2,

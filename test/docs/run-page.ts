@@ -43,6 +43,9 @@ async function printsExpected({ text, expected }: Step & { kind: "command" }): P
 
 async function succeeds(step: Step): Promise<boolean> {
   switch (step.kind) {
+    case "download":
+      // The suite has run it already, outside the network namespace.
+      return true;
     case "script":
       return (await ask(`set -e; ${sourcing(step.text)}; set +e; echo 0`)) === "0";
     case "command":

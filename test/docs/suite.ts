@@ -1,6 +1,6 @@
 /** Runs the commands in the documentation. See test/docs/README.md. */
-import { execFileSync } from "node:child_process";
-import { existsSync, globSync, mkdirSync, readFileSync } from "node:fs";
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
@@ -9,9 +9,9 @@ import { oraclePath } from "../compat/oracles/oracles.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
 import { envOfProject, linkClone } from "../linked-clone.ts";
 import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";
-import { MARKER } from "./page.ts";
+import { MARKER, type Step, stepsOf } from "./page.ts";
 
-/** The longest page takes about half a minute. */
+/** The longest page takes about a minute. */
 const CI_PAGES = 3;
 const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as const;
 
@@ -19,6 +19,20 @@ const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as con
 export function testedPages(): string[] {
   const pages = globSync(["*.md", "docs/**/*.md"], { cwd: ROOT }).sort();
   return pages.filter((page) => MARKER.test(readFileSync(path.join(ROOT, page), "utf8")));
+}
+
+const stepsIn = (page: string): Step[] => stepsOf(readFileSync(path.resolve(ROOT, page), "utf8"));
+const isDownload = (step: Step): boolean => step.kind === "download";
+
+/** Runs a page's `download` blocks with the network, after writing the files above them. */
+function download(page: string, cwd: string): boolean {
+  const steps = stepsIn(page);
+  for (const step of steps.slice(0, steps.findLastIndex(isDownload) + 1)) {
+    if (step.kind === "file") writeFileSync(path.join(cwd, step.name), step.text);
+    if (!isDownload(step)) continue;
+    if (spawnSync("bash", ["-ec", step.text], { cwd, stdio: "inherit" }).status !== 0) return false;
+  }
+  return true;
 }
 
 /** Runs one page in a new directory below `project`, where the package is installed. */
@@ -29,7 +43,7 @@ export async function runPage(page: string, project: string): Promise<boolean> {
   const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");
   const env = { ...envOfProject(project), CLONE: ROOT, ORACLES };
   const command = [process.execPath, path.join(import.meta.dirname, "run-page.ts"), page, logs];
-  const isOk = await runInNamespaces(command, { cwd, env });
+  const isOk = download(page, cwd) && (await runInNamespaces(command, { cwd, env }));
   const failure = path.join(logs, "failure");
   if (existsSync(failure)) noteFailure(readFileSync(failure, "utf8"));
   return isOk;
@@ -38,7 +52,9 @@ export async function runPage(page: string, project: string): Promise<boolean> {
 function select(only: string | undefined, { seed, size }: LongOptions): string[] {
   const pages = testedPages();
   if (only !== undefined) return pages.filter((page) => RegExp(only).test(page));
-  return pages.filter((_, at) => size === "full" || (at + seed) % pages.length < CI_PAGES);
+  if (size === "full") return pages;
+  const offline = pages.filter((page) => !stepsIn(page).some(isDownload));
+  return offline.filter((_, at) => (at + seed) % offline.length < CI_PAGES);
 }
 
 /** `--only REGEX` selects pages. `--package TARBALL` installs that instead of linking the clone. */

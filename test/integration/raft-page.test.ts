@@ -8,7 +8,7 @@ import { compileFunction } from "node:vm";
 import * as raft from "../../src/raft/index.ts";
 import { ROOT, withTempDir } from "./program.ts";
 
-const PAGE = readFileSync(path.join(ROOT, "docs/reference/raft.md"), "utf8");
+const PAGE = readFileSync(path.join(ROOT, "docs/reference/raft-library.md"), "utf8");
 const EXAMPLE = stripTypeScriptTypes(/```ts\n(.*?)```/s.exec(PAGE)![1]!);
 
 /** A message on its way, and whom to tell what became of it. */
@@ -40,7 +40,7 @@ function runExample(id: bigint, post: Letter[]): Member {
   return compileFunction(program, Object.keys(given))(...Object.values(given)) as Member;
 }
 
-test("the example of docs/reference/raft.md catches a member up, though a snapshot is lost", () => {
+test("the example of raft-library.md catches a member up, though a snapshot is lost", () => {
   const post: Letter[] = [];
   const members = [1n, 2n, 3n].map((id) => runExample(id, post));
   const leader = members[0]!;

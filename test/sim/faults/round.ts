@@ -119,7 +119,7 @@ class Round {
       if (member !== null) this.#work(member, () => fatal !== null);
     } catch (error) {
       // A failed read of a running member ends the program, which reports it
-      // (docs/reference/corruption.md).
+      // (docs/reference/self-repair.md).
       if (error instanceof DiskError) fatal ??= error;
       else this.#problems.push(`thrown, not told: ${String((error as Error).stack)}`);
     }

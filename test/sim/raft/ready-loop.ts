@@ -27,7 +27,8 @@ export interface Hands {
 }
 
 /**
- * Processes the Readys of a core in either of its modes, by the rules in docs/reference/raft.md.
+ * Processes the Readys of a core in either of its modes, by the rules in
+ * docs/reference/raft-library.md.
  */
 export class ReadyLoop {
   readonly #node: RawNode;

@@ -6,7 +6,7 @@ import { runPlan, TROUBLE_MS } from "./run.ts";
 
 /**
  * Runs clusters of whole members under load and faults, in virtual time; see
- * docs/reference/cluster.md.
+ * docs/reference/replication.md.
  */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
