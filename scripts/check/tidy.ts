@@ -34,7 +34,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
 function readClone(): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   const folders = "src,console,test,bench,scripts,docs,deploy,examples,proto,.ci";
-  const files = globSync(`{*,{${folders}}/**/*}`, {
+  const files = globSync(`{*,site/*,{${folders}}/**/*}`, {
     cwd: root,
     withFileTypes: true,
     exclude: (entry) => entry.name === "node_modules" || entry.name.endsWith(".etcd"),

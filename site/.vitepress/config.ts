@@ -1,0 +1,90 @@
+import { defineConfig, type MarkdownRenderer } from "vitepress";
+import { INDEXES, sidebarOf } from "../navigation.ts";
+
+/** TypeDoc writes these pages. The target keeps VitePress's router from looking for them. */
+const API = { text: "Node API", link: "/api/", target: "_self" };
+
+/** The anchor that code hosts give to a heading, so that a link works there and on the site. */
+function slugify(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
+    .trim()
+    .replaceAll(" ", "-");
+}
+
+/** Keeps Vue from evaluating `{{ }}` in inline code. */
+function keepBraces({ renderer: { rules } }: MarkdownRenderer): void {
+  const render = rules.code_inline!;
+  rules.code_inline = (...args) => render(...args).replace("<code", "<code v-pre");
+}
+
+// oxlint-disable-next-line import/no-default-export -- VitePress requires it.
+export default defineConfig({
+  title: "Skein",
+  description: "A replicated key-value store for configuration, service discovery and locks",
+  srcDir: ".pages",
+  outDir: "dist",
+  metaChunk: true,
+  head: [["link", { rel: "icon", href: "data:," }]],
+  ignoreDeadLinks: "localhostLinks",
+  markdown: {
+    html: false,
+    linkify: false,
+    attrs: { disable: true },
+    anchor: { slugify },
+    config: keepBraces,
+  },
+  // The search index is one large chunk, which loads only when the reader searches.
+  vite: { build: { chunkSizeWarningLimit: 2000 } },
+  themeConfig: {
+    outline: [2, 3],
+    // Only some pages are translated, so the language menu leads to the home pages.
+    i18nRouting: false,
+    search: {
+      provider: "local",
+      options: {
+        detailedView: true,
+        locales: { zh: { translations: { button: { buttonText: "搜索" } } } },
+        // These functions are sent to the browser as text, so they can use no outer variable.
+        miniSearch: {
+          // Chinese has no spaces between its words, so each character is a term.
+          options: { tokenize: (text) => text.match(/\p{Script=Han}|[a-z\d]+/giu) ?? [] },
+          searchOptions: {
+            combineWith: "AND",
+            boostDocument: (id: string) => {
+              if (/^\/(internals|decisions|repository)\//.test(id)) return 0.2;
+              return /concepts|runbook/.test(id) ? 2 : 1;
+            },
+          },
+        },
+      },
+    },
+  },
+  locales: {
+    root: {
+      label: "English",
+      lang: "en",
+      themeConfig: {
+        sidebar: sidebarOf(INDEXES.en),
+        nav: [
+          { text: "All pages", link: "/contents" },
+          { text: "Runbook", link: "/guides/runbook" },
+          API,
+        ],
+      },
+    },
+    zh: {
+      label: "简体中文",
+      lang: "zh-CN",
+      themeConfig: {
+        sidebar: sidebarOf(INDEXES.zh),
+        nav: [{ text: "目录", link: "/zh/contents" }, API],
+        outline: { level: [2, 3], label: "本页内容" },
+        docFooter: { prev: "上一页", next: "下一页" },
+        sidebarMenuLabel: "菜单",
+        returnToTopLabel: "回到顶部",
+      },
+    },
+  },
+});

@@ -1,0 +1,42 @@
+/** `npm run docs`: builds the documentation site into site/dist. See site/README.md. */
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { Application } from "typedoc";
+import { build } from "vitepress";
+import { ROOT } from "./navigation.ts";
+import { stagePages } from "./stage.ts";
+
+const SITE = import.meta.dirname;
+
+/** Documents each entry point of the package, under the name by which users import it. */
+async function buildApiReference(): Promise<void> {
+  const manifest = readFileSync(path.join(ROOT, "package.json"), "utf8");
+  const { name, exports } = JSON.parse(manifest) as {
+    name: string;
+    exports: Record<string, string>;
+  };
+  const typedoc = await Application.bootstrap({
+    name: "Skein's API for Node",
+    entryPoints: Object.values(exports).map((file) => path.join(ROOT, file)),
+    tsconfig: path.join(SITE, "tsconfig.api.json"),
+    navigationLinks: { Documentation: "/" },
+    readme: "none",
+    disableSources: true,
+    excludeExternals: true,
+    excludeInternal: true,
+    // `npm run check` checks the types, with a newer compiler than TypeDoc supports.
+    skipErrorChecking: true,
+    sortEntryPoints: false,
+  });
+  const entryPoints = typedoc.getEntryPoints()!;
+  for (const [at, subpath] of Object.keys(exports).entries()) {
+    entryPoints[at].displayName = path.posix.join(name, subpath);
+  }
+  await typedoc.generateDocs(typedoc.converter.convert(entryPoints), path.join(SITE, "dist/api"));
+  if (typedoc.logger.hasErrors()) throw new Error("TypeDoc failed; see the lines above");
+}
+
+await stagePages(path.join(SITE, ".pages"));
+await build(SITE);
+await buildApiReference();
+console.log("The site is in site/dist. To read it, run: npm run docs:serve");

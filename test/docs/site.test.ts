@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { globSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { type Entry, INDEXES, ROOT, routeOf, sidebarOf } from "../../site/navigation.ts";
+
+const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [entry.link!];
+
+test("the site's navigation has every page once", () => {
+  const links = Object.values(INDEXES).flatMap(sidebarOf).flatMap(linksOf);
+  const pages = globSync("docs/**/!(README|index).md", { cwd: ROOT }).map(routeOf);
+  assert.deepEqual(links.filter((link) => !link.startsWith("/repository/")).sort(), pages.sort());
+});
+
+test("no two English pages have the same name", () => {
+  const names = globSync("docs/!(zh)/*.md", { cwd: ROOT }).map((page) => path.basename(page));
+  assert.deepEqual(names, [...new Set(names)]);
+});
