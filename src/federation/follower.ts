@@ -14,13 +14,16 @@ import { findSite } from "./shared.ts";
 import type { Change } from "./state.ts";
 
 const RETRY_MS = 250;
-/** After a failed seed. The next one costs the primary a whole snapshot again. */
+/** The pause after a failed seed. Each attempt costs the primary a whole snapshot. */
 const SEED_RETRY_MS = 3000;
 /** The change stream has a message every second. */
 const STREAM_IDLE_MAX_MS = 5000;
-/** A snapshot may wait for others, and yields to the primary's writes. */
+/** A snapshot may wait for other snapshots, and it yields to the primary's writes. */
 const SNAPSHOT_IDLE_MAX_MS = 60_000;
-/** Proposed and not yet applied. More gains nothing, as the WAL is synced in smaller batches. */
+/**
+ * The limit for bytes that are proposed and not yet applied. A higher limit gains nothing, because
+ * the WAL is synced in smaller batches.
+ */
 const IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024;
 const CHUNK_BYTES = 256 * 1024;
 const DIGEST_BYTES = 32;
@@ -28,13 +31,13 @@ const DIGEST_BYTES = 32;
 const OTHER_HISTORY = "the position is not in this cluster's history";
 /** How often a standby reports if no write waits for it. Each report is a log entry. */
 const REPORT_INTERVAL_MS = 1000;
-/** Reports that overlap, so that a write need not wait for the round trip of an earlier one. */
+/** Reports in flight. They overlap, so that a write need not wait for an earlier round trip. */
 const REPORTS_MAX = 8;
 
-/** One attempt, on one connection. */
+/** One attempt to follow the primary, on one connection. */
 interface Session {
   readonly term: number;
-  /** The epochs of this cluster and of the primary when it began. */
+  /** The epochs of this cluster and of the primary when the session began. */
   readonly own: Epoch | undefined;
   theirs: Epoch | undefined;
   call: RemoteCall | null;
@@ -59,7 +62,7 @@ export class Follower {
   #retryMs = 0;
   /** The last index of the log when the previous session ended. */
   #proposed = { term: 0, index: 0 };
-  /** Members of the primary that in a row no longer had the entries at the cursor. */
+  /** How many members of the primary in a row no longer had the entries at the cursor. */
   #misses = 0;
   #reports = 0;
   #reported = { sequence: -1, atMs: Number.NEGATIVE_INFINITY };
@@ -71,14 +74,14 @@ export class Follower {
     this.#remote = new Remote(context.platform, context.config.federation.credentials, []);
   }
 
-  /** What is proposed and not yet applied. */
+  /** The bytes that are proposed and not yet applied. */
   get inFlightBytes(): number {
     return this.#session?.inFlightBytes ?? 0;
   }
 
   update(): void {
-    const { state, replica, now } = this.#context;
-    const { group } = replica;
+    const { state, host, now } = this.#context;
+    const { group } = host;
     // A cluster that has lost its state may be on a wrong directory, which a seed would hide.
     const mayFollow = state.stored !== null && !state.awaitsRejoin;
     const isDue = group.isLeader && mayFollow && !state.isPrimary && !state.isBlocked;
@@ -100,31 +103,31 @@ export class Follower {
   }
 
   #isOutdated({ term, own, theirs, isSeeding }: Session): boolean {
-    const { state, replica } = this.#context;
+    const { state, host } = this.#context;
     const next = this.#links.primary?.view!.epoch;
-    if (term !== replica.group.term || own?.number !== state.epoch?.number) return true;
+    if (term !== host.group.term || own?.number !== state.epoch?.number) return true;
     if (theirs === undefined) return false;
     const isStreaming = !isSeeding && theirs.number === own?.number;
     if (isStreaming && state.shared!.ended) return true;
     if (next === undefined || next.number <= theirs.number) return false;
-    // The rest of the old primary's log saves this standby a new seed.
+    // A standby that still gets the rest of the old primary's log needs no new seed.
     const isBehind =
       next.previousNumber === theirs.number && next.sequence > (state.shared?.sequence ?? 0);
     return !(isStreaming && isBehind);
   }
 
   #begin(): void {
-    const { state, replica, now, timeoutMs } = this.#context;
+    const { state, host, now, timeoutMs } = this.#context;
     const link = this.#links.primary;
     if (link === undefined) return;
     const remote = this.#remote;
     if (remote.urls.join() !== link.remote.urls.join()) {
       remote.rotate();
-      // Begins with the member that is known to answer.
+      // The session begins with the member of the primary that is known to answer.
       remote.use(link.remote.urls, link.remote.url);
     }
     const session: Session = {
-      term: replica.group.term,
+      term: host.group.term,
       own: state.epoch,
       theirs: undefined,
       call: null,
@@ -145,7 +148,7 @@ export class Follower {
     });
   }
 
-  /** The answer shows which history the member on this connection has. */
+  /** Registers this standby. The answer shows the history of the member on this connection. */
   #join(session: Session): void {
     const { ownSite, timeoutMs } = this.#context;
     const target = { remote: this.#remote, timeoutMs };
@@ -245,7 +248,10 @@ export class Follower {
     });
   }
 
-  /** The primary lacks an entry that it once sent, although the timelines do not show that. */
+  /**
+   * Tells the primary that it lacks an entry that it once sent, although the timelines do not show
+   * that.
+   */
   #reportRefusal(done: () => void): void {
     const claim = { ...claimOf(this.#context)!, wasRefused: true };
     const target = { remote: this.#remote, timeoutMs: this.#context.timeoutMs, claim };
@@ -253,7 +259,7 @@ export class Follower {
   }
 
   #propose(session: Session, change: Change, bytes: number, done?: () => void): void {
-    const { replica, proposeAsLeader, now } = this.#context;
+    const { host, proposeAsLeader, now } = this.#context;
     const settle = (isApplied: boolean): void => {
       if (!isApplied) return this.#end(session, "", 0);
       session.inFlightBytes -= bytes;
@@ -262,17 +268,17 @@ export class Follower {
       done?.();
     };
     session.inFlightBytes += bytes;
-    const isTaken = session.term === replica.group.term && proposeAsLeader(change, settle);
+    const isTaken = session.term === host.group.term && proposeAsLeader(change, settle);
     if (!isTaken) this.#end(session, "");
   }
 
   /** With a `failure`, the next session uses another member of the primary. */
   #end(session: Session, failure: string, pauseMs = RETRY_MS): void {
     if (session !== this.#session) return;
-    const { replica, now, wake } = this.#context;
+    const { host, now, wake } = this.#context;
     this.#session = null;
     session.call?.cancel();
-    this.#proposed = { term: session.term, index: replica.group.lastIndex };
+    this.#proposed = { term: session.term, index: host.group.lastIndex };
     this.#retryMs = now() + (session.isSeeding ? SEED_RETRY_MS : pauseMs);
     if (failure !== "") {
       this.problem.set(failure);
@@ -282,9 +288,12 @@ export class Follower {
     wake();
   }
 
-  /** What is applied here is committed in this cluster, so a promotion will have it. */
+  /**
+   * Reports this standby's progress. An applied request is committed in this cluster, so it
+   * survives a promotion.
+   */
   #report(): void {
-    const { state, replica, now, wake, timeoutMs, ownSite } = this.#context;
+    const { state, host, now, wake, timeoutMs, ownSite } = this.#context;
     const remote = this.#links.current;
     if (remote === undefined || this.#session?.isAccepted !== true) return;
     const shared = state.shared!;
@@ -301,7 +310,7 @@ export class Follower {
     const value = {
       site,
       sequence,
-      revision: replica.store.currentRevision,
+      revision: host.store.currentRevision,
       lagMs: this.#links.lag.ms,
     };
     callPeer(this.#context, { remote, timeoutMs }, { case: "progress", value }, () => {

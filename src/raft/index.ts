@@ -1,5 +1,5 @@
 /**
- * Raft as a library: `import { RawNode } from "skein/raft"`. See docs/reference/raft-library.md.
+ * Raft as a library: `import { RawNode } from "skeindb/raft"`. See docs/reference/raft-library.md.
  */
 export type { Peer } from "./bootstrap.ts";
 export {

@@ -1,9 +1,10 @@
 import type { FairShare } from "../../platform/sched/fair-share.ts";
+import type { Lane } from "../../rpc/method-table/columns.ts";
 import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { H2Connection } from "../../wire/h2/connection.ts";
-import type { Lane, MethodKind } from "../../rpc/methods.ts";
+import type { MethodKind } from "../../rpc/methods.ts";
 import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
 
@@ -31,7 +32,7 @@ export interface Refusal {
 export interface CallConnection {
   readonly h2: H2Connection;
   readonly caller: Caller;
-  readonly streams: { add(call: Call): void; remove(call: Call): void };
+  readonly streams: { add(call: GrpcCall): void; remove(call: GrpcCall): void };
   readonly plain: PlainReceiver;
   readonly share: FairShare;
   memoryUsedBytes: number;
@@ -47,7 +48,7 @@ export interface CallConnection {
  *
  * Invariant: `connection` is null and `callId` is NO_CALL exactly while the record is free.
  */
-export class Call {
+export class GrpcCall {
   callId: CallId = NO_CALL;
   connection: CallConnection | null = null;
   streamId = 0;

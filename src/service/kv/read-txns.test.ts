@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
@@ -25,7 +26,6 @@ import { ReadTxns } from "./read-txns.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const KEYS = 3000;
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Rig {
   readonly clock: BusyClock;
@@ -69,7 +69,11 @@ function newRig(): Rig {
   const memory = new MemoryBudget().account("replies");
   const txns = new ReadTxns({
     access: OPEN_ACCESS,
-    ...{ clock, store, leases: { has: () => false }, scheduler, memory },
+    clock,
+    store,
+    leases: { has: () => false },
+    scheduler,
+    memory,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     sink,
     replies: new LargeReplies({ scheduler, memory, unread: new UnreadReplies(memory), sink }),

@@ -15,7 +15,7 @@ import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { encodeLeaderKeyToBytes } from "../../proto/gen/v3electionpb.ts";
-import type { Consensus } from "../consensus.ts";
+import type { KeyConsensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { PendingReads } from "../reads.ts";
@@ -55,8 +55,8 @@ export interface WaitersOptions {
   readonly store: KvStore;
   readonly lockStore: LockStore;
   readonly header: HeaderWriter;
-  readonly consensus: Consensus;
-  readonly reads: PendingReads;
+  readonly consensus: KeyConsensus;
+  readonly reads: PendingReads<"keys">;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
   readonly alarms: Alarms;
@@ -121,8 +121,16 @@ export class Waiters {
       return;
     }
     const waiter: Waiter = {
-      ...{ callId, kind, lease, heldBytes, state: "writing", prefix: prefixOf(name) },
-      ...{ value: copyOf(value), from: 0, place: -1, queue: null },
+      callId,
+      kind,
+      lease,
+      heldBytes,
+      state: "writing",
+      prefix: prefixOf(name),
+      value: copyOf(value),
+      from: 0,
+      place: -1,
+      queue: null,
       revision: 0,
       key: null,
       isDenied: false,

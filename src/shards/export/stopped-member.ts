@@ -4,7 +4,7 @@ import { newSpan } from "../../base/span.ts";
 import { FormatError } from "../../consensus/multi/encoding.ts";
 import { damaged, DamagedFileError, Directory } from "../../consensus/multi/files.ts";
 import { GroupLog } from "../../consensus/multi/group-log.ts";
-import { Replay } from "../../consensus/multi/log-records.ts";
+import { LogReplay } from "../../consensus/multi/log-records.ts";
 import { SnapshotReader } from "../../consensus/multi/snapshot-files.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { type Entry, NONE } from "../../raft/types.ts";
@@ -12,9 +12,8 @@ import { diskFault } from "../../replica/disk-fault.ts";
 import { reasonOf } from "../../replica/repair/damage.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
-import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { type MemberDirs, replicaDirsOf } from "../../storage/encryption/directory.ts";
+import { checksumsPathOf, type MemberDirs, replicaDirsOf } from "../../storage/member-dirs.ts";
 import type { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
@@ -131,7 +130,7 @@ export class StoppedMember implements Disposable {
           copyFile(this.#disk, `${from}/${name}`, `${to}/${name}`);
       }
     }
-    const states = Array.from(new Replay(this.#logDir).groups.values(), ({ state }) => state);
+    const states = Array.from(new LogReplay(this.#logDir).groups.values(), ({ state }) => state);
     return states.filter((state) => state instanceof GroupLog);
   }
 

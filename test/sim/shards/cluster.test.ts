@@ -1,15 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeCommandToBytes } from "../../../src/proto/gen/shardpb.ts";
 import { memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { controlConfig } from "../../../src/shards/sharding.ts";
-import { text, utf8 } from "../cluster/simulation/keys.ts";
+import { text } from "../cluster/simulation/keys.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const LIMIT_MS = 30_000;
@@ -125,7 +126,7 @@ test("many freezes without a coordinator hold a write up for one timeout, not on
   assert.ok(world.put(machine, "k", "1").ok);
   const freeze = encodeCommandToBytes({ command: { case: "freeze", value: {} } });
   for (let at = 0; at < 100; at += 1)
-    machine.member!.host.sharding!.node.raft.propose(0, freeze, () => {});
+    shardingOf(machine.member!.host).node.raft.propose(0, freeze, () => {});
   assert.ok(world.put(machine, "k", "2").ok);
 });
 

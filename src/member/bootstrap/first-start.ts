@@ -1,0 +1,115 @@
+// A member whose files say that it has never run asks its peers whether that is true. If it has
+// run, it has forgotten votes and acknowledgements on which the peers rely.
+
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
+import { clusterId, memberId } from "../../state/membership/identity.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { replacesVoter } from "../../replica/repair/replacement-id.ts";
+import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
+import type { Joining } from "../../replica/bootstrap/joining.ts";
+import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
+import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+
+/** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
+const RESPONSE_TIMEOUT_MS = 1000;
+
+type PeerPlatform = Pick<Platform, "clock" | "network">;
+type Done = (error: StartError | null) => void;
+
+/** A peer's answer to `/members`. */
+export interface ReportedCluster extends Omit<Joining, "memberId"> {
+  /** See `MembershipRules.layout`; empty without shards. */
+  readonly layout: string;
+}
+
+/** Parses the answer to `/members`; null if it is malformed. */
+export function readCluster({ fields, body }: PeerResponse): ReportedCluster | null {
+  const id = fields.get("x-etcd-cluster-id") ?? "";
+  const members = readMemberList(new TextDecoder().decode(body));
+  if (members === null || !/^[0-9a-f]{1,16}$/u.test(id)) return null;
+  return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
+}
+
+/** For `--initial-cluster-state new`. `done` gets null if the member may bootstrap. */
+export function checkFirstStart(
+  platform: PeerPlatform & Pick<Platform, "crypto">,
+  { name, initialCluster, initialClusterToken }: MemberConfig,
+  done: Done,
+): void {
+  const own = initialCluster.find((each) => each.name === name);
+  if (own === undefined) return done(null);
+  const idOf = ({ peerUrls }: typeof own): bigint =>
+    memberId(platform.crypto, peerUrls, initialClusterToken);
+  const id = idOf(own);
+  const ids = { memberId: id, clusterId: clusterId(platform.crypto, initialCluster.map(idOf)) };
+  // A member that was added after the bootstrap has another id than its flags give.
+  const isOwn = (member: ClusterMember): boolean =>
+    member.peerUrls.some((url) => own.peerUrls.includes(url));
+  // A new token changes all ids. It asks for a new cluster in the old one's place, as in etcd.
+  const hasSameToken = ({ members }: ReportedCluster): boolean =>
+    initialCluster.some((each) => members.some((member) => member.id === idOf(each)));
+  const remembers = (cluster: ReportedCluster): boolean =>
+    remembersFirstMember(cluster, ids) ||
+    (hasSameToken(cluster) && cluster.members.filter(isOwn).some(hasRun));
+  const others = initialCluster.filter((each) => each !== own);
+  askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
+}
+
+/** For `--initial-cluster-state existing`. `done` gets null if the member may take its id. */
+export function checkFirstJoin(platform: PeerPlatform, joining: Joining, done: Done): void {
+  const { memberId: id } = joining;
+  const remembers = ({ members }: Pick<Joining, "members">): boolean =>
+    members.some((member) => member.id === id && hasRun(member));
+  if (remembers(joining)) return done(alreadyBootstrapped(id));
+  const others = joining.members.filter((member) => member.id !== id);
+  askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
+}
+
+/** For the first start after a restore. `done` gets null unless the old cluster still runs. */
+export function checkRestoredStart(platform: PeerPlatform, restored: Joining, done: Done): void {
+  const others = restored.members.filter(({ id }) => id !== restored.memberId);
+  const remembers = (cluster: ReportedCluster): boolean => remembersFirstMember(cluster, restored);
+  const message =
+    `member ${restored.memberId.toString(16)} was restored from a snapshot, ` +
+    "but other members still run the cluster that it belonged to";
+  askAll(platform, others, remembers, (isKnown) => {
+    done(isKnown ? new StartError(message, OLDER_DATA_REMEDY) : null);
+  });
+}
+
+/** A member publishes its client URLs at each start. Only a member itself replaces its id. */
+function hasRun({ id, clientUrls }: ClusterMember): boolean {
+  return clientUrls.length > 0 || replacesVoter(id);
+}
+
+/** Whether one of a cluster's first members has run in it, or has been removed from it. */
+function remembersFirstMember(cluster: ReportedCluster, ids: Omit<Joining, "members">): boolean {
+  const listed = cluster.members.find(({ id }) => id === ids.memberId);
+  if (listed !== undefined) return hasRun(listed);
+  return cluster.clusterId === ids.clusterId && cluster.members.some(hasRun);
+}
+
+/** Asks every peer, because the first to answer may have lost its data too. */
+function askAll(
+  platform: PeerPlatform,
+  peers: readonly { readonly peerUrls: readonly string[] }[],
+  remembers: (cluster: ReportedCluster) => boolean,
+  done: (isKnown: boolean) => void,
+): void {
+  const answers: boolean[] = [];
+  const request = { method: "GET", path: "/members", timeoutMs: RESPONSE_TIMEOUT_MS } as const;
+  if (peers.length === 0) done(false);
+  for (const { peerUrls: urls } of peers) {
+    tryUrls(platform, { ...request, urls }, readCluster, (cluster) => {
+      answers.push(cluster !== null && remembers(cluster));
+      if (answers.length === peers.length) done(answers.includes(true));
+    });
+  }
+}
+
+function alreadyBootstrapped(id: bigint): StartError {
+  return new MissingDataError(`member ${id.toString(16)} has already been bootstrapped`);
+}

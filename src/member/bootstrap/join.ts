@@ -1,0 +1,165 @@
+import { comparableUrl } from "../../base/address.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { Platform } from "../../platform/platform.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
+import {
+  compareVersions,
+  OLDEST_VERSION,
+  parseVersion,
+  type Version,
+} from "../../storage/schema/version.ts";
+import type { InitialMember, MemberConfig } from "../../replica/config.ts";
+import {
+  learnersError,
+  MissingDataError,
+  OtherLayoutError,
+  StartError,
+} from "../../replica/start-error.ts";
+import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
+import {
+  checkFirstJoin,
+  checkFirstStart,
+  readCluster,
+  type ReportedCluster,
+} from "./first-start.ts";
+import { type Joining, saveJoining } from "../../replica/bootstrap/joining.ts";
+import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
+
+/** etcd's request timeouts. */
+const MEMBERS_MS = 10_000;
+const VERSION_MS = 3000;
+
+type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
+
+/**
+ * Prepares a start without a WAL, and checks that the member has not run before. With
+ * `--initial-cluster-state existing` it fetches and saves the member's id. With `--rejoin` it
+ * always reports an error, for the repair. `done` gets null or the error, and may be called
+ * synchronously.
+ */
+export function joinCluster(
+  platform: JoinPlatform,
+  config: MemberConfig,
+  done: (error: StartError | null) => void,
+): void {
+  const { disk } = platform;
+  if (config.initialClusterState !== "existing" && !config.rejoin) {
+    checkFirstStart(platform, config, done);
+    return;
+  }
+  const others = config.initialCluster.filter(({ name }) => name !== config.name);
+  const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
+  const request = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
+  tryUrls(platform, request, readCluster, (reported) => {
+    if (reported === null) return done(unreached(urls));
+    const { layout } = reported;
+    const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
+    if (config.rejoin) {
+      return done(otherLayout ?? new MissingDataError(`${config.walDir} has no log`));
+    }
+    identify(platform, { config, reported }, (joining) => {
+      if (joining instanceof StartError) return done(joining);
+      checkFirstJoin(platform, joining, (refusal) => {
+        if (refusal !== null || otherLayout !== null) return done(refusal ?? otherLayout);
+        checkVersions(platform, joining, (error) => {
+          if (error === null) saveJoining(disk, config.dataDir, joining);
+          done(error);
+        });
+      });
+    });
+  });
+}
+
+function unreached(urls: readonly string[]): StartError {
+  return new StartError(
+    "cannot fetch cluster info from peer urls: " +
+      "could not retrieve cluster information from the given URLs",
+    urls.length === 0
+      ? "--initial-cluster has to name the members that are there, beside this one."
+      : `Nobody answered at ${urls.join(", ")}: check --initial-cluster, and that they run.`,
+  );
+}
+
+/** The local configuration, and the membership that the cluster reports. */
+interface BothSides {
+  readonly config: MemberConfig;
+  readonly reported: ReportedCluster;
+}
+
+/** Matches the cluster's members to those of --initial-cluster, resolving names if needed. */
+function identify(
+  platform: DnsPlatform,
+  { config, reported }: BothSides,
+  done: (joining: Joining | StartError) => void,
+): void {
+  const named = config.initialCluster.flatMap(({ peerUrls }) => peerUrls).sort();
+  const known = reported.members.flatMap(({ peerUrls }) => peerUrls).sort();
+  if (!needsResolving(named, known)) {
+    done(match({ config, reported }, comparableUrl));
+    return;
+  }
+  resolveUrls(platform, [...named, ...known], (resolved) => {
+    done(match({ config, reported }, resolved));
+  });
+}
+
+function match({ config, reported }: BothSides, resolved: Resolved | Error): Joining | StartError {
+  const { initialCluster, name, maxLearners } = config;
+  const { clusterId, members } = reported;
+  const refuse = (why: string): StartError =>
+    new StartError(
+      `error validating peerURLs: ${why}`,
+      "--initial-cluster has to name exactly the members of the cluster, this one included: " +
+        "add it first (member add), and take what that prints.",
+    );
+  if (members.length !== initialCluster.length) return refuse("member count is unequal");
+  const local = ({ peerUrls }: ClusterMember): InitialMember | undefined =>
+    initialCluster.find((each) => addressesOf(each.peerUrls) === addressesOf(peerUrls));
+  const resolve = resolved instanceof Error ? comparableUrl : resolved;
+  const addressesOf = (urls: readonly string[]): string => urls.map(resolve).sort().join(",");
+  const unknown = members.find((member) => local(member) === undefined);
+  if (unknown !== undefined) {
+    const { id, peerUrls } = unknown;
+    const which = `${id.toString(16)}, [${peerUrls.join(" ")}]`;
+    const why = resolved instanceof Error ? `, last resolver error (${resolved.message})` : "";
+    return refuse(`PeerURLs: no match found for existing member (${which})${why}`);
+  }
+  const own = members.find((member) => local(member)!.name === name);
+  if (own === undefined) return refuse(`the cluster has no member at the URLs of ${name}`);
+  // A sharded cluster has many learners. A member without --shards does not know that yet.
+  const limit = reported.layout === "" ? maxLearners : Infinity;
+  return learnersError(members, limit) ?? { memberId: own.id, clusterId, members };
+}
+
+/** At least one peer must report a cluster version, and all reported versions must be supported. */
+function checkVersions(
+  platform: JoinPlatform,
+  { members, memberId }: Joining,
+  done: (error: StartError | null) => void,
+): void {
+  const others = members.filter(({ id }) => id !== memberId);
+  const found: (Version | null)[] = [];
+  const newest = parseVersion(EMULATED_VERSION)!;
+  const isSupported = (version: Version): boolean =>
+    compareVersions(version, OLDEST_VERSION) >= 0 && compareVersions(version, newest) <= 0;
+  for (const { peerUrls: urls } of others) {
+    const request = { urls, method: "GET", path: "/version", timeoutMs: VERSION_MS } as const;
+    const read = ({ body }: { body: Uint8Array }): { version: Version | null } | null => {
+      const text = /"etcdcluster":"([^"]*)"/u.exec(new TextDecoder().decode(body))?.[1];
+      return text === undefined ? null : { version: parseVersion(text) };
+    };
+    tryUrls(platform, request, read, (answer) => {
+      if (found.push(answer?.version ?? null) < others.length) return;
+      const versions = found.filter((version) => version !== null);
+      const isFine = versions.length > 0 && versions.every(isSupported);
+      done(isFine ? null : incompatible());
+    });
+  }
+}
+
+function incompatible(): StartError {
+  return new StartError(
+    "incompatible with current running cluster",
+    `Its members have to speak a version up to ${EMULATED_VERSION}, and to have agreed on one.`,
+  );
+}
