@@ -2,6 +2,7 @@
 import type { Sliced } from "../base/sliced.ts";
 import { copyOfSpan } from "../base/span.ts";
 import { assert } from "../base/assert.ts";
+import { POLL_MS } from "../platform/sched/retry.ts";
 import type { Shared, Stored } from "../proto/gen/federationpb.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../storage/bolt/tree/bolt-backend.ts";
@@ -17,8 +18,6 @@ import { contains, epochOf, forkOf, pointOf } from "./history.ts";
 
 /** The number of chunks between two syncs, about 4 MB. A sync blocks the event loop. */
 const SYNC_CHUNKS = 16;
-/** The interval for polling whether the new database is durable. */
-const POLL_MS = 1;
 /** The records, besides the members, that describe one cluster. A seed does not replace them. */
 const LOCAL_RECORDS = [
   { bucket: "cluster", key: "clusterVersion" },
@@ -105,7 +104,8 @@ export class Installer {
     if (this.#isStopped) return;
     const { platform, state, host, wake } = this.#context;
     const { disk, clock, logger } = platform;
-    if (!this.#next!.isIdle) return void clock.startTimer(POLL_MS, () => this.#finish(isUsable));
+    if (!this.#next!.isIdle)
+      return void clock.startTimer(POLL_MS.disk, () => this.#finish(isUsable));
     this.#next!.close();
     this.#next = null;
     if (isUsable) {

@@ -21,7 +21,7 @@ export interface UndoObserver {
   onStart(revision: number): void;
   onProgress(written: number): void;
   onSkip(key: Bytes, reason: SkipReason): void;
-  /** The server has refused an atomic plan as too large. Resolves with true to write it in parts. */
+  /** The server refused an atomic plan as too large. Resolves with true to write it in parts. */
   confirmSplit(): Promise<boolean>;
 }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { parseAllDocuments } from "yaml";
-import { testMember } from "../../../src/embed/testing.ts";
+import { startMember } from "../../../src/embed/embedded-member.ts";
 import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
@@ -14,10 +14,13 @@ const PEER_URL = "http://127.0.0.1:1";
 
 /** A member where `p/a` and `p/b` were as `value` at revision 3, and were then deleted. */
 async function afterMistake(t: TestContext, value = "v", flags = {}) {
-  const { client, endpoints } = await testMember(t, {
+  const member = await startMember({
+    inMemory: true,
     initialAdvertisePeerUrls: [PEER_URL],
     flags: { "initial-cluster-token": "undo", ...flags },
   });
+  t.after(() => member.close());
+  const [client, endpoints] = [member.client(), member.endpoints];
   const { id } = await client.lease.grant(3600, { id: 7n });
   await client.kv.put("p/a", value);
   await client.kv.put("p/b", value, { lease: id });
@@ -81,7 +84,7 @@ test("a plan that does not fit in memory is read again, at the preview's revisio
   assert.deepEqual(await keys(), ["p/9"]);
 });
 
-test("access to the prefix is enough, and a delete denial refuses the whole transaction", async (t) => {
+test("access to the prefix is enough, and a delete denial stops the undo", async (t) => {
   const { expect } = await afterMistake(t, "v", { "bcrypt-cost": 4 });
   const setup = [
     "user add root:x",

@@ -49,7 +49,8 @@ function valueText({ value, lease }: Kv, other: Kv | undefined, isHex: boolean):
   const start = Math.max(0, same - CONTEXT_BYTES);
   const end = start + SHOWN_VALUE_BYTES;
   const [before, after] = [start > 0 ? "..." : "", end < value.length ? "..." : ""];
-  return `${before}${word(value.slice(start, end), isHex)}${after} (${value.length} bytes)${leaseText}`;
+  const excerpt = before + word(value.slice(start, end), isHex) + after;
+  return `${excerpt} (${value.length} bytes)${leaseText}`;
 }
 
 /** The line for a key that the undo leaves as it is. */
@@ -73,7 +74,8 @@ export function planText({ counts, writes, isAtomic }: UndoPlan): string {
   const lost =
     counts.leaseGone === 0 ? "" : ` Skipping ${keysText(counts.leaseGone)} whose lease is gone.`;
   if (writes === 0) return `Nothing to undo.${lost}\n`;
-  const totals = `${counts.create} to create, ${counts.update} to update, ${counts.delete} to delete`;
+  const { create, update, delete: remove } = counts;
+  const totals = `${create} to create, ${update} to update, ${remove} to delete`;
   return `${keysText(writes)}: ${totals}.${lost}\n${isAtomic ? "" : NOT_ATOMIC}`;
 }
 
