@@ -155,7 +155,8 @@ function defragment(): void {
     title: t("Defragment"),
     body: (
       <p>
-        {t("No data is lost. The member needs disk space for a second copy of its data meanwhile.")}
+        {t("No data is lost. The member needs disk space for a second copy of its data meanwhile.")}{" "}
+        {isSkeinctl.peek() && t("An etcd member serves no requests until it has finished.")}
       </p>
     ),
     action: t("Defragment"),

@@ -1,10 +1,11 @@
 /** The client library's service registry, whose format is that of etcd's `naming/endpoints`. */
 import type { FoundKeys, Guess, KeyKind } from "../api/key-finder.ts";
 import type { Kv } from "../api/kv.ts";
-import type { Bytes } from "../lib/bytes.ts";
+import { type Bytes, escaped } from "../lib/bytes.ts";
 import { parseJson } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
-import { Badge, Card, Empty, KeyLink, shortened, Table } from "../ui/parts.tsx";
+import { link } from "../lib/route.ts";
+import { Badge, Card, Empty, shortened, Table } from "../ui/parts.tsx";
 import { FoundKeysPage, LeaseLink } from "./found-keys.tsx";
 
 /** An instance whose check fails moves from `PREFIX/SERVICE/ID` to `PREFIX/.failing/SERVICE/ID`. */
@@ -64,17 +65,18 @@ function Service({ name, instances }: { name: Bytes; instances: readonly Instanc
   return (
     <Card title={shortened(name)} tools={tools}>
       <div class="even">
-        <Table head={[t("Address"), t("State"), t("Details"), t("Key"), t("Lease")]}>
+        <Table head={[t("Address"), t("State"), t("Details"), t("Lease")]}>
           {instances.map((each) => (
             <tr>
-              <td class="mono">{each.address}</td>
+              <td>
+                <a class="mono" href={link("keys", { key: escaped(each.kv.key) })}>
+                  {each.address}
+                </a>
+              </td>
               <td>
                 <State {...each} />
               </td>
               <td class={each.isFailing ? "mono" : "mono clip"}>{each.details}</td>
-              <td>
-                <KeyLink name={each.kv.key} />
-              </td>
               <td>
                 <LeaseLink id={each.kv.lease} />
               </td>

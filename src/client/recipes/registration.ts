@@ -135,6 +135,10 @@ export class Registration implements AsyncDisposable {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
+    const onError = (error: unknown): void => {
+      if (!signal.aborted) report(this.#client, this.#options, error);
+    };
+    if (!this.#isHealthy) await this.#publish({ signal, timeoutMs: ATTEMPT_MS }).catch(onError);
     for (;;) {
       await pause(this.#client.platform, this.#intervalMs, signal);
       if (signal.aborted) return;
@@ -142,7 +146,7 @@ export class Registration implements AsyncDisposable {
         await this.#check(signal);
         await this.#publish({ signal, timeoutMs: ATTEMPT_MS });
       } catch (error) {
-        if (!signal.aborted) report(this.#client, this.#options, error);
+        onError(error);
       }
     }
   }
