@@ -90,7 +90,11 @@ export class World {
     const options = { flags: MEMBER_FLAGS, newcomers: 1 };
     this.cluster = await ProcessCluster.start(["skein", "skein", "skein"], options);
     this.home = this.cluster.members[0]!;
-    await work().finally(() => this.cluster.stop());
+    try {
+      await work();
+    } finally {
+      await this.cluster.stop();
+    }
   }
 
   /** Runs `work` with pages and calls that go through a new `skeinctl console`. */

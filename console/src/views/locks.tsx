@@ -14,7 +14,7 @@ import { Badge, Card, Empty, shortened, Table } from "../ui/parts.tsx";
 import { FoundKeysPage, LeaseLink } from "./found-keys.tsx";
 import { isInstance } from "./services.tsx";
 
-/** A read of names does not tell their leases, so the names are compared with the list of leases. */
+/** A read of names does not tell their leases, so they are compared with the list of leases. */
 async function guess(): Promise<Guess> {
   try {
     const ids = new Set((await leaseIds()).flatMap(spellingsOf));

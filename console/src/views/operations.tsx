@@ -151,12 +151,14 @@ function compact(): void {
 }
 
 function defragment(): void {
+  const note = t(
+    "No data is lost. The member needs disk space for a second copy of its data meanwhile.",
+  );
   openDialog({
     title: t("Defragment"),
     body: (
       <p>
-        {t("No data is lost. The member needs disk space for a second copy of its data meanwhile.")}{" "}
-        {isSkeinctl.peek() && t("An etcd member serves no requests until it has finished.")}
+        {note} {isSkeinctl.peek() && t("An etcd member serves no requests until it has finished.")}
       </p>
     ),
     action: t("Defragment"),

@@ -3,6 +3,7 @@
 /** Values by series, such as `name{label="value"}`. */
 export type Metrics = ReadonlyMap<string, number>;
 
+/** Reads the samples of a scrape. They must have no timestamps. */
 export function parseMetrics(text: string): Metrics {
   const lines = text.matchAll(/^([^#\n].*) (\S+)$/gm);
   return new Map(Array.from(lines, ([, series, value]) => [series!, Number(value)]));

@@ -20,6 +20,7 @@ import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-progra
 const SEND_BYTES_MAX = 2 * 1024 * 1024;
 const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
 
+/** What skeinctl has read from its flags and its environment. */
 export interface ConsoleSettings {
   /** skeinctl's endpoints, certificates and user. `keepalive` and `connectTimeoutMs` are set. */
   readonly client: ClientOptions;
