@@ -1,4 +1,5 @@
 import { Queue } from "../base/queue.ts";
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import { RequestField } from "../proto/log-request.ts";
 import type { WireError } from "../rpc/errors.ts";
 import { Code } from "../rpc/rpc.ts";
@@ -20,8 +21,6 @@ const BATCH_BYTES = 256 * 1024;
  * requests that have arrived since the previous batch.
  */
 const BATCHES_MAX = 64;
-/** The pause after the primary has refused a batch. */
-const RETRY_MS = 50;
 /**
  * How long a request waits before it is refused, since an outage may just be ending. This is less
  * than etcdctl's time limit, so that etcdctl shows the reason.
@@ -165,7 +164,7 @@ export class RequestOutbox {
       }
       this.#links.doubt();
       if (!result.isUnprocessed && result.code !== Code.failedPrecondition) return;
-      this.#retryMs = now() + RETRY_MS;
+      this.#retryMs = now() + RETRY_MS.request;
       for (const request of batch.requests) this.#held.push(request);
       batch.requests = [];
     });
