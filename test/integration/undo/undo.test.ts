@@ -20,7 +20,7 @@ async function afterMistake(t: TestContext, value = "v", flags = {}) {
     flags: { "initial-cluster-token": "undo", ...flags },
   });
   t.after(() => member.close());
-  const [client, endpoints] = [member.client(), member.endpoints];
+  const [client, endpoints] = [member.client(), member.clientUrls];
   const { id } = await client.lease.grant(3600, { id: 7n });
   await client.kv.put("p/a", value);
   await client.kv.put("p/b", value, { lease: id });
