@@ -28,10 +28,12 @@ const THEME = EditorView.theme({
 /** Chromium would keep the look of replaced text by an inline style, which our policy forbids. */
 const REPLACE_SELECTION = EditorView.domEventHandlers({
   beforeinput(event, view) {
-    const [range] = event.getTargetRanges();
-    if (event.inputType !== "insertText" || range === undefined || range.collapsed) return false;
+    // Only in Chromium does a shadow root have this method.
+    const selection = (view.root as Partial<Document>).getSelection?.();
+    if (event.inputType !== "insertText" || selection?.type !== "Range") return false;
     // The editor may not know of a new selection yet.
     if (view.state.selection.main.empty) {
+      const range = selection.getRangeAt(0);
       const anchor = view.posAtDOM(range.startContainer, range.startOffset);
       view.dispatch({
         selection: { anchor, head: view.posAtDOM(range.endContainer, range.endOffset) },
