@@ -1,16 +1,7 @@
 /** The state of the cluster, and the heartbeat that keeps all views live. */
 import { signal } from "@preact/signals";
 import { hexId } from "../lib/i18n.ts";
-import {
-  call,
-  Code,
-  consoleRoute,
-  hasCode,
-  type Header,
-  mapCalls,
-  needsLogin,
-  needsSkein,
-} from "./gateway.ts";
+import { call, Code, consoleRoute, hasCode, type Header, mapCalls, needsLogin } from "./gateway.ts";
 import { type Server, server } from "./server.ts";
 
 export interface Status {
@@ -101,12 +92,12 @@ export function memberName({ name, ID }: Pick<Member, "name" | "ID">): string {
   return name ?? hexId(ID);
 }
 
-/** Calls a service that only Skein has. Null if the member runs etcd. @throws ApiError */
+/** Calls a service that only Skein has. Null if this member lacks it. @throws ApiError */
 export async function skeinCall<T>(path: string, request: object = {}): Promise<T | null> {
   try {
     return await call<T>(`skein/${path}`, request);
   } catch (error) {
-    if (needsSkein(error)) return null;
+    if (hasCode(error, Code.unimplemented)) return null;
     throw error;
   }
 }

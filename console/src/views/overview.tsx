@@ -182,7 +182,7 @@ export function Overview() {
       <dl class="tiles">
         <Tile label={t("Leader")} value={own.leader && isKnown ? nameOf(own.leader) : "–"} />
         <Tile label={t("Members reachable")} value={isKnown ? reachableOf(members) : "–"} />
-        {keys !== undefined && <Tile label={t("Keys")} value={number(keys)} />}
+        {isKnown && keys !== undefined && <Tile label={t("Keys")} value={number(keys)} />}
         <Tile label={t("Revision")} value={number(Number(own.header.revision))} />
         {watchers !== undefined && <Tile label={t("Watchers")} value={number(watchers)} />}
         {memoryBytes !== undefined && <Tile label={t("Memory")} value={size(memoryBytes)} />}
