@@ -25,12 +25,19 @@ const THEME = EditorView.theme({
   ".cm-gutters": { border: "none", background: "var(--inset)", color: "var(--muted)" },
 });
 
-/** Chromium would keep the colour of replaced text with an inline style, which our policy forbids. */
+/** Chromium would keep the look of replaced text by an inline style, which our policy forbids. */
 const REPLACE_SELECTION = EditorView.domEventHandlers({
-  beforeinput({ inputType, data }, view) {
-    if (inputType !== "insertText" || data === null || view.state.selection.main.empty)
-      return false;
-    view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type" });
+  beforeinput(event, view) {
+    const [range] = event.getTargetRanges();
+    if (event.inputType !== "insertText" || range === undefined || range.collapsed) return false;
+    // The editor may not know of a new selection yet.
+    if (view.state.selection.main.empty) {
+      const anchor = view.posAtDOM(range.startContainer, range.startOffset);
+      view.dispatch({
+        selection: { anchor, head: view.posAtDOM(range.endContainer, range.endOffset) },
+      });
+    }
+    view.dispatch(view.state.replaceSelection(event.data ?? ""), { userEvent: "input.type" });
     return true;
   },
 });

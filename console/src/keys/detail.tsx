@@ -97,7 +97,7 @@ export function LazyEditor(props: EditorOptions) {
   return <Loaded query={query}>{({ Editor }) => <Editor {...props} />}</Loaded>;
 }
 
-/** An edit would bypass the API server's validation. A manifest that a user has stored has no uid. */
+/** An edit would bypass the API server's validation. A manifest stored by a user has no uid. */
 function belongsToKubernetes({ key, value }: Kv): boolean {
   if (value.startsWith("k8s\0") || value.startsWith("k8s:enc:")) return true;
   return (
@@ -246,7 +246,7 @@ export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: read
   );
 }
 
-/** The readable parts of `prefix`. Without any, all of it, so that the member's refusal is shown. */
+/** The readable parts of `prefix`. Without any, all of it, so that the refusal is shown. */
 export function rangesToRead(prefix: Bytes, allowed: readonly KeyRange[]): readonly KeyRange[] {
   const readable = intersect(prefixRange(prefix), allowed);
   return readable.length > 0 ? readable : [prefixRange(prefix)];

@@ -14,8 +14,8 @@ const RESPONSE_TOO_LARGE = /larger than max|reply is above/;
 type Sized = Readonly<Record<"key" | "value", { readonly length: number }>>;
 
 /**
- * Yields the keys of all pages, and holds one page at a time. `read` returns up to `limit` keys that
- * follow `last`. A page that is refused as too large is requested again with fewer keys.
+ * Yields the keys of all pages, and holds one page at a time. `read` returns up to `limit` keys
+ * that follow `last`. A page that is refused as too large is requested again with fewer keys.
  */
 export async function* scanPages<T extends Sized>(
   read: (last: T | undefined, limit: number) => Promise<{ kvs: readonly T[]; more: boolean }>,

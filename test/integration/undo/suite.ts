@@ -190,7 +190,7 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
     program,
     target.startsWith("shards") ? [...FLAGS, "--shards=3"] : FLAGS,
   );
-  stack.defer(async () => void (await server.stop()));
+  stack.defer(() => server.stop());
   const client = new Client({ endpoints: server.endpoint, timeoutMs: 60_000 });
   stack.defer(() => client.close());
   await until("a first write", () => client.kv.put("a", "v"));

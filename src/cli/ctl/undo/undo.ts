@@ -6,7 +6,7 @@ import { applyUndo } from "../../../programs/keyspace/undo-apply.ts";
 import { planUndo, type UndoOptions, type UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { Progress } from "../../common/progress.ts";
+import { ProgressBar } from "../../common/progress.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
 import { boundedFlag, checkRangeFlags, keyBytes } from "../command/key-args.ts";
 import { type Session, withSession } from "../command/session.ts";
@@ -96,7 +96,7 @@ async function preview(
   const undo: UndoOptions = flags.changed("from")
     ? await (await import("./from-backup.ts")).fromBackup(invocation, client, target)
     : { ...target, past: () => store.scan(keys, boundedFlag(flags, "to-revision", 1)) };
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   const planning = planUndo(undo, (change) => {
     progress.end();
     io.out(texts.changeLine(change, flags.flag("hex")));
@@ -108,7 +108,7 @@ async function preview(
 
 async function apply(invocation: Invocation, plan: UndoPlan): Promise<number> {
   const { flags, io } = invocation;
-  const progress = new Progress(io);
+  const progress = new ProgressBar(io);
   const print = (text: string): void => {
     progress.end();
     io.out(text);
