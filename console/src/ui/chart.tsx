@@ -17,6 +17,12 @@ const SPAN_LEAST_S = 60;
 /** Steps of an axis in bytes, which give round labels in KiB and MiB. */
 const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
+/** From the first point until now, in seconds since the epoch. */
+function timeRange(firstS = Infinity): [number, number] {
+  const nowS = Date.now() / 1000;
+  return [Math.min(firstS, nowS - SPAN_LEAST_S), nowS];
+}
+
 function plotOptions({ labels, format }: ChartOptions, width: number): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const color = (name: string): string => style.getPropertyValue(name);
@@ -30,7 +36,7 @@ function plotOptions({ labels, format }: ChartOptions, width: number): uPlot.Opt
     stroke: color(`--line-${at}`),
     fill: `${color(`--line-${at}`)}18`,
     width: 1.5,
-    points: { size: 3, width: 0, fill: color(`--line-${at}`) },
+    points: { show: true, size: 3, width: 0, fill: color(`--line-${at}`) },
     // Without a pointer over the chart, the legend shows the newest value.
     value: (plot: uPlot, value: number | null, line: number, index: number | null) => {
       const shown = index === null ? plot.data[line]?.at(-1) : value;
@@ -42,7 +48,7 @@ function plotOptions({ labels, format }: ChartOptions, width: number): uPlot.Opt
     height: HEIGHT_PX,
     cursor: { y: false, drag: { x: false } },
     scales: {
-      x: { range: (_, min, max) => [Math.min(min, max - SPAN_LEAST_S), max] },
+      x: { range: ({ data }) => timeRange(data[0][0]) },
       y: { range: (_, _min, max) => [0, max * 1.15 || 1] },
     },
     axes: [
