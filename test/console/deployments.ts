@@ -51,18 +51,18 @@ async function everyView(world: World, isEtcd: boolean, isFull: boolean): Promis
 
 /** Adds the users root and app, as the guide to a secure cluster does. */
 async function enableAuth({ auth, kv }: Client, password: string | null): Promise<void> {
-  await eventually(() => kv.put("app/color", "blue"));
+  await eventually(() => kv.put("own/color", "blue"));
   for (const name of ["root", "app"]) {
     await auth.userAdd(name, password);
     await auth.roleAdd(name);
     await auth.userGrantRole(name, name);
   }
-  await auth.roleGrantPermission("app", { type: "readwrite", key: "app/", prefix: true });
+  await auth.roleGrantPermission("app", { type: "readwrite", key: "own/", prefix: true });
   await auth.enable();
 }
 
 async function seeOnlyOwnKeys(page: Page): Promise<void> {
-  await go(page, "keys?key=app/color");
+  await go(page, "keys?key=own/color");
   await see(page, "blue");
   await page.getByRole("treeitem", { name: "color" }).waitFor();
   await go(page, "keys?key=other");
@@ -106,8 +106,8 @@ const secureSkein: Deployment = (world, run, isFull) =>
       const page = await world.open("keys");
       await seeOnlyOwnKeys(page);
       await see(page, "Read-only");
-      await assert.rejects(world.put("app/color", "red"), /read-only/);
-      await go(page, "keys?key=app/color");
+      await assert.rejects(world.put("own/color", "red"), /read-only/);
+      await go(page, "keys?key=own/color");
       assert.ok(await page.getByRole("button", { name: "Edit" }).isDisabled());
       await world.look(page, "read-only");
     };
