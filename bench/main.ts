@@ -12,6 +12,7 @@ import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
+import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -41,6 +42,8 @@ const USAGE = `npm run bench -- [options]
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
   --seed N
+
+${KUBERNETES_USAGE}
 
 ${EVERYDAY_USAGE}
 
@@ -154,6 +157,7 @@ async function main(argv: readonly string[]): Promise<number> {
     const everyday = await runEveryday(["everyday", "--record"]);
     return Math.max(everyday, await runFull(parse(argv), "npm run bench"));
   }
+  if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "everyday") return runEveryday(argv);
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));

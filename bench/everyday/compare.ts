@@ -1,23 +1,28 @@
 /** `npm run bench -- everyday`: the packaged server and etcd under the load of most clusters. */
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { writeBundle } from "../../scripts/package/bundle.ts";
-import { readManifest } from "../../scripts/package/manifest.ts";
 import { startCluster } from "../cluster/members.ts";
 import { chooseDir } from "../compare.ts";
 import { buildLoader, buildStreams } from "../loader.ts";
-import { commitLine, machineLine, median } from "../proc.ts";
+import { machineLine, median } from "../proc.ts";
 import { aligned } from "../report.ts";
 import { createCertificates, type StartOptions } from "../servers.ts";
-import { isMet, type Measured, record, tableOf } from "./report.ts";
-import { type FigureId, FIGURES, type Row, ROWS, type Subject, type Values } from "./rows.ts";
+import { recordHeadline } from "../headline/record.ts";
+import { isMet, type Measured, tableOf } from "../headline/table.ts";
+import { buildPackage } from "../package.ts";
+import {
+  ABOUT,
+  type Figure,
+  type FigureId,
+  FIGURES,
+  type Row,
+  ROWS,
+  type Subject,
+  type Values,
+} from "./rows.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
-/** Inside the clone, so that the bundle finds the optional libraries. */
-const PACKAGE = path.join(ROOT, ".cache", "bench-package");
-const ROUNDS = 5;
-const QUICK_SCALE = 1 / 3;
+const QUICK_SCALE = 1 / 5;
 
 interface Setup {
   readonly members: number;
@@ -34,11 +39,11 @@ const SETUPS: Readonly<Record<string, Setup>> = {
 export const EVERYDAY_USAGE = `npm run bench -- everyday [options]: idle and light load
   It measures the packaged server, and needs libssl-dev.
   --rows A,B         only these (all): ${ROWS.map(({ name }) => name).join(", ")}
-  --setups A,B       only these numbers of members (all): ${Object.keys(SETUPS).join(", ")}
-  --quick            one round, and each row a third as long
+  --setups A,B       only these numbers of members (1,3): ${Object.keys(SETUPS).join(", ")}
+  --quick            each row a fifth as long
   --against DIR      compare with the Skein package in DIR instead of etcd
-  --record           write RESULTS.md, everyday.json and the README's chart; all rows and setups
-  --rounds N --dir D as above`;
+  --record           write RESULTS.md and the README's chart
+  --rounds N --dir D as above (one round)`;
 
 function choose(flag: string, given: string | undefined, names: readonly string[]) {
   const chosen = given?.split(",") ?? names;
@@ -62,7 +67,7 @@ function parse(argv: readonly string[]) {
   if (values.record && (values.quick || (values.rows ?? values.setups ?? values.against))) {
     throw new Error("--record needs the whole table: no --rows, --setups, --quick or --against");
   }
-  const rounds = Number(values.rounds ?? (values.quick ? 1 : ROUNDS));
+  const rounds = Number(values.rounds ?? 1);
   if (!(rounds >= 1)) throw new Error("--rounds: a number from 1 up");
   const rows = choose(
     "--rows",
@@ -74,16 +79,10 @@ function parse(argv: readonly string[]) {
     rounds,
     scale: values.quick ? QUICK_SCALE : 1,
     rows: ROWS.filter(({ name }) => rows.includes(name)),
-    setups: choose("--setups", values.setups, Object.keys(SETUPS)).map((name) => SETUPS[name]!),
+    setups: choose("--setups", values.setups ?? "1,3", Object.keys(SETUPS)).map(
+      (name) => SETUPS[name]!,
+    ),
   };
-}
-
-async function buildPackage(): Promise<void> {
-  const dist = path.join(PACKAGE, "dist");
-  rmSync(dist, { recursive: true, force: true });
-  mkdirSync(dist, { recursive: true });
-  cpSync(path.join(ROOT, "package.json"), path.join(PACKAGE, "package.json"));
-  await writeBundle(readManifest(), dist);
 }
 
 /** Starts a cluster for each of `servers`, and returns their figures in the same order. */
@@ -114,7 +113,7 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
   const { against, setups, rounds } = options;
   const tls = await createCertificates(baseDir);
   const pair: StartOptions[] = [
-    { name: "skein", baseDir, packageDir: PACKAGE },
+    { name: "skein", baseDir, packageDir: await buildPackage() },
     against ? { name: "skein", baseDir, packageDir: against } : { name: "etcd-3.7", baseDir },
   ];
   // The first start of an installed package fills its compile cache.
@@ -132,7 +131,11 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
     setups.flatMap((setup, at): Measured[] => {
       const of = (side: number) =>
         Number(median(samples[at]!.flatMap((both) => both[side]![figure] ?? [])).toPrecision(4));
-      return Number.isNaN(of(0)) ? [] : [{ figure, ...setup, skein: of(0), etcd: of(1) }];
+      const { label, unit, isKey, targets }: Figure = FIGURES[figure];
+      const members = `${setup.members}${setup.isTls ? ", mutual TLS" : ""}`;
+      const target = targets[setup.members === 1 ? 0 : 1];
+      const row = { label, unit, isKey, members, target, skein: of(0), etcd: of(1) };
+      return Number.isNaN(row.skein) ? [] : [row];
     }),
   );
 }
@@ -145,18 +148,13 @@ export async function runEveryday(argv: readonly string[]): Promise<number> {
     buildLoader({ withTls });
     buildStreams({ withTls });
   }
-  await buildPackage();
   const baseDir = mkdtempSync(path.join(options.dir, "skein-everyday-"));
   const medians = await measureAll(options, baseDir).finally(() =>
     rmSync(baseDir, { recursive: true, force: true }),
   );
   const machine = machineLine(options.dir);
   console.log(`\n${machine}\n\n${aligned(tableOf(medians, options.against && "other"))}`);
-  if (options.record) {
-    const date = new Date().toISOString().slice(0, 10);
-    const command = `npm run bench -- ${argv.join(" ")}`;
-    record({ date, machine, commit: commitLine(ROOT), command, rounds: options.rounds, medians });
-    console.log("\nwritten: bench/RESULTS.md, bench/everyday.json, docs/benchmarks.svg");
-  }
+  if (options.record)
+    recordHeadline("everyday", { argv, dir: options.dir, about: ABOUT, rows: medians });
   return options.against !== undefined || medians.every(isMet) ? 0 : 1;
 }

@@ -1,28 +1,39 @@
 /** The rows of the everyday table. A round runs them in this order on one pair of clusters. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client } from "../../src/client/index.ts";
 import { load, type LoadFlags } from "../loader.ts";
 import { exactCpuMs, memoryOf } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 import type { Target, TlsSettings } from "../servers.ts";
 import { measure as measureStreams } from "../streams/driver.ts";
-import { KubernetesMix } from "./kubernetes-mix.ts";
 
 /** One line of the table. Its targets are the highest Skein ÷ etcd for one and three members. */
 export interface Figure {
   readonly label: string;
   readonly unit: string;
-  readonly targets: readonly [number, number];
+  readonly targets: readonly number[];
+  readonly isKey?: boolean;
 }
 
 export const FIGURES = {
-  idleCpu: { label: "CPU, idle", unit: "ms/s", targets: [0.7, 0.7] },
-  lightCpu: { label: "CPU per put, 100 puts a second", unit: "µs", targets: [1, 1] },
-  mixCpu: { label: "CPU, Kubernetes-like mix", unit: "ms/s", targets: [1, 1] },
-  saturatedCpu: { label: "CPU per put, saturated", unit: "µs", targets: [0.2, 0.25] },
-  idleRss: { label: "Memory, idle", unit: "MiB", targets: [2.7, 2.7] },
-  loadedRss: { label: "Memory after 60,000 puts", unit: "MiB", targets: [1.8, 1.8] },
-  watchP99: { label: "Put to watch event, p99", unit: "ms", targets: [1, 1] },
+  coldCpu: { label: "CPU, light load, first 30 s", unit: "ms/s", targets: [1, 1], isKey: true },
+  warmCpu: {
+    label: "CPU, light load, after 2 min",
+    unit: "ms/s",
+    targets: [0.5, 0.5],
+    isKey: true,
+  },
+  idleCpu: { label: "CPU, idle", unit: "ms/s", targets: [0.7, 0.7], isKey: true },
+  rss: { label: "Memory, light load", unit: "MiB", targets: [1.5, 1.5], isKey: true },
+  watchP99: { label: "Put to watch event, p99", unit: "ms", targets: [1, 1], isKey: true },
+  smallPut: { label: "CPU per saturating put of 256 B", unit: "µs", targets: [0.2], isKey: true },
+  largePut: {
+    label: "CPU per saturating put of 1 KiB",
+    unit: "µs",
+    targets: [0.2, 0.3],
+    isKey: true,
+  },
+  refused: { label: "Puts refused with 10,000 in flight", unit: "%", targets: [0, 0] },
+  peakRss: { label: "Memory, peak with 10,000 in flight", unit: "MiB", targets: [] },
 } as const satisfies Record<string, Figure>;
 
 export type FigureId = keyof typeof FIGURES;
@@ -42,14 +53,29 @@ export interface Row {
   measure(subject: Subject): Promise<Values>;
 }
 
-/** Time for a member to finish what it postponed at its start. */
-const SETTLE_MS = 1000;
-const IDLE_SECONDS = 3;
-const LIGHT_SECONDS = 4;
+/** The light load runs for five such periods. The first and the last are reported. */
+const PERIOD_SECONDS = 30;
 const LIGHT_RATE = 100;
-const WATCH_SECONDS = 2;
-const SATURATED_PUTS = 60_000;
+/** Time for a member to finish what it postponed under load. */
+const SETTLE_SECONDS = 8;
+const IDLE_SECONDS = 15;
+const WATCH_SECONDS = 5;
+const SATURATED_PUTS = 100_000;
+const KEYS = 1000;
 const VALUE_BYTES = 1024;
+
+/** The method, for bench/RESULTS.md. */
+export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and of etcd
+run these loads in order. CPU is that of all threads and members. Memory is the RSS of a member.
+
+1. Light load for 150 s: 100 puts of 1 KiB and 100 linearizable gets a second, to the leader, over
+   1,000 keys. The first and the last 30 s are measured, and memory at the end.
+2. Idle for 15 s, after a pause of 8 s.
+3. 500 puts a second with one watcher, for 5 s, to the leader.
+4. 100,000 puts of each size, 128 at a time, to all members, after 50,000 that are not measured.
+5. 100,000 puts of 1 KiB, 10,000 at a time, to all members.
+
+The first two run on both clusters at once, the others on one cluster after the other.`;
 
 /** The CPU time of all members during `work`, in ms, and in ms per second. */
 async function cpuDuring({ pids }: Target, work: () => Promise<unknown>) {
@@ -64,32 +90,36 @@ function rssPerMember({ pids }: Target): number {
   return pids.reduce((sum, pid) => sum + memoryOf(pid).rssMib, 0) / pids.length;
 }
 
-/** Sends `count` puts to one key. Returns the CPU time of each, in µs. */
-async function cpuPerPut({ cluster, tls }: Subject, count: number, shape: LoadFlags) {
-  const puts = { workload: "put", keys: 1, value: VALUE_BYTES, "timeout-ms": 60_000, count };
-  // `seconds` only sets the limit after which the generator is killed.
-  const flags = { addr: cluster.address, seconds: 300, ...puts, ...shape, ...tls?.loadFlags };
-  const { ms } = await cpuDuring(cluster, async () => requireVerified(await load(flags)));
-  return (1000 * ms) / count;
-}
-
-async function idle({ cluster, scale }: Subject): Promise<Values> {
-  await sleep(SETTLE_MS);
-  const { perSecond } = await cpuDuring(cluster, () => sleep(1000 * IDLE_SECONDS * scale));
-  return { idleCpu: perSecond, idleRss: rssPerMember(cluster) };
+function send({ cluster, tls }: Subject, flags: LoadFlags) {
+  // With a count, `seconds` only sets the limit after which the generator is killed.
+  const limits = { "timeout-ms": 60_000, seconds: 300 };
+  const puts = { addr: cluster.address, workload: "put", keys: KEYS, value: VALUE_BYTES };
+  return load({ ...puts, ...limits, ...flags, ...tls?.loadFlags });
 }
 
 async function light(subject: Subject): Promise<Values> {
-  const count = Math.ceil(LIGHT_RATE * LIGHT_SECONDS * subject.scale);
-  return { lightCpu: await cpuPerPut(subject, count, { conns: 1, rate: LIGHT_RATE }) };
+  const { cluster, scale } = subject;
+  const seconds = PERIOD_SECONDS * scale;
+  const period = async (count: number) =>
+    (await cpuDuring(cluster, () => sleep(1000 * seconds * count))).perSecond;
+  const measure = async (): Promise<Values> => {
+    const [coldCpu, , warmCpu] = [await period(1), await period(3), await period(1)];
+    return { coldCpu, warmCpu, rss: rssPerMember(cluster) };
+  };
+  requireVerified(await send(subject, { workload: "preload", count: KEYS, conns: 1 }));
+  const shape = { conns: 1, rate: LIGHT_RATE, count: Math.ceil(LIGHT_RATE * 5 * seconds) };
+  const [values] = await Promise.all([
+    measure(),
+    send(subject, shape).then(requireVerified),
+    send(subject, { ...shape, workload: "range", "no-rise": true }).then(requireVerified),
+  ]);
+  return values;
 }
 
-async function mix({ cluster, tls, scale }: Subject): Promise<Values> {
-  using client = new Client({ endpoints: cluster.address, ...tls?.clientOptions });
-  const apiServer = new KubernetesMix(client);
-  await apiServer.prepare();
-  const { perSecond } = await cpuDuring(cluster, () => apiServer.run(LIGHT_SECONDS * scale));
-  return { mixCpu: perSecond };
+async function idle({ cluster, scale }: Subject): Promise<Values> {
+  await sleep(1000 * SETTLE_SECONDS * scale);
+  const { perSecond } = await cpuDuring(cluster, () => sleep(1000 * IDLE_SECONDS * scale));
+  return { idleCpu: perSecond };
 }
 
 async function watch({ cluster, tls, scale }: Subject): Promise<Values> {
@@ -100,15 +130,29 @@ async function watch({ cluster, tls, scale }: Subject): Promise<Values> {
 }
 
 async function saturated(subject: Subject): Promise<Values> {
+  const cpuPerPut = async (value: number, puts: number): Promise<number> => {
+    const flags = { value, count: Math.ceil(puts * subject.scale), conns: 16, inflight: 8 };
+    const { ms } = await cpuDuring(subject.cluster, () =>
+      send(subject, flags).then(requireVerified),
+    );
+    return (1000 * ms) / flags.count;
+  };
+  await cpuPerPut(256, SATURATED_PUTS / 2);
+  const smallPut = await cpuPerPut(256, SATURATED_PUTS);
+  return { smallPut, largePut: await cpuPerPut(VALUE_BYTES, SATURATED_PUTS) };
+}
+
+async function overload(subject: Subject): Promise<Values> {
   const count = Math.ceil(SATURATED_PUTS * subject.scale);
-  const saturatedCpu = await cpuPerPut(subject, count, { conns: 16, inflight: 8 });
-  return { saturatedCpu, loadedRss: rssPerMember(subject.cluster) };
+  const { all_ok: accepted } = await send(subject, { count, conns: 100, inflight: 100 });
+  const peakRss = Math.max(...subject.cluster.pids.map((pid) => memoryOf(pid).peakMib));
+  return { refused: (100 * (count - accepted)) / count, peakRss };
 }
 
 export const ROWS: readonly Row[] = [
-  { name: "idle", isLight: true, measure: idle },
   { name: "light", isLight: true, measure: light },
-  { name: "mix", isLight: true, measure: mix },
+  { name: "idle", isLight: true, measure: idle },
   { name: "watch", isLight: false, measure: watch },
   { name: "saturated", isLight: false, measure: saturated },
+  { name: "overload", isLight: false, measure: overload },
 ];

@@ -1,27 +1,13 @@
 /**
  * `node scripts/generate/docs-chart.ts`: draws docs/benchmarks.svg from the recorded benchmarks.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import path from "node:path";
-import type { Recorded, ResultsFile } from "../../bench/results.ts";
+import { type Benchmark, keyRatios, readRuns, TITLES } from "../../bench/headline/table.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** Where the chart is stored. */
 export const CHART_FILE = path.join(ROOT, "docs/benchmarks.svg");
-
-/** Costs as Skein ÷ etcd, so below 1 is better. */
-interface Row {
-  readonly label: string;
-  readonly oneMember: number;
-  readonly threeMembers: number;
-}
-
-interface Section {
-  readonly title: string;
-  /** The conditions, for the footnote. */
-  readonly note: string;
-  readonly rows: readonly Row[];
-}
 
 const WIDTH = 760;
 const MARGIN = 20;
@@ -35,34 +21,6 @@ const BAR_PX = 13;
 /** Blue and orange stay distinct with colour blindness. The lighter shade is for three members. */
 const COLOURS = { skein: ["#0b62c4", "#7fb5ee"], etcd: ["#c2570c", "#f3b27e"] } as const;
 
-function readJson(file: string): unknown {
-  return JSON.parse(readFileSync(path.join(ROOT, file), "utf8"));
-}
-
-/** `npm run bench -- everyday --record` writes these rows. */
-function everyday(): Section {
-  const { rows } = readJson("bench/everyday.json") as { rows: Row[] };
-  return { title: "Everyday load", note: "Everyday: puts of 1 KiB to one key.", rows };
-}
-
-function saturated(): Section {
-  const { full, cluster } = readJson("bench/results.json") as Required<ResultsFile>;
-  const row = (label: string, id: string, figure: "cpuUsPerOp" | "rssMib"): Row => {
-    const ratio = ({ medians }: Recorded): number =>
-      medians[id]!.skein![figure] / medians[id]!["etcd-3.7"]![figure];
-    return { label, oneMember: ratio(full), threeMembers: ratio(cluster) };
-  };
-  const rows = [
-    row("CPU per get", "range 16×8", "cpuUsPerOp"),
-    row("CPU per put", "put 16×8", "cpuUsPerOp"),
-    row("CPU per request, mixed", "mixed 16×8", "cpuUsPerOp"),
-    row("Memory during puts", "put 16×8", "rssMib"),
-  ];
-  const [one, three] = [full, cluster].map(({ keys }) => keys.toLocaleString("en"));
-  const note = `Saturated: 256-byte values; ${one} keys on one member, ${three} on three.`;
-  return { title: "Saturated: 128 requests in flight", note, rows };
-}
-
 const xOf = (ratio: number): number => Math.round(PARITY_X + Math.log2(ratio) * DOUBLING_PX);
 
 function text(x: number, y: number, content: string, attributes = ""): string {
@@ -73,8 +31,10 @@ function rect(x: number, y: number, width: number, fill: string): string {
   return `<rect x="${x}" y="${y}" width="${width}" height="${BAR_PX}" fill="${fill}"/>`;
 }
 
-function bar(ratio: number, y: number, shade: 0 | 1): string[] {
-  const x = xOf(ratio);
+function bar(ratio: number | undefined, y: number, shade: 0 | 1): string[] {
+  if (ratio === undefined) return [];
+  // A bar ends at the edge of the scale, and its label has the true value.
+  const x = xOf(Math.min(Math.max(ratio, TICKS[0]!), TICKS.at(-1)!));
   const isLess = ratio < 1;
   const fill = COLOURS[isLess ? "skein" : "etcd"][shade];
   const label = `${ratio.toFixed(isLess ? 2 : 1)}×`;
@@ -122,19 +82,19 @@ function grid(bottom: number): string[] {
 export function chart(): string {
   const body: string[] = [];
   let y = TOP;
-  const sections = [everyday(), saturated()];
-  for (const { title, rows } of sections) {
+  for (const [benchmark, title] of Object.entries(TITLES)) {
+    const rows = keyRatios(readRuns()[benchmark as Benchmark]);
     body.push(text(MARGIN, y + 18, title, 'font-weight="bold"'));
     y += 28;
     for (const { label, oneMember, threeMembers } of rows) {
       body.push(text(MARGIN, y + 18, label), ...bar(oneMember, y, 0));
-      body.push(...bar(threeMembers, y + BAR_PX + 1, 1));
+      body.push(...bar(threeMembers, y + (oneMember === undefined ? BAR_PX / 2 : BAR_PX + 1), 1));
       y += ROW_PX;
     }
   }
   const notes = [
     "Logarithmic scale. Two cores, shared by the members and the load generator.",
-    ...sections.map(({ note }) => note),
+    "Light load is 100 puts and 100 gets a second. bench/RESULTS.md describes all loads.",
   ];
   const height = y + 20 + 16 * notes.length;
   const size = `width="${WIDTH}" height="${height}"`;

@@ -1,0 +1,68 @@
+/** The tables with which bench/RESULTS.md opens, and from which the README's chart is drawn. */
+import { readFileSync } from "node:fs";
+import path from "node:path";
+
+/** One figure of both servers. Lower is better. */
+export interface Measured {
+  readonly label: string;
+  readonly unit: string;
+  /** The size of the cluster, such as "3" or "3, mutual TLS". */
+  readonly members: string;
+  readonly skein: number;
+  readonly etcd: number;
+  /** The highest acceptable Skein ÷ etcd, if there is one. */
+  readonly target?: number | undefined;
+  /** True if the summary and the chart show the figure. */
+  readonly isKey?: boolean | undefined;
+}
+
+/** The record of one run. */
+export interface Run {
+  /** Command, date, commit and machine. */
+  readonly origin: string;
+  /** The load and the method, in Markdown. */
+  readonly about: string;
+  readonly rows: readonly Measured[];
+}
+
+export const TITLES = { kubernetes: "A large Kubernetes cluster", everyday: "Everyday load" };
+export type Benchmark = keyof typeof TITLES;
+export const HEADLINE_FILE = path.join(import.meta.dirname, "runs.json");
+
+export function readRuns(): Record<Benchmark, Run> {
+  return JSON.parse(readFileSync(HEADLINE_FILE, "utf8")) as Record<Benchmark, Run>;
+}
+
+/** The key figures of a run as Skein ÷ etcd. A ratio is undefined if that size was not measured. */
+export function keyRatios({ rows }: Run) {
+  const byLabel = Map.groupBy(
+    rows.filter(({ isKey }) => isKey),
+    ({ label }) => label,
+  );
+  return Array.from(byLabel, ([label, sizes]) => {
+    const [oneMember, threeMembers] = ["1", "3"].map((size) => {
+      const found = sizes.find(({ members }) => members === size);
+      return found && found.skein / found.etcd;
+    });
+    return { label, oneMember, threeMembers };
+  });
+}
+
+export function isMet({ skein, etcd, target }: Measured): boolean {
+  return target === undefined || skein <= target * etcd;
+}
+
+/** The headings, then a line for each row. `other` names what Skein is compared with. */
+export function tableOf(rows: readonly Measured[], other = "etcd"): string[][] {
+  const digits = (value: number) => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
+  const lines = rows.map((row) => [
+    `${row.label}, ${row.unit}`,
+    row.members,
+    digits(row.skein),
+    digits(row.etcd),
+    row.etcd > 0 ? (row.skein / row.etcd).toFixed(2) : "",
+    ...(row.target === undefined ? ["", ""] : [`≤ ${row.target}`, isMet(row) ? "met" : "NOT MET"]),
+  ]);
+  const table = [["figure", "members", "Skein", other, "ratio", "target", ""], ...lines];
+  return other === "etcd" ? table : table.map((line) => line.slice(0, -2));
+}

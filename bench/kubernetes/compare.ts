@@ -1,0 +1,133 @@
+/** `npm run bench -- kubernetes`: three members under the load of a large Kubernetes cluster. */
+import { execFileSync, spawn } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import { parseArgs } from "node:util";
+import { startCluster } from "../cluster/members.ts";
+import { chooseDir } from "../compare.ts";
+import { recordHeadline } from "../headline/record.ts";
+import { type Measured, tableOf, isMet } from "../headline/table.ts";
+import { buildPackage } from "../package.ts";
+import { cpuSeconds, memoryOf } from "../proc.ts";
+import { aligned } from "../report.ts";
+import { createCertificates, type StartOptions } from "../servers.ts";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+const MEMBERS = 3;
+const RSS_INTERVAL_MS = 5000;
+/** Ends a generator whose cluster hangs. Loading and the run take about seven minutes. */
+const GENERATOR_TIMEOUT_MS = 1_800_000;
+
+/** A target is the highest acceptable Skein ÷ etcd. */
+const FIGURES = {
+  cpu: { label: "CPU", unit: "ms/s", target: 0.5, isKey: true },
+  rss: { label: "Memory", unit: "MiB", target: 1, isKey: true },
+  anonymous: { label: "Memory without mapped files", unit: "MiB" },
+  peakRss: { label: "Memory, peak", unit: "MiB" },
+  writeP50: { label: "Write, median", unit: "ms" },
+  writeP99: { label: "Write, p99", unit: "ms", target: 1, isKey: true },
+  writeWorst: { label: "Write, worst", unit: "ms" },
+  watchP99: { label: "Write to watch event, p99", unit: "ms", target: 1, isKey: true },
+  watchWorst: { label: "Write to watch event, worst", unit: "ms" },
+  list: { label: "Paged list of all pods", unit: "s" },
+  restart: { label: "Restart of an API server", unit: "s" },
+} as const;
+type Values = Record<keyof typeof FIGURES, number>;
+type Size = Record<"pods" | "seconds" | "rates", string>;
+
+export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large Kubernetes cluster
+  It measures the packaged server, takes a quarter of an hour, and needs Go and libssl-dev.
+  --pods N --seconds S   pods (100000); length of the measured run (300)
+  --rates F          multiplies all rates, for a machine that the full load saturates (1)
+  --alone            leave etcd out, for a profile
+  --dir D --record   as above`;
+
+function about({ pods, seconds, rates }: Size): string {
+  const reduced = `\n\n**All rates are multiplied by ${rates}**, because the full load saturates this machine.`;
+  return `Three members with mutual TLS run on one machine with the load generator, first Skein
+and then etcd. The generator uses etcd's Go client. It stores ${pods} pods of 4 KiB, and then plays
+these parts for ${seconds} s:
+
+- 5,000 nodes, which each renew a lease object every 10 s;
+- 100 updates of pods and 20 new events each second. The events have leases, and expire;
+- three API servers. Each has 60 prefix watches on connections of their own, makes 10 progress
+  requests a second, and counts each prefix once a minute;
+- one compaction, one list of all pods in pages of 500, and one restart of an API server, which
+  lists all objects in pages of 10,000.
+
+CPU is the sum over the members. Memory is the mean RSS of a member, which for etcd includes its
+mapped database file. Delays count from the time at which a write was due.${rates === "1" ? "" : reduced}`;
+}
+
+/** @throws Error if a request fails or a watch misses an event. */
+async function measure(server: StartOptions, generator: string, size: Size): Promise<Values> {
+  const cluster = await startCluster(server, MEMBERS);
+  const { pids } = cluster;
+  const flags = { addr: cluster.address, ...size, ...server.tls!.loadFlags };
+  const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
+  const child = spawn(generator, args, {
+    stdio: ["ignore", "pipe", "inherit"],
+    timeout: GENERATOR_TIMEOUT_MS,
+  });
+  try {
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    const cpuMs = (): number => 1000 * pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+    await lines.next();
+    console.log(`${server.name} is loaded; processes ${pids.join(" ")}`);
+    const [before, startMs, samples] = [cpuMs(), performance.now(), pids.map(memoryOf)];
+    using _timer = setInterval(() => samples.push(...pids.map(memoryOf)), RSS_INTERVAL_MS);
+    const last = await lines.next();
+    if (last.done === true) throw new Error(`the load on ${server.name} has failed`);
+    const mean = (field: "rssMib" | "anonMib"): number =>
+      samples.reduce((sum, each) => sum + each[field], 0) / samples.length;
+    return {
+      ...(JSON.parse(last.value) as Values),
+      cpu: (1000 * (cpuMs() - before)) / (performance.now() - startMs),
+      rss: mean("rssMib"),
+      anonymous: mean("anonMib"),
+      peakRss: Math.max(...pids.map((pid) => memoryOf(pid).peakMib)),
+    };
+  } finally {
+    child.kill();
+    await cluster.stop();
+  }
+}
+
+/** Returns the exit code: 1 when a target was missed. */
+export async function runKubernetes(argv: readonly string[]): Promise<number> {
+  const { dir, record, alone, ...size } = parseArgs({
+    args: argv.slice(1),
+    options: {
+      pods: { type: "string", default: "100000" },
+      seconds: { type: "string", default: "300" },
+      rates: { type: "string", default: "1" },
+      dir: { type: "string", default: chooseDir() },
+      alone: { type: "boolean", default: false },
+      record: { type: "boolean", default: false },
+    },
+  }).values;
+  if (record && alone) throw new Error("--record needs both servers: no --alone");
+  const baseDir = mkdtempSync(path.resolve(dir, "skein-kubernetes-"));
+  try {
+    const generator = path.join(baseDir, "load");
+    // The module of the client tests pins the version of etcd's client.
+    execFileSync("go", ["build", "-o", generator, path.join(import.meta.dirname, "load.go")], {
+      cwd: path.join(ROOT, "test/compat/clients/go"),
+    });
+    const [tls, packageDir] = [await createCertificates(baseDir), await buildPackage()];
+    const skein = await measure({ name: "skein", baseDir, tls, packageDir }, generator, size);
+    const etcd = alone ? null : await measure({ name: "etcd-3.7", baseDir, tls }, generator, size);
+    const rows = (Object.keys(FIGURES) as (keyof Values)[]).map((id): Measured => ({
+      ...FIGURES[id],
+      members: "3",
+      skein: skein[id],
+      etcd: etcd?.[id] ?? NaN,
+    }));
+    console.log(`\n${aligned(tableOf(rows))}`);
+    if (record) recordHeadline("kubernetes", { argv, dir, about: about(size), rows });
+    return alone || rows.every(isMet) ? 0 : 1;
+  } finally {
+    rmSync(baseDir, { recursive: true, force: true });
+  }
+}
