@@ -111,7 +111,7 @@ async function light(subject: Subject): Promise<Values> {
   const [values] = await Promise.all([
     measure(),
     send(subject, shape).then(requireVerified),
-    send(subject, { ...shape, workload: "range", "no-rise": true }).then(requireVerified),
+    send(subject, { ...shape, workload: "range", shared: 1 }).then(requireVerified),
   ]);
   return values;
 }

@@ -407,16 +407,26 @@ test("a single voter tells nobody a read index before it knows what is committed
   assert.deepEqual(told(), [group.lastIndex]);
 });
 
-test("proposals are refused while too many committed entries wait for apply", () => {
+test("proposals wait outside of the log while apply is behind, and are refused only later", () => {
   const { clock, machine, group, sync } = newRig();
   machine.perCall = 0;
-  for (let i = 0; i <= APPLY_BACKLOG_MAX; i += 1) assert.equal(group.propose(DATA), null);
+  const first = group.lastIndex;
+  for (let i = 0; i < 2 * APPLY_BACKLOG_MAX; i += 1) assert.equal(group.propose(DATA), null);
   spin(clock);
   sync();
+  assert.equal(group.lastIndex - first, APPLY_BACKLOG_MAX);
+  assert.equal(group.propose(DATA), null);
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  // Virtual time stands still while apply makes no progress.
+  clock.monotonicMs = () => monotonicMs() + 4000;
   assert.equal(group.propose(DATA), "too many requests");
   assert.equal(group.propose(DATA, true), null);
   machine.perCall = 1000;
-  clock.runFor(100);
+  for (let round = 0; round < 3; round += 1) {
+    clock.runFor(1);
+    sync();
+  }
+  assert.equal(group.lastIndex - first, 2 * APPLY_BACKLOG_MAX + 2);
   assert.equal(group.propose(DATA), null);
 });
 

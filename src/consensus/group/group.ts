@@ -369,7 +369,10 @@ export class Group {
     try {
       this.#proposals.run();
       this.#work();
+      const appliedBefore = this.appliedIndex;
       this.#applying.run();
+      // Applied entries make room in the log.
+      if (this.#proposals.isWaiting && this.appliedIndex > appliedBefore) this.#schedule();
       this.#afterApply();
       if (this.#stopped) return;
       this.#work();

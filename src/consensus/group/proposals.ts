@@ -6,10 +6,17 @@ import { type Entry, EntryType, NONE } from "../../raft/types.ts";
 import { WaitingProposals } from "./waiting-proposals.ts";
 
 /**
- * Committed entries that may wait for apply before proposals are refused with `etcdserver: too many
- * requests` (etcd: 5000).
+ * Entries that may be in the log and not applied. Further proposals wait outside of the log, where
+ * they delay no linearizable read, lease renewal or health check. etcd refuses them at this number.
  */
 export const APPLY_BACKLOG_MAX = 5000;
+/**
+ * A long queue refuses proposals once its oldest has waited for this part of the time-out. Without
+ * this limit, an overloaded member would apply only writes whose calls have already timed out.
+ */
+const PATIENCE_FRACTION = 1 / 2;
+/** The memory of a waiting proposal besides its data: its entry, and a view of its bytes. */
+const WAITING_ENTRY_BYTES = 192;
 
 /**
  * Forwarded proposals are dropped at this multiple of the `proposals` cap. It is above 1 because
@@ -59,7 +66,8 @@ interface LeaderChange {
 
 /**
  * Passes proposals to the leader, local or remote. They are queued while there is no leader, during
- * a leadership transfer, and while the leader is unreachable or its send queue is full.
+ * a leadership transfer, while the leader is unreachable or its send queue is full, and while
+ * apply is behind. So under overload, clients are slowed before they are refused.
  */
 export class Proposals {
   readonly #options: ProposalsOptions;
@@ -81,17 +89,27 @@ export class Proposals {
     this.#forwardingBytesMax = options.memory.peerQueueBytesMax * FORWARDING_FRACTION;
   }
 
-  /** Payload of the proposals that are queued here or not committed yet. */
+  /** Memory of the proposals that are queued here or not committed yet. */
   get pendingBytes(): number {
-    return this.#options.node.core.uncommittedBytes + this.#waiting.payloadBytes;
+    const { count, payloadBytes } = this.#waiting;
+    return this.#options.node.core.uncommittedBytes + payloadBytes + count * WAITING_ENTRY_BYTES;
   }
 
-  /** Null when `data` was taken; it must not change afterwards. Priority doubles the backlog. */
+  /** True if `run` has proposals to pass on as soon as it can. */
+  get isWaiting(): boolean {
+    return this.#waiting.count > 0;
+  }
+
+  /**
+   * Null when `data` was taken; it must not change afterwards. A proposal with priority is refused
+   * only for lack of memory.
+   */
   add(data: Uint8Array, hasPriority = false): Refusal | null {
-    const { node, applied } = this.#options;
-    const { core } = node;
-    const waiting = core.log.committed - applied().index + this.#waiting.count;
-    if (waiting > APPLY_BACKLOG_MAX * (hasPriority ? 2 : 1)) return "too many requests";
+    const { clock, timeoutMs } = this.#options;
+    if (this.#waiting.count >= APPLY_BACKLOG_MAX && !hasPriority) {
+      const waitedMs = clock.monotonicMs() - this.#waiting.oldestMs;
+      if (waitedMs > timeoutMs * PATIENCE_FRACTION) return "too many requests";
+    }
     const bytes = this.pendingBytes;
     if (bytes > 0 && bytes + data.length > this.#bytesMax) return "uncommitted limit";
     this.#waiting.add({ type: EntryType.normal, data });
@@ -136,14 +154,16 @@ export class Proposals {
 
   /** Gives waiting proposals to the leader, if it can take them now. */
   run(): void {
-    const { clock, node, timeoutMs } = this.#options;
+    const { clock, node, timeoutMs, applied } = this.#options;
     const waiting = this.#waiting;
     if (waiting.count === 0) return;
     const nowMs = clock.monotonicMs();
     const keptBytes = waiting.payloadBytes - this.#availableBytes();
+    let room = APPLY_BACKLOG_MAX - (node.core.log.lastIndex() - applied().index);
     while (waiting.count > 0) {
-      const entries = waiting.payloadBytes > keptBytes ? waiting.take() : null;
+      const entries = room > 0 && waiting.payloadBytes > keptBytes ? waiting.take(room) : null;
       if (entries !== null && node.proposeAll(entries) === null) {
+        room -= entries.length;
         this.#given(nowMs);
         continue;
       }

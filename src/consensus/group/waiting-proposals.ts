@@ -9,12 +9,12 @@ type Proposed = Pick<Entry, "type" | "data">;
 
 /**
  * Proposals not yet given to the Raft core: those of this event-loop iteration, and those that wait
- * for a leader.
+ * for a leader or for apply.
  */
 export class WaitingProposals {
   #entries: Entry[] = [];
   #payloadBytes = 0;
-  /** Batches of proposals that wait for a leader, oldest first. */
+  /** Batches of proposals that are held, oldest first. */
   #held: { count: number; readonly sinceMs: number }[] = [];
 
   get count(): number {
@@ -25,14 +25,19 @@ export class WaitingProposals {
     return this.#payloadBytes;
   }
 
+  /** Since when the oldest proposal is held, monotonic ms; Infinity if none is. */
+  get oldestMs(): number {
+    return this.#held[0]?.sinceMs ?? Number.POSITIVE_INFINITY;
+  }
+
   add({ type, data }: Proposed): void {
     this.#entries.push({ type, data, term: 0, index: 0 });
     this.#payloadBytes += data.length;
   }
 
   /** Removes the oldest proposals that fit into one message; at least one, if there are any. */
-  take(): readonly Entry[] {
-    if (this.#payloadBytes <= MESSAGE_BYTES_MAX) {
+  take(countMax = Number.POSITIVE_INFINITY): readonly Entry[] {
+    if (this.#payloadBytes <= MESSAGE_BYTES_MAX && this.#entries.length <= countMax) {
       this.#held = [];
       const all = this.#entries;
       this.#entries = [];
@@ -41,7 +46,7 @@ export class WaitingProposals {
     }
     let bytes = 0;
     let count = 0;
-    while (count < this.#entries.length) {
+    while (count < this.#entries.length && count < countMax) {
       bytes += this.#entries[count]!.data.length;
       if (count > 0 && bytes > MESSAGE_BYTES_MAX) break;
       count += 1;
@@ -67,7 +72,7 @@ export class WaitingProposals {
   }
 
   /**
-   * Marks the queued proposals as waiting for a leader. Drops those that have waited for `waitMs`,
+   * Marks the queued proposals as held. Drops those that have waited for `waitMs`,
    * because their calls have already failed with a timeout.
    */
   hold(nowMs: number, waitMs: number): void {

@@ -52,7 +52,7 @@ class Rig {
         proposed.push(data);
         return null;
       },
-      proposeAsLeader: () => true,
+      proposeAsLeader: (data) => proposed.push(data) > 0,
       scope: "keys",
       pendingRevocations: () => new IdMap(),
       lostBeforeMs: () => Number.NEGATIVE_INFINITY,

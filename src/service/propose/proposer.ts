@@ -33,7 +33,7 @@ const LATE_RESULT_MS = 60_000;
 const URGENT_PROPOSALS_MAX = 10_000;
 /**
  * Entries in flight for one read-only user, such as lease grants. At five members together they are
- * half of the apply backlog at which all writes are refused.
+ * half of the apply backlog at which all writes wait.
  */
 export const READER_PROPOSALS_MAX = 500;
 /**
@@ -82,7 +82,7 @@ export interface ProposerOptions {
    * NO_CALL.
    */
   readonly lateHandlerOf?: (callId: CallId) => CallId;
-  /** The gate PriorityRequest: LeaseRevoke is accepted at twice the usual apply backlog. */
+  /** The gate PriorityRequest: LeaseRevoke is accepted even if the queue of proposals is slow. */
   readonly prioritizesRevoke?: boolean;
 }
 
@@ -183,11 +183,11 @@ export class Proposer {
     return this.#proposeInternal(field, bytes, done, term);
   }
 
-  /** Like `proposeInternal`, but a leader accepts it even while it refuses client writes. */
+  /** Like `proposeInternal`, but a leader puts it into its log ahead of waiting client writes. */
   proposeUrgent(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
-    const refusal = this.proposeInternal(field, bytes, done);
-    if (refusal === null || this.#internal.size >= URGENT_PROPOSALS_MAX) return refusal;
-    return this.proposeAsLeader(field, bytes, done) === null ? null : refusal;
+    const mayOvertake = this.#internal.size < URGENT_PROPOSALS_MAX;
+    if (mayOvertake && this.proposeAsLeader(field, bytes, done) === null) return null;
+    return this.proposeInternal(field, bytes, done);
   }
 
   /** Proposes a change of membership; `done` follows as above. */

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { APPLY_BACKLOG_MAX } from "../../../src/consensus/group/proposals.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld, putBytes } from "./world.ts";
 
@@ -32,6 +33,25 @@ test("a burst through a follower that is larger than the queue to the leader los
   world.resume(leader);
   world.clock.runFor(10_000);
   assert.deepEqual(outcomes, { ok: 40 });
+});
+
+test("of 12,000 puts in flight at a leader and a follower none is refused, and reads overtake", () => {
+  const { world, leader, follower } = throughFollower(133);
+  const ends: string[] = [];
+  for (let i = 0; i < 12_000; i += 1) {
+    const { member } = i % 2 === 0 ? leader : follower;
+    member!.call("Put", putBytes("k", "v"), (each) => ends.push(each.ok ? "ok" : each.text));
+  }
+  const { group, service } = leader.member!.replica;
+  world.clock.runUntil(() => group.lastIndex > APPLY_BACKLOG_MAX, 1000);
+  let endedBeforeRead = Infinity;
+  service.clusterReads.add(() => (endedBeforeRead = ends.length), assert.fail);
+  world.clock.runUntil(() => {
+    assert.ok(group.lastIndex - group.appliedIndex <= APPLY_BACKLOG_MAX);
+    return ends.length === 12_000;
+  }, 5000);
+  assert.deepEqual([ends.length, ...new Set(ends)], [12_000, "ok"]);
+  assert.ok(endedBeforeRead <= APPLY_BACKLOG_MAX);
 });
 
 test("while nothing is committed, a follower refuses what is beyond 128 MiB", () => {
