@@ -18,6 +18,19 @@ function buildTables(): Int32Array[] {
   return Array.from({ length: SLICES }, (_, at) => t.subarray(at * 256, (at + 1) * 256));
 }
 
+/** A call of the native library costs as much as 300 bytes with the tables. */
+const BLOCK_BYTES_MIN = 640;
+
+/**
+ * How this thread checksums large blocks; see `useHardwareCrcUnderLoad`. Members may share this
+ * state, because both ways give the same results.
+ */
+export const CRC_BLOCKS = {
+  inHardware: null as ((block: Uint8Array, crc: number) => number) | null,
+  /** Counts the bytes of the blocks for which the tables were used. */
+  softwareBytes: 0,
+};
+
 /** The checksum of `bytes[start, end)`, an unsigned 32-bit number. Of "123456789": e3069283. */
 export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number {
   return crc32cUpdate(0, bytes, start, end);
@@ -28,6 +41,11 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
  * update(update(0, a), b) is the checksum of a followed by b. Returns an unsigned 32-bit number.
  */
 export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end: number): number {
+  if (end - start >= BLOCK_BYTES_MIN) {
+    const { inHardware } = CRC_BLOCKS;
+    if (inHardware !== null) return inHardware(bytes.subarray(start, end), crc >>> 0);
+    CRC_BLOCKS.softwareBytes += end - start;
+  }
   let c = ~crc;
   let i = start;
   // Terms that depend on the previous step come last, so the CPU can start on the others early.

@@ -1,3 +1,4 @@
+import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { type Member, startMember } from "../../member/member.ts";
@@ -102,6 +103,7 @@ export async function runServer(
   }
   notifyReady(logger);
   startCollections(platform.clock, limitBytes, () => member.callBytes());
+  useHardwareCrcUnderLoad(platform.clock);
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();

@@ -1,0 +1,31 @@
+import { CRC_BLOCKS } from "../../base/crc32c.ts";
+import { loadModule } from "./assets.ts";
+import type { NodeClock } from "./clock.ts";
+
+/** At this rate, the tables take about 1 % of a core. Below it, the library's 7 MiB do not pay. */
+const BYTES_PER_SECOND_MIN = 8 * 1024 * 1024;
+
+/** Lets the optional library checksum large blocks, once the process has many of them. */
+export function useHardwareCrcUnderLoad(clock: Pick<NodeClock, "observe" | "monotonicMs">): void {
+  let secondEndsMs = 0;
+  let hasTried = false;
+  clock.observe(() => {
+    if (hasTried) return;
+    if (CRC_BLOCKS.softwareBytes >= BYTES_PER_SECOND_MIN) {
+      hasTried = true;
+      CRC_BLOCKS.inHardware = loadLibrary();
+    } else if (clock.monotonicMs() >= secondEndsMs) {
+      secondEndsMs = clock.monotonicMs() + 1000;
+      CRC_BLOCKS.softwareBytes = 0;
+    }
+  });
+}
+
+function loadLibrary(): typeof CRC_BLOCKS.inHardware {
+  try {
+    return (loadModule("@node-rs/crc32") as { crc32c: typeof CRC_BLOCKS.inHardware }).crc32c;
+  } catch {
+    // The library has no binary for this platform, or this is the single executable.
+    return null;
+  }
+}
