@@ -11,6 +11,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import type { KeyConsensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { anonymousCaller, type ReplySink } from "../../rpc/rpc.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 import { LeaseService, type LeaseServiceOptions } from "./lease-service.ts";
 
 test("a lagging member forwards one request for a lease that the leader has revoked", () => {
@@ -29,6 +30,7 @@ test("a lagging member forwards one request for a lease that the leader has revo
   const options: Partial<LeaseServiceOptions> = {
     clock,
     lessor,
+    access: OPEN_ACCESS as unknown as LeaseServiceOptions["access"],
     consensus: consensus as KeyConsensus,
     sink: sink as ReplySink,
     store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),

@@ -116,7 +116,7 @@ test("a removed leader that stood still answers no read as if it decided alone",
   const knows = ({ member }: Machine): boolean => member!.replica.membership.list().length === 1;
   assert.ok(world.clock.runUntil(() => knows(old) && knows(other), 5000));
   world.stall(old);
-  assert.equal(world.newLeader(old), other);
+  assert.ok(world.clock.runUntil(() => other.member!.replica.group.isLeader, 5000));
   assert.ok(world.put(other, "a", "1").ok);
   world.resume(old);
   const request = encodeRangeRequestToBytes({ ...createRangeRequest(), key: Buffer.from("a") });

@@ -14,15 +14,15 @@ const NO_PAGE = -1;
 const WRITTEN_FRAMES_MAX = 256;
 
 /**
- * A buffer pool for single pages, with CLOCK eviction. Frames are reused, because page faults and
- * garbage make a read into fresh memory three times as expensive. A frame may therefore be
+ * A buffer pool for pages of one size, with CLOCK eviction. Frames are reused, because page faults
+ * and garbage make a read into fresh memory three times as expensive. A frame may therefore be
  * overwritten while a caller still refers to it, but only after FRAME_LOADS_MIN further loads.
  * Frames are array indexes and not objects, which saves a CPU cache miss per lookup.
  */
 export class PageFrames {
   /** Number of loads so far; the clock for FRAME_LOADS_MIN. */
   loads = 0;
-  readonly #pageBytes: number;
+  readonly frameBytes: number;
   readonly #heldMax: number;
   readonly #pieces: Uint8Array[] = [];
   readonly #words: Int32Array[] = [];
@@ -44,10 +44,10 @@ export class PageFrames {
   #waitingFrom = 0;
   #waitingCount = 0;
 
-  /** Uses at most `bytesMax`, plus FRAME_LOADS_MIN pages, plus one allocation of frames. */
-  constructor(pageBytes: number, bytesMax: number) {
-    this.#pageBytes = pageBytes;
-    this.#heldMax = Math.max(1, Math.floor(bytesMax / pageBytes));
+  /** Uses at most `bytesMax`, plus FRAME_LOADS_MIN frames, plus one allocation of frames. */
+  constructor(frameBytes: number, bytesMax: number) {
+    this.frameBytes = frameBytes;
+    this.#heldMax = Math.max(1, Math.floor(bytesMax / frameBytes));
   }
 
   /** Whether page `id` is cached. Does not set its reference bit. */
@@ -123,10 +123,10 @@ export class PageFrames {
   }
 
   #setSpan(frame: number, out: ByteSpan): void {
-    const start = (frame & PIECE_MASK) * this.#pageBytes;
+    const start = (frame & PIECE_MASK) * this.frameBytes;
     out.bytes = this.#pieces[frame >> PIECE_SHIFT]!;
     out.start = start;
-    out.end = start + this.#pageBytes;
+    out.end = start + this.frameBytes;
   }
 
   #growTo(id: number): void {
@@ -168,7 +168,7 @@ export class PageFrames {
       return this.#waiting[from]!;
     }
     if (this.#made >> PIECE_SHIFT === this.#pieces.length) {
-      const piece = new Uint8Array(this.#pageBytes * FRAMES_PER_PIECE);
+      const piece = new Uint8Array(this.frameBytes * FRAMES_PER_PIECE);
       this.#pieces.push(piece);
       this.#words.push(new Int32Array(piece.buffer));
     }

@@ -281,3 +281,43 @@ test("a batch does not look in the file for leaves that are still to be written"
   assert.equal(assertBatch(backend, 4100, 1), CHANGE_READS_MAX);
   assert.deepEqual(reads, { parts: 0, pages: 0 });
 });
+
+test("leaves of a few pages are read into reused frames, and never from a stale one", () => {
+  const { clock, disk, open } = newWorld();
+  const backend = open(8192);
+  const out = newSpan();
+  const bytesOf = (main: number): number => [4100, 9000, 5000, 16_000][main % 4]!;
+  const settle = (): void => {
+    backend.commit();
+    clock.runUntil(() => backend.isIdle, 10_000);
+  };
+  const buffers = new Set<ArrayBufferLike>();
+  const count = 200;
+  // Each round writes its values into the pages that the previous round has freed.
+  for (let first = 2; first < 4 * count; first += count) {
+    const mains = Array.from({ length: count }, (_, at) => first + at);
+    for (const main of mains) {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, bytesOf(main), out);
+      out.bytes.set(valueOf(main, 0, bytesOf(main)), out.start);
+    }
+    settle();
+    for (const main of [...mains, ...mains]) {
+      assert.ok(backend.getChange(main, 0, out));
+      assert.deepEqual(copyOfSpan(out), valueOf(main, 0, bytesOf(main)));
+      buffers.add(out.bytes.buffer);
+    }
+    for (const main of mains) backend.deleteChange(main, 0);
+    settle();
+  }
+  assert.ok(buffers.size < count / 4, `${buffers.size} buffers`);
+
+  // The checksum covers the overflow pages, and a damaged leaf does not stay in its frame.
+  backend.appendChange({ main: 9000, sub: 0, isTombstone: false }, 7000, out);
+  out.bytes.set(valueOf(9000, 0, 7000), out.start);
+  settle();
+  const file = disk.openSync(PATH, { write: true });
+  const content = Buffer.alloc(disk.sizeSync(file));
+  disk.readSync(file, content, 0);
+  disk.writeSync(file, new Uint8Array(4), content.indexOf(valueOf(9000, 0, 7000).subarray(6900)));
+  for (let i = 0; i < 2; i++) assert.throws(() => backend.getChange(9000, 0, out), BoltError);
+});

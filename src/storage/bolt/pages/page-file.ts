@@ -45,6 +45,13 @@ const CACHE_PER_FRAME_BYTE = 1 / 3;
  * so that the pages die in V8's young generation and do not need a full GC.
  */
 const WALKED_BYTES = 512 * 1024;
+/**
+ * Leaves of up to this many pages have pools of frames too. Most Kubernetes objects need such a
+ * leaf, and a new buffer for each read caused a full garbage collection every second.
+ */
+const LONG_FRAME_PAGES = [2, 4];
+/** The size of each such pool, relative to the frames for single pages. */
+const LONG_FRAMES_PER_FRAME_BYTE = 1 / 8;
 /** Memory for frames in offline tools, which have no budget and read most pages only once. */
 const OFFLINE_FRAME_BYTES = 24 * 1024 * 1024;
 /** The cache of a file that is opened while other files hold the whole account. */
@@ -88,6 +95,8 @@ export class PageFile implements PageSource {
   readonly #cache: PageCache;
   readonly #walked: PageCache;
   readonly #frames: PageFrames;
+  /** Pools for leaves with overflow pages, by ascending frame size. */
+  readonly #longFrames: readonly PageFrames[];
   readonly #leafIndex = new LeafIndex();
   readonly #parts: PartialReads;
   readonly #framed = newSpan();
@@ -113,7 +122,13 @@ export class PageFile implements PageSource {
     this.mark = mark;
     this.#metaOffset = offset;
     this.pageBytes = this.meta.pageBytes;
-    this.#frames = new PageFrames(this.pageBytes, frameBytesMax);
+    // A pool also holds FRAME_LOADS_MIN evicted frames, which a small budget cannot afford.
+    const longBytes = frameBytesMax * LONG_FRAMES_PER_FRAME_BYTE;
+    this.#longFrames = LONG_FRAME_PAGES.map((pages) => pages * this.pageBytes)
+      .filter((frameBytes) => frameBytes * FRAME_LOADS_MIN <= frameBytesMax / 2)
+      .map((frameBytes) => new PageFrames(frameBytes, longBytes));
+    const restBytes = frameBytesMax - this.#longFrames.length * longBytes;
+    this.#frames = new PageFrames(this.pageBytes, restBytes);
     this.#parts = new PartialReads(this.#leafIndex, (target, at) => this.#readAt(target, at));
     this.#ahead = new ReadAhead(this.pageBytes, (target, id) => this.#read(target, id));
     this.endPage = this.meta.endPage;
@@ -143,7 +158,8 @@ export class PageFile implements PageSource {
     if (cached !== null) return cached;
     const bytes = this.#copyOfFrame(id) ?? this.#readVerified(id);
     if (bytes.length > this.pageBytes) this.immutablePages.add(bytes);
-    const isWalked = bytes.length === this.pageBytes && isLeafOfChanges(bytes);
+    const fitsFrame = bytes.length === this.pageBytes || this.#poolFor(bytes.length) !== undefined;
+    const isWalked = fitsFrame && isLeafOfChanges(bytes);
     (isWalked ? this.#walked : this.#cache).set(id, bytes);
     return bytes;
   }
@@ -155,21 +171,49 @@ export class PageFile implements PageSource {
       spanAll(cached, out);
       return;
     }
+    for (const pool of this.#longFrames) {
+      if (!pool.find(id, out)) continue;
+      out.end = out.start + (1 + pageOverflow(out.bytes, out.start)) * this.pageBytes;
+      return;
+    }
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
     this.#frames.load(id, out);
     try {
       this.#readAt(out, id * this.pageBytes);
       if (pageOverflow(out.bytes, out.start) === 0) {
-        this.#checkFrame(out, id);
+        this.#checkFrame(this.#frames, out, id);
         return;
       }
     } catch (error) {
       this.#frames.delete(id);
       throw error;
     }
-    // The page has overflow pages and does not fit in a frame.
     this.#frames.delete(id);
-    spanAll(this.page(id), out);
+    this.#borrowLong(id, out);
+  }
+
+  /**
+   * Continues `borrow` for a page with overflow pages, whose first page is in `out`.
+   * Invariant: `loads` advances with each load of a pool, so no frame expires before `loads` says.
+   */
+  #borrowLong(id: number, out: ByteSpan): void {
+    const { pageBytes } = this;
+    const pages = 1 + pageOverflow(out.bytes, out.start);
+    const pool = this.#poolFor(pages * pageBytes);
+    if (pool === undefined || id + pages > this.endPage) return spanAll(this.page(id), out);
+    pool.load(id, out);
+    out.end = out.start + pages * pageBytes;
+    try {
+      this.#readAt(out, id * pageBytes);
+      this.#checkFrame(pool, out, id);
+    } catch (error) {
+      pool.delete(id);
+      throw error;
+    }
+  }
+
+  #poolFor(bytes: number): PageFrames | undefined {
+    return this.#longFrames.find(({ frameBytes }) => bytes <= frameBytes);
   }
 
   readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean {
@@ -233,6 +277,8 @@ export class PageFile implements PageSource {
   keep(id: number, bytes: Uint8Array): void {
     this.forget(id);
     if (bytes.length !== this.pageBytes) {
+      // Most such leaves are never read, and the others are read into a frame.
+      if (this.#poolFor(bytes.length) !== undefined && isLeafOfChanges(bytes)) return;
       const copy = copyOf(bytes);
       this.immutablePages.add(copy);
       this.#cache.set(id, copy);
@@ -262,6 +308,7 @@ export class PageFile implements PageSource {
     this.#cache.delete(id);
     this.#walked.delete(id);
     this.#frames.delete(id);
+    for (const pool of this.#longFrames) pool.delete(id);
     this.#ahead.forget(id);
   }
 
@@ -353,10 +400,10 @@ export class PageFile implements PageSource {
     if (problem !== null) throw this.damaged(id, problem);
   }
 
-  #checkFrame({ bytes, start, end }: ByteSpan, id: number): void {
+  #checkFrame(pool: PageFrames, { bytes, start, end }: ByteSpan, id: number): void {
     const checksums = this.#checksums;
     if (checksums !== null) {
-      const words = this.#frames.wordsOf(id);
+      const words = pool.wordsOf(id);
       if (checksums.get(id) === wordsChecksum(words, start >> 2, end >> 2)) return;
     }
     const problem = this.problem(id, copyOf(bytes, start, end));
