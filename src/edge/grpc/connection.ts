@@ -57,7 +57,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   #paused = false;
   /** True while admission control keeps the socket paused. */
   #isSuspended = false;
-  /** True when no more output will come: the socket is closed after the last of it. */
+  /** True when no more output will come. The socket is closed once the queued output is sent. */
   #closing = false;
   #ended = false;
   #settled = false;

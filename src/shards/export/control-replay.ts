@@ -49,7 +49,10 @@ export interface LedgerView {
   readonly resolutions: readonly (readonly pb.Resolution[])[];
 }
 
-/** The control group's state machine, except that its ledger forgets no resolution. */
+/**
+ * The control group's state machine for an export. Unlike a member's, its ledger keeps the
+ * resolutions that the shards have already applied.
+ */
 export class ControlReplay implements Disposable {
   readonly state: OfflineState;
   readonly records: RecordApplier;

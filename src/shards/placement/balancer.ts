@@ -24,7 +24,10 @@ export interface BalancerOptions {
 /** Runs on every member. All that it proposes is checked again when it is applied. */
 export class Balancer {
   readonly #options: BalancerOptions;
-  /** Since when a member is not up. Only a leader counts: another member may be cut off itself. */
+  /**
+   * Since when each member has been unreachable. Only the leader measures this, because a follower
+   * may itself be cut off.
+   */
   readonly #awaySinceMs = new Map<bigint, number>();
   /** The voters, oldest first, so that the member that was just promoted is not demoted. */
   #voters: readonly bigint[] = [];

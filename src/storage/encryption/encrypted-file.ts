@@ -232,7 +232,7 @@ export class EncryptedFile {
    */
   #writeHeader(writer: WriterState): BlockCipher {
     if (writer.hasWrittenHeader) return this.#key!.cipher;
-    // A failed attempt may have written one copy.
+    // A failed attempt may have written one copy of the header, with a key that must be kept.
     this.#loadKey();
     const dataKey = this.#key?.bytes ?? this.#keys().newDataKey();
     this.#disk.writeSync(this.#file, this.#keys().encodeHeader(dataKey), 0);

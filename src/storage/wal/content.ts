@@ -330,7 +330,9 @@ class Entries {
     for (const state of this.received) if (state.index === this.last) this.abandoned.add(state);
   }
 
-  /** True when the log ends before the entry of a snapshot, or has one of another term there. */
+  /**
+   * True if the log ends before a snapshot's entry, or has an entry of another term at its index.
+   */
   #lacks({ index, term }: WalSnapshot): boolean {
     const own = this.#terms.at(index);
     return index > this.last || (own !== undefined && own !== term);
