@@ -1,6 +1,6 @@
 /**
  * `npm run check`: format, lint, types, generated files, tidy. One line per step, and the output of
- * those that failed. `runChecks` is also the first part of `npm test`.
+ * those that failed. `runChecks` is also a part of `npm test`.
  */
 import { spawn } from "node:child_process";
 import path from "node:path";
@@ -38,7 +38,8 @@ function steps(): readonly Step[] {
       command: tool("oxlint", "--type-aware", "--deny-warnings", "--quiet"),
       remedy: "see the rule's name in .oxlintrc.json",
     },
-    { name: "types", command: tool("tsc", "-p", "."), remedy: "fix the types" },
+    // Each further thread would check the shared types again.
+    { name: "types", command: tool("tsc", "-p", ".", "--singleThreaded"), remedy: "fix the types" },
     { name: "console", command: tool("tsc", "-p", "console"), remedy: "fix the types" },
     { name: "tidy", command: node("check/tidy.ts"), remedy: "the limits are in CONTRIBUTING.md" },
     {
@@ -88,7 +89,7 @@ function run(step: Step): Promise<CheckResult> {
 }
 
 /** Runs every step, two at a time, and prints one line for each. */
-export async function runChecks(): Promise<readonly CheckResult[]> {
+export async function runChecks(print = console.log): Promise<readonly CheckResult[]> {
   const waiting = [...steps()];
   const results: CheckResult[] = [];
   const work = async (): Promise<void> => {
@@ -96,8 +97,8 @@ export async function runChecks(): Promise<readonly CheckResult[]> {
       const result = await run(step);
       results.push(result);
       const word = result.passed ? "ok    " : "FAILED";
-      console.log(`check ${step.name.padEnd(10)} ${word} ${result.seconds.toFixed(1)} s`);
-      if (!result.passed) console.log(result.output.trimEnd());
+      print(`check ${step.name.padEnd(10)} ${word} ${result.seconds.toFixed(1)} s`);
+      if (!result.passed) print(result.output.trimEnd());
     }
   };
   await Promise.all([work(), work()]);

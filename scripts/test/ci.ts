@@ -1,6 +1,6 @@
 /**
- * `.ci/run [STEP…] [--seed N] [--jobs N]`: runs `npm test` (the step `test`) and the long suites at
- * CI size, or only the named steps. Prints a table of times, then `N passed, N failed`.
+ * `.ci/run [STEP…] [--seed N] [--jobs N]`: runs `npm test -- --all` (the step `test`) and the long
+ * suites at CI size, or only the named steps. Prints a table of times, then `N passed, N failed`.
  */
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -54,7 +54,7 @@ export function stepsOf(seed: number): string[] {
 async function runStep(name: string, seed: string): Promise<StepResult> {
   const suite = [process.execPath, "scripts/test/long.ts", name, "--seed", seed, "--size", "ci"];
   const result = await runJob({
-    command: name === "test" ? ["npm", "test"] : suite,
+    command: name === "test" ? ["npm", "test", "--", "--all"] : suite,
     cwd: ROOT,
     timeoutMs: name === "test" ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
   });

@@ -1,6 +1,6 @@
 /* oxlint-disable import/no-default-export -- Node loads a reporter by its default export. */
 /**
- * The `node:test` reporter of `npm test`. It runs inside the process of each test file, prints
+ * The `node:test` reporter of `npm test`. It runs inside each test process, prints
  * failed and skipped tests, and ends with `N passed, N failed`. Suites are not counted as passed.
  */
 import type { TestEvent } from "node:test/reporters";
@@ -11,7 +11,7 @@ import type { TestEvent } from "node:test/reporters";
  */
 const IDLE_AFTER_FAILURE_MS = 1000;
 
-/** Turns the events of one test file into text. */
+/** Turns the events of one process into text. */
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
   let [passed, failed, running] = [0, 0, 0];
   let idleTimer: NodeJS.Timeout | undefined;
@@ -27,11 +27,11 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
       failed += 1;
       const { error } = data.details;
       const cause = error.cause instanceof Error ? error.cause : error;
-      yield `failed test: ${data.name}\n${cause.stack ?? cause.message}\n\n`;
+      yield `failed test: ${data.name} (${data.file})\n${cause.stack ?? cause.message}\n\n`;
     } else if (type === "test:pass" && data.details.type !== "suite") {
       const reason = data.skip ?? data.todo;
       if (reason === undefined) passed += 1;
-      else yield `SKIPPED ${data.name}: ${String(reason)}\n`;
+      else yield `SKIPPED ${data.name}: ${String(reason)} (${data.file})\n`;
     }
     clearTimeout(idleTimer);
     if (failed > 0 && running <= 0) idleTimer = setTimeout(exit, IDLE_AFTER_FAILURE_MS).unref();

@@ -5,7 +5,8 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withTempDir } from "../../test/integration/program.ts";
 import { countResults, type JobResult } from "./job.ts";
-import { runTestFile } from "./test.ts";
+import { findTests, groupByProcess } from "./test-files.ts";
+import { runTestFiles } from "./test.ts";
 
 const HANG_GUARD_MS = 60_000;
 const ON_LINUX = { skip: process.platform !== "linux", timeout: HANG_GUARD_MS };
@@ -14,11 +15,14 @@ const IMPORTS = `
   import { execFileSync, spawn } from "node:child_process";
   import { test } from "node:test";`;
 
-function run(source: string, timeoutMs = HANG_GUARD_MS): Promise<JobResult> {
+function run(sources: string | string[], timeoutMs = HANG_GUARD_MS): Promise<JobResult> {
   return withTempDir((dir) => {
-    const file = path.join(dir, "sample.mjs");
-    writeFileSync(file, IMPORTS + source);
-    return runTestFile(file, timeoutMs);
+    const files = [sources].flat().map((source, at) => {
+      const file = path.join(dir, `sample-${at}.mjs`);
+      writeFileSync(file, IMPORTS + source);
+      return file;
+    });
+    return runTestFiles(files, timeoutMs);
   });
 }
 
@@ -61,6 +65,20 @@ test("a file fails when it exits early, or throws after its tests", async () => 
   const late = await run(`test("ends", () => void setTimeout(() => assert.fail("too late")));`);
   assert.equal(countResults(late).failed, 1);
   assert.match(late.output, /too late/);
+});
+
+test("files that share a process all count, and a failure names its file", async () => {
+  const passes = `test("passes", () => {});`;
+  const result = await run([passes, `test("fails", () => assert.fail());`, passes]);
+  assert.deepEqual(counts(result), [2, 1]);
+  assert.match(result.output, /failed test: fails \(.*sample-1\.mjs\)/);
+  for (const broken of [`throw new Error("cannot load");`, "await new Promise(() => {});"]) {
+    assert.notEqual(countResults(await run([passes, broken, passes])).failed, 0, broken);
+  }
+});
+
+test("every test file is in exactly one process", () => {
+  assert.deepEqual(groupByProcess(findTests([], true)).flat().sort(), findTests([".ts"]).sort());
 });
 
 test("the colour setting of a terminal does not reach a test's children", async () => {

@@ -25,7 +25,9 @@ export async function withTempDir<T>(use: (dir: string) => Promise<T>): Promise<
 
 /** The environment without variables that would configure a server or tool by accident. */
 export function cleanEnv(extra: Readonly<Record<string, string>> = {}): NodeJS.ProcessEnv {
-  const kept = Object.entries(process.env).filter(([name]) => !/^(ETCD|npm_|NODE_)/.test(name));
+  // Without the compile cache, each program would strip the types of all its modules again.
+  const unwanted = /^(ETCD|npm_|NODE_(?!COMPILE_CACHE))/;
+  const kept = Object.entries(process.env).filter(([name]) => !unwanted.test(name));
   return { ...Object.fromEntries(kept), ...extra };
 }
 

@@ -1,7 +1,11 @@
 import { Prng } from "../../base/prng.ts";
-import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { type ByteSpan, newSpan } from "../../base/span.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import type { BoltBackend } from "../bolt/tree/bolt-backend.ts";
+
+function viewOf({ bytes, start, end }: ByteSpan): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
+}
 
 /** What a backend holds, as text. */
 export function contentOf(backend: BackendReader): string {
@@ -9,13 +13,13 @@ export function contentOf(backend: BackendReader): string {
   for (const bucket of ["lease", "meta"] as const) {
     const cursor = backend.cursor(bucket);
     while (cursor.next()) {
-      const value = Buffer.from(copyOfSpan(cursor.value)).toString("base64");
-      found.push(`${bucket} ${Buffer.from(copyOfSpan(cursor.key)).toString()} ${value}`);
+      const value = viewOf(cursor.value).toString("base64");
+      found.push(`${bucket} ${viewOf(cursor.key).toString()} ${value}`);
     }
   }
   const changes = backend.changes();
   while (changes.next()) {
-    const value = Buffer.from(copyOfSpan(changes.value)).toString("base64");
+    const value = viewOf(changes.value).toString("base64");
     found.push(`${changes.main}.${changes.sub} ${changes.isTombstone} ${value}`);
   }
   return found.join("\n");

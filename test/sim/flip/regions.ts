@@ -32,19 +32,18 @@ export type Region =
   | `key of ${string}`
   | `value of ${string}`;
 
-/** The purpose of each byte of an undamaged database. `bytes` must end with its last page. */
+/** The purpose of each byte of an undamaged database, up to the end of its last page. */
 export function regionsOf(bytes: Uint8Array): readonly Region[] {
   return new Regions(bytes).map();
 }
 
 class Regions {
   readonly #bytes: Uint8Array;
-  readonly #regions: Region[];
+  #regions: Region[] = [];
   #pageBytes = 0;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
-    this.#regions = Array.from({ length: bytes.length }, () => "free");
   }
 
   map(): readonly Region[] {
@@ -53,6 +52,7 @@ class Regions {
     this.#pageBytes = first.pageBytes;
     const second = readMeta(this.#bytes, first.pageBytes);
     const newest = typeof second === "string" || first.txid > second.txid ? first : second;
+    this.#regions = new Array<Region>(newest.endPage * this.#pageBytes).fill("free");
     for (let page = 0; page < META_PAGES; page += 1) {
       const start = page * this.#pageBytes;
       this.#mark(start, this.#pageBytes, "slack");

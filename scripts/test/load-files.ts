@@ -1,0 +1,4 @@
+/** The program of a test process. If a file never finishes loading, Node exits with code 13. */
+import { pathToFileURL } from "node:url";
+
+for (const file of process.argv.splice(2)) await import(pathToFileURL(file).href);
