@@ -23,7 +23,10 @@ import {
   requestHash,
 } from "../../replica/repair/member-hashes.ts";
 
-/** Election timeouts to wait for a majority: enough for a cluster whose members start together. */
+/**
+ * How many election timeouts to wait for a majority. It is enough for a cluster whose members all
+ * start together.
+ */
 const PATIENCE_ELECTIONS = 20;
 
 /** The platform, configuration and peer port that a repair needs. */
@@ -50,8 +53,9 @@ export interface Contacts {
   /** Peer URLs of other members, possibly outdated. */
   readonly urls: readonly string[];
   /**
-   * The members that may answer; null for any. After --force-new-cluster, the members left behind
-   * have the same cluster id, but lack this member's newer writes.
+   * The ids of the members whose answers count, or null if all answers count. After
+   * --force-new-cluster, the members that were left behind have the same cluster id, but lack this
+   * member's newer writes.
    */
   readonly ids: ReadonlySet<bigint> | null;
 }
@@ -66,12 +70,17 @@ export interface ClusterView {
 
 /** A cluster in which a healthy majority agrees. */
 export interface HealthyCluster extends ClusterView {
-  /** This member. Only a requested repair goes on if the cluster does not list it. */
+  /**
+   * This member's entry in the member list. If there is none, only a repair that `--rejoin` has
+   * requested goes on.
+   */
   readonly own: ClusterMember | undefined;
   readonly majority: readonly MemberHash[];
 }
 
-/** Asks all contacts, and takes the first answer. Returns a reason if there is none. */
+/**
+ * Asks all contacts about the cluster. Returns the first answer, or the reason why there is none.
+ */
 export function* viewCluster(
   { config, routine }: RepairContext,
   { clusterId, urls, ids }: Contacts,

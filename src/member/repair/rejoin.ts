@@ -1,5 +1,6 @@
-// Repairs a member that has lost its log, term or vote. Its old id has made promises that it cannot
-// keep, so that id is removed, and the member joins as a learner with a new one.
+// Repairs a member that has lost its log, term or vote. Under its old id, the member has voted and
+// acknowledged entries that it no longer remembers. So that id is removed from the cluster, and the
+// member joins as a learner with a new id.
 
 import { comparableUrl } from "../../base/address.ts";
 import { assert } from "../../base/assert.ts";
@@ -37,13 +38,18 @@ import { replacementId, replacesVoter } from "../../replica/repair/replacement-i
 import type { Steps } from "../../replica/repair/routine.ts";
 import { requestHash } from "../../replica/repair/member-hashes.ts";
 
-/** Only the member list is read from the old database. */
+/** The page cache can be small, because only the member list is read from the old database. */
 const CACHE_BYTES = 1024 * 1024;
 
-/** A replacement, as the mark `rejoining` holds it. Every step of it can be repeated. */
+/**
+ * The plan to replace this member's id, as stored in the mark `rejoining`. Every step of the plan
+ * is safe to repeat.
+ */
 interface Plan {
   readonly clusterId: bigint;
-  /** NONE if an earlier attempt, whose plan is lost, has removed it. */
+  /**
+   * The id to remove. NONE if an earlier attempt has already removed it, and then lost its plan.
+   */
   readonly oldId: bigint;
   readonly newId: bigint;
   /** The membership after the replacement. */
@@ -117,7 +123,10 @@ function urlsKey(urls: readonly string[]): string {
   return urls.map(comparableUrl).sort().join();
 }
 
-/** The other members according to the database. If it is lost too, files and flags name them. */
+/**
+ * The other members according to the database. If the database is lost too, they are taken from the
+ * `.snap` files and `--initial-cluster`.
+ */
 function contactsOf(
   { platform: { disk }, config }: RepairContext,
   isOwn: (member: ClusterMember) => boolean,
@@ -153,7 +162,7 @@ function hasLearnerCapacity(
   return learners.length < config.maxLearners;
 }
 
-/** Proposes the removal and then the addition, until the cluster lists the new id. */
+/** Proposes to remove the old id and then to add the new id, until the cluster lists the new id. */
 function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly ClusterMember[]> {
   const { platform, config, routine } = context;
   const { clusterId, oldId, newId } = plan;

@@ -9,7 +9,10 @@ import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
 import type { Steps } from "../../replica/repair/routine.ts";
 
-/** A start may find the database damaged, and then the log. More repairs would only repeat. */
+/**
+ * The most repairs in one start. A start may find the database damaged, and then the log. Further
+ * repairs would only repeat these.
+ */
 const REPAIRS_MAX = 3;
 
 /** Runs the repairs of one start, one at a time. */
@@ -30,7 +33,7 @@ export class Repairs {
       help: "Repairs that this member has completed, by the damaged part: database or log.",
       labels: ["part"],
     });
-    // A series must exist before its first repair, or increase() would not see that.
+    // A series must exist before the first repair, or Prometheus' increase() misses that repair.
     for (const part of ["database", "log"]) this.#repaired.with(part).add(0);
     const help = "Whether this member is being repaired.";
     const running = { name: "skein_self_repair_in_progress", help, type: "gauge" } as const;

@@ -38,9 +38,12 @@ import { Marks } from "../../replica/repair/marks.ts";
 import type { Steps } from "../../replica/repair/routine.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 
-/** Transfers that may fail before the member gives up. Each has a new comparison and donor. */
+/**
+ * How many transfers may fail before the member gives up. Before each transfer, it compares the
+ * hashes again and chooses a donor, which is the member that sends its database.
+ */
 const TRANSFERS_MAX = 5;
-/** Election timeouts in which a donor must begin to send. */
+/** The donor must begin to send within this many election timeouts. */
 const BEGIN_ELECTIONS = 2;
 
 /** The open and locked log of the damaged member. */
@@ -96,7 +99,8 @@ function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog
   const choice = { appliedIndex: snapshot.index, snapshotEntries, choose: () => snapshot };
   const opened = yield* routine.sliced(openingWal(options, choice));
   const { hardState, lastEntryIndex, wal } = opened;
-  // A log that has never seen a leader may come from a restore, after this id has run and voted.
+  // A log that has never seen a leader may come from a restore. This member id may have voted
+  // before that restore, so such a log counts as lost.
   if (
     hardState === null ||
     hardState.term === BOOTSTRAP_TERM ||
@@ -247,9 +251,9 @@ function* checking(
 }
 
 /**
- * Writes what `SnapshotTransfer.install` writes, in the same order. If the log has the snapshot's
- * last entry, the record leaves the entries after it in place; they may be acknowledged. Otherwise
- * none of the log's entries after that index can be committed (Raft paper, section 7).
+ * Writes the same files and records as `SnapshotTransfer.install`, in the same order. If the log
+ * contains the snapshot's last entry, the later entries stay, because this member may have
+ * acknowledged them. Otherwise none of the later entries can be committed (Raft paper, section 7).
  */
 function* install(
   context: RepairContext,
@@ -262,7 +266,8 @@ function* install(
   const { data, metadata } = message.snapshot!;
   const marks = new Marks(disk, config.dataDir);
   assert(metadata.index >= hardState.commit, "repair: the new database lacks committed entries");
-  // After a crash from here on, the start must not rebuild a database under a half-written record.
+  // After a crash from here on, the mark makes the next start repeat the repair. That start must
+  // not rebuild a database from a log in which the snapshot is only partly recorded.
   if (!marks.has("needs-repair")) marks.set("needs-repair", "database\na repair was cut off\n");
   setDatabaseAside(disk, config.dataDir);
   saveHistory({ disk, dataDir: config.dataDir }, history, "received");

@@ -1,7 +1,10 @@
 import type { Platform } from "../../platform/platform.ts";
 import { httpUrl, type MemberConfig } from "../../replica/config.ts";
 
-/** A disk that is damaged again and again needs a person, and each repair loads the cluster. */
+/**
+ * The most restarts within the window. A disk that is damaged again and again needs an operator,
+ * and each repair puts load on the cluster.
+ */
 const RESTARTS_MAX = 3;
 const RESTARTS_WINDOW_MS = 3_600_000;
 
@@ -22,14 +25,14 @@ export interface MemberRun {
   readonly wantsRestart: boolean;
 }
 
-/** Creates a run. During a restart, `Restarts.run` is still the closed one. */
+/** Creates a run. When it is called for a restart, `Restarts.run` is still the closed run. */
 type NewRun<Run> = (metrics: Platform["metrics"], isRestart: boolean) => Run;
 
 /** What `Restarts` reports to the owner of the member. */
 export interface RestartEvents {
   /** A run has begun to serve. */
   readonly onServing: () => void;
-  /** The last run has closed; with the reason if it failed. */
+  /** The last run has closed. The callback gets the error if that run has failed. */
   readonly onClosed: Done;
 }
 
@@ -62,7 +65,9 @@ export class Restarts<Run extends MemberRun> {
     this.run = newRun(this.#metrics, false);
   }
 
-  /** Starts `run`. The events report what becomes of it and of its successors. */
+  /**
+   * Starts `run`. The outcome of this run and of later runs is reported through `RestartEvents`.
+   */
   start(): void {
     const { run } = this;
     const started = (error: Error | null): void => {
@@ -118,10 +123,11 @@ export function restartConfig(config: MemberConfig, clientUrls: readonly string[
   const listenClientUrls = config.listenClientUrls.map((url, at) => {
     const { address, scheme } = url;
     const port = Number(/:(\d+)$/u.exec(clientUrls[at] ?? "")?.[1] ?? 0);
-    // Clients know the ports that the system chose.
+    // A port that the system chose must stay the same, because clients already use it.
     if (address.kind !== "tcp" || address.port !== 0) return url;
     return httpUrl(address.host, port, scheme === "https" ? scheme : "http");
   });
-  // Forcing again would remove the members that have joined since, and split the cluster.
+  // A second --force-new-cluster would remove the members that have joined since the first, and so
+  // split the cluster.
   return { ...config, listenClientUrls, forceNewCluster: false };
 }

@@ -55,7 +55,7 @@ export class CorruptionMonitor {
     for (const check of this.#checks) check.tick(this.#options.isLeader());
   }
 
-  /** Compares the newest keys of all members. */
+  /** Compares the key hashes of all members at this member's newest revision. */
   #compare(done: () => void): void {
     const { memberId, service } = this.#options;
     this.#ownHash(done, (first) => {
@@ -115,7 +115,7 @@ export function raiseCorrupt(logger: Logger, service: Service, id: bigint, reaso
     memberID: id,
     alarm: AlarmType.corrupt,
   });
-  // If the alarm is not raised now, the next check does it.
+  // If this proposal fails, the next check proposes the alarm again.
   service.proposer.proposeInternal(RequestField.alarm, alarm, () => {});
 }
 

@@ -17,7 +17,7 @@ export interface Round {
   readonly first: KvHash;
   /** The leader's hash after the responses and a linearizable read. */
   readonly second: KvHash;
-  /** The others' hashes, at the revision of `first`. */
+  /** The hashes of the other members, at the revision of `first`. */
   readonly peers: readonly PeerHash[];
 }
 
@@ -26,7 +26,9 @@ export function differs(own: KvHash, other: Pick<KvHash, "hash" | "compactRevisi
   return own.hasKeys && other.compactRevision === own.compactRevision && other.hash !== own.hash;
 }
 
-/** The first member whose data cannot be right, judged as etcd's leader does, or null. */
+/**
+ * The first member whose data must be wrong, by the rules of etcd's leader. Null if there is none.
+ */
 export function suspectOf({ memberId, first, second, peers }: Round): Suspect | null {
   if (first.hashRevision === second.hashRevision && differs(first, second)) {
     return { id: memberId, reason: "its hash changed, and its revision did not" };

@@ -1,4 +1,4 @@
-// Decides which errors a repair can cure, and keeps the damaged files.
+// Decides which errors call for a repair, and sets the damaged files aside.
 
 import { assert } from "../../base/assert.ts";
 import { parentOf } from "../../base/parent-of.ts";
@@ -19,13 +19,16 @@ import { makeDurableDirectory } from "../storage/directories.ts";
 import { Marks } from "./marks.ts";
 import { quorumOf } from "./member-hashes.ts";
 
-/** Other codes mean a lock, a newer format or the files of two members: an operator must look. */
+/**
+ * The error codes that prove damage. Other codes mean a locked file, a newer format, or files of
+ * two different members. Those need an operator.
+ */
 const DATABASE_CODES: readonly string[] = ["damaged", "invalid", "truncated"];
 const LOG_CODES: readonly string[] = [
   ...["corrupt", "torn", "entry-gap", "file-gap", "unexpected-type", "snapshot-mismatch"],
 ];
 
-/** The part that `error` shows to be damaged, or null if it is no such error. */
+/** The part that `error` shows to be damaged. Null if the error does not prove damage. */
 export function damagedPart(error: unknown): DamagedPart | null {
   if (error instanceof DamageError) return error.part;
   if (error instanceof BoltError) return DATABASE_CODES.includes(error.code) ? "database" : null;
@@ -43,7 +46,7 @@ export function hasMajorityWithout(members: readonly ClusterMember[], id: bigint
 
 /**
  * Makes the next start repair the damage that stopped a running member. Returns false, and writes
- * nothing, if `error` is no damage or a repair is impossible in this cluster.
+ * nothing, if `error` does not prove damage or a repair is impossible in this cluster.
  */
 export function markForRepair(
   disk: Disk,
@@ -95,7 +98,10 @@ function hasSeparateWal({ dataDir, walDir }: MemberConfig): boolean {
   return walDir !== `${dataDir}/member/wal`;
 }
 
-/** Call when the data directory and the WAL have been opened together. @throws DiskError. */
+/**
+ * Records whether the WAL is in a separate directory. Call it after the database and the WAL have
+ * been opened together. @throws DiskError.
+ */
 export function noteWalPlace(disk: Disk, config: MemberConfig): void {
   const marks = new Marks(disk, config.dataDir);
   if (!hasSeparateWal(config)) marks.clear("separate-wal");
@@ -103,8 +109,9 @@ export function noteWalPlace(disk: Disk, config: MemberConfig): void {
 }
 
 /**
- * Returns `error`, which opening has thrown, unless a wrong `--data-dir` or `--wal-dir` explains
- * it: a database and a log that have never been used together do not match, but neither is damaged.
+ * Returns `error`, which was thrown while the files were opened. Returns a MissingDataError instead
+ * if a wrong `--data-dir` or `--wal-dir` explains the error. A database and a log that have never
+ * been used together do not match, although neither is damaged.
  */
 export function unlessMisplaced(disk: Disk, config: MemberConfig, error: Error): Error {
   const isAsBefore = hasSeparateWal(config) === new Marks(disk, config.dataDir).has("separate-wal");
@@ -112,8 +119,8 @@ export function unlessMisplaced(disk: Disk, config: MemberConfig, error: Error):
 }
 
 /**
- * True if the WAL directory is gone from beside the database, where it has always been. Any other
- * missing log may be a wrong flag, or a volume that is not mounted.
+ * True if the WAL directory has always been beside the database, and is now gone. In any other
+ * case, the cause of a missing log may be a wrong flag or a volume that is not mounted.
  */
 function wasLogDeleted(disk: Disk, config: MemberConfig): boolean {
   const marks = new Marks(disk, config.dataDir);
@@ -149,7 +156,10 @@ export function setAside(disk: Disk, parent: string, paths: readonly string[]): 
   }
 }
 
-/** Keeps a power loss from changing a file later. A folder or a failing file is left as it is. */
+/**
+ * Syncs a file, so that a later power loss cannot change it. Skips a folder, and a file that cannot
+ * be synced.
+ */
 function trySync(disk: Disk, path: string): void {
   try {
     const file = disk.openSync(path, { write: true });
@@ -163,7 +173,10 @@ function trySync(disk: Disk, path: string): void {
   }
 }
 
-/** Sets the database and its checksums aside, and then `others` of `member/`. @throws DiskError. */
+/**
+ * Sets the database and its checksums aside, and then the files `others`, whose paths are relative
+ * to `member/`. @throws DiskError.
+ */
 export function setDatabaseAside(
   disk: Disk,
   dataDir: string,

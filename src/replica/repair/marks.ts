@@ -11,7 +11,10 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  */
 export type Mark = "needs-repair" | "copied" | "rejoining" | "separate-wal" | "history";
 
-/** Small files in `member/`, which etcd ignores. Changes are atomic and durable, and block. */
+/**
+ * Stores each mark as a small file in `member/`, which etcd ignores. Changes are atomic and
+ * durable, and they block the event loop.
+ */
 export class Marks {
   readonly #disk: Disk;
   readonly #dir: string;

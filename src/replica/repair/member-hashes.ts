@@ -26,17 +26,22 @@ const ANSWER_BYTES_MAX = 4096;
 /** The hash of one member's keys. */
 export interface MemberHash extends Pick<HashAnswer, "hash" | "compactRevision"> {
   readonly member: ClusterMember;
-  /** Null for etcd, and for a member with `--self-repair=false`. */
+  /**
+   * What the member reports about itself. Null for an etcd member, and for a member with
+   * `--self-repair=false`.
+   */
   readonly reporter: Reporter | null;
 }
 
 /** What to ask the members. */
 export interface HashQuery {
-  /** Null accepts any cluster. */
+  /** The cluster to which the members must belong. Null accepts any cluster. */
   readonly clusterId: bigint | null;
-  /** A negative revision gets an answer at once. */
+  /** The revision to hash. With a negative revision, a member answers at once. */
   readonly revision: number;
-  /** The requester's own hash, if it has one. A member that differs from it checks itself. */
+  /**
+   * The requester's own hash, if it has one. A member with another hash starts its own comparison.
+   */
   readonly own?: Pick<HashAnswer, "hash" | "compactRevision">;
   readonly timeoutMs: number;
 }
@@ -46,7 +51,7 @@ export function hashTimeoutMs(requestTimeoutMs: number, databaseBytes: number): 
   return requestTimeoutMs + databaseBytes / HASHED_BYTES_PER_MS;
 }
 
-/** Requests the hash of the member at `urls`. `done` gets null if it has none. */
+/** Requests the hash of the member at `urls`. `done` gets null if no URL answers with a hash. */
 export function requestHash(
   platform: Platform,
   urls: readonly string[],
@@ -92,9 +97,10 @@ export function quorumOf(members: readonly ClusterMember[]): number {
 }
 
 /**
- * The members that share the hash of a healthy majority, or null if there is none. Only voters that
- * computed their state themselves count. A copy adds nothing to the member that it came from: a
- * leader with a wrong value would otherwise outvote the last good member.
+ * The members that share the hash of a healthy majority, or null if there is no such majority. Only
+ * voters that computed their state themselves count. A member with a copied database does not
+ * count: a leader with a wrong value could otherwise use its copies to outvote the last good
+ * member.
  */
 export function healthyMajority(
   members: readonly ClusterMember[],
@@ -108,7 +114,8 @@ export function healthyMajority(
 
 /**
  * Whether one of `others` has provably applied the same log as the member with the history `own`.
- * Only then is a different hash damage. Otherwise that member may have writes that no other has.
+ * Only then does a different hash prove damage. Otherwise that member may have writes that no other
+ * member has.
  */
 export function provesCommonPast(own: TermHistory, others: readonly MemberHash[]): boolean {
   return others.some(({ reporter }) =>
@@ -118,7 +125,10 @@ export function provesCommonPast(own: TermHistory, others: readonly MemberHash[]
 
 /** The result of a comparison, for the member that made it. */
 export type Verdict =
-  /** No member differs. `isConfirmed`: this member's state is known to be no bad copy. */
+  /**
+   * No member differs. `isConfirmed` is true if enough members have answered to rule out that this
+   * member's database is a copy of a damaged one.
+   */
   | { readonly kind: "agreed"; readonly isConfirmed: boolean }
   /** A healthy majority has this member's hash, and `outsiders` have another. */
   | { readonly kind: "majority"; readonly outsiders: readonly MemberHash[] }
@@ -127,7 +137,7 @@ export type Verdict =
   /** Members differ, and no healthy majority says which is right. */
   | { readonly kind: "undecided" };
 
-/** Judges the hash `own` by those of the `others`, all taken at one revision. */
+/** Compares the hash `own` with the hashes of the `others`. All must be taken at one revision. */
 export function judge(
   members: readonly ClusterMember[],
   own: MemberHash,
@@ -137,7 +147,7 @@ export function judge(
   const majority = healthyMajority(members, hashes);
   const outsiders = hashes.filter(({ hash }) => hash !== own.hash);
   if (outsiders.length === 0) {
-    // If all voters agree, no better state exists that a copy could outvote.
+    // If all voters agree, copied databases count too: no voter has a better state to outvote.
     const hasAnswered = ({ id }: ClusterMember): boolean =>
       hashes.some(({ member }) => member.id === id);
     const isUnanimous = members.every((member) => member.isLearner || hasAnswered(member));

@@ -11,7 +11,10 @@ import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { damagedPart } from "./damage.ts";
 import type { Routine, Steps } from "./routine.ts";
 
-/** Database bytes per round: 50 ms of CPU, and 1 GiB in 80 minutes at the default interval. */
+/**
+ * The database bytes that one round verifies. They cost 50 ms of CPU. At the default interval, 1
+ * GiB takes 80 minutes.
+ */
 const ROUND_BYTES = 64 * 1024 * 1024;
 
 export interface ScrubberOptions {
@@ -20,11 +23,11 @@ export interface ScrubberOptions {
   readonly storage: ReplicaStorage;
   /** WAL segments that no start needs any more. They are verified once, after the start. */
   readonly oldSegments: readonly string[];
-  /** The writes that take precedence. */
+  /** The replica's writes, which take precedence over scrubbing. */
   readonly writes: () => Writes;
 }
 
-/** Reads a replica's files against their checksums, a part in each round. */
+/** Verifies the checksums of a replica's files, a part of them in each round. */
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #pages: PageScrub;

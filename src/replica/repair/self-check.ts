@@ -1,4 +1,5 @@
-// The part of self-repair that runs in a healthy replica: it looks for damage, and helps others.
+// The part of self-repair that runs in a healthy replica. It looks for damage in this member, and
+// sends snapshots to members that are being repaired.
 
 import type { Group } from "../../consensus/group/group.ts";
 import type { TermHistory } from "../../consensus/group/term-history.ts";
@@ -32,9 +33,15 @@ import {
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
 const FIRST_CHECK_MS = 15_000;
-/** A copy does not count towards a healthy majority, so it is confirmed as soon as it can be. */
+/**
+ * The delay of the first comparison if the database is a copy from another member. Until a
+ * comparison confirms the copy, this member does not count towards a healthy majority.
+ */
 const COPY_CHECK_MS = 2000;
-/** Comparisons get one more interval apart for this many bytes: below 1 % of a core by default. */
+/**
+ * The time between comparisons grows by one interval for this many bytes of the database. At the
+ * default interval, hashing then takes less than 1 % of a core.
+ */
 const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 const ATTEMPTS = 3;
@@ -49,7 +56,7 @@ export interface SelfCheckOptions {
   readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly transport: Transport;
-  /** This replica must stop. */
+  /** Called when this replica must stop. */
   readonly onFatal: (error: Error) => void;
 }
 
@@ -65,7 +72,7 @@ export class SelfCheck implements RepairHelper {
   readonly #comparisons: Labelled<Counter>;
   readonly #damageFound: Counter;
   #isCopy: boolean;
-  /** True until a comparison finds nothing to follow up. */
+  /** True until a comparison confirms this member's hash. */
   #isInDoubt = true;
   /** The last comparison that this member took part in without a difference. */
   #agreed = { revision: 0, atMs: 0 };
@@ -121,7 +128,8 @@ export class SelfCheck implements RepairHelper {
     const { platform, config } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     this.#isInDoubt = true;
-    // Two members that differ must not keep each other hashing.
+    // Wake at most once per interval. Otherwise two members that differ would keep starting each
+    // other's comparisons.
     if (nowMs - this.#wokenMs < config.selfRepairIntervalMs) return;
     this.#wokenMs = nowMs;
     this.#isWoken = true;
@@ -152,7 +160,10 @@ export class SelfCheck implements RepairHelper {
     }
   }
 
-  /** Pauses are a little random, so that one member's comparison usually serves all. */
+  /**
+   * Pauses have jitter, so that one member compares first. The other members take part in that
+   * comparison, and can usually skip their own.
+   */
   *#pause(delayMs: number): Steps<void> {
     const jitter = 1 + this.#options.platform.random.uint32() / 2 ** 32 / 10;
     if (!this.#isWoken) {
@@ -206,7 +217,7 @@ export class SelfCheck implements RepairHelper {
         if (isComplete) done(hashes);
       });
     });
-    // Without keys, etcd's hash depends on how far its compaction is.
+    // If the store has no keys, an etcd member's hash depends on the progress of its compaction.
     const others = answers.filter(({ reporter }) => reporter !== null || own.hasKeys);
     const verdict = judge(members, { ...own, member, reporter: this.reporter() }, others);
     this.#comparisons.with(verdict.kind).add(1);
@@ -245,7 +256,10 @@ export class SelfCheck implements RepairHelper {
     this.#options.platform.logger.log("info", "the other members confirm the received snapshot");
   }
 
-  /** Beside etcd's checks or members, operators expect the alarm unless they say otherwise. */
+  /**
+   * Whether this outvoted member may repair itself. If etcd's corruption checks are on, or the
+   * cluster has etcd members, operators expect the alarm instead, unless they set `--self-repair`.
+   */
   #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
     const { selfRepair, corruptCheckTimeMs, featureGates } = this.#options.config;
     if (!provesCommonPast(this.#options.history, majority)) return false;
@@ -266,7 +280,7 @@ export class SelfCheck implements RepairHelper {
       return id === start.memberId || isLearner || !isDown(id);
     });
     if (areOthersUp && hasMajorityWithout(members, start.memberId)) {
-      // Only a start can tell whether a WAL segment is still needed.
+      // Only the start sequence can tell whether a damaged WAL segment is still needed.
       const isLog = damagedPart(damage) === "log";
       yield* this.#leave(isLog ? new RecheckError(reasonOf(damage)) : damage);
     }
@@ -285,7 +299,10 @@ export class SelfCheck implements RepairHelper {
   }
 }
 
-/** A Skein member outside the majority finds that out itself, and repairs or raises the alarm. */
+/**
+ * The members for which this member raises the alarm. Other members with self-repair are left out,
+ * because they notice the difference and then repair themselves or raise the alarm.
+ */
 function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
   if (verdict.kind === "outvoted") return [ownId];
   if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
