@@ -1,6 +1,7 @@
 /**
- * `.ci/run [STEP…] [--seed N] [--jobs N]`: runs `npm test -- --all` (the step `test`) and the long
- * suites at CI size, or only the named steps. Prints a table of times, then `N passed, N failed`.
+ * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs `npm test -- --all` (the step `test`)
+ * and the long suites at CI size, or only the named steps. Prints a table of times, then `N passed,
+ * N failed`.
  */
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -91,14 +92,21 @@ function printRow(name: string, cells: readonly (string | number)[], note = ""):
 }
 
 async function main(): Promise<number> {
-  const options = { seed: { type: "string" }, jobs: { type: "string" } } as const;
+  const options = {
+    seed: { type: "string" },
+    jobs: { type: "string" },
+    skip: { type: "string", multiple: true },
+  } as const;
   const { values, positionals } = parseArgs({ options, allowPositionals: true });
   const seed = values.seed ?? String(seedOfSource());
   const all = [...new Set([...stepsOf(0), ...stepsOf(1)])];
-  const names = positionals.length > 0 ? positionals : stepsOf(Number(seed));
+  const chosen = positionals.length > 0 ? positionals : stepsOf(Number(seed));
+  const names = chosen.filter((name) => values.skip?.includes(name) !== true);
   const jobs = Number(values.jobs ?? JOBS);
   if (!(jobs >= 1) || names.some((name) => !all.includes(name))) {
-    console.error(`usage: .ci/run [STEP…] [--seed N] [--jobs N]\nsteps: ${all.join(" ")}`);
+    console.error(
+      `usage: .ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]\nsteps: ${all.join(" ")}`,
+    );
     return 2;
   }
   const results = await runSteps(names, jobs, (name) => runStep(name, seed));

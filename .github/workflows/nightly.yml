@@ -1,0 +1,44 @@
+# The long suites at full size, each with a new seed. CI runs only samples, and only of some suites.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      suites: ${{ steps.list.outputs.suites }}
+    steps:
+      - uses: actions/checkout@v5
+      # This fills the cache of oracles for the suites.
+      - uses: ./.github/actions/setup
+      - id: list
+        run: |
+          suites=$(node -p 'JSON.stringify(Object.keys(require("./scripts/test/long-suites.ts").LONG_SUITES))')
+          echo "suites=$suites" >>"$GITHUB_OUTPUT"
+
+  suite:
+    needs: list
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      max-parallel: 8
+      matrix:
+        suite: ${{ fromJSON(needs.list.outputs.suites) }}
+        exclude:
+          # It needs recordings that are not in the repository.
+          - suite: golden
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/setup
+      # The suites install Kubernetes and other third-party programs with it.
+      - uses: mamba-org/setup-micromamba@v2
+      - if: matrix.suite == 'kubernetes-storage'
+        run: npm run oracles -- kubernetes
+      - run: npm run long -- ${{ matrix.suite }}
