@@ -8,7 +8,6 @@ import { GrpcCode } from "../errors.ts";
 import type { ClientPlatform, ClientSocket, TimerHandle, TlsOptions } from "../platform.ts";
 import { LiveCall } from "./live-call.ts";
 import type { CallHandler, CallStatus } from "./live-call.ts";
-import { encodeMethodBlock } from "./method.ts";
 
 /** HTTP/2 ping settings for detecting a dead server. */
 export interface Keepalive {
@@ -358,4 +357,17 @@ export class Connection implements H2Handler {
     if (!wasLeaving) this.#events.onGone(reason);
     this.#events.onClosed();
   }
+}
+
+/** Header fields that are the same for all calls of a method on one endpoint. */
+function encodeMethodBlock(path: string, authority: string, scheme: "http" | "https"): Uint8Array {
+  return encodeConstantBlock([
+    [":method", "POST"],
+    [":scheme", scheme],
+    [":path", path],
+    [":authority", authority],
+    ["content-type", "application/grpc"],
+    ["te", "trailers"],
+    ["user-agent", "skein-client"],
+  ]);
 }

@@ -1,4 +1,3 @@
-import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import type { Connection } from "./connection.ts";
 
 /**
@@ -84,20 +83,3 @@ export const METHODS = {
   memberList: method("/etcdserverpb.Cluster/MemberList", "read"),
   authenticate: { path: "/etcdserverpb.Auth/Authenticate", policy: "read", isUnguarded: true },
 } as const;
-
-/** Header fields that are the same for all calls of a method on one endpoint. */
-export function encodeMethodBlock(
-  path: string,
-  authority: string,
-  scheme: "http" | "https",
-): Uint8Array {
-  return encodeConstantBlock([
-    [":method", "POST"],
-    [":scheme", scheme],
-    [":path", path],
-    [":authority", authority],
-    ["content-type", "application/grpc"],
-    ["te", "trailers"],
-    ["user-agent", "skein-client"],
-  ]);
-}
