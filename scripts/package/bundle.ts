@@ -1,20 +1,26 @@
-/** Compiles the sources and their libraries into `dist`. */
+/**
+ * Compiles the sources and their libraries into `dist`. The result is CommonJS that a user can
+ * bundle again, also into an ES module, which has neither `require` nor `__dirname`.
+ */
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
+import { builtinModules, createRequire } from "node:module";
 import path from "node:path";
-import { build, type OutputBundle } from "rolldown";
+import { build, type OutputBundle, type OutputChunk } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { exportedSources, type Manifest, stemOf } from "./manifest.ts";
 
 /** What the files in `bin` load. */
 const PROGRAMS = ["src/cli/server/main.ts", "src/cli/ctl/program.ts", "src/cli/utl/program.ts"];
-const LOAD_BY_NAME = /\b(?:startWorker|loadModule)\(\s*"([^"]+)"/g;
+const BY_NAME = "./by-name.cjs";
+/** The fallback is for Node before 20.16. */
+const LOAD_BUILTIN = "(process.getBuiltinModule?.($1) ?? require($1))";
 
-/** The names that the sources pass to `startWorker` and `loadModule`. */
-function loadedByName(): string[] {
+/** The names that the sources pass to one of these functions. */
+function namesPassedTo(callee: "startWorker" | "loadModule"): string[] {
+  const call = new RegExp(`\\b${callee}\\(\\s*"([^"]+)"`, "g");
   return globSync("src/**/*.ts", { cwd: PACKAGE_ROOT, exclude: ["**/*.test.ts"] })
     .map((file) => readFileSync(path.join(PACKAGE_ROOT, file), "utf8"))
-    .flatMap((text) => [...text.matchAll(LOAD_BY_NAME)].map(([, name]) => name!));
+    .flatMap((text) => [...text.matchAll(call)].map(([, name]) => name!));
 }
 
 /** Of a library, this is the file that `require` loads in a clone. */
@@ -25,31 +31,73 @@ function fileOf(name: string): string {
 /**
  * V8 keeps the source of a module, with two bytes per character if a single one is outside Latin-1.
  */
-function escapeWideCharacters(_options: unknown, bundle: OutputBundle): void {
+function escapeWideCharacters(code: string): string {
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  for (const file of Object.values(bundle)) {
-    if (file.type === "chunk") file.code = file.code.replaceAll(/(?<!\\)[\u0100-\uffff]/g, escape);
+  return code.replaceAll(/(?<!\\)[\u0100-\uffff]/g, escape);
+}
+
+/** Keeps all lines in their places, so that the source maps stay valid. */
+function allowRebundling(code: string, natives: readonly string[]): string {
+  const builtin = new RegExp(`\\brequire\\(("(?:node:[^"]+|${builtinModules.join("|")})")\\)`, "g");
+  const native = new RegExp(`\\brequire(?=\\("(?:${natives.join("|")})"\\))`, "g");
+  // A bundler fails on native code, so it must not see these libraries. Each has a fallback.
+  return code
+    .replaceAll(native, 'require("node:module").createRequire(__filename)')
+    .replaceAll(builtin, LOAD_BUILTIN)
+    .replaceAll(/\b__(?:file|dir)name\b/g, '(typeof $& === "string" ? $& : process.execPath)');
+}
+
+/** The code of the table behind `loadModule`. A bundler follows only a `require` of a literal. */
+async function tableOfNames(natives: readonly string[], dist: string): Promise<string> {
+  const files = new Map<string, string>();
+  for (const name of namesPassedTo("loadModule")) {
+    files.set(name, natives.includes(name) ? name : `./${bundleFileOf(name)}`);
   }
+  for (const name of namesPassedTo("startWorker")) {
+    const { output } = await build({
+      cwd: PACKAGE_ROOT,
+      input: name,
+      external: [BY_NAME],
+      platform: "node",
+      write: false,
+      output: { format: "cjs", strict: true, comments: false, codeSplitting: false },
+    });
+    const file = `./code-of-${bundleFileOf(name)}`;
+    writeFileSync(path.join(dist, file), `module.exports = ${JSON.stringify(output[0].code)};\n`);
+    files.set(name, file);
+  }
+  return [...files]
+    .map(([name, file]) => `exports["${name}"] = () => require("${file}");\n`)
+    .join("");
 }
 
 /** Writes the JavaScript and its source maps. Returns the paths of all files that went into it. */
 export async function writeBundle(manifest: Manifest, dist: string): Promise<string[]> {
   // Libraries with native code, and those that the user's program must share with us.
   const external = Object.keys({ ...manifest.optionalDependencies, ...manifest.peerDependencies });
-  const entries = [...exportedSources(manifest), ...PROGRAMS];
-  for (const name of loadedByName()) {
-    if (!external.includes(name)) entries.push(name);
-    else {
-      writeFileSync(path.join(dist, bundleFileOf(name)), `module.exports = require("${name}");\n`);
+  const named = [...namesPassedTo("loadModule"), ...namesPassedTo("startWorker")];
+  const entries = [...exportedSources(manifest), ...PROGRAMS, ...named].filter(
+    (name) => !external.includes(name),
+  );
+  const natives = Object.keys(manifest.optionalDependencies ?? {});
+  writeFileSync(
+    path.join(dist, BY_NAME),
+    allowRebundling(await tableOfNames(natives, dist), natives),
+  );
+  const generateBundle = (_options: unknown, bundle: OutputBundle): void => {
+    for (const file of Object.values(bundle)) {
+      if (file.type === "chunk")
+        file.code = escapeWideCharacters(allowRebundling(file.code, natives));
     }
-  }
+  };
   const { output } = await build({
     cwd: PACKAGE_ROOT,
     input: Object.fromEntries(entries.map((name) => [stemOf(name), fileOf(name)])),
-    external,
+    external: [...external, BY_NAME],
+    makeAbsoluteExternalsRelative: false,
     platform: "node",
     transform: { target: "node20" },
-    plugins: [{ name: "one-byte-source", generateBundle: escapeWideCharacters }],
+    plugins: [{ name: "rewrite", generateBundle }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },
@@ -67,7 +115,9 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
   });
   for (const stem of exportedSources(manifest).map(stemOf)) {
     // `import` and `require` share one copy of the code, so `instanceof` works across them.
-    writeFileSync(path.join(dist, `${stem}.mjs`), `export * from "./${stem}.cjs";\n`);
+    const { exports } = output.find((file) => file.fileName === `${stem}.cjs`) as OutputChunk;
+    const text = `export { ${exports.join(", ")} } from "./${stem}.cjs";\n`;
+    writeFileSync(path.join(dist, `${stem}.mjs`), text);
   }
   cpSync(path.join(import.meta.dirname, "bin"), dist, { recursive: true });
   cpSync(path.join(import.meta.dirname, "../launch.cjs"), path.join(dist, "launch.cjs"));

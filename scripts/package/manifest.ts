@@ -20,7 +20,14 @@ export interface Manifest {
 }
 
 /** What only a clone needs. The libraries under `dependencies` are in the bundle. */
-const CLONE_FIELDS = ["workspaces", "scripts", "dependencies", "devDependencies", "overrides"];
+const CLONE_FIELDS = [
+  "private",
+  "workspaces",
+  "scripts",
+  "dependencies",
+  "devDependencies",
+  "overrides",
+];
 
 /** Reads the package.json in `folder`. */
 export function readManifest(folder = PACKAGE_ROOT): Manifest {

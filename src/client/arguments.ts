@@ -1,9 +1,12 @@
 /** Checks of what callers pass in. Every error names the argument and what it was. */
-import type { Bytes, LeaseRef, Value } from "./types.ts";
+import type { Bytes, Id, LeaseRef, Value } from "./types.ts";
 
 const ENCODER = new TextEncoder();
 /** Longest part of a wrong string that an error message quotes. */
 const QUOTE_LENGTH_MAX = 40;
+/** Lease ids are signed, and member ids are unsigned. */
+const ID_MIN = -(2n ** 63n);
+const ID_MAX = 2n ** 64n - 1n;
 
 /** Describes a value for an error message. */
 export function describe(value: unknown): string {
@@ -14,6 +17,7 @@ export function describe(value: unknown): string {
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value === "function") return "a function";
   if (value instanceof Promise) return "a promise (is an await missing?)";
+  if (value instanceof AbortSignal) return "an AbortSignal";
   if (Array.isArray(value)) return "an array";
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }
@@ -84,17 +88,21 @@ export function nonEmpty(value: string, name: string): string {
   return value;
 }
 
-/** @throws TypeError unless `id` is a bigint. A number would have lost digits of a 64-bit id. */
-export function id64(id: bigint, name: string): bigint {
-  if (typeof id !== "bigint") throw wrongType(name, "a bigint", id);
-  return id;
+/**
+ * Reads an id. A number is refused, because it would have lost digits. So is a leading zero, which
+ * only the hexadecimal ids of the tools have. @throws TypeError, or RangeError beyond 64 bits.
+ */
+export function id64(id: Id, name: string, expected = "a bigint or a decimal string"): bigint {
+  const value = typeof id === "string" && /^(0|-?[1-9]\d*)$/.test(id) ? BigInt(id) : id;
+  if (typeof value !== "bigint") throw wrongType(name, expected, id);
+  if (value < ID_MIN || value > ID_MAX) throw new RangeError(`${name} ${value} exceeds 64 bits`);
+  return value;
 }
 
-/** The id of a lease or session. @throws TypeError. */
+/** The id of a lease or session. Throws like `id64`. */
 export function leaseId(lease: LeaseRef, name = "lease"): bigint {
-  const id: unknown = typeof lease === "object" ? lease?.id : lease;
-  if (typeof id !== "bigint") throw wrongType(name, "a lease or its id (a bigint)", lease);
-  return id;
+  const id = (typeof lease === "object" ? (lease?.id ?? lease) : lease) as Id;
+  return id64(id, name, "a lease or its id (a bigint or a decimal string)");
 }
 
 /** Looks `choice` up in `table`. @throws RangeError that lists the choices. */

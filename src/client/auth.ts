@@ -7,6 +7,7 @@ import type { CallOptions } from "./transport/channel.ts";
 import type { Policy } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { Bytes, KeySelector, ResponseHeader } from "./types.ts";
+import { checkOptions, SELECTOR_OPTIONS } from "./transport/options.ts";
 
 /** The permission types, indexed by their value in authpb.Permission.Type. */
 export const PERMISSION_TYPES = ["read", "write", "readwrite"] as const;
@@ -181,6 +182,7 @@ export class Auth {
     permission: KeyRange & { readonly type: PermissionType },
     options: CallOptions = {},
   ): Promise<AuthResult> {
+    checkOptions(permission, { type: "other", key: "other" }, SELECTOR_OPTIONS);
     const permType = PERMISSION_TYPES.indexOf(permission.type);
     if (permType < 0) throw new RangeError("the permission type must be read, write or readwrite");
     const perm = { permType, ...selectKeys(permission.key, permission) };
@@ -197,6 +199,8 @@ export class Auth {
     range: KeyRange,
     options: CallOptions = {},
   ): Promise<AuthResult> {
+    // A permission from `roleGet` may be passed as it is.
+    checkOptions(range, { type: "other", key: "other" }, SELECTOR_OPTIONS);
     const { key, rangeEnd } = selectKeys(range.key, range);
     const request = pb.encodeAuthRoleRevokePermissionRequestToBytes({
       role: string(name, "name"),

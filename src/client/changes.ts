@@ -1,8 +1,10 @@
 import * as pb from "../proto/gen/skeinpb.ts";
+import { id64 } from "./arguments.ts";
+import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import type { Method } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
-import type { ResponseHeader } from "./types.ts";
+import type { Id, ResponseHeader } from "./types.ts";
 
 const STREAM: Method = { path: "/skeinpb.Changes/Stream", policy: "read" };
 const SNAPSHOT: Method = { path: "/skeinpb.Changes/Snapshot", policy: "read" };
@@ -77,7 +79,7 @@ export class Changes {
     async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
       for await (const each of call) yield pb.decodeSeedResponse(each, 0, each.length).blob;
     }
-    return { header, position, timeMs, totalBytes, chunks: chunks() };
+    return withJson({ header, position, timeMs, totalBytes, chunks: chunks() });
   }
 
   /**
@@ -88,12 +90,13 @@ export class Changes {
    * errors, try again.
    */
   async *stream(
-    after: ChangePosition,
+    after: Omit<ChangePosition, "clusterId"> & { readonly clusterId: Id },
     options: CallOptions = {},
   ): AsyncGenerator<ChangeBatch, void, undefined> {
-    const request = pb.encodeChangesRequestToBytes({ after });
+    const clusterId = id64(after.clusterId, "clusterId");
+    const request = pb.encodeChangesRequestToBytes({ after: { ...after, clusterId } });
     for await (const message of this.#rpc.stream(STREAM, request, options)) {
-      yield pb.decodeChangesResponse(message, 0, message.length) as ChangeBatch;
+      yield withJson(pb.decodeChangesResponse(message, 0, message.length) as ChangeBatch);
     }
   }
 }

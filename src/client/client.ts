@@ -1,7 +1,7 @@
 import { checkLimits, string, wrongType } from "./arguments.ts";
 import { Auth } from "./auth.ts";
 import { Channel, closedError } from "./transport/channel.ts";
-import type { CallOptions, Credentials, RetryNotice } from "./transport/channel.ts";
+import type { CallOptions, ChannelOptions, Credentials, RetryNotice } from "./transport/channel.ts";
 import { Cluster } from "./cluster.ts";
 import type { Keepalive } from "./transport/connection.ts";
 import {
@@ -10,6 +10,13 @@ import {
   PasswordCredentials,
 } from "./transport/credentials.ts";
 import { type Endpoint, parseEndpoint } from "./transport/endpoint.ts";
+import {
+  type ConnectionEvent,
+  type ConnectionListener,
+  ConnectionListeners,
+} from "./transport/events.ts";
+import { StartingWatches } from "./transport/starting-watches.ts";
+import { Watchdog } from "./transport/watchdog.ts";
 import { failOver, PROBE_MS } from "./transport/failover.ts";
 import { HistoryGuard } from "./transport/history-guard.ts";
 import { waitingFor, within } from "./transport/within.ts";
@@ -32,6 +39,7 @@ import { Changes } from "./changes.ts";
 import { Federation } from "./federation.ts";
 import { Settings } from "./settings.ts";
 import { Shards } from "./shards/shards.ts";
+import { checkOptions, type OptionTypes } from "./transport/options.ts";
 
 /** Where a server with default settings listens. */
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
@@ -76,7 +84,10 @@ export interface ClientOptions {
   readonly timeoutMs?: number;
   /** How long a connection may take to open, in ms. Default: 5000. */
   readonly connectTimeoutMs?: number;
-  /** HTTP/2 pings on idle connections; off by default. Servers allow one ping per 5 s. */
+  /**
+   * By default, the client checks a connection with calls after 2 s of silence, in a way that no
+   * server limits. Null turns that off. An object adds HTTP/2 pings; servers allow one per 5 s.
+   */
   readonly keepalive?: Keepalive | null;
   readonly maxSendBytes?: number;
   readonly maxReceiveBytes?: number;
@@ -88,38 +99,54 @@ export interface ClientOptions {
   readonly platform?: ClientPlatform;
 }
 
-const OPTION_NAMES: Readonly<Record<keyof ClientOptions, true>> = {
-  endpoints: true,
-  clusters: true,
-  tls: true,
-  auth: true,
-  token: true,
-  timeoutMs: true,
-  connectTimeoutMs: true,
-  keepalive: true,
-  maxSendBytes: true,
-  maxReceiveBytes: true,
-  retriesMax: true,
-  onRetry: true,
-  platform: true,
+const CLIENT_OPTIONS: OptionTypes<ClientOptions> = {
+  endpoints: "other",
+  clusters: "other",
+  tls: "other",
+  auth: "other",
+  token: "string",
+  timeoutMs: "other",
+  connectTimeoutMs: "number",
+  keepalive: "other",
+  maxSendBytes: "number",
+  maxReceiveBytes: "number",
+  retriesMax: "number",
+  onRetry: "function",
+  platform: "other",
 };
 
-/** Ignoring a misspelled option could mean the default endpoint, or no TLS. */
-function checkOptions(options: ClientOptions): void {
+const RAW_OPTIONS: OptionTypes = { read: "boolean" };
+
+const TLS_OPTIONS: OptionTypes<TlsOptions> = {
+  ca: "other",
+  caFile: "other",
+  cert: "other",
+  certFile: "other",
+  key: "other",
+  keyFile: "other",
+  serverName: "string",
+  insecureSkipVerify: "boolean",
+};
+
+function checkClientOptions(options: ClientOptions): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     throw wrongType("options", `an object such as { endpoints: "${DEFAULT_ENDPOINT}" }`, options);
   }
   checkLimits(options);
-  const unknown = Object.keys(options).find((name) => !Object.hasOwn(OPTION_NAMES, name));
-  if (unknown !== undefined) {
-    const known = Object.keys(OPTION_NAMES).join(", ");
-    throw new TypeError(`unknown client option "${unknown}"; the options are ${known}`);
+  const { tls, keepalive } = checkOptions(options, CLIENT_OPTIONS);
+  if (tls !== undefined) checkOptions(tls, TLS_OPTIONS);
+  if (keepalive !== undefined && keepalive !== null) {
+    checkOptions(keepalive, { timeMs: "number", timeoutMs: "number", withoutStream: "boolean" });
+    if (keepalive.timeMs === undefined || keepalive.timeoutMs === undefined) {
+      throw new TypeError("keepalive needs both timeMs and timeoutMs");
+    }
   }
   if (options.auth === undefined) return;
   string(options.auth.username, "auth.username");
   // The message must not quote the password.
   if (typeof options.auth.password !== "string")
     throw new TypeError("auth.password must be a string");
+  checkOptions(options.auth, { username: "string", password: "string" });
 }
 
 function endpointTexts(endpoints: readonly string[] | string): readonly string[] {
@@ -149,6 +176,12 @@ function endpointsByCluster({ endpoints, clusters, tls }: ClientOptions): Endpoi
 /**
  * A client of one cluster at a time. It connects to all its endpoints, distributes calls
  * round-robin, and keeps the process alive until `close`.
+ * @example
+ * ```ts
+ * const client = new Client({ endpoints: ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"] });
+ * await client.kv.put("greeting", "hello");
+ * client.close();
+ * ```
  */
 export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly kv: Kv;
@@ -166,23 +199,25 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly shards: Shards;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
-  #channels: Channel[];
+  readonly #channels: Channel[] = [];
   #pool: Pool;
   #connectTimeoutMs: number;
   #rpc: Rpc;
   #all: Namespace;
   #watches: Watches;
+  readonly #listeners: ConnectionListeners;
   readonly #closing = sharedAbortController();
 
   /** @throws TypeError or RangeError for a wrong option; TlsConfigError for bad certificates. */
   constructor(options: ClientOptions = {}) {
-    checkOptions(options);
+    checkClientOptions(options);
     const clusters = endpointsByCluster(options);
     if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);
     const platform = options.platform ?? nodePlatform();
     this.platform = platform;
     const connectTimeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS;
     this.#connectTimeoutMs = connectTimeoutMs;
+    this.#listeners = new ConnectionListeners(platform);
     this.#pool = new Pool({
       platform,
       endpoints: clusters[0]!,
@@ -190,36 +225,25 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       keepalive: options.keepalive ?? null,
       connectTimeoutMs,
       maxReceiveBytes: options.maxReceiveBytes ?? MAX_RECEIVE_BYTES,
+      onEvent: (event) => this.#listeners.emit(event),
     });
     const pool = this.#pool;
     const shared = {
       platform,
       pool,
+      startingWatches: new StartingWatches(),
       timeoutMs: options.timeoutMs,
       maxSendBytes: options.maxSendBytes ?? MAX_SEND_BYTES,
       retriesMax: options.retriesMax ?? RETRIES_MAX,
       onRetry: options.onRetry,
     };
-    let credentials: Credentials | null = null;
-    this.#channels = [];
-    if (options.token !== undefined) credentials = fixedToken(options.token);
-    else if (options.auth !== undefined) {
-      const { username, password } = options.auth;
-      const byPassword = new PasswordCredentials(platform, username, password, connectTimeoutMs);
-      const plain = new Channel({ ...shared, credentials: null });
-      byPassword.bind(new Rpc(plain));
-      this.#channels.push(plain);
-      credentials = byPassword;
-    } else if ((options.tls?.cert ?? options.tls?.certFile) !== undefined) {
-      credentials = CERTIFICATE_CREDENTIALS;
-    }
-    const channel = new Channel({ ...shared, credentials });
-    this.#channels.push(channel);
-    this.#rpc = new Rpc(channel);
+    const credentials = this.#credentialsOf(options, { ...shared, credentials: null });
+    const channel = { ...shared, credentials };
+    this.#rpc = this.#openChannel(channel);
     // Watches have no time limit.
-    const longLived = new Channel({ ...shared, timeoutMs: Infinity, credentials });
-    this.#channels.push(longLived);
-    this.#watches = new Watches(new Rpc(longLived), platform);
+    const longLived = this.#openChannel({ ...channel, timeoutMs: Infinity });
+    this.#watches = new Watches(longLived, platform, shared.startingWatches);
+    pool.watchdog = this.#newWatchdog(channel, options.keepalive !== null);
     const keepAlives = new KeepAlives(this.#rpc, platform);
     const parts = {
       rpc: this.#rpc,
@@ -243,20 +267,53 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     if (options.clusters !== undefined) this.#failOverBetween(clusters, options, channel);
   }
 
+  #openChannel(options: ChannelOptions): Rpc {
+    const channel = new Channel(options);
+    this.#channels.push(channel);
+    return new Rpc(channel);
+  }
+
+  #credentialsOf({ token, auth, tls }: ClientOptions, plain: ChannelOptions): Credentials | null {
+    if (token !== undefined) return fixedToken(token);
+    if (auth === undefined) {
+      return (tls?.cert ?? tls?.certFile) === undefined ? null : CERTIFICATE_CREDENTIALS;
+    }
+    const { username, password } = auth;
+    const login = new PasswordCredentials(
+      this.platform,
+      username,
+      password,
+      this.#connectTimeoutMs,
+    );
+    login.bind(this.#openChannel(plain));
+    return login;
+  }
+
+  #newWatchdog(channel: ChannelOptions, hasKeepalive: boolean): Watchdog {
+    // A probe uses the current token, but never logs in: the login may be the call that is stuck.
+    const probes = this.#openChannel({ ...channel, credentials: null, retriesMax: 1 });
+    return new Watchdog({
+      platform: this.platform,
+      pool: this.#pool,
+      hasKeepalive,
+      call: (method, request, timeoutMs) =>
+        probes.unary(method, request, { timeoutMs, token: channel.credentials?.token }),
+    });
+  }
+
   #failOverBetween(
     clusters: readonly Endpoint[][],
     options: ClientOptions,
-    channel: Channel,
+    channel: ChannelOptions,
   ): void {
     const { platform, closed: signal } = this;
-    const checks = new Channel({
-      ...channel.options,
+    const checks = this.#openChannel({
+      ...channel,
       timeoutMs: this.#connectTimeoutMs,
       retriesMax: CHECK_ATTEMPTS_MAX,
       onRetry: undefined,
     });
-    this.#channels.push(checks);
-    const guard = new HistoryGuard(platform, new Rpc(checks), () => this.#pool.wake());
+    const guard = new HistoryGuard(platform, checks, () => this.#pool.wake());
     this.#pool.guard = guard;
     const { onRetry: _onRetry, ...shared } = options;
     // An auth token is valid in one cluster only, so each needs a client of its own.
@@ -283,14 +340,27 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   /**
    * Watches a key or a range. Events arrive exactly once and in order, even across connection and
    * member failures. Leave the loop to cancel the watch. The loop ends when the client is closed.
+   * The watch starts with this call, and sees every write that this client begins after it.
    * @throws WatchCompactedError if the next revision was compacted; EtcdError if the server refuses
    * the watch.
+   * @example
+   * ```ts
+   * for await (const { events } of client.watch("lights/", { prefix: true })) {
+   *   for (const { type, kv } of events) console.log(type, kv.keyText(), kv.text());
+   * }
+   * ```
    */
   watch(key: Bytes, options: WatchOptions = {}): AsyncGenerator<WatchBatch, void, undefined> {
     return this.#all.watch(key, options);
   }
 
-  /** A view of the keys under `prefix`; see `ClientView.namespace`. */
+  /**
+   * A view of the keys under `prefix`; see `ClientView.namespace`.
+   * @example
+   * ```ts
+   * await client.namespace("app/").kv.put("port", 80); // the key is "app/port"
+   * ```
+   */
   namespace(prefix: Bytes): ClientView {
     return this.#all.namespace(prefix);
   }
@@ -314,7 +384,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     options: { readonly read?: boolean } & CallOptions = {},
   ): Promise<Uint8Array> {
     const policy = options.read === true ? "read" : "write";
-    return this.#rpc.unary({ path, policy, isSlow: true }, request, options);
+    return this.#rpc.unary({ path, policy, isSlow: true, options: RAW_OPTIONS }, request, options);
   }
 
   /** Calls any server-streaming method with encoded messages. */
@@ -334,9 +404,29 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     const limits = {
       platform: this.platform,
       timeoutMs: this.#connectTimeoutMs,
+      call: "Auth.Authenticate",
       explain: waitingFor(`a login at ${this.#pool.names}`, this),
     };
     return within(limits, (signal) => this.#rpc.renewToken(signal));
+  }
+
+  /**
+   * Calls `listener` when the state of an endpoint changes; see `ConnectionEvent`. The client
+   * reconnects by itself, so the events are only for logs and metrics.
+   * @example
+   * ```ts
+   * client.on("disconnected", ({ endpoint, reason }) => console.warn(endpoint, reason));
+   * ```
+   */
+  on(event: ConnectionEvent["type"], listener: ConnectionListener): this {
+    this.#listeners.add(event, listener);
+    return this;
+  }
+
+  /** Removes a listener that `on` has added. */
+  off(event: ConnectionEvent["type"], listener: ConnectionListener): this {
+    this.#listeners.remove(event, listener);
+    return this;
   }
 
   /** The last connection error of each unreachable endpoint; empty if there is none. */

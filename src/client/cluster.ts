@@ -14,7 +14,7 @@ import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import { type Method, METHODS } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
-import type { MemberAddResult, MemberListResult } from "./types.ts";
+import type { Id, MemberAddResult, MemberListResult } from "./types.ts";
 
 /** Cluster membership. The cluster accepts one change at a time. */
 export class Cluster {
@@ -49,7 +49,7 @@ export class Cluster {
   }
 
   /** Removes a member. The member stops, and its id cannot be reused. */
-  async memberRemove(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+  async memberRemove(id: Id, options: CallOptions = {}): Promise<MemberListResult> {
     return this.#members(
       METHODS.memberRemove,
       encodeMemberRemoveRequestToBytes({ id: id64(id, "id") }),
@@ -59,7 +59,7 @@ export class Cluster {
 
   /** Replaces a member's peer URLs. */
   async memberUpdate(
-    id: bigint,
+    id: Id,
     peerUrls: readonly string[],
     options: CallOptions = {},
   ): Promise<MemberListResult> {
@@ -71,7 +71,7 @@ export class Cluster {
   }
 
   /** Promotes a learner that has caught up to a voting member. */
-  async memberPromote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+  async memberPromote(id: Id, options: CallOptions = {}): Promise<MemberListResult> {
     return this.#members(
       METHODS.memberPromote,
       encodeMemberPromoteRequestToBytes({ id: id64(id, "id") }),
@@ -83,7 +83,7 @@ export class Cluster {
    * Makes a voter a learner. A leader transfers its leadership first. Needs the feature
    * `member-demotion`, which etcd does not have.
    */
-  async memberDemote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+  async memberDemote(id: Id, options: CallOptions = {}): Promise<MemberListResult> {
     return this.#members(
       METHODS.memberDemote,
       encodeMemberPromoteRequestToBytes({ id: id64(id, "id") }),

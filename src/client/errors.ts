@@ -1,4 +1,4 @@
-import { CODE_NAMES } from "../wire/grpc/status.ts";
+import { CODE_NAMES, type CodeName } from "../wire/grpc/status.ts";
 
 /** The gRPC status numbers that the client uses itself. */
 export const GrpcCode = {
@@ -8,16 +8,18 @@ export const GrpcCode = {
   invalidArgument: 3,
   deadlineExceeded: 4,
   notFound: 5,
+  permissionDenied: 7,
   resourceExhausted: 8,
   failedPrecondition: 9,
   outOfRange: 11,
   unimplemented: 12,
   internal: 13,
   unavailable: 14,
+  unauthenticated: 16,
 } as const;
 
 /** etcd's error texts and their names. The text alone decides, as in etcd's own client. */
-const NAME_BY_MESSAGE: Readonly<Record<string, string>> = {
+const NAME_BY_MESSAGE = {
   "etcdserver: key is not provided": "EmptyKey",
   "etcdserver: key not found": "KeyNotFound",
   "etcdserver: value is provided": "ValueProvided",
@@ -80,32 +82,60 @@ const NAME_BY_MESSAGE: Readonly<Record<string, string>> = {
   "etcdserver: cluster version not found during downgrade": "ClusterVersionUnavailable",
   "etcdserver: cluster has a downgrade job in progress": "DowngradeInProcess",
   "etcdserver: no inflight downgrade job": "NoInflightDowngrade",
-};
+} as const;
+
+/** Every value of `EtcdError.code`. */
+export type ErrorCode =
+  | (typeof NAME_BY_MESSAGE)[keyof typeof NAME_BY_MESSAGE]
+  | Exclude<CodeName, "OK">
+  | "ClusterHistory";
 
 /** Errors after which a new token may help. */
-const TOKEN_ERRORS: readonly string[] = ["InvalidAuthToken", "AuthOldRevision", "UserEmpty"];
+const TOKEN_ERRORS: readonly ErrorCode[] = ["InvalidAuthToken", "AuthOldRevision", "UserEmpty"];
 
-/** Why a call failed. */
+/**
+ * Why a call failed. Its `stack` is that of the code that made the call.
+ * @example
+ * ```ts
+ * try {
+ *   await client.kv.put("jobs/1", "done", { timeoutMs: 1000 });
+ * } catch (error) {
+ *   if (!(error instanceof EtcdError)) throw error;
+ *   console.log(error.code, error.call, error.key, error.mayHaveApplied);
+ * }
+ * ```
+ */
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
   /**
    * A stable error name: etcd's (`Compacted`, `LeaseNotFound`, …) if etcd defines the message,
    * otherwise that of the gRPC status (`Unavailable`, `DeadlineExceeded`, …).
    */
-  readonly code: string;
+  readonly code: ErrorCode;
   /** The gRPC status number on the wire. */
   readonly grpcCode: number;
   /** True when the text is one that etcd defines. */
   readonly isEtcd: boolean;
   /** The text of the gRPC status: `message` without the details that the client adds. */
   readonly grpcMessage: string;
+  /** The gRPC method, such as `KV.Put`, or the recipe, such as `Mutex`. */
+  readonly call: string | undefined;
+  /** The key or prefix of the call as text, or the name of the lock, if it has one. */
+  readonly key: string | undefined;
+  /** The endpoint of the last attempt; undefined if the call was never sent. */
+  readonly endpoint: string | undefined;
+  /**
+   * True if the call is a write that may have taken effect, or may still do so. If it is false,
+   * the call has changed nothing, and is safe to repeat.
+   */
+  readonly mayHaveApplied: boolean = false;
 
   constructor(grpcCode: number, message: string, details = "") {
     super(details === "" ? message : `${message}: ${details}`);
     this.grpcMessage = message;
-    const known = NAME_BY_MESSAGE[message];
+    const known = (NAME_BY_MESSAGE as Partial<Record<string, ErrorCode>>)[message];
     this.isEtcd = known !== undefined;
-    this.code = known ?? CODE_NAMES[grpcCode] ?? "Unknown";
+    this.code = known ?? (CODE_NAMES[grpcCode] as ErrorCode | undefined) ?? "Unknown";
     this.grpcCode = grpcCode;
   }
 }
@@ -117,7 +147,7 @@ export class EtcdError extends Error {
 export class ClusterHistoryError extends EtcdError {
   override readonly code = "ClusterHistory";
   /** The member that was refused. */
-  readonly endpoint: string;
+  override readonly endpoint: string;
   /** The cluster has another lineage or none, a lower epoch or revision, or has fenced itself. */
   readonly reason: "lineage" | "epoch" | "revision" | "fenced";
 
@@ -132,6 +162,52 @@ export class ClusterHistoryError extends EtcdError {
     );
     this.endpoint = endpoint;
     this.reason = reason;
+  }
+}
+
+/** What is known about the call that an error has ended. */
+export interface ErrorContext {
+  readonly call?: string | undefined;
+  readonly key?: string | Uint8Array | undefined;
+  readonly endpoint?: string | undefined;
+  readonly mayHaveApplied?: boolean;
+  /** An error that was created when the call began, for its stack. */
+  readonly origin?: Error | undefined;
+}
+
+/** A copy of `error` that describes one call. The original may end many, as a failed login does. */
+export function withContext(error: EtcdError, context: ErrorContext): EtcdError {
+  const { call = error.call, key = error.key, origin = error } = context;
+  const blank = Object.setPrototypeOf(new Error(error.message), Object.getPrototypeOf(error));
+  const copy: EtcdError = Object.assign(blank, error, {
+    call,
+    key: typeof key === "object" ? new TextDecoder().decode(key) : key,
+    endpoint: error.endpoint ?? context.endpoint,
+    mayHaveApplied: error.mayHaveApplied || context.mayHaveApplied === true,
+  });
+  const subject = [call, JSON.stringify(copy.key)].filter(Boolean).join(" ");
+  const frames = /\n +at .*/s.exec(String(origin.stack))?.[0] ?? "";
+  copy.stack = `${error.name}: ${error.message}${subject && ` (${subject})`}${frames}`;
+  return copy;
+}
+
+/**
+ * True if the server has answered a write with an error that proves that nothing was changed.
+ * `NoSpace` is no such proof: etcd applies the write that exceeds the quota.
+ */
+export function isRefusal({ grpcCode, code, isEtcd }: EtcdError): boolean {
+  switch (grpcCode) {
+    case GrpcCode.invalidArgument:
+    case GrpcCode.permissionDenied:
+    case GrpcCode.unauthenticated:
+    case GrpcCode.unimplemented:
+      return true;
+    case GrpcCode.notFound:
+    case GrpcCode.failedPrecondition:
+    case GrpcCode.outOfRange:
+      return isEtcd;
+    default:
+      return code === "RequestTooManyRequests" || code === "NotSupportedForLearner";
   }
 }
 

@@ -5,6 +5,7 @@ import type { CallOptions } from "./transport/channel.ts";
 import type { Policy } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { ResponseHeader } from "./types.ts";
+import { callOptionsOf } from "./transport/options.ts";
 
 /** By the numbers of skeinpb.FederationRole and skeinpb.SynchronousState. */
 const ROLES = ["none", "primary", "standby"] as const;
@@ -100,34 +101,37 @@ export class Federation {
    * Makes writes wait for the standby `name`, or with null for none. With `dropAfterMs`, they stop
    * waiting once it has been silent for that long, until it has caught up again.
    */
-  setSynchronous(
+  async setSynchronous(
     name: string | null,
     options: CallOptions & { readonly dropAfterMs?: number } = {},
   ): Promise<FederationStatus> {
+    const call = callOptionsOf(options, { dropAfterMs: "number" });
     const value = { standby: name ?? "", dropAfterMs: options.dropAfterMs ?? 0 };
-    return this.#configure({ change: { case: "mode", value }, force: false }, options);
+    return this.#configure({ change: { case: "mode", value }, force: false }, call);
   }
 
   /**
    * Turns on automatic fail-over. `endpoints` are the URLs of an etcd-compatible cluster in a third
    * place. The primary stops when it cannot reach that cluster for `ttlSeconds` (default: 8).
    */
-  setWitness(
+  async setWitness(
     endpoints: readonly string[],
     options: CallOptions & { readonly ttlSeconds?: number } = {},
   ): Promise<FederationStatus> {
     // The server would take an empty list for a removal.
-    if (endpoints.length === 0) return Promise.reject(new RangeError("no endpoints given"));
+    if (endpoints.length === 0) throw new RangeError("no endpoints given");
+    const call = callOptionsOf(options, { ttlSeconds: "number" });
     const value = { endpoints: [...endpoints], ttlSeconds: options.ttlSeconds ?? 0 };
-    return this.#configure({ change: { case: "witness", value }, force: false }, options);
+    return this.#configure({ change: { case: "witness", value }, force: false }, call);
   }
 
   /** Turns off automatic fail-over. Use `force` only if no cluster can reach the witness. */
-  removeWitness(
+  async removeWitness(
     options: CallOptions & { readonly force?: boolean } = {},
   ): Promise<FederationStatus> {
+    const call = callOptionsOf(options, { force: "boolean" });
     const change = { case: "witness", value: pb.createWitness() } as const;
-    return this.#configure({ change, force: options.force ?? false }, options);
+    return this.#configure({ change, force: options.force ?? false }, call);
   }
 
   /** Forgets a standby that is gone for good. One that still runs registers again. */
@@ -150,9 +154,10 @@ export class Federation {
   async promote(
     options: CallOptions & { readonly dryRun?: boolean; readonly force?: boolean } = {},
   ): Promise<Promotion> {
+    const call = callOptionsOf(options, { dryRun: "boolean", force: "boolean" });
     const { dryRun = false, force = false } = options;
     const request = pb.encodePromoteRequestToBytes({ dryRun, force });
-    const reply = await this.#call("Promote", dryRun ? "read" : "write", request, options);
+    const reply = await this.#call("Promote", dryRun ? "read" : "write", request, call);
     const response = pb.decodePromoteResponse(reply, 0, reply.length);
     return withJson({ ...response, header: headerOf(response) });
   }

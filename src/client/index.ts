@@ -35,6 +35,8 @@ export type { Isolation, Transacted, TransactOptions, Transaction } from "./conc
 export { CODE_NAMES } from "../wire/grpc/status.ts";
 export { encodeResult } from "./encode-result.ts";
 export { ClusterHistoryError, EtcdError, GrpcCode } from "./errors.ts";
+export type { ErrorCode } from "./errors.ts";
+export type { ConnectionEvent, ConnectionListener } from "./transport/events.ts";
 export type {
   DivergenceReport,
   Federation,

@@ -1,6 +1,7 @@
 import { compareBytes } from "../base/text.ts";
 import type { RequestOp, TxnRequest } from "../proto/gen/etcdserverpb.ts";
 import { EtcdError, GrpcCode } from "./errors.ts";
+import { withText } from "./json.ts";
 import { prefixEnd, toBytes } from "./keys.ts";
 import type { Bytes, KeyValue, OpResult } from "./types.ts";
 
@@ -62,7 +63,7 @@ export class KeySpace {
   strip(kvs: readonly Pick<KeyValue, "key">[]): void {
     if (this.prefix.length === 0) return;
     for (const kv of kvs as readonly { key: Uint8Array }[]) {
-      kv.key = kv.key.subarray(this.prefix.length);
+      kv.key = withText(kv.key.subarray(this.prefix.length));
     }
   }
 

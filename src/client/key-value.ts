@@ -1,14 +1,11 @@
 import type * as pb from "../proto/gen/mvccpb.ts";
-import { type JsonBytes, jsonBytes } from "./json.ts";
+import { type JsonBytes, jsonBytes, toText, withText } from "./json.ts";
 
-const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
+export { toText };
+
+const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 /** `Number` alone would also take empty text, hex and `Infinity`. */
 const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
-
-/** Decodes UTF-8. Invalid bytes become U+FFFD. */
-export function toText(bytes: Uint8Array): string {
-  return DECODER.decode(bytes);
-}
 
 /** Parses the value of `key`. @throws SyntaxError that names the key. */
 export function parseJson(value: Uint8Array, key: Uint8Array): unknown {
@@ -37,7 +34,10 @@ export interface KeyValueJson {
   readonly lease: string;
 }
 
-/** One key as stored. `key` and `value` are views into the response's buffer. */
+/**
+ * One key as stored. `key` and `value` are views into the response's buffer, and their `toString`
+ * decodes UTF-8.
+ */
 export class KeyValue {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -51,8 +51,8 @@ export class KeyValue {
   readonly lease: bigint;
 
   constructor(fields: Readonly<pb.KeyValue>) {
-    this.key = fields.key;
-    this.value = fields.value;
+    this.key = withText(fields.key);
+    this.value = withText(fields.value);
     this.createRevision = fields.createRevision;
     this.modRevision = fields.modRevision;
     this.version = fields.version;
@@ -85,10 +85,26 @@ export class KeyValue {
     return { key, value, createRevision, modRevision, version, lease: String(this.lease) };
   }
 
-  /** `console.log` shows text instead of lists of bytes. */
-  [Symbol.for("nodejs.util.inspect.custom")](): unknown {
-    return { ...this.toJSON(), lease: this.lease };
+  /** The value as text, so that a template string does not show "[object Object]". */
+  toString(): string {
+    return this.text();
   }
+
+  [INSPECT](): unknown {
+    const [key, value] = [inspectable(this.key), inspectable(this.value)];
+    return { ...this.toJSON(), key, value, lease: this.lease };
+  }
+}
+
+/** `console.log` shows the text of the bytes, and also that they are not a string. */
+function inspectable(bytes: Uint8Array): object {
+  const text = jsonBytes(bytes);
+  if (typeof text !== "string") return bytes;
+  type Inspect = (value: unknown, options: object) => string;
+  return {
+    [INSPECT]: (_depth: number, options: object, inspect: Inspect) =>
+      `Uint8Array ${inspect(text, options)}`,
+  };
 }
 
 /** Wraps a decoded key that may be absent. */

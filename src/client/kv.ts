@@ -17,6 +17,7 @@ import {
   deleteRequest,
   deleteResult,
   headerOf,
+  isReadOnly,
   putRequest,
   putResult,
   rangeRequest,
@@ -43,6 +44,7 @@ import type {
   TxnResult,
   Value,
 } from "./types.ts";
+import { callOptionsOf, PUT_OPTIONS } from "./transport/options.ts";
 
 const MS_PER_S = 1000;
 
@@ -119,6 +121,11 @@ export class Kv {
   /**
    * Stores a value; `revision` of the header is that of the change.
    * @throws RangeError (by rejection) when both a lease and a ttl are given.
+   * @example
+   * ```ts
+   * await client.kv.put("greeting", "hello");
+   * await client.kv.put("otp/ann", "4711", { ttl: 30 }); // deleted after 30 s
+   * ```
    */
   async put(key: Bytes, value: Value, options: PutOptions & CallOptions = {}): Promise<PutResult> {
     checkLimits(options);
@@ -128,13 +135,14 @@ export class Kv {
       throw new RangeError("put: set either a lease or a ttl, not both");
     // Check the arguments before a lease exists.
     const [keyBytes, bytes] = [toBytes(key), valueBytes(value)];
-    const { id } = await this.#lease.grant(ttl, options);
+    const call = callOptionsOf(options, PUT_OPTIONS);
+    const { id } = await this.#lease.grant(ttl, call);
     try {
       return await this.#put(keyBytes, bytes, { ...others, lease: id });
     } catch (error) {
       // After a timeout or cancellation, revoke the lease in the background.
       const isRefused = error instanceof EtcdError && error.isEtcd;
-      const limits = isRefused ? options : { timeoutMs: ttl * MS_PER_S };
+      const limits = isRefused ? call : { timeoutMs: ttl * MS_PER_S };
       // If the revocation fails too, the lease expires.
       const revoked = this.#lease.revoke(id, limits).catch(() => {});
       if (isRefused) await revoked;
@@ -142,7 +150,13 @@ export class Kv {
     }
   }
 
-  /** Stores `value` as JSON. */
+  /**
+   * Stores `value` as JSON.
+   * @example
+   * ```ts
+   * await client.kv.putJson("config/web", { port: 8080 });
+   * ```
+   */
   async putJson(
     key: Bytes,
     value: unknown,
@@ -153,23 +167,42 @@ export class Kv {
 
   async #put(key: Bytes, value: Value, options: PutOptions & CallOptions): Promise<PutResult> {
     const request = encodePutRequestToBytes(this.#space.one(putRequest(key, value, options)));
-    const reply = await this.#rpc.unary(METHODS.put, request, options);
+    const reply = await this.#rpc.unary(METHODS.put, request, options, key);
     const result = putResult(decodePutResponse(reply, 0, reply.length));
     this.#space.stripOne(result.prevKv);
     return result;
   }
 
-  /** The newest state of the key, or null. */
+  /**
+   * The newest state of the key, or null.
+   * @example
+   * ```ts
+   * const kv = await client.kv.get("greeting");
+   * if (kv !== null) console.log(kv.text(), kv.modRevision);
+   * ```
+   */
   async get(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<KeyValue | null> {
     return (await this.range(key, options)).kvs[0] ?? null;
   }
 
-  /** The value as text, or null if the key does not exist. */
+  /**
+   * The value as text, or null if the key does not exist.
+   * @example
+   * ```ts
+   * const greeting = (await client.kv.getText("greeting")) ?? "hello";
+   * ```
+   */
   async getText(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<string | null> {
     return (await this.get(key, options))?.text() ?? null;
   }
 
-  /** The value as JSON, or null. `T` is not checked. Rejects with SyntaxError if it is not JSON. */
+  /**
+   * The value as JSON, or null. `T` is not checked. Rejects with SyntaxError if it is not JSON.
+   * @example
+   * ```ts
+   * const web = await client.kv.getJson<{ port: number }>("config/web");
+   * ```
+   */
   async getJson<T = unknown>(
     key: Bytes,
     options: RangeOptions & CallOptions = {},
@@ -187,17 +220,29 @@ export class Kv {
     return (await this.range(key, { ...options, countOnly: true })).count > 0;
   }
 
-  /** All keys that `key` and the options select, in one response. */
+  /**
+   * All keys that `key` and the options select, in one response.
+   * @example
+   * ```ts
+   * const { kvs, more } = await client.kv.range("users/", { prefix: true, limit: 100 });
+   * ```
+   */
   async range(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<RangeResult> {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
     const method = options.serializable === true ? METHODS.serializableRange : METHODS.range;
-    const reply = await this.#rpc.unary(method, request, options);
+    const reply = await this.#rpc.unary(method, request, options, key);
     const result = rangeResult(decodeRangeResponse(reply, 0, reply.length));
     this.#space.strip(result.kvs);
     return result;
   }
 
-  /** All keys that begin with `prefix` (the empty one: all keys), without the header. */
+  /**
+   * All keys that begin with `prefix` (the empty one: all keys), without the header.
+   * @example
+   * ```ts
+   * for (const kv of await client.kv.getAll("users/")) console.log(kv.keyText(), kv.text());
+   * ```
+   */
   async getAll(prefix: Bytes, options: PrefixOptions = {}): Promise<readonly KeyValue[]> {
     return (await this.range(toBytes(prefix, "prefix"), { ...options, prefix: true })).kvs;
   }
@@ -239,7 +284,7 @@ export class Kv {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
     const method =
       options.serializable === true ? METHODS.serializableRangeStream : METHODS.rangeStream;
-    for await (const message of this.#rpc.stream(method, request, options)) {
+    for await (const message of this.#rpc.stream(method, request, options, key)) {
       const chunk = decodeRangeStreamResponse(message, 0, message.length).rangeResponse;
       if (chunk === undefined) continue;
       const result = rangeResult(chunk);
@@ -248,25 +293,42 @@ export class Kv {
     }
   }
 
-  /** Removes what `key` and the options select. */
+  /**
+   * Removes what `key` and the options select.
+   * @example
+   * ```ts
+   * const { deleted } = await client.kv.delete("cache/", { prefix: true });
+   * ```
+   */
   async delete(key: Bytes, options: DeleteOptions & CallOptions = {}): Promise<DeleteResult> {
     const selected = this.#space.select(deleteRequest(key, options));
     const request = encodeDeleteRangeRequestToBytes(selected);
-    const reply = await this.#rpc.unary(METHODS.deleteRange, request, options);
+    const reply = await this.#rpc.unary(METHODS.deleteRange, request, options, key);
     const result = deleteResult(decodeDeleteRangeResponse(reply, 0, reply.length));
     this.#space.strip(result.prevKvs);
     return result;
   }
 
-  /** Begins a transaction. */
+  /**
+   * Begins a transaction.
+   * @example
+   * ```ts
+   * const { succeeded } = await client.kv
+   *   .txn()
+   *   .if(compare.version("owner", "=", 0)) // the key does not exist
+   *   .then(ops.put("owner", "ann"))
+   *   .commit();
+   * ```
+   */
   txn(): TxnBuilder {
     return new TxnBuilder(this);
   }
 
   /** Runs a transaction given as data. */
   async runTxn(parts: TxnParts, options: CallOptions = {}): Promise<TxnResult> {
-    const request = encodeTxnRequestToBytes(this.#space.txn(txnRequest(parts)));
-    const reply = await this.#rpc.unary(METHODS.txn, request, options);
+    const txn = this.#space.txn(txnRequest(parts));
+    const method = isReadOnly(txn) ? METHODS.readOnlyTxn : METHODS.txn;
+    const reply = await this.#rpc.unary(method, encodeTxnRequestToBytes(txn), options);
     const result = txnResult(decodeTxnResponse(reply, 0, reply.length));
     this.#space.stripAll(result.responses);
     return result;

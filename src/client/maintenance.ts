@@ -19,7 +19,7 @@ import {
   encodeMoveLeaderRequestToBytes,
   encodeStatusRequestToBytes,
 } from "../proto/gen/etcdserverpb.ts";
-import { id64, integer, oneOf } from "./arguments.ts";
+import { id64, integer, oneOf, string } from "./arguments.ts";
 import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import { METHODS } from "./transport/method.ts";
@@ -31,6 +31,7 @@ import type {
   DowngradeResult,
   HashKvResult,
   HashResult,
+  Id,
   MoveLeaderResult,
   SnapshotPiece,
   StatusResult,
@@ -96,7 +97,7 @@ export class Maintenance {
   }
 
   /** Transfers leadership to another voter. The call must reach the current leader. */
-  async moveLeader(targetId: bigint, options: CallOptions = {}): Promise<MoveLeaderResult> {
+  async moveLeader(targetId: Id, options: CallOptions = {}): Promise<MoveLeaderResult> {
     const request = encodeMoveLeaderRequestToBytes({ targetID: id64(targetId, "targetId") });
     const reply = await this.#rpc.unary(METHODS.moveLeader, request, options);
     return withJson(decodeMoveLeaderResponse(reply, 0, reply.length));
@@ -113,7 +114,10 @@ export class Maintenance {
   ): Promise<DowngradeResult> {
     const { VALIDATE, ENABLE, CANCEL } = DowngradeRequestDowngradeAction;
     const code = oneOf({ validate: VALIDATE, enable: ENABLE, cancel: CANCEL }, action, "action");
-    const request = encodeDowngradeRequestToBytes({ action: code, version });
+    const request = encodeDowngradeRequestToBytes({
+      action: code,
+      version: string(version, "version"),
+    });
     const reply = await this.#rpc.unary(METHODS.downgrade, request, options);
     const response = decodeDowngradeResponse(reply, 0, reply.length);
     return withJson({
@@ -135,10 +139,14 @@ export class Maintenance {
   /**
    * Clears one alarm of one member, or all alarms if both fields are 0. Returns the cleared alarms.
    */
-  async alarmDisarm(which: AlarmMember, options: CallOptions = {}): Promise<AlarmResult> {
-    if (which.memberID === 0n && which.alarm === AlarmType.NONE) return this.#disarmAll(options);
+  async alarmDisarm(
+    which: { readonly memberID: Id; readonly alarm: number },
+    options: CallOptions = {},
+  ): Promise<AlarmResult> {
+    const [memberID, alarm] = [id64(which.memberID, "memberID"), integer(which.alarm, "alarm")];
+    if (memberID === 0n && alarm === AlarmType.NONE) return this.#disarmAll(options);
     const action = AlarmRequestAlarmAction.DEACTIVATE;
-    const request = encodeAlarmRequestToBytes({ action, ...which });
+    const request = encodeAlarmRequestToBytes({ action, memberID, alarm });
     const reply = await this.#rpc.unary(METHODS.alarmDisarm, request, options);
     const response = decodeAlarmResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();

@@ -38,6 +38,13 @@ import type {
   TxnResult,
   Value,
 } from "./types.ts";
+import {
+  checkOptions,
+  DELETE_OPTIONS,
+  type OptionTypes,
+  PUT_OPTIONS,
+  RANGE_OPTIONS,
+} from "./transport/options.ts";
 
 const SORT_ORDERS: Readonly<Record<SortOrder, number>> = {
   none: RangeRequestSortOrder.NONE,
@@ -75,6 +82,8 @@ export interface TxnParts {
   readonly success?: readonly Op[];
   readonly failure?: readonly Op[];
 }
+
+const TXN_PARTS: OptionTypes<TxnParts> = { compare: "other", success: "other", failure: "other" };
 
 /** Builds a RangeRequest. @throws RangeError if the selectors conflict. */
 export function rangeRequest(from: Bytes, options: RangeOptions): RangeRequest {
@@ -116,7 +125,7 @@ export function deleteRequest(from: Bytes, options: DeleteOptions): DeleteRangeR
 
 /** Builds a TxnRequest. */
 export function txnRequest(parts: TxnParts): TxnRequest {
-  const { compare: conditions = [], success = [], failure = [] } = parts;
+  const { compare: conditions = [], success = [], failure = [] } = checkOptions(parts, TXN_PARTS);
   for (const each of conditions) {
     if (each?.key === undefined) throw wrongType("a condition", "made by `compare`", each);
   }
@@ -128,18 +137,32 @@ export function txnRequest(parts: TxnParts): TxnRequest {
   return { compare: [...conditions], success: [...success], failure: [...failure] };
 }
 
+/** True if neither branch of the transaction can write. */
+export function isReadOnly({ success, failure }: TxnRequest): boolean {
+  return success.every(isRead) && failure.every(isRead);
+}
+
+function isRead({ request }: Op): boolean {
+  return request?.case === "requestTxn"
+    ? isReadOnly(request.value)
+    : request?.case === "requestRange";
+}
+
 /** The operations a transaction can hold. */
 export const ops = {
   get(key: Bytes, options: RangeOptions = {}): Op {
+    checkOptions(options, RANGE_OPTIONS);
     return { request: { case: "requestRange", value: rangeRequest(key, options) } };
   },
   put(key: Bytes, value: Value, options: PutOptions = {}): Op {
+    checkOptions(options, PUT_OPTIONS);
     if (options.ttl !== undefined) {
       throw new RangeError("ttl does not work in a transaction; grant a lease and pass that");
     }
     return { request: { case: "requestPut", value: putRequest(key, value, options) } };
   },
   delete(key: Bytes, options: DeleteOptions = {}): Op {
+    checkOptions(options, DELETE_OPTIONS);
     return { request: { case: "requestDeleteRange", value: deleteRequest(key, options) } };
   },
   txn(parts: TxnParts): Op {

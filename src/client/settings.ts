@@ -7,6 +7,7 @@ import type { CallOptions } from "./transport/channel.ts";
 import type { Policy } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { ResponseHeader } from "./types.ts";
+import { callOptionsOf, checkOptions, SELECTOR_OPTIONS } from "./transport/options.ts";
 
 /** Users with `role` may not delete `key`, or the keys in [key, rangeEnd). */
 export interface DeleteDenial {
@@ -55,7 +56,12 @@ export class Settings {
     options: CallOptions & { readonly serializable?: boolean } = {},
   ): Promise<SettingsResult> {
     const request = pb.encodeGetRequestToBytes({ serializable: options.serializable ?? false });
-    const reply = await this.#call("Get", "read", request, options);
+    const reply = await this.#call(
+      "Get",
+      "read",
+      request,
+      callOptionsOf(options, { serializable: "boolean" }),
+    );
     const { header, settings } = pb.decodeGetResponse(reply, 0, reply.length);
     return withJson({
       header: header ?? createResponseHeader(),
@@ -124,5 +130,7 @@ export class Settings {
 }
 
 function encodeDenial(role: string, range: KeyRange): Uint8Array {
+  // A denial from `get` may be passed as it is.
+  checkOptions(range, { role: "other", key: "other" }, SELECTOR_OPTIONS);
   return pb.encodeDeleteDenialToBytes({ role, ...selectKeys(range.key, range) });
 }

@@ -55,7 +55,8 @@ test("with a time limit, a call waits that long for a connection", async () => {
 });
 
 test("a hung member is named, and only slow methods wait for it without a limit", async () => {
-  const { cluster, client } = await rig();
+  // An hour of keepalives would take seconds. watchdog.test.ts has a long call with them.
+  const { cluster, client } = await rig(1, { keepalive: null });
   cluster.servers[0]!.behaviour = silent;
   const put = failure(client.kv.put("k", "v"));
   const patient = [

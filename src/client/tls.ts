@@ -202,6 +202,7 @@ const REMEDIES: readonly (readonly [cause: RegExp, remedy: string])[] = [
   [/has expired/, "renew the server's certificate, or check the clock"],
   [/ecc cert not for signing/, ECDSA_USAGE_REMEDY],
   [/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/, "the endpoint does not use TLS; try http://"],
+  [/before secure TLS connection/, "if the endpoint does not use TLS, try http://"],
 ];
 
 /** Describes a socket error in one line, with a remedy for common TLS failures. */
@@ -209,5 +210,7 @@ export function socketErrorText(error: Error & { code?: string; reason?: string 
   const remedy = REMEDIES.find(([cause]) => cause.test(`${error.code} ${error.message}`))?.[1];
   // If all addresses of a host fail, Node's AggregateError has only a code.
   const text = error.reason || error.message || String(error.code);
+  if (text.startsWith("getaddrinfo ")) return `${text} (DNS cannot resolve the host name)`;
+  if (error.code === "ECONNREFUSED") return `${text} (connection refused)`;
   return remedy === undefined ? text : `tls: ${text.replace(/^tls: /, "")} (${remedy})`;
 }

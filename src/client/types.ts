@@ -13,8 +13,11 @@ export type Bytes = Uint8Array | string;
 /** What a key can be set to. A number is stored as decimal text. */
 export type Value = Bytes | number | bigint;
 
+/** The id of a lease, member or cluster: a bigint, or the decimal string that it is in JSON. */
+export type Id = bigint | string;
+
 /** A lease or session, or its id. */
-export type LeaseRef = bigint | { readonly id: bigint };
+export type LeaseRef = Id | { readonly id: Id };
 
 /** The responding member, with its revision and Raft term. */
 export interface ResponseHeader {

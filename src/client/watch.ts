@@ -6,19 +6,21 @@ import {
 } from "../proto/gen/etcdserverpb.ts";
 import type { Event } from "../proto/gen/mvccpb.ts";
 import { CODE_NAMES } from "../wire/grpc/status.ts";
-import { integer, oneOf, positive } from "./arguments.ts";
-import { EtcdError, GrpcCode } from "./errors.ts";
+import { checkLimits, integer, oneOf, positive } from "./arguments.ts";
+import { EtcdError, GrpcCode, withContext } from "./errors.ts";
 import type { KeySpace } from "./key-space.ts";
 import { KeyValue, optionalKeyValue } from "./key-value.ts";
 import { selectKeys } from "./keys.ts";
 import { headerOf } from "./ops.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
 import { backoffMs } from "./transport/channel.ts";
-import { METHODS } from "./transport/method.ts";
+import { METHODS, nameOf } from "./transport/method.ts";
 import { pause } from "./transport/pause.ts";
 import type { Rpc } from "./transport/rpc.ts";
+import type { StartingWatches } from "./transport/starting-watches.ts";
 import type { StreamCall } from "./transport/stream-call.ts";
 import type { Bytes, KeySelector, ResponseHeader } from "./types.ts";
+import { checkOptions, type OptionTypes, SELECTOR_OPTIONS } from "./transport/options.ts";
 
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 /** WatchCreateRequest.FilterType. */
@@ -58,6 +60,18 @@ export interface WatchOptions extends KeySelector {
   /** Ends the watch with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
 }
+
+const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
+  ...SELECTOR_OPTIONS,
+  startRevision: "other",
+  prevKv: "boolean",
+  without: "other",
+  progressNotify: "boolean",
+  progressIntervalMs: "other",
+  createdNotify: "boolean",
+  maxBatchBytes: "number",
+  signal: "other",
+};
 
 /** A change of a key. */
 export interface WatchEvent {
@@ -105,11 +119,13 @@ export class WatchCompactedError extends WatchCanceledError {
 export class Watches {
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
+  readonly #starting: StartingWatches;
   /** The watches that are running. */
   readonly #active = new Set<WatchProgress>();
 
   /** The calls of `rpc` must have no time limit. */
-  constructor(rpc: Rpc, platform: ClientPlatform) {
+  constructor(rpc: Rpc, platform: ClientPlatform, starting: StartingWatches) {
+    this.#starting = starting;
     this.#rpc = rpc;
     this.#platform = platform;
   }
@@ -118,13 +134,26 @@ export class Watches {
    * Watches one key or a set of keys until the loop is left or the client closes. It throws
    * WatchCompactedError when what comes next was compacted, and EtcdError when it is refused.
    */
-  async *watch(
+  watch(
     key: Bytes,
     options: WatchOptions,
     space: KeySpace,
   ): AsyncGenerator<WatchBatch, void, undefined> {
+    const end = new AbortController();
+    return startNow(this.#run(key, options, space, end), () => end.abort());
+  }
+
+  async *#run(
+    key: Bytes,
+    options: WatchOptions,
+    space: KeySpace,
+    end: AbortController,
+  ): AsyncGenerator<WatchBatch, void, undefined> {
+    const origin = new Error();
+    checkLimits(checkOptions(options, WATCH_OPTIONS));
     const range = space.select(selectKeys(key, options));
-    const { prevKv = false, progressNotify = false, without = [], signal } = options;
+    const { prevKv = false, progressNotify = false, without = [] } = options;
+    const { signal } = end;
     const filters = without.map((kind) => oneOf(FILTERS, kind, "without"));
     const isAnnounced = options.createdNotify !== true;
     const first = integer(options.startRevision ?? 0, "startRevision");
@@ -136,11 +165,18 @@ export class Watches {
     const reports = { progressNotify: true };
     const created = { ...createWatchCreateRequest(), ...range, prevKv, ...reports, filters };
     this.#active.add(progress);
+    if (first === 0) progress.onStarted = this.#starting.add();
+    const cancel = (): void => end.abort();
+    options.signal?.addEventListener("abort", cancel, { once: true });
+    if (options.signal?.aborted === true) cancel();
     const leave = (): void => {
+      options.signal?.removeEventListener("abort", cancel);
       this.#active.delete(progress);
       progress.close();
     };
     const forget = this.#rpc.onClose(leave);
+    // A watch that is never iterated does not reach the `finally` below.
+    signal.addEventListener("abort", () => (forget(), leave()), { once: true });
     try {
       for (;;) {
         const value = { ...created, fragment: true, startRevision: progress.next };
@@ -148,9 +184,8 @@ export class Watches {
           requestUnion: { case: "createRequest", value },
         });
         try {
-          const call = signal === undefined ? {} : { signal };
           for await (const batch of batches(
-            this.#rpc.stream(METHODS.watch, request, call),
+            this.#rpc.stream(METHODS.watch, request, { signal }),
             progress,
             progressNotify,
             options.maxBatchBytes,
@@ -167,7 +202,10 @@ export class Watches {
         await pause(this.#platform, backoffMs(this.#platform), signal);
       }
     } catch (error) {
-      if (!this.#rpc.isClosed) throw error;
+      const hasReturned = signal.aborted && options.signal?.aborted !== true;
+      if (this.#rpc.isClosed || hasReturned) return;
+      const context = { call: nameOf(METHODS.watch), key, origin };
+      throw error instanceof EtcdError ? withContext(error, context) : error;
     } finally {
       forget();
       leave();
@@ -180,16 +218,39 @@ export class Watches {
   }
 
   /** Returns if the watch can resume after `error`; otherwise throws. */
-  async #recover(error: unknown, signal: AbortSignal | undefined): Promise<void> {
+  async #recover(error: unknown, signal: AbortSignal): Promise<void> {
     if (isTransient(error)) return;
     if (!this.#rpc.canRecover(error)) throw error;
     try {
       await this.#rpc.renewToken(signal);
     } catch (reason) {
       // The next attempt reports a cancellation.
-      if (signal?.aborted !== true && !isTransient(reason)) throw reason;
+      if (!signal.aborted && !isTransient(reason)) throw reason;
     }
   }
+}
+
+/**
+ * Runs a generator up to its first value now, instead of when it is iterated. `return` calls
+ * `interrupt` first, because a generator that waits for an event cannot return.
+ */
+function startNow<T>(
+  generator: AsyncGenerator<T, void, undefined>,
+  interrupt: () => void,
+): AsyncGenerator<T, void, undefined> {
+  const next = generator.next.bind(generator);
+  const finish = generator.return.bind(generator);
+  const early = [next()];
+  // The loop gets the error, however late it begins.
+  early[0]!.catch(() => {});
+  generator.next = () => early.pop() ?? next();
+  generator.return = (value) => {
+    early.length = 0;
+    interrupt();
+    return finish(value);
+  };
+  generator.throw = (error: Error) => generator.return().then(() => Promise.reject(error));
+  return generator;
 }
 
 /** Errors after which the watch resumes, as in etcd's client. */
@@ -204,6 +265,8 @@ class WatchProgress {
   next: number;
   /** The caller knows that the watch exists, or did not ask for `createdNotify`. */
   isAnnounced: boolean;
+  /** Called whenever the start revision is known, and when the watch ends. */
+  onStarted = (): void => {};
   /** The call, once the member has confirmed the watch. */
   #call: StreamCall | null = null;
   #isReportDue = false;
@@ -231,6 +294,7 @@ class WatchProgress {
   }
 
   close(): void {
+    this.onStarted();
     this.#platform.cancelTimer(this.#intervalTimer);
     this.end();
   }
@@ -246,6 +310,7 @@ class WatchProgress {
     // Pin the start revision, so that a reconnect misses no event.
     if (this.next === 0) this.next = revision + 1;
     this.#call = call;
+    this.onStarted();
     if (this.#isReportDue) this.#sendRequest(call, PROGRESS_RETRY_MS);
   }
 
@@ -256,6 +321,7 @@ class WatchProgress {
   reached(revision: number, isRequested: boolean): void {
     // A progress report may name an older revision than events before it.
     this.next = Math.max(this.next, revision + 1);
+    this.onStarted();
     if (isRequested) this.end();
   }
 
@@ -313,7 +379,7 @@ async function* batches(
 
 function canceledError(response: WatchResponse): WatchCanceledError {
   const { compactRevision, cancelReason } = response;
-  const header = response.created ? undefined : response.header;
+  const header = response.created ? undefined : response.header && headerOf(response);
   if (compactRevision > 0) return new WatchCompactedError(compactRevision, header);
   const [, name = "", text = cancelReason] = STATUS_TEXT.exec(cancelReason) ?? [];
   return new WatchCanceledError(Math.max(CODE_NAMES.indexOf(name), GrpcCode.unknown), text, header);

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
-import { Client } from "../client/index.ts";
+import { Client, Mutex } from "../client/index.ts";
 import { type LogEntry, type MemberOptions, startMember } from "../index.ts";
 import { checkOptions } from "./options.ts";
 import { testCluster, testMember } from "./testing.ts";
@@ -146,4 +146,50 @@ test("a test cluster closes while a member waits for a quorum", async () => {
   await cluster.close();
   await refused;
   await assert.rejects(testCluster({ size: 0 }), /size must be/);
+});
+
+test("members of a test cluster freeze and crash, and keep their data", async (t) => {
+  const cluster = await testCluster(t);
+  await cluster.client.kv.put("a", "1");
+  const first = await cluster.leader();
+  using atFirst = new Client({ endpoints: first.endpoint, timeoutMs: 60_000 });
+  await read(atFirst, "a");
+  first.freeze();
+  const waiting = read(atFirst, "a", true);
+  assert.notEqual(await cluster.leader(), first);
+  assert.equal(await Promise.race([waiting, Promise.resolve("no answer")]), "no answer");
+  first.unfreeze();
+  assert.equal(await waiting, "1");
+  const disconnected = new Promise((resolve) => atFirst.on("disconnected", resolve));
+  await Promise.all(cluster.members.map((member) => member.crash()));
+  assert.doesNotMatch(JSON.stringify(await disconnected), /going away/);
+  await Promise.all(cluster.members.map((member) => member.start()));
+  assert.equal(await read(atFirst, "a"), "1");
+});
+
+test("a test cluster closes without waiting for any timer", async () => {
+  const cluster = await testCluster();
+  const leader = await cluster.leader();
+  leader.isolate();
+  const stopping = leader.stop();
+  await Promise.resolve();
+  cluster.members.find((member) => member !== leader)!.freeze();
+  const late = new Promise((resolve) => setImmediate(resolve, "late"));
+  assert.equal(await Promise.race([cluster.close(), late]), undefined);
+  await stopping;
+});
+
+test("an expired lease loses its keys and its lock, also with authentication", async (t) => {
+  for (const server of [await testMember(t), await testCluster(t, { size: 1 })]) {
+    const { client } = server;
+    const lock = await new Mutex(client, "lock").lock();
+    await server.expireLease(lock);
+    assert.deepEqual([lock.signal.aborted, await client.kv.count("")], [true, 0]);
+    const { id } = await client.lease.grant(600);
+    await client.auth.userAdd("root", "secret");
+    await client.auth.userGrantRole("root", "root");
+    await client.auth.enable();
+    await server.expireLease(id);
+    await assert.rejects(server.expireLease(id), { code: "LeaseNotFound" });
+  }
 });

@@ -4,7 +4,7 @@ import { localClient, type LocalClientOptions } from "../member/local-client.ts"
 import type { Member, MemberStatus } from "../member/member.ts";
 import type { Disk } from "../platform/disk.ts";
 import type { LogFields, Logger } from "../platform/logger.ts";
-import type { Network } from "../platform/network.ts";
+import type { Platform } from "../platform/platform.ts";
 import { nodePlatform } from "../platform/node/platform.ts";
 import { checkOptions, type LogEntry, type MemberOptions } from "./options.ts";
 import { runMember, SILENT } from "./run-member.ts";
@@ -43,7 +43,7 @@ export interface EmbeddedMember extends AsyncDisposable {
 
 /**
  * Starts a member inside this process, and resolves when it serves requests.
- *
+ * @example
  * ```ts
  * await using member = await startMember({ dataDir: "./data" });
  * await member.client().kv.put("greeting", "hello");
@@ -51,30 +51,29 @@ export interface EmbeddedMember extends AsyncDisposable {
  * @throws by rejection: TypeError or RangeError for invalid options; StartError, whose `remedy`
  * says what to do; an error of the disk or of a damaged file; or the reason of `signal`.
  */
-export function startMember(options: MemberOptions): Promise<EmbeddedMember> {
-  return startEmbedded(options, {});
+export async function startMember(options: MemberOptions): Promise<EmbeddedMember> {
+  return (await startEmbedded(options)).embedded;
 }
 
-/** `startMember` on a given disk, and with a given network for peers. */
+/** `startMember` on a given disk, and on the platform that `adapt` makes of the real one. */
 export async function startEmbedded(
   options: MemberOptions,
-  world: { readonly disk?: Disk; readonly network?: Network },
-): Promise<EmbeddedMember> {
+  world: { readonly disk?: Disk; readonly adapt?: (platform: Platform) => Platform } = {},
+): Promise<{ embedded: EmbeddedMember; member: Member }> {
   const { config, logLevel, notes } = checkOptions(options);
   const logger = options.onLog === undefined ? SILENT : callbackLogger(options.onLog, logLevel, {});
   for (const { level, message, fields } of notes) logger.log(level, message, fields);
   let { disk } = world;
   if (options.inMemory === true) disk ??= (await import("./memory-disk.ts")).memoryDisk();
   const platform = nodePlatform(logger, disk);
-  const network = world.network ?? platform.network;
   const encryption = await openEncryption(config, platform).catch((error: unknown) => {
     platform.close();
     throw error;
   });
-  const own = { ...platform, network, disk: encryption?.disk ?? platform.disk };
+  const own = { ...platform, ...world.adapt?.(platform), disk: encryption?.disk ?? platform.disk };
   const member = await runMember(config, { signal: options.signal }, own);
   encryption?.started(member.closed);
-  return embedded(member, encryption);
+  return { embedded: embedded(member, encryption), member };
 }
 
 function embedded(member: Member, encryption: Encryption | null): EmbeddedMember {

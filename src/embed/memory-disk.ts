@@ -1,5 +1,4 @@
 import type { Clock } from "../platform/clock.ts";
-import type { Disk } from "../platform/disk.ts";
 import { NodeClock } from "../platform/node/clock.ts";
 import { VirtualDisk } from "../sim/world/disk.ts";
 
@@ -12,6 +11,6 @@ class ImmediateClock extends NodeClock implements Clock {
 }
 
 /** An empty file system in memory: the simulator's disk, without latency and without faults. */
-export function memoryDisk(): Disk {
+export function memoryDisk(): VirtualDisk {
   return new VirtualDisk({ clock: new ImmediateClock(), seed: 1, writeBackChance: 0 });
 }

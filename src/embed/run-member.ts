@@ -1,6 +1,7 @@
 import { type Member, startMember, type StartTuning } from "../member/member.ts";
 import type { Logger } from "../platform/logger.ts";
-import { type NodePlatform, nodePlatform } from "../platform/node/platform.ts";
+import { nodePlatform } from "../platform/node/platform.ts";
+import type { Platform } from "../platform/platform.ts";
 import type { MemberConfig } from "../replica/config.ts";
 
 /** The default for embedded members: faults are reported through `closed`, not on a console. */
@@ -18,7 +19,7 @@ export const SILENT: Logger = {
 export async function runMember(
   config: MemberConfig,
   tuning: StartTuning = {},
-  platform: NodePlatform = nodePlatform(SILENT),
+  platform: Platform & { close(): void } = nodePlatform(SILENT),
 ): Promise<Member> {
   try {
     const member = await startMember(config, platform, tuning);

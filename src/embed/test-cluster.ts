@@ -3,11 +3,19 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../client/client.ts";
+import { KeptLease } from "../client/lease/kept-lease.ts";
+import type { LeaseRef } from "../client/types.ts";
+import { localClient } from "../member/local-client.ts";
+import type { Member } from "../member/member.ts";
 import { NodeClock } from "../platform/node/clock.ts";
 import { VirtualSwitch } from "../sim/world/network.ts";
-import { type EmbeddedMember, startEmbedded } from "./embedded-member.ts";
+import { startEmbedded } from "./embedded-member.ts";
+import { MemberProcess } from "./member-process.ts";
 import { memoryDisk } from "./memory-disk.ts";
 import type { MemberOptions } from "./options.ts";
+
+/** A lease or its id, or what has one: a session, a lock, a leadership or a key. */
+export type LeaseHolder = LeaseRef | { readonly lease: LeaseRef };
 
 /** One member of a `TestCluster`. */
 export interface TestClusterMember {
@@ -16,7 +24,13 @@ export interface TestClusterMember {
   readonly endpoint: string;
   /** Shuts the member down gracefully. It keeps its data. */
   stop(): Promise<void>;
-  /** Starts a stopped member. Resolves when it serves, which needs a quorum. */
+  /** Ends the member at once, like SIGKILL. It keeps its data, and does not hand over leadership. */
+  crash(): Promise<void>;
+  /** Suspends the member, like SIGSTOP. Its connections stay open, but it answers nothing. */
+  freeze(): void;
+  /** Lets a frozen member continue, like SIGCONT. */
+  unfreeze(): void;
+  /** Starts a stopped or crashed member. Resolves when it serves, which needs a quorum. */
   start(): Promise<void>;
   /** Cuts it off from the other members until `heal`. Clients still reach it. */
   isolate(): void;
@@ -30,13 +44,19 @@ export interface TestCluster extends AsyncDisposable {
   readonly endpoints: readonly string[];
   readonly members: readonly TestClusterMember[];
   /**
-   * Waits for a leader that a majority of the members follows, and that is not isolated.
+   * Waits for a leader that a majority of the members follows, and that is neither isolated nor frozen.
    * @throws Error by rejection, if there is none within 30 s.
    */
   leader(): Promise<TestClusterMember>;
-  /** Reconnects all isolated members. */
+  /** Reconnects all isolated members, and unfreezes all frozen ones. */
   heal(): void;
-  /** Closes the client and all members, and discards the data. Idempotent. */
+  /**
+   * Ends a lease now, which deletes its keys. A kept lease, session, lock or leadership that is
+   * passed here learns of that at once; any other holder learns of it at its next renewal.
+   * @throws EtcdError by rejection, with `LeaseNotFound` if there is no such lease.
+   */
+  expireLease(lease: LeaseHolder): Promise<void>;
+  /** Closes the client and all members at once, and discards the data. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -54,12 +74,13 @@ function hostOf(index: number): string {
 class ClusterMember implements TestClusterMember {
   readonly name: string;
   endpoint = "http://127.0.0.1:0";
-  running: EmbeddedMember | null = null;
+  running: Member | null = null;
+  process = new MemberProcess();
   isIsolated = false;
   readonly #host: string;
   readonly #options: MemberOptions;
   readonly #network: VirtualSwitch;
-  readonly #disk = memoryDisk();
+  #disk = memoryDisk();
   #starting: Promise<void> | null = null;
   #stopping: Promise<void> = Promise.resolve();
   #abort = new AbortController();
@@ -78,6 +99,7 @@ class ClusterMember implements TestClusterMember {
 
   async #start(signal: AbortSignal, stopped: Promise<void>): Promise<void> {
     await stopped;
+    signal.throwIfAborted();
     const options: MemberOptions = {
       ...this.#options,
       name: this.name,
@@ -87,7 +109,13 @@ class ClusterMember implements TestClusterMember {
       signal,
     };
     const network = this.#network.host(this.#host);
-    this.running = await startEmbedded(options, { disk: this.#disk, network });
+    const process = (this.process = new MemberProcess());
+    const starting = startEmbedded(options, {
+      disk: this.#disk,
+      adapt: (platform) => process.adapt({ ...platform, network }),
+    });
+    const killed = process.killed.then(() => Promise.reject(signal.reason));
+    this.running = (await Promise.race([starting, killed])).member;
     this.endpoint = this.running.clientUrls[0]!;
   }
 
@@ -95,17 +123,35 @@ class ClusterMember implements TestClusterMember {
     const starting = this.#starting;
     if (starting === null) return this.#stopping;
     this.#starting = null;
+    this.unfreeze();
     this.#abort.abort(new Error(`member ${this.name} was stopped while it started`));
     // The caller of `start` gets the error of a failed start.
     this.#stopping = starting.then(
       () => {
         const { running } = this;
         this.running = null;
-        return running?.close();
+        return this.process.isKilled
+          ? undefined
+          : Promise.race([running?.close(), this.process.killed]);
       },
       () => {},
     );
     return this.#stopping;
+  }
+
+  crash(): Promise<void> {
+    const stopping = this.stop();
+    this.process.kill();
+    this.#disk = this.#disk.crash("kill");
+    return stopping;
+  }
+
+  freeze(): void {
+    this.process.freeze();
+  }
+
+  unfreeze(): void {
+    this.process.unfreeze();
   }
 
   isolate(): void {
@@ -116,6 +162,14 @@ class ClusterMember implements TestClusterMember {
       hosts.filter((host) => host !== this.#host),
     );
   }
+}
+
+/** See `TestCluster.expireLease`. A leader ends an expired lease in the same way: it revokes it. */
+export async function expireLease(member: Member, holder: LeaseHolder): Promise<void> {
+  const lease = typeof holder === "object" && "lease" in holder ? holder.lease : holder;
+  using root = localClient({ connect: () => member.connect("root") });
+  await root.lease.revoke(lease);
+  if (lease instanceof KeptLease) await lease.refresh();
 }
 
 /** The implementation of `TestCluster`. */
@@ -154,9 +208,11 @@ export class InMemoryCluster implements TestCluster {
     return (this.#client ??= new Client({ endpoints: this.endpoints }));
   }
 
-  async leader(): Promise<TestClusterMember> {
+  async leader(): Promise<ClusterMember> {
     for (let waitedMs = 0; waitedMs < LEADER_WAIT_MS; waitedMs += LEADER_POLL_MS) {
-      const connected = this.members.filter((each) => each.running !== null && !each.isIsolated);
+      const connected = this.members.filter(
+        (each) => each.running !== null && !each.isIsolated && !each.process.isFrozen,
+      );
       const leader = connected.find((candidate) => {
         const { memberId } = candidate.running!.status();
         const followers = connected.filter((each) => each.running!.status().leader === memberId);
@@ -169,13 +225,20 @@ export class InMemoryCluster implements TestCluster {
   }
 
   heal(): void {
-    for (const member of this.members) member.isIsolated = false;
+    for (const member of this.members) {
+      member.isIsolated = false;
+      member.unfreeze();
+    }
     this.#network.heal();
+  }
+
+  async expireLease(lease: LeaseHolder): Promise<void> {
+    await expireLease((await this.leader()).running!, lease);
   }
 
   async close(): Promise<void> {
     this.#client?.close();
-    await Promise.all(this.members.map((member) => member.stop()));
+    await Promise.all(this.members.map((member) => member.crash()));
     this.#clock.close();
   }
 

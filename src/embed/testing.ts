@@ -1,11 +1,16 @@
 /** Throw-away members and clusters: `import { testMember } from "skeindb/testing"`. */
 
 import type { Client } from "../client/client.ts";
-import { type EmbeddedMember, startMember } from "./embedded-member.ts";
+import { type EmbeddedMember, startEmbedded } from "./embedded-member.ts";
 import type { MemberOptions } from "./options.ts";
-import { InMemoryCluster, type TestCluster } from "./test-cluster.ts";
+import {
+  expireLease,
+  InMemoryCluster,
+  type LeaseHolder,
+  type TestCluster,
+} from "./test-cluster.ts";
 
-export type { TestCluster, TestClusterMember } from "./test-cluster.ts";
+export type { LeaseHolder, TestCluster, TestClusterMember } from "./test-cluster.ts";
 
 /** The context that `node:test` or Vitest passes to a test function. */
 export type TestContext =
@@ -26,6 +31,8 @@ export interface TestMember extends AsyncDisposable {
   /** The member's URL on a free loopback port, for any other etcd client or program. */
   readonly endpoints: readonly string[];
   readonly member: EmbeddedMember;
+  /** Ends a lease now; see `TestCluster.expireLease`. */
+  expireLease(lease: LeaseHolder): Promise<void>;
   /** Closes the client and the member, and discards the data. Idempotent. */
   close(): Promise<void>;
 }
@@ -38,7 +45,7 @@ const SIZE_MAX = 9;
 /**
  * Starts a member with an empty store. With `context`, it is closed when the test ends; otherwise
  * use `await using` or `close`.
- *
+ * @example
  * ```ts
  * test("stores a value", async (t) => {
  *   const { client } = await testMember(t);
@@ -52,22 +59,34 @@ export function testMember(
   second?: TestMemberOptions,
 ): Promise<TestMember> {
   return startFor(first, second, async (options) => {
-    const member = await startMember({
+    const { embedded, member } = await startEmbedded({
       ...options,
       inMemory: true,
       listenClientUrls: ["http://127.0.0.1:0"],
       flags: { ...TEST_FLAGS, ...options.flags },
     });
-    const close = (): Promise<void> => member.close();
-    const client = member.client();
-    return { client, endpoints: member.clientUrls, member, close, [Symbol.asyncDispose]: close };
+    const close = (): Promise<void> => embedded.close();
+    return {
+      client: embedded.client(),
+      endpoints: member.clientUrls,
+      member: embedded,
+      expireLease: (lease: LeaseHolder) => expireLease(member, lease),
+      close,
+      [Symbol.asyncDispose]: close,
+    };
   });
 }
 
 /**
- * Starts a cluster with an empty store, whose members can be stopped, restarted and cut off. With
- * `context`, it is closed when the test ends; otherwise use `await using` or `close`.
+ * Starts a cluster with an empty store, whose members can be stopped, crashed, frozen or cut off.
+ * With `context`, it is closed when the test ends; otherwise use `await using` or `close`.
  * @throws RangeError by rejection, for an invalid `size`.
+ * @example
+ * ```ts
+ * const cluster = await testCluster(t);
+ * (await cluster.leader()).freeze();
+ * await cluster.client.kv.get("a"); // another member answers
+ * ```
  */
 export function testCluster(options?: TestClusterOptions): Promise<TestCluster>;
 export function testCluster(

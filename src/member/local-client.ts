@@ -19,7 +19,7 @@ export function localClient(
     ...base,
     connect: (_target, _tls, handler) => connect(member, base, handler),
   };
-  return new Client({ ...options, endpoints: ["in-process"], platform });
+  return new Client({ keepalive: null, ...options, endpoints: ["in-process"], platform });
 }
 
 function connect(

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { build } from "rolldown";
 import type { LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
@@ -70,6 +71,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     assert.doesNotMatch(names, /\.test\.|^package\/(src|test|scripts)\//m);
     const installed = readManifest(path.join(setting.project, "node_modules/skeindb"));
     assert.ok(!("scripts" in installed) && !("dependencies" in installed));
+    assert.ok(!("private" in installed), "npm would refuse to publish it");
     assert.deepEqual(readManifest(setting.clone), readManifest(ROOT), "package.json is restored");
     assert.match(names, /^package\/console\/dist\/index\.html\.gz$/m);
     assert.doesNotMatch(names, /^package\/console\/src\//m);
@@ -90,6 +92,14 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     for (const file of ["esm.mjs", "cjs.cjs"]) {
       assert.equal(await output(project, [process.execPath, file, `${file}.data`]), "done\n");
     }
+  },
+  "a program works as one ES module, away from the package": async ({ project }) => {
+    const [input, file] = [path.join(project, "input.mts"), path.join(project, "../app/app.mjs")];
+    cpSync(path.join(import.meta.dirname, "consumer.ts"), input);
+    // Like esbuild, this leaves the module without `require`.
+    const form = { file, format: "esm", polyfillRequire: false, codeSplitting: false } as const;
+    await build({ input, platform: "node", output: form });
+    assert.equal(await output(path.dirname(file), [process.execPath, file, "data"]), "done\n");
   },
   "Node 20 runs the client, and the server asks for a newer one": async ({ project }) => {
     const node = await node20(project);

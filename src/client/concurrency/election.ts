@@ -1,4 +1,5 @@
 import { string, toBytes } from "../arguments.ts";
+import type { KeptLease } from "../lease/kept-lease.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, ResponseHeader } from "../types.ts";
@@ -12,6 +13,7 @@ import { resumingWatch } from "./resuming-watch.ts";
 import type { ResumingWatchOptions } from "./resuming-watch.ts";
 import { within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
+import { checkCallOptions, checkOptions } from "../transport/options.ts";
 
 /** The leader's key; its value is what the leader proclaimed. */
 export interface Leader {
@@ -38,7 +40,14 @@ export class Election {
    * Rejects like `Mutex.lock`.
    */
   campaign(session: Session, value: Bytes, options?: CallOptions): Promise<Leadership>;
-  /** Campaigns with a lease of its own, of `options.ttl` seconds. Resigning revokes the lease. */
+  /**
+   * Campaigns with a lease of its own, of `options.ttl` seconds. Resigning revokes the lease.
+   * @example
+   * ```ts
+   * const leadership = await new Election(client, "scheduler").campaign("node-1", { ttl: 10 });
+   * await leadership.resign();
+   * ```
+   */
   campaign(value: Bytes, options?: TtlOptions & CallOptions): Promise<Leadership>;
   async campaign(
     first: Session | Bytes,
@@ -47,11 +56,12 @@ export class Election {
   ): Promise<Leadership> {
     const value = toBytes((first instanceof Session ? second : first) as Bytes, "value");
     const win = async (session: Session, limits: CallOptions): Promise<Ownership> =>
-      (await new WaitQueue(this.#client, session, this.#name).acquire(value, limits)).ownership;
+      (await new WaitQueue(this.#client, session, this.#name, "Election").acquire(value, limits))
+        .ownership;
     if (first instanceof Session) return new Leadership(await win(first, options));
-    const what = `the election "${this.#name}"`;
+    const subject = { call: "Election", key: this.#name, what: "the election" };
     const own = (second ?? {}) as TtlOptions & CallOptions;
-    const won = await withOwnSession(this.#client, what, own, (session, signal) =>
+    const won = await withOwnSession(this.#client, subject, own, (session, signal) =>
       win(session, { signal }),
     );
     return new Leadership(won.adoptSession());
@@ -76,7 +86,7 @@ export class Election {
   async *observe(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Leader, void, undefined> {
-    const { signal = new AbortController().signal } = options;
+    const { signal = new AbortController().signal } = checkOptions(options, { signal: "other" });
     try {
       yield* this.#leaders(signal);
     } catch (error) {
@@ -90,8 +100,9 @@ export class Election {
     for (;;) {
       const { kv, platform } = this.#client;
       // `within` turns the caller's arbitrary abort reason into an EtcdError.
-      const { header, kvs } = await within({ platform, signal }, (own) =>
-        retry(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
+      const { header, kvs } = await within(
+        { platform, signal, call: "Election.observe", key: this.#name },
+        (own) => retry(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
       );
       const leader = kvs[0];
       const after = { startRevision: header.revision + 1, signal };
@@ -146,6 +157,11 @@ export class Leadership implements AsyncDisposable {
     return this.#ownership.revision;
   }
 
+  /** The lease that holds the leadership. */
+  get lease(): KeptLease {
+    return this.#ownership.session.lease;
+  }
+
   /** Aborts when the session ends, which also ends the leadership. */
   get signal(): AbortSignal {
     return this.#ownership.session.signal;
@@ -161,7 +177,13 @@ export class Leadership implements AsyncDisposable {
    */
   async proclaim(value: Bytes, options: CallOptions = {}): Promise<void> {
     const { client, session } = this.#ownership;
-    const limits = { ...options, platform: client.platform, parent: session.signal };
+    const limits = {
+      ...checkCallOptions(options),
+      call: "Leadership.proclaim",
+      key: this.key,
+      platform: client.platform,
+      parent: session.signal,
+    };
     await within(limits, (signal) => this.#ownership.put(toBytes(value, "value"), signal));
   }
 

@@ -1,4 +1,5 @@
 import { string } from "../arguments.ts";
+import type { KeptLease } from "../lease/kept-lease.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ResponseHeader } from "../types.ts";
@@ -7,6 +8,7 @@ import { WaitQueue } from "./wait-queue.ts";
 import type { Acquired } from "./wait-queue.ts";
 import type { Ownership } from "./ownership.ts";
 import { Session, type TtlOptions, withOwnSession } from "./session.ts";
+import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /**
  * A distributed FIFO mutex, identified by its name. It is compatible with etcd's Go client and
@@ -25,13 +27,21 @@ export class Mutex {
   constructor(owner: ClientView | Session, name: string, options: TtlOptions = {}) {
     this.#owner = owner;
     this.#name = string(name, "name");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
+    if (owner instanceof Session && options.ttl !== undefined) {
+      throw new RangeError("a lock of a session has the session's ttl; pass it to Session.open");
+    }
   }
 
   /**
    * Waits until this session holds the lock; there is no default timeout. Rejects with EtcdError on
    * timeout, cancellation or the end of the session, and with NotOwnerError if the session's key
    * was deleted.
+   * @example
+   * ```ts
+   * const lock = await new Mutex(client, "locks/report").lock({ timeoutMs: 5000 });
+   * await lock.unlock();
+   * ```
    */
   async lock(options: CallOptions = {}): Promise<Lock> {
     return new Lock(await this.#acquire(options, (queue, limits) => queue.acquire("", limits)));
@@ -43,7 +53,15 @@ export class Mutex {
     return acquired === null ? null : new Lock(acquired);
   }
 
-  /** Locks, runs `work`, and unlocks even if `work` throws. `options` limit only the wait. */
+  /**
+   * Locks, runs `work`, and unlocks even if `work` throws. `options` limit only the wait.
+   * @example
+   * ```ts
+   * await new Mutex(client, "locks/report").run(async (lock) => {
+   *   await client.kv.txn().if(lock.isOwner()).then(ops.put("report", "done")).commit();
+   * });
+   * ```
+   */
   async run<T>(work: (lock: Lock) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
     return holding(await this.lock(options), work);
   }
@@ -53,10 +71,12 @@ export class Mutex {
     acquire: (queue: WaitQueue, options: CallOptions) => Promise<T>,
   ): Promise<T> {
     const [owner, name] = [this.#owner, this.#name];
-    if (owner instanceof Session) return acquire(new WaitQueue(owner.client, owner, name), options);
+    if (owner instanceof Session)
+      return acquire(new WaitQueue(owner.client, owner, name, "Mutex"), options);
     const limits = { ...this.#options, ...options };
-    return withOwnSession(owner, `the lock "${name}"`, limits, async (session, signal) => {
-      const acquired = await acquire(new WaitQueue(owner, session, name), { signal });
+    const subject = { call: "Mutex", key: name, what: "the lock" };
+    return withOwnSession(owner, subject, limits, async (session, signal) => {
+      const acquired = await acquire(new WaitQueue(owner, session, name, "Mutex"), { signal });
       acquired?.ownership.adoptSession();
       return acquired;
     });
@@ -95,6 +115,11 @@ export class Lock implements AsyncDisposable {
    */
   get revision(): number {
     return this.#ownership.revision;
+  }
+
+  /** The lease that holds the lock. */
+  get lease(): KeptLease {
+    return this.#ownership.session.lease;
   }
 
   /** Aborts when the session ends, which also releases the lock. */

@@ -1,4 +1,4 @@
-import { EtcdError, GrpcCode } from "../errors.ts";
+import { EtcdError, GrpcCode, withContext } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
@@ -20,11 +20,16 @@ export async function retry<T>(
   signal: AbortSignal,
   call: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
+  let mayHaveApplied = false;
   for (;;) {
     try {
       return await within({ platform, parent: signal, timeoutMs: ATTEMPT_MS }, call);
     } catch (error) {
-      if (signal.aborted || !isTransient(error)) throw error;
+      if (!(error instanceof EtcdError)) throw error;
+      if (signal.aborted || !isTransient(error)) {
+        throw mayHaveApplied ? withContext(error, { mayHaveApplied }) : error;
+      }
+      mayHaveApplied ||= error.mayHaveApplied;
     }
     await pause(platform, RETRY_DELAY_MS, signal);
   }
@@ -34,8 +39,7 @@ export async function retry<T>(
  * True when the call may succeed later: no member or leader could be reached, no response came in
  * time, or the member is overloaded.
  */
-function isTransient(error: unknown): boolean {
-  if (!(error instanceof EtcdError)) return false;
+function isTransient(error: EtcdError): boolean {
   if (error.code === "RequestTooManyRequests") return true;
   return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.deadlineExceeded;
 }

@@ -2,10 +2,12 @@ import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import type { CallOptions } from "../transport/channel.ts";
+import type { LeaseRef } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { LocalMutexes } from "./local-mutex.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
+import { callOptionsOf, checkCallOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /** Default session TTL in seconds, as in etcd's client. */
 const TTL_S = 60;
@@ -30,7 +32,7 @@ export interface SessionOptions extends CallOptions {
    */
   readonly ttl?: number;
   /** Take over the lease of an earlier session, with all locks that it has. */
-  readonly lease?: bigint;
+  readonly lease?: LeaseRef;
 }
 
 /**
@@ -56,7 +58,8 @@ export class Session implements AsyncDisposable {
 
   /** Grants a new lease, or resumes `options.lease`. Rejects with EtcdError. */
   static async open(client: ClientView, options: SessionOptions = {}): Promise<Session> {
-    const { ttl = TTL_S, lease, ...call } = options;
+    const call = callOptionsOf(options, { ttl: "other", lease: "other" });
+    const { ttl = TTL_S, lease } = options;
     const kept =
       lease === undefined
         ? await client.lease.keep(ttl, call)
@@ -90,6 +93,7 @@ export class Session implements AsyncDisposable {
    * TTL. Rejects if the cluster cannot be reached in that time.
    */
   async close(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options);
     const wasOver = this.signal.aborted;
     this.release();
     if (wasOver) return;
@@ -98,6 +102,7 @@ export class Session implements AsyncDisposable {
       timeoutMs: this.lease.ttl * MS_PER_S,
       ...options,
       platform,
+      call: "Session.close",
       explain: waitingFor("the session to close", this.client),
     };
     let attempts = 0;
@@ -122,6 +127,10 @@ export class Session implements AsyncDisposable {
     return this.close().catch(ignoreLeaseNotFound);
   }
 
+  toJSON(): { readonly id: string; readonly ttl: number } {
+    return this.lease.toJSON();
+  }
+
   #end(lost: EtcdError | null, reason: EtcdError): void {
     this.#settle(lost);
     this.#over.abort(reason);
@@ -135,17 +144,18 @@ export class Session implements AsyncDisposable {
  */
 export async function withOwnSession<T>(
   client: ClientView,
-  what: string,
+  subject: { readonly call: string; readonly key: string; readonly what: string },
   options: TtlOptions & CallOptions,
   acquire: (session: Session, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const { platform } = client;
-  const { ttl = TTL_S, ...call } = options;
+  const { ttl = TTL_S, ...call } = checkCallOptions(options, TTL_OPTIONS);
   let session: Session | undefined;
   let result: T | null = null;
   try {
-    const explain = waitingFor(what, client);
-    result = await within({ ...call, platform, explain }, async (signal) => {
+    const explain = waitingFor(`${subject.what} "${subject.key}"`, client);
+    const limits = { ...call, platform, explain, call: subject.call, key: subject.key };
+    result = await within(limits, async (signal) => {
       const limit = call.timeoutMs === undefined ? {} : { timeoutMs: Infinity };
       const own = await Session.open(client, { ttl, signal, ...limit });
       session = own;

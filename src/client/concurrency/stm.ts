@@ -8,6 +8,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, OpResult, PutOptions, ResponseHeader, Value } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
+import { callOptionsOf } from "../transport/options.ts";
 
 /**
  * Isolation levels, as in etcd's Go client:
@@ -77,13 +78,23 @@ interface Snapshot {
  * `body` runs again, so it must have no side effects. If `body` throws, nothing is written.
  *
  * Rejects with EtcdError. After `Unavailable`, the transaction may or may not have committed.
+ * @example
+ * ```ts
+ * await transact(client, async (txn) => {
+ *   txn.put("visits", ((await txn.getNumber("visits")) ?? 0) + 1);
+ * });
+ * ```
  */
 export function transact<T>(
   client: ClientView,
   body: (txn: Transaction) => Promise<T>,
   options: TransactOptions = {},
 ): Promise<Transacted<T>> {
-  const { isolation = "serializable-snapshot", keys = [], ...limits } = options;
+  const limits = {
+    ...callOptionsOf(options, { isolation: "other", keys: "other" }),
+    call: "transact",
+  };
+  const { isolation = "serializable-snapshot", keys = [] } = options;
   const explain = waitingFor("the transaction to commit", client);
   return within({ ...limits, platform: client.platform, explain }, async (signal) => {
     // A misspelled level would otherwise act as a weaker one.

@@ -12,6 +12,7 @@ import type { Session } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
+import { checkCallOptions } from "../transport/options.ts";
 
 const HEX = 16;
 const NONE = new Uint8Array(0);
@@ -57,8 +58,11 @@ export class WaitQueue {
   readonly #key: string;
   /** The key including the namespace prefix; it names the session's local mutex. */
   readonly #mutexKey: string;
+  /** What errors name. */
+  readonly #subject: { readonly call: string; readonly key: string };
 
-  constructor(client: ClientView, session: Session, name: string) {
+  constructor(client: ClientView, session: Session, name: string, call: "Mutex" | "Election") {
+    this.#subject = { call, key: name };
     this.#client = client;
     this.#session = session;
     this.#prefix = `${name}/`;
@@ -103,7 +107,8 @@ export class WaitQueue {
   #within<T>(options: CallOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { platform } = this.#client;
     const explain = waitingFor(`the owner of "${this.#prefix}"`, this.#client);
-    return within({ ...options, platform, explain, parent: this.#session.signal }, work);
+    const limits = { ...checkCallOptions(options), ...this.#subject, platform, explain };
+    return within({ ...limits, parent: this.#session.signal }, work);
   }
 
   #acquired(revision: number, header: ResponseHeader): Acquired {

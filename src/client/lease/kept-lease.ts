@@ -1,3 +1,4 @@
+import { oneOf } from "../arguments.ts";
 import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
 
@@ -71,11 +72,17 @@ export class KeptLease implements AsyncDisposable {
    * succeeded within the TTL. If the lease is already lost, `listener` is called immediately. An
    * exception in a listener becomes an uncaught exception.
    */
-  on(_event: "lost", listener: (reason: EtcdError) => void): this {
+  on(event: "lost", listener: (reason: EtcdError) => void): this {
+    const listeners = oneOf({ lost: this.#listeners }, event, "event");
     const { lost } = this;
-    if (lost === null) this.#listeners.push(listener);
+    if (lost === null) listeners.push(listener);
     else listener(lost);
     return this;
+  }
+
+  /** Attempts a renewal now, so that `lost` shows whether the lease was revoked. Never rejects. */
+  async refresh(): Promise<void> {
+    if (!this.#isOver) await this.#renew();
   }
 
   /** Stops renewing the lease. It expires after its TTL and is not reported as lost. */
@@ -104,6 +111,7 @@ export class KeptLease implements AsyncDisposable {
   #schedule(atMs: number): void {
     const dueMs = Math.min(atMs, this.#safeUntilMs);
     const waitMs = Math.max(0, dueMs - this.#platform.monotonicMs());
+    this.#platform.cancelTimer(this.#timer);
     this.#timer = this.#platform.startTimer(waitMs, () => void this.#renew());
   }
 

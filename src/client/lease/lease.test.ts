@@ -241,6 +241,8 @@ test("all leases of a client are renewed on one stream, which ends with the last
   for (const lease of leases) lease.release();
   await cluster.run();
   assert.deepEqual(connection!.resets, [...open.values()]);
+  // The watchdog stops at its next tick.
+  await cluster.advance(200);
   assert.equal(cluster.pending, 0);
   client.close();
 });

@@ -13,14 +13,14 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { id64, integer, leaseId } from "../arguments.ts";
 import { withJson } from "../json.ts";
-import { EtcdError, GrpcCode } from "../errors.ts";
+import { EtcdError, GrpcCode, withContext } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
 import { KeptLease, LEASE_NOT_FOUND } from "./kept-lease.ts";
 import type { KeySpace } from "../key-space.ts";
 import type { ClientPlatform } from "../platform.ts";
-import type { LeaseRef, ResponseHeader } from "../types.ts";
+import type { Id, LeaseRef, ResponseHeader } from "../types.ts";
 import type { CallOptions } from "../transport/channel.ts";
-import { METHODS } from "../transport/method.ts";
+import { type Method, METHODS, nameOf } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
 
 /** A lease that was granted or kept alive. */
@@ -70,16 +70,31 @@ export class Lease {
     this.#space = space;
   }
 
-  /** Grants a lease. The server chooses the id unless `options.id` is set. */
-  async grant(
+  /**
+   * Grants a lease. The server chooses the id unless `options.id` is set.
+   * @example
+   * ```ts
+   * const lease = await client.lease.grant(30);
+   * await client.kv.put("offers/1", "open", { lease });
+   * ```
+   */
+  grant(
     ttlSeconds: number,
-    options: { readonly id?: bigint } & CallOptions = {},
+    options: { readonly id?: Id } & CallOptions = {},
+  ): Promise<LeaseResult> {
+    return this.#grant(METHODS.leaseGrant, ttlSeconds, options);
+  }
+
+  async #grant(
+    method: Method,
+    ttlSeconds: number,
+    options: { readonly id?: Id } & CallOptions,
   ): Promise<LeaseResult> {
     const request = encodeLeaseGrantRequestToBytes({
       ttl: integer(ttlSeconds, "ttl (in seconds)"),
       id: id64(options.id ?? 0n, "id"),
     });
-    const reply = await this.#rpc.unary(METHODS.leaseGrant, request, options);
+    const reply = await this.#rpc.unary(method, request, options);
     const { header, id, ttl } = decodeLeaseGrantResponse(reply, 0, reply.length);
     return withJson({ header: header ?? createResponseHeader(), id, ttl });
   }
@@ -127,7 +142,10 @@ export class Lease {
     const request = encodeLeaseKeepAliveRequestToBytes({ id });
     for await (const reply of this.#rpc.stream(METHODS.leaseKeepAlive, request, options)) {
       const { header, ttl } = decodeLeaseKeepAliveResponse(reply, 0, reply.length);
-      if (ttl <= 0) throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
+      if (ttl <= 0) {
+        const call = nameOf(METHODS.leaseKeepAlive);
+        throw withContext(new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND), { call });
+      }
       return withJson({ header: header ?? createResponseHeader(), id, ttl });
     }
     throw new EtcdError(GrpcCode.unavailable, "the keep-alive ended without an answer");
@@ -136,13 +154,20 @@ export class Lease {
   /**
    * Grants a lease and renews it in the background until it is released, revoked or lost. A kept
    * lease keeps the process alive.
+   * @example
+   * ```ts
+   * const lease = await client.lease.keep(10);
+   * lease.on("lost", (reason) => console.error(reason));
+   * await client.kv.put("workers/1", "up", { lease });
+   * ```
    */
   async keep(
     ttlSeconds: number,
-    options: { readonly id?: bigint } & CallOptions = {},
+    options: { readonly id?: Id } & CallOptions = {},
   ): Promise<KeptLease> {
     const grantedMs = this.#platform.monotonicMs();
-    const { id, ttl } = await this.grant(ttlSeconds, options);
+    const method = options.id === undefined ? METHODS.sessionGrant : METHODS.leaseGrant;
+    const { id, ttl } = await this.#grant(method, ttlSeconds, options);
     return new KeptLease(this, this.#keepAlives, this.#platform, { id, ttl, grantedMs });
   }
 

@@ -6,6 +6,7 @@ import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
+import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 const HEX = 16;
 const WAITERS = "waiters/";
@@ -29,7 +30,7 @@ export class Barrier {
     this.#client = client;
     this.#name = nonEmpty(name, "name");
     this.#parties = positive(parties, "parties");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /**
@@ -37,9 +38,9 @@ export class Barrier {
    * RangeError if an earlier waiter expects a different number of parties.
    */
   async wait(options: CallOptions = {}): Promise<void> {
-    const what = `the barrier "${this.#name}"`;
+    const subject = { call: "Barrier", key: this.#name, what: "the barrier" };
     const limits = { ...this.#options, ...options };
-    await withOwnSession(this.#client, what, limits, async (session, signal) => {
+    await withOwnSession(this.#client, subject, limits, async (session, signal) => {
       await this.#wait(session, signal);
       // Nothing is held afterwards, so the session is closed.
       return null;

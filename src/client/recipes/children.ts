@@ -6,6 +6,7 @@ import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { EtcdError } from "../errors.ts";
 import { followChanges, type Snapshot, type Source } from "./follow.ts";
+import { checkCallOptions } from "../transport/options.ts";
 
 /** Keys per read: few calls for a flat directory, and little waste before a subtree is skipped. */
 const PAGE_KEYS = 1000;
@@ -44,6 +45,7 @@ function childrenOf(client: ClientView, path: string): Source<Set<string>> {
   return {
     prefix,
     async read(options) {
+      checkCallOptions(options);
       for (;;) {
         try {
           return await readNames(client, prefix, options);

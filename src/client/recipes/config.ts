@@ -5,6 +5,7 @@ import type { PutOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { type Keys, keysUnder } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
+import { callOptionsOf } from "../transport/options.ts";
 
 export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
   /**
@@ -17,7 +18,7 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
 }
 
 /**
- * Typed configuration that follows the cluster. Each field is the key `PREFIX + FIELD`. An invalid
+ * Typed configuration that follows the cluster. Each field is the key `PREFIX/FIELD`. An invalid
  * update is reported and ignored as a whole, until it is corrected.
  */
 export class Config<T extends object> extends Live<Readonly<T>> {
@@ -32,7 +33,15 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     this.#options = options;
   }
 
-  /** Reads the configuration and follows it. Rejects if what is stored now is invalid. */
+  /**
+   * Reads the configuration and follows it. Rejects if what is stored now is invalid. A slash is
+   * added to `prefix`, unless it is empty or ends in one of the separators `/ . : _ -`.
+   * @example
+   * ```ts
+   * const config = await Config.open(client, "config/web", { defaults: { port: 8080 } });
+   * console.log(config.value.port); // follows the key "config/web/port"
+   * ```
+   */
   static async open<T extends object>(
     client: ClientView,
     prefix: string,
@@ -41,9 +50,15 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     const defaults: unknown = options?.defaults;
     if (kindOf(defaults) !== "an object") throw wrongType("defaults", "an object", defaults);
     jsonText(defaults, "defaults");
-    const source = keysUnder(client, string(prefix, "prefix"));
-    const view = (keys: Keys): T => parse(keys, prefix, options);
-    return new Config(client, { source, view, first: await source.read(options) }, options);
+    const call = callOptionsOf(options, {
+      defaults: "other",
+      validate: "function",
+      onError: "function",
+    });
+    const hasSeparator = /(^|[/.:_-])$/.test(string(prefix, "prefix"));
+    const source = keysUnder(client, hasSeparator ? prefix : `${prefix}/`);
+    const view = (keys: Keys): T => parse(keys, source.prefix, options);
+    return new Config(client, { source, view, first: await source.read(call) }, options);
   }
 
   /**
@@ -55,6 +70,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     changes: { readonly [K in keyof T]?: T[K] | undefined },
     options: Pick<PutOptions, "lease"> & CallOptions = {},
   ): Promise<void> {
+    const call = callOptionsOf(options, { lease: "other" });
     const defaults = this.#options.defaults as Record<string, unknown>;
     const next: Record<string, unknown> = { ...this.value };
     const success = Object.entries(changes).map(([field, value]: [string, unknown]): Op => {
@@ -65,10 +81,10 @@ export class Config<T extends object> extends Live<Readonly<T>> {
       next[field] = value === undefined ? defaults[field] : checked(key, value, defaults[field]);
       if (value === undefined) return ops.delete(key);
       const text = typeof defaults[field] === "string" ? (value as string) : jsonText(value, key);
-      return ops.put(key, text, options);
+      return ops.put(key, text, { lease: options.lease ?? 0n });
     });
     validate(next as T, this.#options);
-    await this.#client.kv.runTxn({ success }, options);
+    await this.#client.kv.runTxn({ success }, call);
   }
 }
 

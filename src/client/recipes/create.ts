@@ -6,6 +6,7 @@ import { waitingFor, within } from "../transport/within.ts";
 import type { KeyValue, LeaseRef, OpResult, Value } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import type { Session } from "../concurrency/session.ts";
+import { callOptionsOf } from "../transport/options.ts";
 
 /** Numbers are padded to this width, as in ZooKeeper, so that keys sort in their order. */
 const SEQUENCE_DIGITS = 10;
@@ -39,17 +40,20 @@ export async function createSequential(
   value: Value = "",
   options: { readonly lease?: LeaseRef } & CallOptions = {},
 ): Promise<string> {
+  const call = callOptionsOf(options, { lease: "other" });
+  const { lease = 0n } = options;
   const slash = nonEmpty(prefix, "prefix").lastIndexOf("/");
   const counterKey = `${prefix.slice(0, Math.max(slash, 0))}.sequence`;
   const { kv, platform } = client;
   const explain = waitingFor(`a number from "${counterKey}"`, client);
-  return within({ ...options, platform, explain }, async (signal) => {
+  const limits = { ...call, platform, explain, call: "createSequential", key: prefix };
+  return within(limits, async (signal) => {
     for (let counter = await kv.get(counterKey, { signal }); ;) {
       const next = (counter?.number() ?? 0) + 1;
       const key = prefix + String(next).padStart(SEQUENCE_DIGITS, "0");
       const parts = {
         compare: [compare.modRevision(counterKey, "=", counter?.modRevision ?? 0)],
-        success: [ops.put(counterKey, next), ops.put(key, value, options)],
+        success: [ops.put(counterKey, next), ops.put(key, value, { lease })],
         failure: [ops.get(counterKey)],
       };
       const { succeeded, responses } = await kv.runTxn(parts, { signal });

@@ -6,6 +6,7 @@ import { within } from "../transport/within.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { WatchCompactedError, type WatchEvent } from "../watch.ts";
+import { checkCallOptions } from "../transport/options.ts";
 
 /**
  * A watch resumes elsewhere after `ATTEMPT_MS` of silence. Progress requests keep a healthy, idle
@@ -36,6 +37,7 @@ export function keysUnder(client: ClientView, prefix: string): Source<Keys> {
   return {
     prefix,
     async read(options) {
+      checkCallOptions(options);
       const { header, kvs } = await client.kv.range(prefix, { ...options, prefix: true });
       return { state: new Map(kvs.map((kv) => [nameOf(kv), kv])), revision: header.revision };
     },

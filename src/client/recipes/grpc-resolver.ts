@@ -3,6 +3,7 @@ import { GrpcCode } from "../errors.ts";
 import { parseEndpoint } from "../transport/endpoint.ts";
 import { pause } from "../transport/pause.ts";
 import type { Instance, Registry } from "./registry.ts";
+import { checkOptions } from "../transport/options.ts";
 
 /** Pause before the registry is read again after a failure, in ms. */
 const RETRY_MS = 1000;
@@ -38,6 +39,7 @@ export function registerGrpcResolver(
   registry: Registry,
   options: { readonly scheme?: string } = {},
 ): void {
+  checkOptions(options, { scheme: "string" });
   // This export arrived with the form of the listener that is used here.
   if (!("statusOrFromValue" in (grpc?.experimental ?? {}))) {
     throw new TypeError("grpc must be the module @grpc/grpc-js, version 1.14 or newer");

@@ -8,6 +8,7 @@ import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { keysOf } from "./create.ts";
 import { changes } from "./follow.ts";
+import { checkCallOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /** Digits of the largest revision, 2^53. */
 const REVISION_DIGITS = 16;
@@ -26,6 +27,13 @@ interface ItemKeys {
  * A FIFO work queue of JSON values, with at-least-once delivery. An item stays in `NAME/items/`
  * until it is acknowledged. A consumer hides it from others with a leased key in `NAME/claims/`,
  * so the item returns to its place if the consumer dies.
+ * @example
+ * ```ts
+ * const queue = new Queue<string>(client, "mail");
+ * await queue.push("ann@example.com");
+ * const job = await queue.take();
+ * await job.ack();
+ * ```
  */
 export class Queue<T = unknown> {
   readonly #client: ClientView;
@@ -40,11 +48,12 @@ export class Queue<T = unknown> {
     this.#name = nonEmpty(name, "name");
     this.#items = `${name}/items/`;
     this.#claims = `${name}/claims/`;
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /** Appends a value and returns its id. It comes after all values whose push has resolved. */
   async push(value: T, options: CallOptions = {}): Promise<string> {
+    checkCallOptions(options);
     const text = jsonText(value);
     const { kv, platform } = this.#client;
     // The revision orders the items without a counter that producers would contend for.
@@ -72,10 +81,10 @@ export class Queue<T = unknown> {
 
   #take(waits: boolean, options: CallOptions): Promise<Job<T> | null> {
     const client = this.#client;
-    const what = `an item of the queue "${this.#name}"`;
+    const subject = { call: "Queue", key: this.#name, what: "an item of the queue" };
     return withOwnSession(
       client,
-      what,
+      subject,
       { ...this.#options, ...options },
       async (session, signal) => {
         for (;;) {

@@ -10,6 +10,12 @@ import { children } from "./children.ts";
 import { followChanges, type Keys, keysUnder, type Source } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
 import { type HealthOptions, Registration } from "./registration.ts";
+import {
+  callOptionsOf,
+  checkCallOptions,
+  checkOptions,
+  type OptionTypes,
+} from "../transport/options.ts";
 
 const PREFIX_DEFAULT = "services/";
 
@@ -30,13 +36,33 @@ export interface RegisterOptions<M = unknown> extends HealthOptions, CallOptions
   readonly metadata?: M;
 }
 
-/** Registers and finds instances of services. Only healthy instances are listed. */
+const REGISTER_OPTIONS: OptionTypes<Omit<RegisterOptions, keyof CallOptions>> = {
+  address: "other",
+  id: "other",
+  metadata: "other",
+  ttl: "other",
+  check: "other",
+  checkIntervalMs: "other",
+  failuresMax: "other",
+  onError: "function",
+};
+
+/**
+ * Registers and finds instances of services. Only healthy instances are listed.
+ * @example
+ * ```ts
+ * const registry = new Registry(client);
+ * await registry.register("web", { address: "10.0.0.7:8080" });
+ * console.log((await registry.discover("web")).pick().address);
+ * ```
+ */
 export class Registry<M = unknown> {
   readonly client: ClientView;
   readonly #prefix: string;
 
   /** `prefix` is the directory of the services. Default: `services/`. */
   constructor(client: ClientView, options: { readonly prefix?: string } = {}) {
+    checkOptions(options, { prefix: "other" });
     const prefix = string(options.prefix ?? PREFIX_DEFAULT, "prefix");
     this.client = client;
     this.#prefix = prefix === "" || prefix.endsWith("/") ? prefix : `${prefix}/`;
@@ -48,6 +74,7 @@ export class Registry<M = unknown> {
    */
   async register(service: string, options: RegisterOptions<M>): Promise<Registration> {
     const address = nonEmpty(options?.address, "address");
+    checkCallOptions(options, REGISTER_OPTIONS);
     const key = this.#directory(service) + nonEmpty(options.id ?? address, "id");
     const value = jsonText(
       { Op: 0, Addr: address, Metadata: options.metadata ?? null },
@@ -80,7 +107,8 @@ export class Registry<M = unknown> {
     options: BackgroundOptions & CallOptions = {},
   ): Promise<Service<M>> {
     const source = this.#source(service);
-    const start = { source, first: await source.read(options), view: instancesOf<M> };
+    const call = callOptionsOf(options, { onError: "function" });
+    const start = { source, first: await source.read(call), view: instancesOf<M> };
     return new Service(this.client, start, { ...options, name: service });
   }
 

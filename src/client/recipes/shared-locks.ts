@@ -11,6 +11,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
+import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 const HEX = 16;
 const READERS = "read/";
@@ -31,8 +32,9 @@ interface LockRequest {
 /** Resolves with null only for a request that does not wait. */
 function acquire(client: ClientView, request: LockRequest): Promise<Lock | null> {
   const prefix = `${request.name}/`;
-  const what = `the lock "${request.name}"`;
-  return withOwnSession(client, what, request.options, async (session, signal) => {
+  const call = request.kind === "" ? "Semaphore" : "ReadWriteLock";
+  const subject = { call, key: request.name, what: "the lock" };
+  return withOwnSession(client, subject, request.options, async (session, signal) => {
     const ownName = request.kind + session.id.toString(HEX);
     const key = prefix + ownName;
     // A repeated put keeps the create revision, and so the position.
@@ -67,7 +69,7 @@ export class Semaphore {
     this.#client = client;
     this.#name = nonEmpty(name, "name");
     this.#permits = positive(permits, "permits");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /** Waits for a permit; there is no default timeout. */
@@ -112,7 +114,7 @@ export class ReadWriteLock {
   constructor(client: ClientView, name: string, options: TtlOptions = {}) {
     this.#client = client;
     this.#name = nonEmpty(name, "name");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /** Waits for a shared lock; there is no default timeout. */

@@ -1,11 +1,13 @@
 import * as pb from "../../proto/gen/skeinpb.ts";
+import { id64 } from "../arguments.ts";
 import { withJson } from "../json.ts";
 import { toBytes } from "../keys.ts";
 import { headerOf } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Policy } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
-import type { Bytes, ResponseHeader } from "../types.ts";
+import type { Bytes, Id, ResponseHeader } from "../types.ts";
+import { callOptionsOf } from "../transport/options.ts";
 
 /** What one member holds. */
 export interface ShardMember {
@@ -86,7 +88,12 @@ export class Shards {
   /** Asks every member about its replicas. It needs no quorum. */
   async status(options: CallOptions & { readonly all?: boolean } = {}): Promise<ShardStatus> {
     const request = pb.encodeShardStatusRequestToBytes({ all: options.all ?? false });
-    const reply = await this.#call("Status", "read", request, options);
+    const reply = await this.#call(
+      "Status",
+      "read",
+      request,
+      callOptionsOf(options, { all: "boolean" }),
+    );
     const status = pb.decodeShardStatus(reply, 0, reply.length);
     return withJson({ ...status, header: headerOf(status) });
   }
@@ -108,24 +115,25 @@ export class Shards {
   }
 
   /** Begins to move all replicas off a member. Fails if no other member could take them. */
-  drain(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
-    return this.#drain({ id, action: pb.ShardDrainRequestAction.DRAIN }, options);
+  drain(id: Id, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain(id, pb.ShardDrainRequestAction.DRAIN, options);
   }
 
   /** Lets a drained member take replicas again. */
-  undrain(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
-    return this.#drain({ id, action: pb.ShardDrainRequestAction.UNDO }, options);
+  undrain(id: Id, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain(id, pb.ShardDrainRequestAction.UNDO, options);
   }
 
   /** Tells whether a member is drained, and how many replicas it still has. */
-  drainStatus(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
-    return this.#drain({ id, action: pb.ShardDrainRequestAction.GET }, options);
+  drainStatus(id: Id, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain(id, pb.ShardDrainRequestAction.GET, options);
   }
 
   /** Repeating any of the actions is harmless. */
-  async #drain(request: pb.ShardDrainRequest, options: CallOptions): Promise<DrainStatus> {
-    const bytes = pb.encodeShardDrainRequestToBytes(request);
-    const reply = await this.#call("Drain", "read", bytes, options);
+  async #drain(id: Id, action: number, options: CallOptions): Promise<DrainStatus> {
+    const bytes = pb.encodeShardDrainRequestToBytes({ id: id64(id, "id"), action });
+    const policy = action === pb.ShardDrainRequestAction.GET ? "read" : "repeatable";
+    const reply = await this.#call("Drain", policy, bytes, options);
     const status = pb.decodeShardDrainResponse(reply, 0, reply.length);
     return withJson({ ...status, header: headerOf(status) });
   }

@@ -58,7 +58,10 @@ export class FakeConnection implements H2Handler {
     const { maxConcurrentStreams } = server;
     this.h2 = new H2Connection(
       "server",
-      maxConcurrentStreams === undefined ? {} : { maxConcurrentStreams },
+      {
+        nowMs: () => cluster.monotonicMs(),
+        ...(maxConcurrentStreams === undefined ? {} : { maxConcurrentStreams }),
+      },
       this,
     );
   }

@@ -7,6 +7,7 @@ import { encodeMethodBlock, isGuarded } from "./method.ts";
 import type { Method } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Pool } from "./pool.ts";
+import type { StartingWatches } from "./starting-watches.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
 
 /** Options that every call takes. */
@@ -16,7 +17,7 @@ export interface CallOptions {
   /** Ends the call with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
   /** For a proxy: the auth token of this unary call, on a client without credentials of its own. */
-  readonly token?: string;
+  readonly token?: string | undefined;
   /** For a proxy: the `host:port` of the client of this unary call; see `--trusted-proxies`. */
   readonly forwardedFor?: string;
   /**
@@ -24,6 +25,17 @@ export interface CallOptions {
    * call fails with `ResourceExhausted`, although the server has carried it out.
    */
   readonly admitsResponse?: (bytes: number) => boolean;
+}
+
+/** A call with one request. */
+export interface CallSpec {
+  readonly method: Method;
+  readonly request: Uint8Array;
+  readonly options: CallOptions;
+  /** The key that an error names. */
+  readonly key: Uint8Array | string | undefined;
+  /** Has the caller's stack, which is gone by the time a response arrives. */
+  readonly origin: Error;
 }
 
 /** Describes a failed attempt that will be retried. */
@@ -55,6 +67,7 @@ type GiveUp = ((error: EtcdError) => void) | null;
 export interface ChannelOptions {
   readonly platform: ClientPlatform;
   readonly pool: Pool;
+  readonly startingWatches: StartingWatches;
   readonly timeoutMs: number | undefined;
   readonly maxSendBytes: number;
   readonly retriesMax: number;
@@ -112,6 +125,8 @@ export class Channel {
     how: {
       readonly deadlineMs: number | null;
       readonly hasBackpressure: boolean;
+      /** See `LiveCall.moves`. Null for the last attempt, which cannot move. */
+      readonly moves: number | null;
       readonly token?: string | undefined;
       readonly forwardedFor?: string | undefined;
     },
@@ -134,7 +149,13 @@ export class Channel {
       { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
       this.options.pool.guard?.observe(method, handler) ?? handler,
     );
-    if (call !== null) call.endpoint = connection.endpoint.text;
+    if (call === null) return null;
+    call.endpoint = connection.endpoint.text;
+    if (how.moves !== null && method.policy !== "write") {
+      call.movable = method;
+      call.moves = how.moves;
+    }
+    this.options.pool.watchdog?.wake();
     return call;
   }
 
@@ -152,13 +173,21 @@ export class Channel {
     return this.#wait((done) => credentials.renew(done), onDone, giveUp);
   }
 
+  /** Like `whenReady`, but waits for the watches that are starting. */
+  whenWatching(onDone: Done, giveUp: GiveUp): () => void {
+    return this.#wait((done) => this.options.startingWatches.whenStarted(done), onDone, giveUp);
+  }
+
   #wait(start: (done: Done) => () => void, onDone: Done, giveUp: GiveUp): () => void {
     if (giveUp === null) return start(onDone);
     const { platform, pool } = this.options;
     const check = (): void => {
       // A connection that is only busy will take the call later.
       if (pool.isConnected) timer = platform.startTimer(pool.connectTimeoutMs, check);
-      else giveUp(new EtcdError(GrpcCode.unavailable, "cannot connect", pool.diagnosis()));
+      else {
+        const error = new EtcdError(GrpcCode.unavailable, "cannot connect", pool.diagnosis());
+        giveUp(this.#withCause(error));
+      }
     };
     let timer = platform.startTimer(pool.connectTimeoutMs, check);
     const cancel = start((error) => {
@@ -192,13 +221,19 @@ export class Channel {
     else if (credentials?.ready === false) reason = `no response to the login from ${pool.names}`;
     else if (pool.guard?.hasPassed === false) {
       reason = `no member of ${pool.names} has shown the history that this client has seen`;
+    } else if (method.changesKeys === true && !this.options.startingWatches.isEmpty) {
+      reason = `no member of ${pool.names} has confirmed an earlier watch; is there a leader?`;
     } else reason = `still waiting for ${pool.names}`;
     if (failure !== "") reason += ` (the last attempt failed at ${failure})`;
     const name = method.path.slice(method.path.lastIndexOf("/") + 1);
     const error = deadlineExceeded(
       `${name} timed out after ${Math.round(timeoutMs)} ms: ${reason}`,
     );
-    const reasons = pool.connectionErrors();
+    return this.#withCause(error);
+  }
+
+  #withCause(error: EtcdError): EtcdError {
+    const reasons = this.options.pool.connectionErrors();
     if (reasons !== "") error.cause = new Error(reasons);
     return error;
   }

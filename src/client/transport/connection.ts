@@ -67,6 +67,14 @@ const TICK_MS = 250;
 /** One HTTP/2 connection to one endpoint and the calls on it. */
 export class Connection implements H2Handler {
   readonly endpoint: Endpoint;
+  /** Asks `Watchdog` to probe the connection. */
+  isSuspect = false;
+  /** Set aside: it gets calls only if no other connection can take them. */
+  isSlow = false;
+  /** Ticks of `Watchdog` since the connection was set aside. */
+  slowTicks = 0;
+  /** Ticks of `Watchdog` since the last byte from the server, without those of idle times. */
+  silentTicks = 0;
   #platform: ClientPlatform;
   #options: ConnectionOptions;
   #events: ConnectionEvents;
@@ -74,6 +82,7 @@ export class Connection implements H2Handler {
   #socket: ClientSocket;
   #calls = new Map<number, LiveCall>();
   #state: "connecting" | "ready" | "draining" | "closed" = "connecting";
+  #hasOpened = false;
   #flushDue = false;
   #blocked = false;
   #timer: TimerHandle = 0;
@@ -110,13 +119,16 @@ export class Connection implements H2Handler {
     );
     const tls = options.endpoint.tls ? options.tls : null;
     this.#socket = options.platform.connect(options.endpoint.target, tls, {
-      onOpen: () => this.#flush(),
+      onOpen: () => {
+        this.#hasOpened = true;
+        this.#flush();
+      },
       onData: (chunk) => this.#receive(chunk),
       onDrain: () => {
         this.#blocked = false;
         this.#flush();
       },
-      onClose: (error) => this.#lost(error),
+      onClose: (error) => this.#lost(this.#withRemedy(error)),
     });
     this.#timer = options.platform.startTimer(options.connectTimeoutMs, () => {
       this.#reason = "no answer to the connection preface in time";
@@ -132,6 +144,25 @@ export class Connection implements H2Handler {
   /** Number of in-flight calls. */
   get liveCalls(): number {
     return this.#calls.size;
+  }
+
+  calls(): Iterable<LiveCall> {
+    return this.#calls.values();
+  }
+
+  /**
+   * Makes a living server send something. It is not a PING, because gRPC servers close a connection
+   * that pings more often than they allow, and a client cannot learn that limit.
+   */
+  sendKeepalive(): void {
+    this.#h2.sendEmptySettings();
+    this.#scheduleFlush();
+  }
+
+  /** Ends one call with `Unavailable`, as if the connection had broken. */
+  interrupt(call: LiveCall, reason: string): void {
+    call.fail(GrpcCode.unavailable, reason);
+    this.#endIf(call);
   }
 
   /** Starts a call; null when no stream can be opened now. The message is copied. */
@@ -174,6 +205,8 @@ export class Connection implements H2Handler {
 
   /** Cancels a call. Its handler gets no further callbacks. */
   abandon(streamId: number): void {
+    // A short timeout ends a call before `Watchdog` finds it overdue.
+    if (this.#calls.get(streamId)?.isAwaited === true) this.isSuspect = true;
     if (!this.#calls.delete(streamId)) return;
     this.#h2.sendReset(streamId, ErrorCode.cancel);
     this.#scheduleFlush();
@@ -187,8 +220,8 @@ export class Connection implements H2Handler {
   }
 
   /** Takes no new calls, and closes when the running ones have ended. */
-  drain(): void {
-    this.#leave("the endpoint was removed");
+  drain(reason = "the endpoint was removed"): void {
+    this.#leave(reason);
   }
 
   /** Closes at once. Running calls end as cancelled, or with another `reason` as unavailable. */
@@ -266,9 +299,15 @@ export class Connection implements H2Handler {
   }
 
   onConnectionError(_code: ErrorCode, text: string): void {
-    this.#reason = text;
+    this.#reason = this.#withRemedy(text);
     this.#flush();
     this.#socket.destroy();
+  }
+
+  /** A TLS server answers plain text by closing the connection, with or without an alert. */
+  #withRemedy(reason: string): string {
+    if (this.#state !== "connecting" || !this.#hasOpened || this.endpoint.tls) return reason;
+    return `${reason} (the endpoint did not answer in HTTP/2; if it uses TLS, try https://)`;
   }
 
   #tick(): void {
@@ -281,6 +320,7 @@ export class Connection implements H2Handler {
 
   #receive(chunk: Uint8Array): void {
     if (this.#state === "closed") return;
+    this.silentTicks = 0;
     this.#h2.receive(chunk);
     if (this.#h2.hasOutput()) this.#scheduleFlush();
   }

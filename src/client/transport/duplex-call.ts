@@ -74,7 +74,7 @@ export class DuplexCall implements CallHandler {
 
   #start(): void {
     if (this.#isEnded) return;
-    const how = { deadlineMs: null, hasBackpressure: false };
+    const how = { deadlineMs: null, hasBackpressure: false, moves: 0 };
     const live = this.#channel.attempt(this.#method, null, how, this);
     if (live === null) {
       const done = (refusal: EtcdError | null): void =>

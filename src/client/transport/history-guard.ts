@@ -94,7 +94,6 @@ export class HistoryGuard {
 
   /** Whether a call of `method` may start on `connection` now. */
   allows(connection: Connection, method: Method): boolean {
-    if (method.connection !== undefined) return method.connection === connection;
     const allows = this.#checks.get(connection)?.allows;
     if (allows === "all") return true;
     if (method.isSerializable === true) return allows === "serializable";

@@ -6,6 +6,7 @@ import { decodeGrpcMessage } from "../../wire/grpc/status.ts";
 import { ErrorCode } from "../../wire/h2/types.ts";
 import type { HeaderList } from "../../wire/h2/types.ts";
 import { GrpcCode } from "../errors.ts";
+import type { Method } from "./method.ts";
 
 /**
  * A response up to this size is allocated at once from its length prefix. Growing the buffer
@@ -66,6 +67,14 @@ export class LiveCall implements MessageHandler {
   mustReset = false;
   /** Where the call went, for error messages. */
   endpoint = "";
+  /** The call's method while `Watchdog` may end this attempt in favour of another; else null. */
+  movable: Method | null = null;
+  /** How often `Watchdog` has moved the call, over all its attempts. */
+  moves = 0;
+  /** True from a request until the next data. An idle watch awaits nothing. */
+  isAwaited = true;
+  /** Ticks of `Watchdog` since the last data, or since the request that is awaited. */
+  quietTicks = 0;
   #owner: CallOwner;
   #maxBytes: number;
   #hasBackpressure: boolean;
@@ -93,6 +102,8 @@ export class LiveCall implements MessageHandler {
 
   /** One more request; only for methods that take several. */
   send(message: Uint8Array): void {
+    if (!this.isAwaited) this.quietTicks = 0;
+    this.isAwaited = true;
     this.#owner.send(this.streamId, message);
   }
 
@@ -147,6 +158,8 @@ export class LiveCall implements MessageHandler {
   }
 
   data(bytes: Uint8Array, start: number, end: number): void {
+    this.isAwaited = false;
+    this.quietTicks = 0;
     if (this.status === null) this.#reader.feed(bytes, start, end, this);
     if (!this.#hasBackpressure) return;
     // A partial message gets credit immediately, because it may be larger than the window.

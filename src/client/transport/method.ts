@@ -1,17 +1,22 @@
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
-import type { Connection } from "./connection.ts";
+import { DELETE_OPTIONS, type OptionTypes, PUT_OPTIONS, RANGE_OPTIONS } from "./options.ts";
 
 /**
  * The retry policy after an unknown outcome. A `read` is retried. A `write` is retried only if the
- * server certainly did not process it.
+ * server certainly did not process it. A `repeatable` call is a write that does no harm if it is
+ * applied twice, so it is retried too.
  */
-export type Policy = "read" | "write";
+export type Policy = "read" | "write" | "repeatable";
 
 /** One method as the client calls it. */
 export interface Method {
   /** `/package.Service/Name`. */
   readonly path: string;
   readonly policy: Policy;
+  /** The options that it takes besides those of every call. `Rpc` refuses all others. */
+  readonly options?: OptionTypes | undefined;
+  /** It can cause watch events, so it waits for `StartingWatches`. */
+  readonly changesKeys?: boolean;
   /** Its duration grows with the database, so it has no default time limit. */
   readonly isSlow?: boolean;
   /** More requests may follow the first: the caller's side of the stream stays open. */
@@ -22,8 +27,8 @@ export interface Method {
   readonly isSerializable?: boolean;
   /** The call is needed to check or to repair a cluster, so `HistoryGuard` never blocks it. */
   readonly isUnguarded?: boolean;
-  /** For the calls of `HistoryGuard` itself: the connection that is being checked. */
-  readonly connection?: Connection;
+  /** For the calls of `HistoryGuard` and `Watchdog`: the connection that is being checked. */
+  readonly connection?: object;
 }
 
 /** True if a client with `clusters` sends the method only on a connection that it has checked. */
@@ -31,28 +36,37 @@ export function isGuarded({ isUnguarded, connection }: Method): boolean {
   return isUnguarded !== true && connection === undefined;
 }
 
-function method(path: string, policy: Policy): Method {
-  return { path, policy };
+/** The name of a method in errors, such as `KV.Put`. */
+export function nameOf({ path }: Method): string {
+  return path.slice(path.lastIndexOf(".") + 1).replace("/", ".");
 }
 
-function slow(path: string, policy: Policy): Method {
-  return { path, policy, isSlow: true };
+function method(path: string, policy: Policy, options?: OptionTypes): Method {
+  return { path, policy, options };
 }
+
+function slow(path: string, policy: Policy, options?: OptionTypes): Method {
+  return { path, policy, options, isSlow: true };
+}
+
+function keyWrite(path: string, options?: OptionTypes): Method {
+  return { path, policy: "write", options, changesKeys: true };
+}
+
+const RANGE = method("/etcdserverpb.KV/Range", "read", RANGE_OPTIONS);
+const RANGE_STREAM = method("/etcdserverpb.KV/RangeStream", "read", RANGE_OPTIONS);
 
 /** The methods the typed part of the client uses; policies are those of etcd's own client. */
 export const METHODS = {
-  range: method("/etcdserverpb.KV/Range", "read"),
-  rangeStream: method("/etcdserverpb.KV/RangeStream", "read"),
-  serializableRange: { path: "/etcdserverpb.KV/Range", policy: "read", isSerializable: true },
-  serializableRangeStream: {
-    path: "/etcdserverpb.KV/RangeStream",
-    policy: "read",
-    isSerializable: true,
-  },
-  put: method("/etcdserverpb.KV/Put", "write"),
-  deleteRange: method("/etcdserverpb.KV/DeleteRange", "write"),
-  txn: method("/etcdserverpb.KV/Txn", "write"),
-  compact: slow("/etcdserverpb.KV/Compact", "write"),
+  range: RANGE,
+  rangeStream: RANGE_STREAM,
+  serializableRange: { ...RANGE, isSerializable: true },
+  serializableRangeStream: { ...RANGE_STREAM, isSerializable: true },
+  put: keyWrite("/etcdserverpb.KV/Put", PUT_OPTIONS),
+  deleteRange: keyWrite("/etcdserverpb.KV/DeleteRange", DELETE_OPTIONS),
+  txn: keyWrite("/etcdserverpb.KV/Txn"),
+  readOnlyTxn: method("/etcdserverpb.KV/Txn", "read"),
+  compact: slow("/etcdserverpb.KV/Compact", "write", { physical: "boolean" }),
   watch: { path: "/etcdserverpb.Watch/Watch", policy: "read", isOpen: true, needsLeader: true },
   status: method("/etcdserverpb.Maintenance/Status", "read"),
   alarm: method("/etcdserverpb.Maintenance/Alarm", "read"),
@@ -62,10 +76,12 @@ export const METHODS = {
   moveLeader: method("/etcdserverpb.Maintenance/MoveLeader", "write"),
   snapshot: method("/etcdserverpb.Maintenance/Snapshot", "read"),
   hash: slow("/etcdserverpb.Maintenance/Hash", "read"),
-  hashKv: slow("/etcdserverpb.Maintenance/HashKV", "read"),
-  leaseGrant: method("/etcdserverpb.Lease/LeaseGrant", "write"),
-  leaseRevoke: method("/etcdserverpb.Lease/LeaseRevoke", "write"),
-  leaseTimeToLive: method("/etcdserverpb.Lease/LeaseTimeToLive", "read"),
+  hashKv: slow("/etcdserverpb.Maintenance/HashKV", "read", { revision: "other" }),
+  leaseGrant: method("/etcdserverpb.Lease/LeaseGrant", "write", { id: "other" }),
+  /** The server chooses the id. A lease whose response was lost has no keys, and expires. */
+  sessionGrant: method("/etcdserverpb.Lease/LeaseGrant", "repeatable"),
+  leaseRevoke: keyWrite("/etcdserverpb.Lease/LeaseRevoke"),
+  leaseTimeToLive: method("/etcdserverpb.Lease/LeaseTimeToLive", "read", { keys: "boolean" }),
   leaseLeases: method("/etcdserverpb.Lease/LeaseLeases", "read"),
   /** For a single renewal: one request, one response. */
   leaseKeepAlive: method("/etcdserverpb.Lease/LeaseKeepAlive", "read"),
@@ -76,12 +92,12 @@ export const METHODS = {
     isOpen: true,
     needsLeader: true,
   },
-  memberAdd: method("/etcdserverpb.Cluster/MemberAdd", "write"),
+  memberAdd: method("/etcdserverpb.Cluster/MemberAdd", "write", { isLearner: "boolean" }),
   memberRemove: method("/etcdserverpb.Cluster/MemberRemove", "write"),
   memberUpdate: method("/etcdserverpb.Cluster/MemberUpdate", "write"),
   memberPromote: method("/etcdserverpb.Cluster/MemberPromote", "write"),
   memberDemote: method("/skeinpb.Members/Demote", "write"),
-  memberList: method("/etcdserverpb.Cluster/MemberList", "read"),
+  memberList: method("/etcdserverpb.Cluster/MemberList", "read", { serializable: "boolean" }),
   authenticate: { path: "/etcdserverpb.Auth/Authenticate", policy: "read", isUnguarded: true },
 } as const;
 

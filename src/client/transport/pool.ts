@@ -2,6 +2,7 @@ import { Connection } from "./connection.ts";
 import type { Keepalive } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";
 import type { EtcdError } from "../errors.ts";
+import type { ConnectionEvent } from "./events.ts";
 import type { HistoryGuard } from "./history-guard.ts";
 import { isGuarded, type Method } from "./method.ts";
 import type { ClientPlatform, TimerHandle, TlsOptions } from "../platform.ts";
@@ -24,6 +25,7 @@ export interface PoolOptions {
   readonly maxReceiveBytes: number;
   /** See `H2Options.trustsPeer`. */
   readonly trustsPeer?: boolean;
+  readonly onEvent?: (event: ConnectionEvent) => void;
 }
 
 /** One endpoint, with its connection or its reconnect timer. */
@@ -51,6 +53,8 @@ export class Pool {
    * `pick` and `whenReady` need their `method`.
    */
   guard: HistoryGuard | null = null;
+  /** The `Watchdog`, without which no connection is ever set aside. */
+  watchdog: { wake(): void; close(): void } | null = null;
   #options: PoolOptions;
   #slots: Slot[];
   #next = 0;
@@ -115,12 +119,35 @@ export class Pool {
     for (const connection of this.#leaving) connection.close(reason);
   }
 
-  /** The next ready connection that may carry `method`, or null. */
+  /** All connections, also those that only finish their calls. */
+  *connections(): Iterable<Connection> {
+    yield* this.#leaving;
+    for (const { connection } of this.#slots) if (connection !== null) yield connection;
+  }
+
+  /** Sets a connection aside, or uses it again. */
+  setSlow(connection: Connection, isSlow: boolean): void {
+    const slot = this.#slots.find((each) => each.connection === connection);
+    if (slot === undefined || connection.isSlow === isSlow) return;
+    connection.isSlow = isSlow;
+    this.#emit(isSlow ? "slow" : "recovered", slot);
+  }
+
+  /** True if a connection that is not set aside can carry `method` now. */
+  hasResponsive(method: Method): boolean {
+    return this.#slots.some((slot) => this.#takes(slot, method) && !slot.connection!.isSlow);
+  }
+
+  /** The next ready connection that may carry `method`, or null. Slow ones are the last resort. */
   pick(method?: Method): Connection | null {
+    return this.#pickAmong(false, method) ?? this.#pickAmong(true, method);
+  }
+
+  #pickAmong(isSlow: boolean, method: Method | undefined): Connection | null {
     const count = this.#slots.length;
     for (let i = 0; i < count; i++) {
       const slot = this.#slots[(this.#next + i) % count] as Slot;
-      if (!this.#takes(slot, method)) continue;
+      if (!this.#takes(slot, method) || slot.connection!.isSlow !== isSlow) continue;
       this.#next = (this.#next + i + 1) % count;
       return slot.connection;
     }
@@ -129,6 +156,7 @@ export class Pool {
 
   #takes({ connection }: Slot, method: Method | undefined): boolean {
     if (connection?.ready !== true) return false;
+    if (method?.connection !== undefined) return method.connection === connection;
     return this.guard === null || this.guard.allows(connection, method!);
   }
 
@@ -156,6 +184,7 @@ export class Pool {
 
   close(): void {
     this.#closed = true;
+    this.watchdog?.close();
     for (const slot of this.#slots) {
       this.#options.platform.cancelTimer(slot.timer);
       const connection = slot.connection;
@@ -173,7 +202,10 @@ export class Pool {
       { ...this.#options, endpoint: slot.endpoint },
       {
         onReady: () => {
-          if (slot.readyAtMs === null) this.guard?.add(connection);
+          if (slot.readyAtMs === null) {
+            this.guard?.add(connection);
+            this.#emit("connected", slot);
+          }
           slot.readyAtMs ??= platform.monotonicMs();
           slot.lastError = "";
           this.wake();
@@ -189,10 +221,15 @@ export class Pool {
     slot.connection = connection;
   }
 
+  #emit(type: ConnectionEvent["type"], { endpoint }: Slot, reason = ""): void {
+    this.#options.onEvent?.({ type, endpoint: endpoint.text, reason });
+  }
+
   #gone(slot: Slot, connection: Connection, reason: string): void {
     this.guard?.remove(connection);
     if (this.#closed) return;
     slot.connection = null;
+    if (slot.lastError === "") this.#emit("disconnected", slot, reason);
     slot.lastError = reason;
     if (connection.liveCalls > 0) this.#leaving.add(connection);
     const nowMs = this.#options.platform.monotonicMs();
@@ -212,7 +249,7 @@ export class Pool {
   wake(): void {
     for (const [callback, method] of this.#waiting) {
       if (!this.#slots.some((slot) => slot.connection?.ready === true)) return;
-      if (this.guard !== null && !this.#slots.some((slot) => this.#takes(slot, method))) continue;
+      if (!this.#slots.some((slot) => this.#takes(slot, method))) continue;
       this.#waiting.delete(callback);
       callback(null);
     }

@@ -1,4 +1,5 @@
-import { checkLimits } from "../arguments.ts";
+import { checkCallOptions } from "./options.ts";
+import type { Bytes } from "../types.ts";
 import type { CallOptions, Channel } from "./channel.ts";
 import { DuplexCall } from "./duplex-call.ts";
 import type { DuplexHandler } from "./duplex-call.ts";
@@ -18,18 +19,24 @@ export class Rpc {
     return this.#channel.closed;
   }
 
-  /** One request, one reply. Rejects with EtcdError. */
-  unary(method: Method, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
+  /** One request, one reply. Rejects with an EtcdError that names `key`. */
+  unary(
+    method: Method,
+    request: Uint8Array,
+    options: CallOptions,
+    key?: Bytes,
+  ): Promise<Uint8Array> {
+    const origin = new Error();
     return new Promise((resolve, reject) => {
-      checkLimits(options);
-      new UnaryCall(this.#channel, { method, request, options }, resolve, reject);
+      checkCallOptions(options, method.options);
+      new UnaryCall(this.#channel, { method, request, options, key, origin }, resolve, reject);
     });
   }
 
   /** One request, many replies. The iterator throws EtcdError. */
-  stream(method: Method, request: Uint8Array, options: CallOptions): StreamCall {
-    checkLimits(options);
-    return new StreamCall(this.#channel, method, request, options);
+  stream(method: Method, request: Uint8Array, options: CallOptions, key?: Bytes): StreamCall {
+    checkCallOptions(options, method.options);
+    return new StreamCall(this.#channel, { method, request, options, key, origin: new Error() });
   }
 
   /** Starts a bidirectional call. */

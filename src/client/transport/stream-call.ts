@@ -1,9 +1,9 @@
 import { backoffMs, canceled, closedError, statusError } from "./channel.ts";
-import type { CallOptions, Channel, Credentials } from "./channel.ts";
-import { GrpcCode } from "../errors.ts";
+import type { CallOptions, CallSpec, Channel, Credentials } from "./channel.ts";
+import { GrpcCode, withContext } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
-import type { Method } from "./method.ts";
+import { type Method, nameOf } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
 
 interface Reader {
@@ -30,14 +30,20 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #error: EtcdError | null = null;
   #received = false;
   #attempts = 0;
+  #moves = 0;
+  #key: CallSpec["key"];
+  #origin: Error;
+  #endpoint: string | undefined;
   /** Ends a call without a time limit when no endpoint can be reached. */
   #giveUp: ((error: EtcdError) => void) | null = null;
   #forget: (() => void)[] = [];
 
-  constructor(channel: Channel, method: Method, request: Uint8Array, options: CallOptions) {
+  constructor(channel: Channel, { method, request, options, key, origin }: CallSpec) {
     this.#channel = channel;
     this.#method = method;
     this.#request = request;
+    this.#key = key;
+    this.#origin = origin;
     const refusal = channel.refusal(request, options.signal);
     if (refusal !== null) {
       this.#end(refusal);
@@ -87,6 +93,8 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   onMessage(message: Uint8Array): void {
     if (this.#ended) return;
     this.#received = true;
+    // A watch can resume on another member. Half a snapshot or range cannot.
+    if (this.#live !== null && this.#method.isOpen !== true) this.#live.movable = null;
     const reader = this.#readers.shift();
     if (reader === undefined) this.#queue.push(message);
     else reader.resolve({ done: false, value: message });
@@ -97,6 +105,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   }
 
   onEnd(status: CallStatus): void {
+    this.#moves = this.#live?.moves ?? 0;
     this.#live = null;
     if (this.#ended) return;
     if (status.code === GrpcCode.ok) return this.#end(null);
@@ -138,9 +147,12 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
 
   #try(): void {
     if (this.#ended) return;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true };
+    const canRetry = this.#attempts + 1 < this.#channel.options.retriesMax;
+    const moves = canRetry || this.#method.isOpen === true ? this.#moves : null;
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true, moves };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
-    if (this.#live === null) {
+    if (this.#live !== null) this.#endpoint = this.#live.endpoint;
+    else {
       const done = (refusal: EtcdError | null): void =>
         refusal === null ? this.#try() : this.#stop(refusal);
       this.#forget.push(this.#channel.whenReady(this.#method, done, this.#giveUp));
@@ -155,7 +167,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     live?.abandon();
   }
 
-  #end(error: EtcdError | null): void {
+  #end(reason: EtcdError | null): void {
     this.#ended = true;
     const { platform } = this.#channel.options;
     if (this.#timer !== 0) platform.cancelTimer(this.#timer);
@@ -163,7 +175,13 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     for (const forget of this.#forget) forget();
     this.#forget.length = 0;
     // One caller gets the error, the others the end of the iteration.
-    if (error !== null) {
+    if (reason !== null) {
+      const error = withContext(reason, {
+        call: nameOf(this.#method),
+        key: this.#key,
+        endpoint: this.#endpoint,
+        origin: this.#origin,
+      });
       const reader = this.#readers.shift();
       if (reader === undefined) this.#error = error;
       else reader.reject(error);

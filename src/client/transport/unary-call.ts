@@ -1,8 +1,8 @@
 import { backoffMs, canceled, closedError, statusError } from "./channel.ts";
-import type { CallOptions, Channel, Credentials } from "./channel.ts";
-import { EtcdError, GrpcCode } from "../errors.ts";
+import type { CallOptions, CallSpec, Channel, Credentials } from "./channel.ts";
+import { EtcdError, GrpcCode, isRefusal, withContext } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
-import type { Method } from "./method.ts";
+import { type Method, nameOf } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
 
 /**
@@ -14,7 +14,7 @@ const TIMEOUT_DEFAULT_MS = 30_000;
 /**
  * A unary call with its retries:
  * - An attempt that the server certainly did not process is always retried.
- * - After `Unavailable`, only reads are retried.
+ * - After `Unavailable`, only reads and repeatable writes are retried.
  * - A call with a rejected token had no effect, and is retried with a new token.
  */
 export class UnaryCall implements CallHandler {
@@ -34,13 +34,19 @@ export class UnaryCall implements CallHandler {
   #timeoutMs: number | undefined;
   /** The endpoint and error of the last attempt that was retried. */
   #failure = "";
+  #key: CallSpec["key"];
+  #origin: Error;
+  #endpoint: string | undefined;
+  #moves = 0;
+  /** The attempts that were sent, without those that the server has certainly refused. */
+  #attemptsInDoubt = 0;
   #done = false;
   #forget: (() => void)[] = [];
 
   /** Starts the call; exactly one of `resolve` and `reject` is called, once. */
   constructor(
     channel: Channel,
-    what: { readonly method: Method; readonly request: Uint8Array; readonly options: CallOptions },
+    what: CallSpec,
     resolve: (reply: Uint8Array) => void,
     reject: (error: EtcdError) => void,
   ) {
@@ -48,6 +54,8 @@ export class UnaryCall implements CallHandler {
     this.#method = what.method;
     this.#request = what.request;
     this.#options = what.options;
+    this.#key = what.key;
+    this.#origin = what.origin;
     this.#resolve = resolve;
     this.#reject = reject;
     const refusal = channel.refusal(what.request, what.options.signal);
@@ -57,7 +65,13 @@ export class UnaryCall implements CallHandler {
     }
     this.#forget.push(channel.track(() => this.#stop(closedError())));
     this.#arm(what.options);
-    const { credentials } = channel.options;
+    if (what.method.changesKeys === true && !channel.options.startingWatches.isEmpty) {
+      this.#forget.push(channel.whenWatching(() => this.#begin(), this.#giveUp()));
+    } else this.#begin();
+  }
+
+  #begin(): void {
+    const { credentials } = this.#channel.options;
     if (credentials === null || credentials.ready) this.#try();
     else this.#renew(credentials);
   }
@@ -89,6 +103,7 @@ export class UnaryCall implements CallHandler {
       const error = this.#timeoutError(this.#timeoutMs!, live);
       if (error.grpcMessage === status.message) return this.#fail(error);
     }
+    this.#moves = live?.moves ?? 0;
     this.#failure = `${live?.endpoint}: ${status.message}`;
     this.#failed(statusError(status.code, status.message), status.unprocessed);
   }
@@ -119,25 +134,39 @@ export class UnaryCall implements CallHandler {
   #try(): void {
     if (this.#done) return;
     const { token, forwardedFor } = this.#options;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false, token, forwardedFor };
+    const moves = this.#attempt + 1 < this.#channel.options.retriesMax ? this.#moves : null;
+    const how = {
+      deadlineMs: this.#deadlineMs,
+      hasBackpressure: false,
+      moves,
+      token,
+      forwardedFor,
+    };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
-    if (this.#live === null) {
-      const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
+    if (this.#live !== null) {
+      this.#endpoint = this.#live.endpoint;
+      this.#attemptsInDoubt++;
+    } else {
       const done = (refusal: EtcdError | null): void =>
         refusal === null ? this.#try() : this.#fail(refusal);
-      this.#forget.push(this.#channel.whenReady(this.#method, done, giveUp));
+      this.#forget.push(this.#channel.whenReady(this.#method, done, this.#giveUp()));
     }
   }
 
+  /** Only a call without a time limit of its own ends early when no endpoint can be reached. */
+  #giveUp(): ((error: EtcdError) => void) | null {
+    return this.#timeoutMs === undefined ? (error) => this.#fail(error) : null;
+  }
+
   #renew(credentials: Credentials): void {
-    const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
     const done = (reason: EtcdError | null): void =>
       reason === null ? this.#try() : this.#fail(reason);
-    this.#forget.push(this.#channel.whenLoggedIn(credentials, done, giveUp));
+    this.#forget.push(this.#channel.whenLoggedIn(credentials, done, this.#giveUp()));
   }
 
   #failed(error: EtcdError, unprocessed: boolean): void {
     this.#attempt++;
+    if (unprocessed || isRefusal(error)) this.#attemptsInDoubt--;
     const { credentials, retriesMax, onRetry, pool } = this.#channel.options;
     const canRetry = this.#attempt < retriesMax;
     if (canRetry && credentials?.canRecover(error) === true) {
@@ -146,7 +175,7 @@ export class UnaryCall implements CallHandler {
     }
     // Another member may be able to serve it.
     const wrongMember = error.code === "NotSupportedForLearner" && pool.size > 1;
-    const repeatable = this.#method.policy === "read" && error.grpcCode === GrpcCode.unavailable;
+    const repeatable = this.#method.policy !== "write" && error.grpcCode === GrpcCode.unavailable;
     if (!canRetry || !(unprocessed || wrongMember || repeatable)) return this.#fail(error);
     onRetry?.({ method: this.#method.path, attempt: this.#attempt, error });
     this.#pause();
@@ -176,7 +205,15 @@ export class UnaryCall implements CallHandler {
   #fail(error: EtcdError): void {
     if (this.#done) return;
     this.#finish();
-    this.#reject(error);
+    this.#reject(
+      withContext(error, {
+        call: nameOf(this.#method),
+        key: this.#key,
+        endpoint: this.#endpoint,
+        mayHaveApplied: this.#method.policy !== "read" && this.#attemptsInDoubt > 0,
+        origin: this.#origin,
+      }),
+    );
   }
 
   #finish(): void {

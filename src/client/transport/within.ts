@@ -1,4 +1,5 @@
 import { checkLimits } from "../arguments.ts";
+import { EtcdError, withContext } from "../errors.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { type CallOptions, canceled, deadlineExceeded } from "./channel.ts";
@@ -10,6 +11,9 @@ export interface Limits extends CallOptions {
   readonly parent?: AbortSignal;
   /** Says what the operation waits for, in the message of a timeout. */
   readonly explain?: () => string;
+  /** For an operation that a user has called: its errors get this name, `key` and the stack. */
+  readonly call?: string;
+  readonly key?: string;
 }
 
 /**
@@ -21,7 +25,8 @@ export async function within<T>(
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   checkLimits(limits);
-  const { platform, parent, signal, timeoutMs, explain } = limits;
+  const { platform, parent, signal, timeoutMs, explain, call, key } = limits;
+  const origin = call === undefined ? undefined : new Error();
   const end = sharedAbortController();
   const stop = (): void => end.abort(canceled());
   const finish = (): void => end.abort(parent?.reason);
@@ -38,7 +43,11 @@ export async function within<T>(
     end.signal.throwIfAborted();
     return await work(end.signal);
   } catch (error) {
-    throw end.signal.aborted ? end.signal.reason : error;
+    const reason: unknown = end.signal.aborted ? end.signal.reason : error;
+    // The call that was interrupted knows whether it had sent a write.
+    const { mayHaveApplied = false, endpoint } = error instanceof EtcdError ? error : {};
+    if (!(reason instanceof EtcdError) || (call === undefined && !mayHaveApplied)) throw reason;
+    throw withContext(reason, { call, key, endpoint, mayHaveApplied, origin });
   } finally {
     signal?.removeEventListener("abort", stop);
     parent?.removeEventListener("abort", finish);

@@ -2,11 +2,12 @@
  * Finds Skein's own files. Skein runs in three forms: from the sources of a clone, from the bundle
  * in the npm package, and from the bundle inside the single executable. In all three, a file's name
  * is its path from the repository's root, with forward slashes.
+ * A user's bundler may copy the package's code once more, and then leaves all files behind.
  *
  * Pass a string literal to `startWorker` and `loadModule`: the build looks for those calls, and
  * gives each name a file in the bundle. Assets must be listed under `files` in package.json.
  */
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
 import type { Worker, WorkerOptions } from "node:worker_threads";
@@ -60,7 +61,9 @@ export function startWorker(name: string, options: WorkerOptions = {}): Worker {
   const threads = process.getBuiltinModule("node:worker_threads");
   const file = IS_BUNDLE ? `dist/${bundleFileOf(name)}` : name;
   if (executable() === undefined) {
-    return new threads.Worker(path.join(PACKAGE_ROOT, file), { execArgv: [], ...options });
+    const own = path.join(PACKAGE_ROOT, file);
+    if (!IS_BUNDLE || existsSync(own)) return new threads.Worker(own, { execArgv: [], ...options });
+    return new threads.Worker(loadModule(name) as string, { execArgv: [], ...options, eval: true });
   }
   const script = `${String(readAsset("loader.cjs"))}\nload(${JSON.stringify(file)});`;
   return new threads.Worker(script, { execArgv: [], ...options, eval: true });
@@ -68,10 +71,10 @@ export function startWorker(name: string, options: WorkerOptions = {}): Worker {
 
 /**
  * Loads a source file or a library synchronously, for a feature that cannot wait for `import()`.
- * Prefer `import()`, which needs no help in any form.
+ * Prefer `import()`, which needs no help in any form. In a bundle, a worker's name gives its code.
  */
 export function loadModule(name: string): unknown {
-  if (IS_BUNDLE) return require(`./${bundleFileOf(name)}`);
+  if (IS_BUNDLE) return (require("./by-name.cjs") as Record<string, () => unknown>)[name]!();
   const id = name.startsWith("src/") ? path.join(PACKAGE_ROOT, name) : name;
   return createRequire(import.meta.filename)(id);
 }

@@ -1,5 +1,5 @@
 /** Names of the status codes 0 to 16, as in grpc-go and in the metrics of its middleware. */
-export const CODE_NAMES: readonly string[] = [
+const NAMES = [
   "OK",
   "Canceled",
   "Unknown",
@@ -17,7 +17,13 @@ export const CODE_NAMES: readonly string[] = [
   "Unavailable",
   "DataLoss",
   "Unauthenticated",
-];
+] as const;
+
+/** The name of a status code. */
+export type CodeName = (typeof NAMES)[number];
+
+/** The names, for looking up any number or text. */
+export const CODE_NAMES: readonly string[] = NAMES;
 
 /** The number of status codes. */
 export const CODE_COUNT = 17;

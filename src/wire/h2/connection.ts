@@ -255,6 +255,11 @@ export class H2Connection {
     if (stream !== undefined) this.#core.creditStream(stream, bytes);
   }
 
+  /** Sends SETTINGS that change nothing. The peer must acknowledge them (§6.5.3). */
+  sendEmptySettings(): void {
+    if (!this.#core.failed) this.#core.sender.out.settings([]);
+  }
+
   /** Sends PING; `onPingAck` returns `payload` (32 bits). */
   ping(payload: number): void {
     if (!this.#core.failed) this.#core.sender.out.ping(0, payload);

@@ -259,3 +259,13 @@ scenario(
     assert.equal(await createSequential(clients[1], "s/n-"), "s/n-0000000011");
   },
 );
+
+scenario("a configuration's prefix needs no final slash", async ({ connect, world }) => {
+  const client = connect();
+  for (const [prefix, key] of Object.entries({ a: "a/n", "b/": "b/n", "c.": "c.n", "": "n" })) {
+    using config = await Config.open(client, prefix, { defaults: { n: 1 } });
+    await client.kv.put(key, 2);
+    await world.sleep(100);
+    assert.equal(config.value.n, 2, prefix);
+  }
+});

@@ -32,6 +32,7 @@ export class ThreeMembers {
   /** The latency of all disks; may be changed at any time. */
   readonly diskMs = { min: 1, max: 1 };
   readonly metrics = new Map<string, MetricsRegistry>();
+  readonly clocks = new Map<string, ProcessClock>();
 
   #diskOf(name: string): VirtualDisk {
     const latencyMs = this.diskMs;
@@ -44,6 +45,7 @@ export class ThreeMembers {
 
   start(name: string, flags: Partial<MemberConfig> = {}): Promise<Member> {
     const clock = new ProcessClock(this.clock);
+    this.clocks.set(name, clock);
     const lines: string[] = [];
     this.lines.set(name, lines);
     const logger: Logger = {

@@ -1,0 +1,125 @@
+# Publishes the npm package, the executables and the image for a tag. See RELEASING.md.
+# A manual run builds and tests everything, and publishes nothing.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - name: Compare the tag with the package, the chart and the changelog
+        if: github.event_name == 'push'
+        run: |
+          set -x
+          version=${GITHUB_REF_NAME#v}
+          test "$(jq -r .version package.json)" = "$version"
+          grep -E "^appVersion: \"?$version\"?$" deploy/helm/skein/Chart.yaml
+          grep "^## $version " CHANGELOG.md
+      - run: npm test
+      - run: npm run long -- package
+      - name: Build and start the image
+        run: |
+          docker build -f deploy/Containerfile -t skein .
+          docker run --detach --name skein skein
+          docker exec skein skeinctl --command-timeout=60s put greeting hello
+
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - name: Name the repository, which npm compares with the provenance
+        run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+      - run: npm run release
+      - name: Start the executable
+        run: |
+          tar -xzf release/*.tar.gz -C "$RUNNER_TEMP" --strip-components=1
+          cd "$RUNNER_TEMP"
+          ./skein &
+          ./skeinctl --command-timeout=60s put greeting hello
+          kill $!
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          # The other files do not depend on the platform.
+          path: ${{ matrix.runner == 'ubuntu-24.04' && 'release/*' || 'release/*.tar.gz' }}
+          if-no-files-found: error
+
+  image:
+    if: github.event_name == 'push'
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - run: >-
+          docker buildx build --push --platform linux/amd64,linux/arm64 -f deploy/Containerfile
+          --tag "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}" .
+
+  # A version on npm cannot be replaced, so this job follows all builds.
+  package:
+    needs: image
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: ubuntu-24.04
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          npm publish ./skeindb-*.tgz --provenance --access public
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+  executables:
+    needs: package
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          merge-multiple: true
+      - run: |
+          sha256sum -- *.tgz *.tar.gz *.json *.txt > SHA256SUMS
+          changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." ./*
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}

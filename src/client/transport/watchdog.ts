@@ -1,0 +1,131 @@
+/**
+ * Works round members that are slow instead of dead.
+ *
+ * 1. A connection is suspect if a response on it is overdue, or if it ignores a keepalive.
+ * 2. A suspect connection gets a probe, which is a cheap linearizable read. The probe tells a slow
+ *    member from a costly request.
+ * 3. If the probe is late too, the connection is set aside until a probe is answered in time. Its
+ *    calls move to another connection if they are safe to repeat. The other calls keep waiting.
+ *
+ * Time is counted in ticks, so that a pause of the client's own process is not blamed on a member.
+ */
+import { encodeMemberListRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
+import { type EtcdError, GrpcCode } from "../errors.ts";
+import type { ClientPlatform, TimerHandle } from "../platform.ts";
+import type { Connection } from "./connection.ts";
+import { type Method, METHODS } from "./method.ts";
+import type { Pool } from "./pool.ts";
+
+const TICK_MS = 200;
+/** A response or a probe is late after this. So a read moves within 0.8 s. */
+const LATE_TICKS = 2;
+/** An idle stream moves only if its member stays slow for this long, because there can be many. */
+const IDLE_STREAM_TICKS = 1600 / TICK_MS;
+/** Silence before a keepalive. It bounds how long an idle watch stays on a frozen member. */
+const KEEPALIVE_TICKS = 2000 / TICK_MS;
+/** Silence before the endpoint is dialled again. A load balancer may then choose another member. */
+const REDIAL_TICKS = 6000 / TICK_MS;
+/** Silence before the remaining calls fail. It is longer than the default timeout of a call. */
+const CLOSE_TICKS = 40_000 / TICK_MS;
+/** A probe is sent again after this, in case the member has lost it in an election. */
+const PROBE_TIMEOUT_MS = 2000;
+const PROBE_REQUEST = encodeMemberListRequestToBytes({ linearizable: true });
+/** Any other error, such as a refused token, still shows that the member answers. */
+const PROBE_FAILURES: readonly number[] = [GrpcCode.unavailable, GrpcCode.deadlineExceeded];
+
+export interface WatchdogOptions {
+  readonly platform: ClientPlatform;
+  readonly pool: Pool;
+  /** If false, a connection may be silent for any time. */
+  readonly hasKeepalive: boolean;
+  /** Makes one attempt of a call. Rejects with EtcdError. */
+  readonly call: (method: Method, request: Uint8Array, timeoutMs: number) => Promise<unknown>;
+}
+
+/** Checks the connections of a pool, for as long as any of them has a call or is in doubt. */
+export class Watchdog {
+  readonly #options: WatchdogOptions;
+  /** The last probe of each connection, and the tick in which it began. */
+  readonly #probes = new WeakMap<Connection, { readonly tick: number; isRunning: boolean }>();
+  #tick = 0;
+  #timer: TimerHandle = 0;
+
+  constructor(options: WatchdogOptions) {
+    this.#options = options;
+  }
+
+  /** To be called whenever a call starts. */
+  wake(): void {
+    const { platform, pool, hasKeepalive } = this.#options;
+    if (!hasKeepalive && pool.size === 1) return;
+    this.#timer ||= platform.startTimer(TICK_MS, () => this.#checkAll());
+  }
+
+  close(): void {
+    this.#options.platform.cancelTimer(this.#timer);
+  }
+
+  #checkAll(): void {
+    const { pool, hasKeepalive } = this.#options;
+    this.#timer = 0;
+    this.#tick++;
+    for (const connection of pool.connections()) {
+      if (connection.liveCalls === 0 && !connection.isSuspect && !connection.isSlow) continue;
+      this.wake();
+      if (hasKeepalive) this.#checkSilence(connection);
+      for (const call of connection.calls()) {
+        if (++call.quietTicks === LATE_TICKS && call.isAwaited) connection.isSuspect = true;
+      }
+      if (pool.size > 1) this.#checkProbe(connection);
+      connection.isSuspect = false;
+      connection.slowTicks = connection.isSlow ? connection.slowTicks + 1 : 0;
+      if (connection.isSlow) this.#moveCalls(connection);
+    }
+  }
+
+  #checkSilence(connection: Connection): void {
+    const ticks = ++connection.silentTicks;
+    const reason = (): string => `no answer for ${(ticks * TICK_MS) / 1000} s`;
+    if (ticks === KEEPALIVE_TICKS) connection.sendKeepalive();
+    else if (ticks === KEEPALIVE_TICKS + LATE_TICKS) connection.isSuspect = true;
+    else if (ticks === CLOSE_TICKS) connection.close(reason());
+    else if (ticks === REDIAL_TICKS) {
+      connection.isSlow = true;
+      connection.drain(reason());
+    }
+  }
+
+  #checkProbe(connection: Connection): void {
+    const last = this.#probes.get(connection);
+    const isOld = last === undefined || this.#tick - last.tick >= LATE_TICKS;
+    if (last?.isRunning === true) {
+      if (isOld) this.#options.pool.setSlow(connection, true);
+    } else if (connection.ready && (connection.isSlow ? isOld : connection.isSuspect)) {
+      void this.#probe(connection);
+    }
+  }
+
+  async #probe(connection: Connection): Promise<void> {
+    const { pool, call } = this.#options;
+    const probe = { tick: this.#tick, isRunning: true };
+    this.#probes.set(connection, probe);
+    const method = { ...METHODS.memberList, connection };
+    const hasFailed = await call(method, PROBE_REQUEST, PROBE_TIMEOUT_MS).then(
+      () => false,
+      (error: EtcdError) => PROBE_FAILURES.includes(error.grpcCode),
+    );
+    probe.isRunning = false;
+    pool.setSlow(connection, hasFailed || this.#tick - probe.tick >= LATE_TICKS);
+  }
+
+  #moveCalls(connection: Connection): void {
+    for (const call of connection.calls()) {
+      // The wait doubles with each move, so that a request that slows any member down still ends.
+      if (call.movable === null || call.quietTicks < LATE_TICKS * 2 ** call.moves) continue;
+      if (!call.isAwaited && connection.slowTicks < IDLE_STREAM_TICKS) continue;
+      if (!this.#options.pool.hasResponsive(call.movable)) continue;
+      call.moves++;
+      connection.interrupt(call, `${connection.endpoint.text} does not answer in time`);
+    }
+  }
+}
