@@ -45,7 +45,7 @@ scenario("every result, and every part of it, survives JSON.stringify", async ({
     version: 1,
     lease: "4611686018427387905",
   });
-  assert.match(inspect(stored), /key: 'k'/);
+  assert.match(inspect(stored), /key: Uint8Array 'k'/);
   const results = [
     await client.lease.timeToLive(lease, { keys: true }),
     await client.lease.list(),
