@@ -13,14 +13,14 @@ import { type Change, REVISION_BUMP } from "./state.ts";
 import type { Plan, Takeover } from "./takeover.ts";
 import { WitnessSetup } from "./witness/witness-setup.ts";
 
-/** With the grace period and an election, a standby then takes over within 15 s. */
+/** With this TTL, the grace period and an election, a standby takes over within 15 s. */
 const WITNESS_TTL_DEFAULT_S = 8;
 /** How long a call waits for the clusters to settle. Less than a client's default time limit. */
 const SETTLE_MS = 20_000;
 /** How long a switch-over waits for the standby to catch up, before it changes anything. */
 const CATCH_UP_MS = 5000;
 
-/** A text refuses the call. */
+/** Answers a call with an encoded response, or refuses it with a message or an error. */
 export type Reply = (result: Uint8Array | string | CallError) => void;
 
 export interface AdminServiceOptions {
@@ -42,7 +42,7 @@ export class AdminService {
   readonly #context: Context;
   readonly #options: AdminServiceOptions;
   readonly #waits = new Set<Wait>();
-  /** Witnesses that are being tried. */
+  /** The checks of new witnesses that are in progress. */
   readonly #setups = new Set<WitnessSetup>();
 
   constructor(context: Context, options: AdminServiceOptions) {
@@ -94,12 +94,12 @@ export class AdminService {
   }
 
   #beginFederation(isDryRun: boolean, reply: Reply): void {
-    const { state, replica, propose } = this.#context;
+    const { state, host, propose } = this.#context;
     const response = pb.encodePromoteResponseToBytes({
       ...pb.createPromoteResponse(),
       header: this.#options.status().header,
       epoch: 1,
-      revision: replica.store.currentRevision,
+      revision: host.store.currentRevision,
       behindMs: -1,
       warnings: [
         "This cluster begins a new federation with the keys and users that it has now.",
@@ -239,12 +239,12 @@ export class AdminService {
   }
 
   #outlook({ epoch, lossless, removesWitness }: Plan): Omit<pb.PromoteResponse, "header"> {
-    const { state, replica, now } = this.#context;
+    const { state, host, now } = this.#context;
     const { links } = this.#options;
     const shared = state.shared!;
     const primary = state.isPrimary ? "any other primary" : nameOf(shared, state.epoch!.primary);
     const fenced = lossless || (shared.witness !== undefined && !removesWitness);
-    const revision = replica.store.currentRevision;
+    const revision = host.store.currentRevision;
     const behindMs = Number.isFinite(links.completeMs) ? Math.round(now() - links.completeMs) : -1;
     const age = behindMs < 0 ? "" : ` This cluster last had all of them ${behindMs} ms ago.`;
     const isSynchronous =

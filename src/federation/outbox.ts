@@ -1,8 +1,8 @@
 import { Queue } from "../base/queue.ts";
+import { RequestField } from "../proto/log-request.ts";
 import type { WireError } from "../rpc/errors.ts";
 import { Code } from "../rpc/rpc.ts";
-import type { Consensus } from "../service/consensus.ts";
-import { RequestField } from "../service/propose/proposer.ts";
+import type { ClusterConsensus, Consensus } from "../service/consensus.ts";
 import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
@@ -10,13 +10,22 @@ import { callPeer, type Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { CallError, type Remote } from "./remote.ts";
 
-/** A gRPC message may be 512 KiB larger than the largest request, which may come on top. */
+/**
+ * The size at which a batch is closed. The last request may exceed it, and a gRPC message may be
+ * only 512 KiB larger than the largest request.
+ */
 const BATCH_BYTES = 256 * 1024;
-/** Enough to fill a long link, as each takes all requests that have come since the last. */
+/**
+ * Batches in flight. This is enough for a link with a long round trip, because each batch takes all
+ * requests that have arrived since the previous batch.
+ */
 const BATCHES_MAX = 64;
 /** The pause after the primary has refused a batch. */
 const RETRY_MS = 50;
-/** An outage may just be ending. This is less than etcdctl's time limit, so it shows the reason. */
+/**
+ * How long a request waits before it is refused, since an outage may just be ending. This is less
+ * than etcdctl's time limit, so that etcdctl shows the reason.
+ */
 const REJECT_AFTER_MS = 3000;
 
 interface Request {
@@ -40,15 +49,15 @@ interface Batch {
 export class RequestOutbox {
   readonly #context: Context;
   readonly #links: Links;
-  readonly #local: Consensus;
+  readonly #local: ClusterConsensus;
   readonly #refusals: Refusals;
-  /** Bounded by the proposer, which counts the bytes of all calls that wait. */
+  /** The requests that are not sent yet. The proposer bounds the bytes of all calls that wait. */
   readonly #held = new Queue<Request>();
   readonly #sent = new Queue<Batch>();
   #inFlight = 0;
   #retryMs = 0;
 
-  constructor(context: Context, links: Links, local: Consensus, refusals: Refusals) {
+  constructor(context: Context, links: Links, local: ClusterConsensus, refusals: Refusals) {
     this.#refusals = refusals;
     this.#context = context;
     this.#links = links;
@@ -74,9 +83,9 @@ export class RequestOutbox {
 
   /** Call for a request of this cluster's log that came after the primary stepped down. */
   refused(data: Uint8Array): void {
-    const { now, replica } = this.#context;
+    const { now, host } = this.#context;
     if (this.#isAwaited(data)) return this.#hold({ data, hasPriority: false, atMs: now() });
-    replica.service.proposer.take(requestIdOf(replica.start.memberId, data), "notLeader");
+    host.service.proposer.take(requestIdOf(host.memberId, data), "notLeader");
   }
 
   update(): void {
@@ -90,7 +99,7 @@ export class RequestOutbox {
     while (held.size > 0 && this.isOpen) {
       const { data, hasPriority } = held.peek()!;
       // This cluster may have been a standby that lagged when it admitted the call.
-      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.replica, data) : null;
+      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.host, data) : null;
       if (refusal !== null) this.#reject(data, refusal);
       else if (this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
@@ -106,18 +115,19 @@ export class RequestOutbox {
   }
 
   #reject(data: Uint8Array, error: WireError): void {
-    const { service, start } = this.#context.replica;
-    service.proposer.reject(requestIdOf(start.memberId, data), error);
+    const { service, memberId } = this.#context.host;
+    service.proposer.reject(requestIdOf(memberId, data), error);
   }
 
   #isAwaited(data: Uint8Array): boolean {
-    const { service, start } = this.#context.replica;
-    return service.proposer.wants(requestIdOf(start.memberId, data));
+    const { service, memberId } = this.#context.host;
+    return service.proposer.wants(requestIdOf(memberId, data));
   }
 
   /**
-   * Forgets answered requests. When an epoch begins, all of the last one has been applied, and the
-   * rest of it can have no effect any more. Requests that still wait are then sent again.
+   * Forgets answered requests. When an epoch begins, all surviving requests of the previous epoch
+   * have been applied, and the others can have no effect any more. Requests that still wait are
+   * then sent again.
    */
   #review(): void {
     const { state, now, timeoutMs } = this.#context;

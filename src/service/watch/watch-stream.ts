@@ -150,6 +150,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
    * them.
    */
   sendProgress(revision: number, watcher: StreamWatcher | null): void {
+    if (watcher === null) this.#context.access.waive(this.callId);
     this.#control(revision, watcher ?? NO_WATCH_ID, {});
   }
 
@@ -265,6 +266,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     calls.watchAnswered(this.callId, request, reason, revision);
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
+      this.#context.access.waive(this.callId);
       this.#control(revision, NO_WATCH_ID, refusal);
       return;
     }
@@ -342,7 +344,10 @@ export class WatchStream implements WatchOwner, BatchOwner {
     batch.flush();
     this.#fillUp();
     this.#large = new LargeDelivery({
-      ...{ clock, store, watcher, delivery },
+      clock,
+      store,
+      watcher,
+      delivery,
       buffers: this.#context.buffers,
       fragmentBytes: watcher.fragment ? fragmentBytes : null,
       head: (isFragment) => {
