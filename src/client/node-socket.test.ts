@@ -3,6 +3,7 @@ import { createServer as createHttp2Server } from "node:http2";
 import type { Http2Server } from "node:http2";
 import { createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
+import net from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../base/testing/tcp-probes.ts";
@@ -120,4 +121,25 @@ test("timers of any length wait for their time", (t) => {
   assert.deepEqual(due, ["5 ms", "50 days"]);
   t.mock.timers.tick(longestMs);
   assert.deepEqual(due, ["5 ms", "50 days"]);
+});
+
+test("a deadline names the mix-up of TLS and plain text that may have caused it", async (t) => {
+  // A server of either kind closes the connection when it reads the other kind's first bytes.
+  const server = net.createServer((socket) =>
+    socket.on("error", () => {}).once("data", () => socket.end()),
+  );
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  t.after(() => server.close());
+  const { port } = server.address() as net.AddressInfo;
+  for (const [scheme, remedy] of [
+    ["http", /try https:/],
+    ["https", /try http:/],
+  ] as const) {
+    using client = new Client({ endpoints: `${scheme}://127.0.0.1:${port}` });
+    await new Promise((resolve) => client.on("disconnected", resolve));
+    await assert.rejects(client.kv.get("k", { timeoutMs: 1 }), {
+      code: "DeadlineExceeded",
+      message: remedy,
+    });
+  }
 });
