@@ -184,7 +184,7 @@ test("an unknown option is refused before anything is sent", async () => {
   await assert.rejects(client.federation.promote({ force: "no" as never }), /must be a boolean/);
 });
 
-test("an error names the call, the key and the caller, and whether it may have applied", async () => {
+test("an error names call, key and caller, and says if it may have applied", async () => {
   const timeOut: Behaviour = ({ connection, streamId }) =>
     connection.fail(streamId, 14, "etcdserver: request timed out");
   for (const method of METHODS) {

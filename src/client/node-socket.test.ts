@@ -3,7 +3,6 @@ import { createServer as createHttp2Server } from "node:http2";
 import type { Http2Server } from "node:http2";
 import { createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
-import net from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../base/testing/tcp-probes.ts";
@@ -125,12 +124,12 @@ test("timers of any length wait for their time", (t) => {
 
 test("a deadline names the mix-up of TLS and plain text that may have caused it", async (t) => {
   // A server of either kind closes the connection when it reads the other kind's first bytes.
-  const server = net.createServer((socket) =>
+  const server = createServer((socket) =>
     socket.on("error", () => {}).once("data", () => socket.end()),
   );
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   t.after(() => server.close());
-  const { port } = server.address() as net.AddressInfo;
+  const { port } = server.address() as AddressInfo;
   for (const [scheme, remedy] of [
     ["http", /try https:/],
     ["https", /try http:/],

@@ -24,7 +24,7 @@ export interface TestClusterMember {
   readonly endpoint: string;
   /** Shuts the member down gracefully. It keeps its data. */
   stop(): Promise<void>;
-  /** Ends the member at once, like SIGKILL. It keeps its data, and does not hand over leadership. */
+  /** Ends the member at once, like SIGKILL. It keeps its data. */
   crash(): Promise<void>;
   /** Suspends the member, like SIGSTOP. Its connections stay open, but it answers nothing. */
   freeze(): void;
@@ -44,7 +44,8 @@ export interface TestCluster extends AsyncDisposable {
   readonly endpoints: readonly string[];
   readonly members: readonly TestClusterMember[];
   /**
-   * Waits for a leader that a majority of the members follows, and that is neither isolated nor frozen.
+   * Waits for a leader that a majority of the members follows. Isolated and frozen members do not
+   * count.
    * @throws Error by rejection, if there is none within 30 s.
    */
   leader(): Promise<TestClusterMember>;

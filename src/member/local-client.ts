@@ -19,7 +19,13 @@ export function localClient(
     ...base,
     connect: (_target, _tls, handler) => connect(member, base, handler),
   };
-  const inProcess: ClientOptions = { ...options, endpoints: ["in-process"], platform };
+  // A member in this process cannot hang while the client runs.
+  const inProcess: ClientOptions = {
+    keepalive: null,
+    ...options,
+    endpoints: ["in-process"],
+    platform,
+  };
   return new Client(inProcess);
 }
 

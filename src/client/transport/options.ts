@@ -57,7 +57,7 @@ export const DELETE_OPTIONS: OptionTypes<DeleteOptions> = {
 /** The option of locks and recipes that open a session of their own. */
 export const TTL_OPTIONS: OptionTypes = { ttl: "other" };
 
-const NONE: OptionTypes = {};
+const NONE: Readonly<OptionTypes> = {};
 
 /**
  * Returns `options`. An option whose value is undefined counts as absent.
