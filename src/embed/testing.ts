@@ -1,6 +1,8 @@
 /** Throw-away members and clusters: `import { testMember } from "skeindb/testing"`. */
 
 import type { Client } from "../client/client.ts";
+import type { ByteSocket, Network } from "../platform/network.ts";
+import type { Platform } from "../platform/platform.ts";
 import { type EmbeddedMember, startEmbedded } from "./embedded-member.ts";
 import type { MemberOptions } from "./options.ts";
 import {
@@ -59,13 +61,20 @@ export function testMember(
   second?: TestMemberOptions,
 ): Promise<TestMember> {
   return startFor(first, second, async (options) => {
-    const { embedded, member } = await startEmbedded({
+    const own = {
       ...options,
       inMemory: true,
       listenClientUrls: ["http://127.0.0.1:0"],
       flags: { ...TEST_FLAGS, ...options.flags },
-    });
-    const close = (): Promise<void> => embedded.close();
+    };
+    const sockets: ByteSocket[] = [];
+    const adapt = (platform: Platform): Platform => recordingClients(platform, sockets);
+    const { embedded, member } = await startEmbedded(own, { adapt });
+    const close = (): Promise<void> => {
+      // A graceful shutdown would wait seconds for a client that does not answer.
+      for (const socket of sockets.splice(0)) socket.destroy();
+      return embedded.close();
+    };
     return {
       client: embedded.client(),
       endpoints: member.clientUrls,
@@ -103,6 +112,17 @@ export function testCluster(
     }
     return InMemoryCluster.start(size, { ...options, flags: { ...TEST_FLAGS, ...options.flags } });
   });
+}
+
+/** A platform that adds the socket of each client to `sockets`. */
+function recordingClients(platform: Platform, sockets: ByteSocket[]): Platform {
+  const network = platform.clientNetwork ?? platform.network;
+  const clientNetwork: Network = {
+    connect: network.connect.bind(network),
+    listen: (address, accept, ready) =>
+      network.listen(address, (socket) => (sockets.push(socket), accept(socket)), ready),
+  };
+  return { ...platform, clientNetwork };
 }
 
 async function startFor<Options extends object, Started extends { close(): Promise<void> }>(
