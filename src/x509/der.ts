@@ -1,5 +1,5 @@
-// Reads the fields that Node does not expose, from data that OpenSSL has parsed. OpenSSL also
-// accepts BER, and Go does not, so this reader insists on DER (ITU-T X.690 §10).
+// Reads the fields that Node does not expose. OpenSSL also accepts BER, and Go does not,
+// so this reader insists on DER (ITU-T X.690 §10).
 
 /** The universal tags that certificates use. */
 export const Tag = {

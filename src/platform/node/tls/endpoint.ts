@@ -112,7 +112,7 @@ class Endpoint implements TlsEndpoint {
       host: handshake.host,
       start: () => {
         this.#reload();
-        handshake.serve(use);
+        handshake.serve(use, (work) => this.#queue.takeTurn(pending, work));
       },
       fail: (reason) => handshake.fail(reason),
     };

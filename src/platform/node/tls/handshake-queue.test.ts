@@ -50,3 +50,28 @@ test("a started handshake gives up its slot only when it has stalled and another
   while (clock.step());
   assert.deepEqual([started.length, failed], [STARTED_MAX + 1, ["slow0"]]);
 });
+
+test("a flood of stalled handshakes does not evict the older one of another host", () => {
+  const { clock, failed, arrive } = rig(1000);
+  arrive("client", 1);
+  arrive("flood", STARTED_MAX);
+  while (clock.step());
+  assert.deepEqual(failed, ["flood0"]);
+});
+
+test("hosts take turns with their certificates, and long work is followed by a pause", () => {
+  const clock = new VirtualClock();
+  const queue = new HandshakeQueue(clock, 100);
+  const turns: string[] = [];
+  const connections = ["flood", "flood", "flood", "closed", "client"].map((host) => {
+    const connection = { host, start() {}, fail() {} };
+    queue.takeTurn(connection, () => {
+      turns.push(`${host} ${Math.round(clock.monotonicMs() / 100)}`);
+      if (host === "flood") clock.runFor(100);
+    });
+    return connection;
+  });
+  queue.remove(connections[3]!);
+  while (clock.step());
+  assert.deepEqual(turns, ["flood 0", "client 2", "flood 2", "flood 4"]);
+});

@@ -1,9 +1,14 @@
 import type { Clock, TimerHandle } from "../../clock.ts";
+import { RoundRobin } from "../../sched/round-robin.ts";
 
 /** Started handshakes hold OpenSSL's buffers, and their next messages can all arrive at once. */
 export const STARTED_MAX = 256;
 /** After this time a started handshake must give up its slot to a waiting one. */
 export const STALLED_MS = 1000;
+/** Ordinary certificates are judged in a few ms. Longer work is followed by a pause as long. */
+const LONG_WORK_MS = 20;
+/** Bounds that pause, because work also seems long if the process was suspended. */
+const PAUSE_MS_MAX = 500;
 
 const OVERLOADED = "tls: too many handshakes in flight";
 
@@ -27,8 +32,12 @@ export class HandshakeQueue {
   readonly #pendingMax: number;
   /** All connections by host, oldest first. */
   readonly #pending: ByHost = new Map();
-  /** Connections whose ClientHello has arrived. The first host is served next. */
-  readonly #ready: ByHost = new Map();
+  /** Connections whose ClientHello has arrived. */
+  readonly #ready = new RoundRobin<Pending>();
+  /** Started handshakes whose input waits, and the work on that input. */
+  readonly #turns = new RoundRobin<Pending>();
+  readonly #work = new Map<Pending, () => void>();
+  #isTurnDue = false;
   /** Start times, oldest first. */
   readonly #started = new Map<Pending, number>();
   #size = 0;
@@ -51,17 +60,41 @@ export class HandshakeQueue {
 
   /** Queues the call of `start`. */
   markReady(connection: Pending): void {
-    addTo(this.#ready, connection);
+    this.#ready.add([connection.host], connection);
     this.#schedule();
+  }
+
+  /**
+   * Queues work on the certificates of a started handshake, which has no other work queued. Hosts
+   * take turns, and long work gets at most half of the time.
+   */
+  takeTurn(connection: Pending, work: () => void): void {
+    this.#turns.add([connection.host], connection);
+    this.#work.set(connection, work);
+    if (!this.#isTurnDue) this.#clock.defer(this.#nextTurn);
+    this.#isTurnDue = true;
   }
 
   /** Forgets a connection that is established or closed. */
   remove(connection: Pending): void {
     if (removeFrom(this.#pending, connection)) this.#size -= 1;
-    removeFrom(this.#ready, connection);
+    this.#ready.delete([connection.host], connection);
+    if (this.#work.delete(connection)) this.#turns.delete([connection.host], connection);
     this.#started.delete(connection);
     this.#schedule();
   }
+
+  readonly #nextTurn = (): void => {
+    this.#isTurnDue = this.#turns.size > 0;
+    if (!this.#isTurnDue) return;
+    const next = this.#turns.take();
+    const startMs = this.#clock.monotonicMs();
+    this.#work.get(next)!();
+    this.#work.delete(next);
+    const tookMs = Math.ceil(this.#clock.monotonicMs() - startMs);
+    if (tookMs < LONG_WORK_MS) this.#clock.defer(this.#nextTurn);
+    else this.#clock.startTimer(Math.min(tookMs, PAUSE_MS_MAX), this.#nextTurn);
+  };
 
   #schedule(): void {
     if (this.#stallTimer !== null) this.#clock.cancelTimer(this.#stallTimer);
@@ -73,20 +106,18 @@ export class HandshakeQueue {
 
   #startNext(): void {
     this.#isScheduled = false;
-    const [waiting] = this.#ready.values();
-    if (waiting === undefined) return;
+    if (this.#ready.size === 0) return;
     if (this.#started.size >= STARTED_MAX) return this.#evictStalled();
-    const next = waiting.values().next().value!;
-    waiting.delete(next);
-    this.#ready.delete(next.host);
-    if (waiting.size > 0) this.#ready.set(next.host, waiting);
+    const next = this.#ready.take();
     this.#started.set(next, this.#clock.monotonicMs());
     this.#schedule();
     next.start();
   }
 
+  /** The host with the most started handshakes loses its oldest. */
   #evictStalled(): void {
-    const [oldest, startedMs] = this.#started.entries().next().value!;
+    const byHost = [...Map.groupBy(this.#started, ([{ host }]) => host).values()];
+    const [oldest, startedMs] = byHost.reduce((a, b) => (b.length > a.length ? b : a))[0]!;
     const leftMs = startedMs + STALLED_MS - this.#clock.monotonicMs();
     if (leftMs <= 0) oldest.fail(OVERLOADED);
     else this.#stallTimer = this.#clock.startTimer(Math.ceil(leftMs), () => this.#schedule());

@@ -16,7 +16,7 @@ import type { TlsEndpointOptions } from "../../tls.ts";
 import type { NodeSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
 import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
-import { meterHandshake } from "./metered-input.ts";
+import { meterHandshake, type TakeTurn } from "./metered-input.ts";
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
@@ -56,6 +56,7 @@ export class Handshake {
   readonly #timer: TimerHandle;
   #done: ((result: ByteSocket | string) => void) | null;
   #stream: TLSSocket | undefined;
+  #hello: Buffer | undefined;
   #certificate: Certificate | undefined;
 
   constructor(
@@ -78,7 +79,8 @@ export class Handshake {
   awaitHello(use: TlsUse, arrived: () => void): void {
     this.#raw.peek((chunk) => {
       if (chunk[0] === HANDSHAKE_RECORD) {
-        this.#raw.stream.pause().unshift(Buffer.from(chunk));
+        this.#hello = Buffer.from(chunk);
+        this.#raw.stream.pause().unshift(this.#hello);
         arrived();
       } else if (use.allowsPlaintext) this.#finish(this.#raw);
       else this.fail(NOT_TLS);
@@ -86,10 +88,9 @@ export class Handshake {
   }
 
   /** Runs the server's side, after `awaitHello`. */
-  serve(use: TlsUse): void {
+  serve(use: TlsUse, takeTurn: TakeTurn): void {
     if (this.#raw.stream.destroyed) return this.fail(EOF);
     const { serverContext, requiresClientCert } = this.#context.credentials;
-    const helloBytes = this.#raw.stream.readableLength;
     const stream = new TLSSocket(this.#raw.stream, {
       ...STREAM_OPTIONS,
       isServer: true,
@@ -107,7 +108,8 @@ export class Handshake {
           wrong === null ? this.#establish(stream) : this.fail(wrong),
         );
     });
-    if (requiresClientCert) meterHandshake(stream, helloBytes, (reason) => this.fail(reason));
+    if (requiresClientCert)
+      meterHandshake(stream, this.#hello!, takeTurn, (reason) => this.fail(reason));
   }
 
   /** Runs the client's side. */
@@ -212,6 +214,6 @@ export class Handshake {
     this.#done = null;
     this.#context.clock.cancelTimer(this.#timer);
     done?.(result);
-    this.#certificate = undefined;
+    this.#certificate = this.#hello = undefined;
   }
 }
