@@ -1,10 +1,11 @@
-// Generates certificates. Keys do not come from the seed, so a failure prints its whole input.
+// Generates certificates. The seed determines all their bytes, except the salt of RSA-PSS.
 
-import { constants, generateKeyPairSync, type KeyPairKeyObjectResult, sign } from "node:crypto";
+import { constants, sign } from "node:crypto";
 import { Tag } from "../../../src/x509/der.ts";
 import { element, field, integer, oid, sequence } from "./asn1.ts";
 import type { Choices } from "./choices.ts";
 import { damaged, generateExtensions, type Theme } from "./extensions.ts";
+import { KEYS, ORDINARY_KEYS, signEcdsa } from "./keys.ts";
 
 /** The subject or issuer of a certificate. */
 export interface Entity {
@@ -13,23 +14,6 @@ export interface Entity {
   readonly key: number;
   readonly isAuthority: boolean;
 }
-
-const ecKey = (namedCurve: string): KeyPairKeyObjectResult =>
-  generateKeyPairSync("ec", { namedCurve });
-
-/** The first `ORDINARY_KEYS` are fast, and Go supports them. */
-export const KEYS = [
-  ...Array.from({ length: 6 }, () => ecKey("P-256")),
-  generateKeyPairSync("ed25519"),
-  ...[1024, 2048, 1016].map((modulusLength) => generateKeyPairSync("rsa", { modulusLength })),
-  ...["P-224", "P-384", "P-521", "secp256k1"].map(ecKey),
-  generateKeyPairSync("ed448"),
-  generateKeyPairSync("rsa-pss", { modulusLength: 1024 }),
-].map(({ privateKey, publicKey }) => ({
-  privateKey,
-  keyInfo: publicKey.export({ type: "spki", format: "der" }),
-}));
-const ORDINARY_KEYS = 8;
 
 /** The time that the odd validity periods begin or end at. */
 export const BOUNDARY_MS = Date.UTC(2020, 0, 1);
@@ -107,7 +91,7 @@ function signer(c: Choices, issuer: Entity): [algorithm: Buffer, sign: (data: Bu
     const id = oid(isEcdsa ? `1.2.840.10045.4.${withEcdsa}` : `1.2.840.113549.1.1.${withRsa}`);
     return [
       sequence(id, isEcdsa === c.isOdd() && element(Tag.null)),
-      (data) => sign(hash, data, key),
+      (data) => (type === "ec" ? signEcdsa(hash, data, issuer.key) : sign(hash, data, key)),
     ];
   }
   const saltLength = c.pick([32, 32, 32, 48]);

@@ -17,10 +17,10 @@ import { issueCertificate } from "../../../src/platform/node/tls/generate.ts";
 import { attach, type Scope, TlsRig } from "../../../src/platform/node/testing/tls-rig.ts";
 import { ECDSA_USAGE_REMEDY, privateKeyPem } from "../../../src/x509/openssl.ts";
 import { parseCertificate, parseRoots, pemText } from "../../../src/x509/pem.ts";
-import { KEYS } from "./certificates.ts";
 import { type Chain, CHAINS } from "./chains.ts";
 import type { Choices } from "./choices.ts";
 import type { Reader } from "./comparison.ts";
+import { KEYS } from "./keys.ts";
 
 interface Handshake extends Chain {
   readonly verifier: "accepting member" | "dialling member" | "client" | "https";

@@ -7,9 +7,10 @@ import {
   type TlsFile,
 } from "../../../src/platform/node/tls/files.ts";
 import { pemText } from "../../../src/x509/pem.ts";
-import { generateCertificate, generateName, KEYS } from "./certificates.ts";
+import { generateCertificate, generateName } from "./certificates.ts";
 import { Choices } from "./choices.ts";
 import type { Reader } from "./comparison.ts";
+import { KEYS } from "./keys.ts";
 
 /** One certificate for each of `KEYS`, with a subject of its own. */
 const CERTIFICATES = KEYS.map((_, key) => {
