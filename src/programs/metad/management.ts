@@ -1,13 +1,14 @@
 // The management API: `/v1/data`, `/v1/mapping` and `/v1/rule`.
 
+import type { Sliced } from "../../base/sliced.ts";
 import type { Client, TxnResult } from "../../client/index.ts";
 import type { Document } from "./format.ts";
 import { CONTROL_PREFIX, type Mirror } from "./mirror.ts";
 import { Access, type Charge, storedRules } from "./rules.ts";
-import { type Path, Tree } from "./tree.ts";
+import { onSnapshot, type Path, Tree, type Trees } from "./tree.ts";
 import { addressOf, dataValues, mappingValues, planWrite, ruleValues } from "./writes.ts";
 import type { Values } from "./writes.ts";
-import { HttpError } from "../../edge/http/exchange.ts";
+import { type Exchange, HttpError } from "../../edge/http/exchange.ts";
 
 /** etcd's request timeout, with its default election timeout. */
 const TIMEOUT_MS = 7000;
@@ -29,7 +30,7 @@ export interface ManagementRequest {
   readonly path: Path;
   readonly query: URLSearchParams;
   readonly body: string;
-  readonly charge: Charge;
+  readonly exchange: Exchange;
 }
 
 /** Resolves with the result of a read, or with null after a write. @throws HttpError, EtcdError */
@@ -37,7 +38,7 @@ export async function manage(
   managed: Managed,
   request: ManagementRequest,
 ): Promise<Document | null> {
-  const { method, query, body, charge } = request;
+  const { method, query, body, exchange } = request;
   const [version, area, ...path] = request.path;
   const isKnown = area === "data" || area === "mapping" || (area === "rule" && path.length === 0);
   if (version !== "v1" || !isKnown) throw new HttpError(404, "Not found");
@@ -45,8 +46,12 @@ export async function manage(
   const { mirror, group } = managed;
   const hosts = listOf(query, "hosts")?.map(addressOf);
   if (method === "GET") {
-    const root = area === "data" ? mirror.data : (mirror.control.find([area, group]) ?? new Tree());
-    return area === "rule" ? rulesOf(root, hosts, charge) : read(root, path, charge);
+    const charge: Charge = (bytes) => exchange.charge(bytes);
+    const get = ({ data, control }: Trees): Sliced<Document> => {
+      const root = area === "data" ? data : (control.find([area, group]) ?? new Tree());
+      return area === "rule" ? rulesOf(root, hosts, charge) : read(root, path, charge);
+    };
+    return exchange.run(onSnapshot(mirror, get));
   }
   const prefix = area === "data" ? managed.prefix : `${CONTROL_PREFIX}${area}/${group}/`;
   let values: Values = new Map();
@@ -79,13 +84,17 @@ function childrenOf(path: Path, query: URLSearchParams): Path[] | undefined {
   });
 }
 
-function read(root: Tree, path: Path, charge: Charge): Document {
-  const value = new Access([{ path: "/", mode: 1 }], charge).read(root, path);
+function* read(root: Tree, path: Path, charge: Charge): Sliced<Document> {
+  const value = yield* new Access([{ path: "/", mode: 1 }], charge).read(root, path);
   if (value === undefined && path.length > 0) throw new HttpError(404, "Not found");
   return value ?? new Map();
 }
 
-function rulesOf(root: Tree, hosts: readonly string[] | undefined, charge: Charge): Document {
+function* rulesOf(
+  root: Tree,
+  hosts: readonly string[] | undefined,
+  charge: Charge,
+): Sliced<Document> {
   const result = new Map<string, Document>();
   for (const host of hosts?.length ? hosts : [...(root.children?.keys() ?? [])].sort()) {
     const text = root.find([host])?.value;
@@ -93,6 +102,7 @@ function rulesOf(root: Tree, hosts: readonly string[] | undefined, charge: Charg
     charge(PARSED_JSON_FACTOR * text.length);
     const rules = storedRules(text).map((rule) => new Map<string, Document>(Object.entries(rule)));
     result.set(host, rules);
+    yield;
   }
   return result;
 }

@@ -10,7 +10,6 @@ import { type Document, negotiate, render } from "./format.ts";
 import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
 import { parsePath, type Path } from "./tree.ts";
-import { type Measure, Turns } from "./turns.ts";
 import { type Query, type View, viewOf } from "./view.ts";
 import { addressOf, BODY_BYTES_MAX } from "./writes.ts";
 import type { Sliced } from "../../base/sliced.ts";
@@ -51,7 +50,6 @@ type Api = keyof typeof METHODS;
 export class Metad {
   readonly #options: MetadOptions;
   readonly #mirror: Mirror;
-  readonly #turns: Turns;
   readonly #waiters = new Set<Exchange>();
   readonly #requests: Labelled<Counter>;
   #requestCount = 0;
@@ -60,7 +58,6 @@ export class Metad {
   constructor(options: MetadOptions) {
     const { clock, logger, metrics } = options.platform;
     this.#options = options;
-    this.#turns = new Turns(clock);
     this.#mirror = new Mirror({ ...options, logger });
     this.#mirror.listeners.add(() => {
       if (this.#isCheckDue || this.#waiters.size === 0) return;
@@ -109,8 +106,7 @@ export class Metad {
     const body = (await exchange.body(BODY_BYTES_MAX))?.toString();
     if (body === undefined) throw new HttpError(413, "the body is too large; split it");
     const path = this.#admit("management", request);
-    const charge = (bytes: number): void => exchange.charge(bytes);
-    const parsed = { method: request.method, path, query: queryOf(request), body, charge };
+    const parsed = { method: request.method, path, query: queryOf(request), body, exchange };
     return exchange.step(() => manage({ ...this.#options, mirror: this.#mirror }, parsed));
   }
 
@@ -153,10 +149,8 @@ export class Metad {
     const since = Number(queryOf(request).get("prev_version"));
     // A waiting request keeps a hash, because views can be large.
     let known: string | undefined;
-    const look = async (measure: Measure): Promise<StreamedReply | View["mayHaveChanged"]> => {
-      const { view, version, bytes } = await exchange.step(() =>
-        measure(() => this.#view(exchange, query)),
-      );
+    const look = async (): Promise<StreamedReply | View["mayHaveChanged"]> => {
+      const { view, version, bytes } = await exchange.run(this.#view(exchange, query));
       // A higher version comes from another server, or from before a restore.
       const isOutdated = known === undefined && since > 0 && since !== version;
       const mayWait = waits && !isOutdated && !signal.aborted;
@@ -169,7 +163,7 @@ export class Metad {
     };
     try {
       for (;;) {
-        const seen = await this.#turns.run(query.address, look);
+        const seen = await look();
         if (typeof seen !== "function") return seen;
         this.#waiters.add(exchange);
         await exchange.until(() => signal.aborted || seen());
@@ -180,14 +174,14 @@ export class Metad {
   }
 
   /** The current view, and the bytes that `exchange` was charged for it. */
-  #view(exchange: Exchange, query: Query): { view: View; version: number; bytes: number } {
-    exchange.signal.throwIfAborted();
+  *#view(exchange: Exchange, query: Query): Sliced<{ view: View; version: number; bytes: number }> {
+    const { version } = this.#mirror;
     let bytes = 0;
-    const view = viewOf(this.#mirror, query, (more) => {
+    const view = yield* viewOf(this.#mirror, query, (more) => {
       exchange.charge(more);
       bytes += more;
     });
-    return { view, version: this.#mirror.version, bytes };
+    return { view, version, bytes };
   }
 
   #checkWaiters(): void {

@@ -8,7 +8,7 @@ import { type Client, EtcdError, type KeyValue, prefixEnd } from "../../client/i
 import { follow, type Source } from "../../client/recipes/follow.ts";
 import { pause } from "../../client/transport/pause.ts";
 import type { Logger } from "../../platform/logger.ts";
-import { DEPTH_MAX, Tree } from "./tree.ts";
+import { DEPTH_MAX, Tree, type Trees } from "./tree.ts";
 import { Pager } from "../common/pager.ts";
 
 /** The keys of mappings and rules. They are never served as data. */
@@ -17,11 +17,6 @@ export const CONTROL_PREFIX = "/_metad/";
 const REFUSED_PAUSE_MS = 1000;
 /** The most keys in a page. etcd counts the rest of the range for each page, so pages are long. */
 const PAGE_KEYS = 10_000;
-
-interface Trees {
-  readonly data: Tree;
-  readonly control: Tree;
-}
 
 export interface MirrorOptions {
   readonly client: Client;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inOneGo } from "../../base/sliced.ts";
 import { render } from "./format.ts";
 import { Access } from "./rules.ts";
 import { parsePath, Tree } from "./tree.ts";
@@ -13,8 +14,8 @@ function readable(...rules: string[]): string[] {
   const access = new Access(
     rules.map((rule) => ({ path: rule.slice(1), mode: rule[0] === "+" ? 1 : 0 })),
   );
-  const keys = KEYS.filter((key) => access.read(tree, parsePath(key)) !== undefined);
-  const listing = [...render(access.read(tree, []) ?? "", "text/plain")].join("");
+  const keys = KEYS.filter((key) => inOneGo(access.read(tree, parsePath(key))) !== undefined);
+  const listing = [...render(inOneGo(access.read(tree, [])) ?? "", "text/plain")].join("");
   assert.equal(listing, keys.map((key) => `${key}\t\n`).join(""));
   return keys;
 }

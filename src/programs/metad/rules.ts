@@ -6,6 +6,7 @@
 //
 // Invariant: a path that no rule covers is forbidden.
 
+import type { Sliced } from "../../base/sliced.ts";
 import { parsePath, type Path, type Tree } from "./tree.ts";
 
 /** A rule as it is stored, and as the management API shows it. Mode 0 forbids; 1 allows reads. */
@@ -23,6 +24,10 @@ export type Charge = (bytes: number) => void;
 /** The memory of a directory in a result, and of each entry. Names and values are the mirror's. */
 const DIRECTORY_BYTES = 200;
 const ENTRY_BYTES = 64;
+/** The memory of each name of a directory that is being listed. */
+const NAME_BYTES = 8;
+/** Nodes times the rules that apply to them, in one step: about half a millisecond. */
+const STEP_WORK = 1000;
 
 interface Pattern {
   readonly path: Path;
@@ -56,6 +61,7 @@ export class Access {
   /** Highest priority first. */
   readonly #patterns: readonly Pattern[];
   readonly #charge: Charge;
+  #work = 0;
 
   constructor(rules: readonly Rule[], charge: Charge = () => {}) {
     this.#charge = charge;
@@ -64,9 +70,43 @@ export class Access {
   }
 
   /** The readable part of the node at `path`; undefined if there is none. */
-  read(root: Tree, path: Path): Visible | undefined {
+  *read(root: Tree, path: Path): Sliced<Visible | undefined> {
     const node = root.find(path);
-    return node && visible(node, path.reduce(matching, this.#patterns), path.length, this.#charge);
+    this.#work += this.#patterns.length;
+    return node && (yield* this.#visible(node, path.reduce(matching, this.#patterns), path.length));
+  }
+
+  /** The results of `read` for the children of `node`, sorted; undefined if there are none. */
+  *directoryOf(
+    node: Tree,
+    read: (child: Tree, name: string) => Sliced<Visible | undefined>,
+  ): Sliced<Visible | undefined> {
+    const children = node.children!;
+    const entries = new Map<string, Visible>();
+    this.#charge(NAME_BYTES * children.size);
+    for (const name of [...children.keys()].sort()) {
+      const value = yield* read(children.get(name)!, name);
+      if (value !== undefined) {
+        this.#charge(ENTRY_BYTES + (entries.size === 0 ? DIRECTORY_BYTES : 0));
+        entries.set(name, value);
+      }
+      if (++this.#work < STEP_WORK) continue;
+      this.#work = 0;
+      yield;
+    }
+    this.#charge(-NAME_BYTES * children.size);
+    return entries.size === 0 ? undefined : entries;
+  }
+
+  *#visible(node: Tree, patterns: readonly Pattern[], depth: number): Sliced<Visible | undefined> {
+    if (!patterns.some(({ allows }) => allows)) return undefined;
+    if (node.children === undefined) {
+      return patterns.find(({ path }) => path.length <= depth)?.allows ? node.value : undefined;
+    }
+    return yield* this.directoryOf(node, (child, name) => {
+      this.#work += patterns.length;
+      return this.#visible(child, matching(patterns, name, depth), depth + 1);
+    });
   }
 }
 
@@ -88,35 +128,4 @@ function matching(patterns: readonly Pattern[], name: string, depth: number): re
   return patterns
     .slice(0, count)
     .filter(({ path }) => depth >= path.length || ["*", name].includes(path[depth]!));
-}
-
-function visible(
-  node: Tree,
-  patterns: readonly Pattern[],
-  depth: number,
-  charge: Charge,
-): Visible | undefined {
-  if (!patterns.some(({ allows }) => allows)) return undefined;
-  if (node.children === undefined) {
-    return patterns.find(({ path }) => path.length <= depth)?.allows ? node.value : undefined;
-  }
-  return directoryOf(node, charge, (child, name) =>
-    visible(child, matching(patterns, name, depth), depth + 1, charge),
-  );
-}
-
-/** The results of `read` for the children of `node`, sorted; undefined if there are none. */
-export function directoryOf(
-  node: Tree,
-  charge: Charge,
-  read: (child: Tree, name: string) => Visible | undefined,
-): Visible | undefined {
-  const entries: [string, Visible][] = [];
-  for (const [name, child] of node.children ?? []) {
-    const value = read(child, name);
-    if (value !== undefined) entries.push([name, value]);
-  }
-  if (entries.length === 0) return undefined;
-  charge(DIRECTORY_BYTES + ENTRY_BYTES * entries.length);
-  return new Map(entries.sort(([a], [b]) => (a < b ? -1 : 1)));
 }

@@ -1,3 +1,5 @@
+import type { Sliced } from "../../base/sliced.ts";
+
 /** Bounds the recursion over a tree. Deeper keys are ignored, and cannot be written. */
 export const DEPTH_MAX = 100;
 
@@ -16,6 +18,13 @@ export class Tree {
   children: Map<string, Tree> | undefined;
   /** The revision of the last change at or below this node. */
   revision = 0;
+  /** True if an alias needs `children` as they are, so that `set` must copy them first. */
+  isShared = false;
+
+  /** A node with the same children. It sees later changes to them, unless `isShared` is set. */
+  alias(isShared = false): Tree {
+    return Object.assign(new Tree(), this, { isShared });
+  }
 
   /** The node at `path`, if there is one. */
   find(path: Path): Tree | undefined {
@@ -30,7 +39,7 @@ export class Tree {
       this.value = value;
       return;
     }
-    const children = this.children ?? new Map<string, Tree>();
+    const children = this.#ownChildren();
     const child = children.get(name) ?? new Tree();
     child.set(rest, value, revision);
     if (child.value === undefined && child.children === undefined) children.delete(name);
@@ -38,9 +47,33 @@ export class Tree {
     this.children = children.size === 0 ? undefined : children;
   }
 
+  #ownChildren(): Map<string, Tree> {
+    if (!this.isShared) return this.children ?? new Map();
+    this.isShared = false;
+    return new Map(Array.from(this.children ?? [], ([name, child]) => [name, child.alias(true)]));
+  }
+
   /** All values at or below this node. */
   *values(): Generator<string> {
     if (this.children === undefined && this.value !== undefined) yield this.value;
     for (const child of this.children?.values() ?? []) yield* child.values();
   }
+}
+
+/** The metadata, and the mappings and rules. */
+export interface Trees {
+  readonly data: Tree;
+  readonly control: Tree;
+}
+
+/** Runs `read` on the trees as they are at its first step, although they change between steps. */
+export function* onSnapshot<T>(live: Trees, read: (snapshot: Trees) => Sliced<T>): Sliced<T> {
+  const { data, control } = live;
+  const steps = read({ data: data.alias(), control: control.alias() });
+  const first = steps.next();
+  // Most reads take one step, and must not cause copies.
+  if (first.done === true) return first.value;
+  data.isShared = control.isShared = true;
+  yield;
+  return yield* steps;
 }

@@ -1,8 +1,8 @@
 // What one caller sees at one path.
 
-import type { Mirror } from "./mirror.ts";
-import { Access, type Charge, directoryOf, type Rule, storedRules, type Visible } from "./rules.ts";
-import { parsePath, type Path, type Tree } from "./tree.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import { Access, type Charge, type Rule, storedRules, type Visible } from "./rules.ts";
+import { onSnapshot, parsePath, type Path, type Tree, type Trees } from "./tree.ts";
 
 const SELF = "self";
 
@@ -22,33 +22,49 @@ export interface View {
   readonly mayHaveChanged: () => boolean;
 }
 
-/** Evaluates `query` on the current state. */
-export function viewOf(mirror: Mirror, { group, address, path }: Query, charge: Charge): View {
-  const { data, control } = mirror;
-  const checks: (() => boolean)[] = [() => mirror.data !== data || mirror.control !== control];
-  const track = (root: Tree, at: Path): Tree | undefined => {
-    const revision = root.find(at)?.revision;
-    checks.push(() => root.find(at)?.revision !== revision);
-    return root.find(at);
+/** A node that a view has read, with its revision then; undefined if it was missing. */
+type Dependency = readonly [tree: keyof Trees, path: Path, revision: number | undefined];
+
+/** Evaluates `query` on the state that `live` has at the first step. */
+export function* viewOf(live: Trees, query: Query, charge: Charge): Sliced<View> {
+  const { data, control } = live;
+  const dependencies: Dependency[] = [];
+  const value = yield* onSnapshot(live, (trees) => evaluate(trees, query, charge, dependencies));
+  const mayHaveChanged = (): boolean =>
+    live.data !== data ||
+    live.control !== control ||
+    dependencies.some(([tree, path, revision]) => live[tree].find(path)?.revision !== revision);
+  return { value, mayHaveChanged };
+}
+
+function* evaluate(
+  trees: Trees,
+  { group, address, path }: Query,
+  charge: Charge,
+  dependencies: Dependency[],
+): Sliced<Visible | undefined> {
+  const track = (tree: keyof Trees, at: Path): Tree | undefined => {
+    const node = trees[tree].find(at);
+    dependencies.push([tree, at, node?.revision]);
+    return node;
   };
-  const mayHaveChanged = (): boolean => checks.some((check) => check());
-  const mapping = track(control, ["mapping", group, address]);
-  const rules = rulesOf(track(control, ["rule", group, address]), mapping);
-  if (rules === undefined) return { value: undefined, mayHaveChanged };
+  const mapping = track("control", ["mapping", group, address]);
+  const rules = rulesOf(track("control", ["rule", group, address]), mapping);
+  if (rules === undefined) return undefined;
   const access = new Access(rules, charge);
-  const read = (at: Path): Visible | undefined => track(data, at) && access.read(data, at);
+  const read = (at: Path): Sliced<Visible | undefined> => {
+    track("data", at);
+    return access.read(trees.data, at);
+  };
   if (path[0] === SELF) {
-    const value = mapping && resolve(mapping, path.slice(1), read, charge);
-    return {
-      value: value ?? (mapping && path.length === 1 ? new Map() : undefined),
-      mayHaveChanged,
-    };
+    const value = mapping && (yield* resolve(mapping, path.slice(1), read, access));
+    return value ?? (mapping && path.length === 1 ? new Map() : undefined);
   }
-  if (path.length > 0) return { value: read(path), mayHaveChanged };
-  const root = new Map(read([]) as Map<string, Visible> | undefined);
+  if (path.length > 0) return yield* read(path);
+  const root = ((yield* read([])) ?? new Map()) as Map<string, Visible>;
   root.delete(SELF);
-  if (mapping !== undefined) root.set(SELF, resolve(mapping, [], read, charge) ?? new Map());
-  return { value: root, mayHaveChanged };
+  if (mapping === undefined) return root;
+  return root.set(SELF, (yield* resolve(mapping, [], read, access)) ?? new Map());
 }
 
 /** A caller without rules may read the targets of its mapping. */
@@ -63,17 +79,18 @@ function isLink(value: string): boolean {
 }
 
 /** Follows `path` through a mapping, and on into the data that a link names. */
-function resolve(
+function* resolve(
   mapping: Tree,
   path: Path,
-  read: (path: Path) => Visible | undefined,
-  charge: Charge,
-): Visible | undefined {
+  read: (path: Path) => Sliced<Visible | undefined>,
+  access: Access,
+): Sliced<Visible | undefined> {
   if (mapping.children === undefined) {
-    return isLink(mapping.value!) ? read([...parsePath(mapping.value!), ...path]) : undefined;
+    if (!isLink(mapping.value!)) return undefined;
+    return yield* read([...parsePath(mapping.value!), ...path]);
   }
   if (path.length === 0)
-    return directoryOf(mapping, charge, (child) => resolve(child, [], read, charge));
+    return yield* access.directoryOf(mapping, (child) => resolve(child, [], read, access));
   const child = mapping.children.get(path[0]!);
-  return child && resolve(child, path.slice(1), read, charge);
+  return child && (yield* resolve(child, path.slice(1), read, access));
 }

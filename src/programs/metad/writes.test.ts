@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { dataValues, mappingValues, ruleValues } from "./writes.ts";
+
+test("a body that is too deep or has too many elements is refused before it is parsed", () => {
+  // These bodies never end, so the parser would report invalid JSON.
+  for (const valuesOf of [dataValues, mappingValues, ruleValues]) {
+    for (const start of ["", String.raw`["\\",`, String.raw`["\"]]]",`]) {
+      for (const [unit, count, error] of [
+        ["[", 101, /too deep/],
+        ['{"a":', 101, /too deep/],
+        ["[],", 20_000, /at most 2000 values/],
+        ["0,", 40_000, /at most 2000 values/],
+      ] as const) {
+        assert.throws(() => valuesOf(start + unit.repeat(count), []), error);
+      }
+    }
+  }
+});
+
+test("brackets and commas in strings do not count, and siblings add no depth", () => {
+  const text = '"[{,\\'.repeat(40_000);
+  assert.equal(dataValues(JSON.stringify({ text }), []).get("text"), text);
+  assert.equal(dataValues(JSON.stringify(Array(2000).fill({ a: [1] })), []).size, 2000);
+});
