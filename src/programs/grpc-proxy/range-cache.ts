@@ -97,13 +97,15 @@ export class RangeCache {
     };
     if (entry === undefined) miss();
     else {
-      cancel = this.#check(key, entry, metadata, (header) => {
+      const { upstream } = this.#options.hub;
+      const onChecked = (header: pb.ResponseHeader | null): void => {
         // After a refusal, the range itself gets the member's exact error.
         if (header === null) return miss();
-        cancel = entry.whenKnownAt(header.revision, (isValid) =>
-          isValid ? done(this.#hit(key, entry, header)) : miss(),
-        );
-      });
+        const answer = (isValid: boolean): void =>
+          isValid ? done(this.#hit(key, entry, header)) : miss();
+        cancel = entry.whenKnownAt(header.revision, upstream.guarded(answer, done));
+      };
+      cancel = this.#check(key, entry, metadata, upstream.guarded(onChecked, done));
     }
     return () => cancel();
   };

@@ -200,6 +200,20 @@ export class Upstream {
     logRequestFault(this.options.logger, error);
     return WIRE_ERRORS.handlerFault;
   }
+
+  /** Wraps the callback of a timer. If it throws, `fail` must end the calls that it worked for. */
+  guarded<Args extends unknown[]>(
+    callback: (...args: Args) => void,
+    fail: (error: WireError) => void,
+  ): (...args: Args) => void {
+    return (...args) => {
+      try {
+        callback(...args);
+      } catch (error) {
+        fail(this.fault(error));
+      }
+    };
+  }
 }
 
 interface Request {
@@ -315,7 +329,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
       (code === Code.unavailable && isRead(this.#request.path));
     const { clock, pool } = this.#upstream.options;
     if (mayRepeat && !this.#isAnswered && ++this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) {
-      clock.defer(() => this.#try());
+      clock.defer(this.#guarded(() => this.#try()));
     } else this.#end({ code: code as Code, message });
   }
 
@@ -333,14 +347,19 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   #awaitMemory(delayMs: number): void {
     const { clock } = this.#upstream.options;
-    const timer = clock.startTimer(delayMs, () => {
+    const retry = this.#guarded(() => {
       if (!this.#reserve(this.#lackingBytes, false)) {
         return this.#awaitMemory(Math.min(2 * delayMs, MEMORY_WAIT_MS.max));
       }
       this.#lackingBytes = 0;
       this.#try();
     });
+    const timer = clock.startTimer(delayMs, retry);
     this.#stopWaiting = () => clock.cancelTimer(timer);
+  }
+
+  #guarded(callback: () => void): () => void {
+    return this.#upstream.guarded(callback, (error) => this.#abort(error));
   }
 
   #abort(status: WireError): void {
@@ -363,10 +382,11 @@ export class UpstreamCall implements CallHandler, PacedCall {
     this.#slots.release(this);
     const { clock, pool } = this.#upstream.options;
     const forget = pool.whenReady(() => this.#try());
-    const timer = clock.startTimer(CONNECT_WAIT_MS, () => {
+    const giveUp = this.#guarded(() => {
       const message = `skein: the proxy cannot reach any member: ${pool.connectionErrors()}`;
       this.#end({ code: Code.unavailable, message });
     });
+    const timer = clock.startTimer(CONNECT_WAIT_MS, giveUp);
     this.#stopWaiting = () => {
       forget();
       clock.cancelTimer(timer);

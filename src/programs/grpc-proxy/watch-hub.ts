@@ -162,10 +162,11 @@ class Feed implements UpstreamHandler {
   requestProgress(): void {
     if (this.#progress === "due" || this.#createdAt === null) return;
     this.#progress = "due";
-    this.#hub.clock.defer(() => {
+    const send = (): void => {
       this.#progress = "requested";
       this.call.send(PROGRESS_REQUEST);
-    });
+    };
+    this.#hub.clock.defer(this.#hub.upstream.guarded(send, (error) => this.onEnd(error)));
   }
 
   close(): void {

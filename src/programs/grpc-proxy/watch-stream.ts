@@ -160,11 +160,13 @@ export class WatchStream implements Stream {
   #requestProgress(): void {
     if (this.#isProgressDue) return;
     this.#isProgressDue = true;
-    this.context.hub.clock.defer(() => {
+    const { clock, upstream } = this.context.hub;
+    const visit = (): void => {
       this.#isProgressDue = false;
       this.#awaitingProgress = new Set(this.#watchers.values());
       for (const watcher of this.#awaitingProgress) watcher.requestProgress();
-    });
+    };
+    clock.defer(upstream.guarded(visit, (error) => this.outbox.finish(error)));
   }
 
   #autoId(): bigint {
@@ -293,11 +295,13 @@ class Watcher implements Subscriber {
       this.stop();
       return outbox.finish(error);
     }
-    this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, () => {
+    const resume = (): void => {
       this.#subscription = this.#subscribe(
         this.#state === "creating" ? this.#request.startRevision : this.next,
       );
-    });
+    };
+    const guarded = context.hub.upstream.guarded(resume, (fault) => this.onLost(fault));
+    this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, guarded);
   }
 
   #subscribe(startRevision: number): Subscription {

@@ -3,6 +3,7 @@
 import { joinHostPort } from "../../base/address.ts";
 import { copyOf } from "../../base/span.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import { type Logger, logRequestFault } from "../../platform/logger.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
@@ -53,6 +54,7 @@ export class TcpProxy {
     clients.connectionsMax = Math.min(clients.connectionsMax, pipesMax);
     this.#parts = {
       clock,
+      logger: world.logger,
       clients,
       pages,
       claims: new Claims(memory.account("connections"), clock),
@@ -85,8 +87,10 @@ export class TcpProxy {
       if (this.#pipes.size === 0) this.#drained?.();
     });
     this.#pipes.add(pipe);
-    if (this.#parts.clients.add(pipe, this.#world.clock)) this.#connect(pipe, this.#endpoints);
-    else pipe.close();
+    pipe.guard(() => {
+      if (this.#parts.clients.add(pipe, this.#world.clock)) this.#connect(pipe, this.#endpoints);
+      else pipe.close();
+    });
   }
 
   /** Dials all endpoints. Resolves with true as soon as one accepts. */
@@ -126,11 +130,8 @@ export class TcpProxy {
     const active = untried.filter(({ isActive }) => isActive);
     const endpoint = this.#pick(active.length > 0 ? active : untried);
     this.#dial(endpoint, (socket) => {
-      if (socket !== null) return pipe.join(socket);
-      this.#connect(
-        pipe,
-        untried.filter((each) => each !== endpoint),
-      );
+      const others = untried.filter((each) => each !== endpoint);
+      pipe.guard(() => (socket === null ? this.#connect(pipe, others) : pipe.join(socket)));
     });
   }
 
@@ -183,6 +184,7 @@ function nameOf({ host, port }: ServiceRecord): string {
 /** What all pipes share. */
 interface PipeParts {
   readonly clock: Clock;
+  readonly logger: Logger;
   readonly claims: Claims;
   readonly pages: PagePolicy;
   readonly clients: ClientTable;
@@ -240,25 +242,39 @@ class Pipe implements ClientConnection {
     this.close();
   }
 
+  /** Runs work for this pipe. An exception is logged, and closes only this pipe. */
+  guard(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      logRequestFault(this.#parts.logger, error);
+      this.close();
+    }
+  }
+
   #attach(socket: ByteSocket): void {
     const side = this.#sockets.push(socket) - 1;
     socket.attach({
-      onData: (chunk) => {
-        if (side === 0 && !this.#filter.passes(chunk)) return this.close();
-        this.lastInput = ++this.#parts.clients.inputs;
-        if (side === 0) this.inputs++;
-        this.#pass(side, copyOf(chunk));
-        this.#charge();
-      },
-      onDrain: () => {
-        this.#sockets[1 - side]?.resume();
-        this.#charge();
-      },
-      onEnd: () => this.#pass(side, null),
+      onData: (chunk) => this.guard(() => this.#receive(side, chunk)),
+      onDrain: () => this.guard(() => this.#resume(1 - side)),
+      onEnd: () => this.guard(() => this.#pass(side, null)),
       onClose: (error) => {
         if (error !== null || ++this.#closedSockets === this.#sockets.length) this.close();
       },
     });
+  }
+
+  #receive(side: number, chunk: Uint8Array): void {
+    if (side === 0 && !this.#filter.passes(chunk)) return this.close();
+    this.lastInput = ++this.#parts.clients.inputs;
+    if (side === 0) this.inputs++;
+    this.#pass(side, copyOf(chunk));
+    this.#charge();
+  }
+
+  #resume(side: number): void {
+    this.#sockets[side]?.resume();
+    this.#charge();
   }
 
   #charge(): void {

@@ -134,6 +134,39 @@ async function containsProxyFaults(proxy: Tool): Promise<void> {
   }
 }
 
+/** Faults in work that the proxy does later, outside the events of its connections. */
+async function containsDeferredFaults(proxy: Tool): Promise<void> {
+  const wire = await Wire.connect(`127.0.0.1:${proxy.port}`);
+  const requestProgress = () =>
+    new Promise<{ code: number }>((onEnd) => {
+      const handler = { onMessage: () => stream.send(field(3)), onEnd, wantsMore: () => true };
+      const stream: ReturnType<Wire["open"]> = wire.open("/etcdserverpb.Watch/Watch", handler);
+      stream.send(costlyRequest("etcdserverpb.WatchRequest"));
+    });
+  try {
+    for (const point of ["watch-hub Subscription requestProgress", "upstream UpstreamCall send"]) {
+      const { code } = await withFault(proxy, `programs/grpc-proxy/${point}`, requestProgress);
+      assert.equal(code, Code.internal, point);
+    }
+  } finally {
+    wire.close();
+  }
+}
+
+async function containsPipeFaults(gateway: Tool): Promise<void> {
+  const version = () => ask(gateway.port, "GET /version");
+  for (const point of [
+    "platform/sched/client-table ClientTable add",
+    "platform/node/network NodeNetwork connect",
+    "platform/node/network NodeSocket resume",
+    "programs/tcp-proxy/page-filter PageFilter passes",
+    "platform/node/network NodeSocket write",
+  ]) {
+    assert.equal((await withFault(gateway, point, version)).status, 0, point);
+    assert.ok(isServed(await version()), point);
+  }
+}
+
 /** Each client puts a key that has its own address as name, and tries to claim another address. */
 async function namesClients({ tools }: AllPrograms, auditLog: string): Promise<void> {
   const forged = { "skein-forwarded-for": "10.0.0.1:1" };
@@ -193,6 +226,12 @@ test("all programs", { timeout: 300_000 }, (t) =>
       await t.test("an exception fails one HTTP request", () => containsHttpFaults(all));
       await t.test("an exception fails one call of the gRPC proxy", () =>
         containsProxyFaults(all.tools["grpc-proxy"]!),
+      );
+      await t.test("an exception in deferred work fails one call of the gRPC proxy", () =>
+        containsDeferredFaults(all.tools["grpc-proxy"]!),
+      );
+      await t.test("an exception closes one connection of the gateway", () =>
+        containsPipeFaults(all.tools["gateway"]!),
       );
       await t.test("v2 and proxied clients have their own address", () =>
         namesClients(all, `${dir}/audit`),
