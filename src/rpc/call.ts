@@ -93,8 +93,11 @@ export interface Interceptor {
   ended?(call: Call, code: Code, message: string): void;
 }
 
-/** Starts work that a call must wait for. After `resume`, the call is admitted again. */
-export type Wait = (resume: () => void) => void;
+/**
+ * Starts work that a call must wait for. After `resume`, the call is admitted again. It may return
+ * a function that frees the work once the call no longer waits.
+ */
+export type Wait = (resume: () => void) => (() => void) | void;
 
 /** What the dispatcher needs from the service that is attached to it. */
 export interface RpcService {

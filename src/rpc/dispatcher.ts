@@ -318,7 +318,7 @@ export class Dispatcher {
     this.#wait(call, request);
     if (this.calls.find(id) === null) return;
     // If the service is replaced meanwhile, `attach` admits the call again.
-    wait(() => {
+    this.#waiting.start(id, wait, () => {
       if (this.#service === service) this.#proceed(id);
     });
   }

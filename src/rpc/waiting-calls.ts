@@ -2,7 +2,7 @@ import { copyOf } from "../base/span.ts";
 import type { Clock, TimerHandle } from "../platform/clock.ts";
 import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 import type { CallTable } from "./call-table.ts";
-import type { Call, Handler } from "./call.ts";
+import type { Call, Handler, Wait } from "./call.ts";
 import type { WireError } from "./errors.ts";
 import type { Refusal } from "./refusal.ts";
 import { type CallId, Code } from "./rpc.ts";
@@ -30,6 +30,7 @@ export interface WaitingCall {
   readonly events: CallEvent[];
   readonly timer: TimerHandle;
   reservedBytes: number;
+  stopWait?: ReturnType<Wait>;
 }
 
 /** Handles calls that wait for a service or for admission, and records their events for replay. */
@@ -54,6 +55,11 @@ export class WaitingCalls implements Handler {
     this.#waiting.set(id, { proceed, events: [], timer, reservedBytes: 0 });
     this.#calls.holdInput(id, true);
     this.#reserve(id, bytes);
+  }
+
+  /** Starts the work that a call waits for, after `add`. */
+  start(callId: CallId, wait: Wait, resume: () => void): void {
+    this.#waiting.get(callId)!.stopWait = wait(resume);
   }
 
   /** The ids of the calls, oldest first. */
@@ -88,6 +94,7 @@ export class WaitingCalls implements Handler {
     if (waiting === undefined) return;
     this.#waiting.delete(callId);
     this.#clock.cancelTimer(waiting.timer);
+    waiting.stopWait?.();
     this.#memory.releaseFor(callId, waiting.reservedBytes);
   }
 

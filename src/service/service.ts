@@ -292,7 +292,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { data, sink, access, gate, federation } = this.#context;
+    const { data, sink, gate, federation } = this.#context;
     const unseeded = federation?.active?.admit(call) ?? null;
     if (unseeded !== null) return unseeded;
     if (this.cluster.isRestricted) {
@@ -303,7 +303,7 @@ export class Service implements RpcService {
     }
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
+    return gate.admit(call, bytes, start, end);
   }
 
   get isAuthEnabled(): boolean {

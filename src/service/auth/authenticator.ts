@@ -17,8 +17,6 @@ const INVALID: Credential = { user: "", authRevision: null, use: () => false };
 const alwaysValid = (): boolean => true;
 /** Bytes of a token's SHA-256 that logs show, as in etcd. */
 const FINGERPRINT_BYTES = 6;
-/** Reads before a refusal outlive cancelled calls. This bounds them to some 10 MB. */
-export const PENDING_READS_MAX = 16_384;
 
 /** What `--auth-token` selects. Null: no token is issued or accepted. */
 export type TokenProvider = SimpleTokens | JwtTokens | null;
@@ -80,7 +78,7 @@ export class Authenticator {
     const finish: Resolved = (result) =>
       done(this.#identityOf(typeof result === "object" ? result : INVALID));
     const known = this.#options.tokens?.find(token);
-    if (known === undefined && this.#mayBeValid(token)) this.#resolve(token, "", finish);
+    if (known === undefined && this.#mayBeValid(token)) this.#resolve(token, null, finish);
     else finish(known);
   }
 
@@ -112,25 +110,28 @@ export class Authenticator {
   }
 
   /** A read index, unlike the index in a forged token, is reached within a bounded time. */
-  #resolve(token: string, address: string, done: Resolved): void {
+  #resolve(token: string, call: Call | null, done: Resolved): void {
     const { tokens, reads } = this.#options;
-    if (tokens?.kind === "jwt") return tokens.verify(token, done, address);
-    if (reads.size >= PENDING_READS_MAX) return done("authBusy");
+    if (tokens?.kind === "jwt") return tokens.verify(token, done, call?.caller.address ?? "");
     reads.add(
       () => done(tokens?.find(token)),
       () => done("timeout"),
+      call?.id,
     );
   }
 
-  #waitFor({ id: callId, caller }: Call, token: string): Wait {
-    return (resume) =>
-      this.#resolve(token, caller.address, (result) => {
-        const { calls } = this.#options.dispatcher;
+  #waitFor({ id: callId }: Call, token: string): Wait {
+    const { dispatcher, reads } = this.#options;
+    const { calls } = dispatcher;
+    return (resume) => {
+      this.#resolve(token, calls.find(callId), (result) => {
         if (typeof result === "string") return calls.abort(callId, WIRE_ERRORS[result]);
         const call = calls.find(callId);
         if (call !== null) this.#attach(call, token, result);
         resume();
       });
+      return () => reads.cancel(callId);
+    };
   }
 
   /** A token takes precedence over a certificate, even if the token is invalid. */

@@ -18,10 +18,11 @@ import type { Alarms } from "../../state/membership/alarms.ts";
 import type { Consensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { AccessControl } from "./access-control.ts";
-import { PENDING_READS_MAX } from "./authenticator.ts";
 
 /** What a log entry adds to a large request, besides the user. */
 const ENTRY_OVERHEAD_BYTES = 17;
+/** The writes of keys and leases that `AccessControl.admit` can refuse. */
+const ADMITTED_WRITES: ReadonlySet<string> = new Set(["Compact", "LeaseGrant", "LeaseRevoke"]);
 
 /** The size of a large request's log entry, which --max-request-bytes limits. */
 export function entryBytes(requestBytes: number, user: AuthInfo): number {
@@ -47,10 +48,15 @@ export class WriteGate {
     this.#options = options;
   }
 
-  /** Refuses a transaction of very many fields without decoding it, if the call has no user. */
+  /**
+   * Applies `AccessControl.admit`. Also refuses a transaction of very many fields without decoding
+   * it, if the call has no user.
+   */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { access } = this.#options;
-    if (!access.isEnabled || call.caller.user !== null) return null;
+    if (!access.isEnabled) return null;
+    const refusal = this.#catchUpIfDenied(call) ?? access.admit(call, bytes, start, end);
+    if (refusal !== null || call.caller.user !== null) return refusal;
     if (call.method.path !== "etcdserverpb.KV/Txn" || !isLongTxn(bytes, start, end)) return null;
     const early = this.earlyErrorOf(call.id, end - start);
     return access.refuse(early) ?? this.#catchUp(call) ?? access.refuse("userEmpty");
@@ -114,18 +120,27 @@ export class WriteGate {
     return wait !== null;
   }
 
+  #catchUpIfDenied(call: Call): Wait | null {
+    const { id, method } = call;
+    if (!ADMITTED_WRITES.has(method.name)) return null;
+    const wait = this.#options.access.authenticator.authenticate(call);
+    if (wait !== null) return wait;
+    const isDenied = method.access === "root" ? !this.isUnrestricted(id) : this.isAnonymous(id);
+    return isDenied ? this.#catchUp(call) : null;
+  }
+
   #catchUp({ id, hasReadIndex }: Call): Wait | null {
     const { consensus, reads, dispatcher } = this.#options;
     const { calls } = dispatcher;
     if (hasReadIndex || consensus.readNow()) return null;
     return (resume) => {
-      if (reads.size >= PENDING_READS_MAX) return calls.abort(id, WIRE_ERRORS.tooManyRequests);
       const run = (): void => {
         const call = calls.find(id);
         if (call !== null) call.hasReadIndex = true;
         resume();
       };
-      reads.add(run, () => calls.abort(id, WIRE_ERRORS.timeout));
+      reads.add(run, () => calls.abort(id, WIRE_ERRORS.timeout), id);
+      return () => reads.cancel(id);
     };
   }
 }

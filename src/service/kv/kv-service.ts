@@ -98,6 +98,7 @@ export class KvService {
   /** Frees what a cancelled Range holds. */
   cancelRange(callId: CallId): void {
     this.#waitingRanges.cancel(callId);
+    this.#options.reads.cancel(callId);
     this.#options.ranges.cancel(callId);
   }
 
@@ -140,7 +141,10 @@ export class KvService {
       else this.#answerRange(callId, request);
       return;
     }
-    if (!this.#waitingRanges.add(callId, bytes, start, end)) this.#fail(callId, "tooManyRequests");
+    if (this.#waitingRanges.add(callId, bytes, start, end)) return;
+    // Any caller can fill the batches. A range that waits alone counts against its client's share.
+    const own = copyRequest(request ?? decodeRangeRequest(bytes, start, end));
+    this.#whenReadable(callId, () => this.#answerRange(callId, own));
   }
 
   /** As Range, but custom sort orders and revision filters are refused. */

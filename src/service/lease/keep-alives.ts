@@ -150,7 +150,7 @@ export class KeepAlives implements Handler {
   resume(callId: CallId, state: SuspendedCall): void {
     this.open(callId);
     const call = Object.assign(this.#calls.get(callId)!, state);
-    this.#options.memory.take((REQUEST_BYTES * state.ids.length) / 2);
+    this.#options.memory.takeFor(callId, (REQUEST_BYTES * state.ids.length) / 2);
     if (call.isBlocked) call.isWaiting = true;
     else this.#proceed(call);
   }
@@ -167,8 +167,8 @@ export class KeepAlives implements Handler {
   #queue(call: KeepAliveCall, high: number, low: number): void {
     const waiting = (call.ids.length - call.next) / 2;
     const { memory } = this.#options;
-    if (waiting < WAITING_MAX) memory.take(REQUEST_BYTES);
-    else if (!memory.tryTake(REQUEST_BYTES)) {
+    if (waiting < WAITING_MAX) memory.takeFor(call.callId, REQUEST_BYTES);
+    else if (!memory.tryTakeFor(call.callId, REQUEST_BYTES)) {
       this.#end(call, Code.resourceExhausted, "skein: too many keep-alives wait for their answers");
       return;
     }
@@ -375,7 +375,7 @@ export class KeepAlives implements Handler {
     for (let left = STEP_ANSWERS; left > 0 && call.next < ids.length && !call.isWaiting; left--) {
       const at = call.next;
       call.next += 2;
-      this.#options.memory.release(REQUEST_BYTES);
+      this.#options.memory.releaseFor(call.callId, REQUEST_BYTES);
       this.#renew(call, ids[at]!, ids[at + 1]!);
     }
     // Compact only occasionally, because it moves all queued requests.
@@ -439,7 +439,10 @@ export class KeepAlives implements Handler {
     this.#calls.delete(call.callId);
     this.#options.reads.cancel(call.callId);
     this.#resumed.delete(call);
-    this.#options.memory.release((REQUEST_BYTES * (call.ids.length - call.next)) / 2);
+    this.#options.memory.releaseFor(
+      call.callId,
+      (REQUEST_BYTES * (call.ids.length - call.next)) / 2,
+    );
     Object.assign(call, newQueue());
     const { ending } = call;
     if (ending === null) return;

@@ -38,6 +38,7 @@ class Rig {
   readonly replies = new Map<CallId, Uint8Array>();
   readonly sources: ByteSource[] = [];
   readonly errors = new Map<CallId, string>();
+  readonly budget: MemoryBudget;
   readonly memory: MemoryAccount;
   readonly lists: LeaseLists;
   /** Peak memory use after any event-loop iteration. */
@@ -47,7 +48,8 @@ class Rig {
   #nowMs = 0;
 
   constructor(bytesMax?: number) {
-    this.memory = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity }).account("replies");
+    this.budget = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity });
+    this.memory = this.budget.account("replies");
     const clock = {
       monotonicMs: () => (this.#nowMs += MS_PER_READ),
       defer: (callback: () => void) => void this.#deferred.push(callback),
@@ -232,4 +234,18 @@ test("a list is not made when all its calls are dead, and goes on when one is no
   rig.run();
   assert.deepEqual([...rig.replies.keys()], [4]);
   assert.equal(rig.keys(4).length, 6000);
+});
+
+test("an unread list counts for a call that still holds it, so that its client can lose it", () => {
+  const rig = new Rig(1000);
+  const slot = rig.grant(1, 2000);
+  const holders: CallId[] = [];
+  rig.budget.reclaimWith({ reclaim: ({ byCall }) => (holders.push(...byCall.keys()), false) });
+  for (const callId of [1, 2]) rig.lists.keys(callId, newHead(), slot);
+  rig.run();
+  for (const source of rig.sources) {
+    rig.memory.tryTakeFor(3, 1);
+    source.release();
+  }
+  assert.deepEqual([holders, rig.memory.usedBytes], [[1, 2], 0]);
 });

@@ -4,7 +4,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Task } from "../../platform/sched/scheduler.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { PartsSource, sendError } from "../../rpc/parts.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { type CallId, NO_CALL, type ReplySink } from "../../rpc/rpc.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 import type { ListBody } from "./list-bodies.ts";
 
@@ -34,7 +34,9 @@ export class SharedList implements Task {
   #parts: readonly Uint8Array[] | null = null;
   #refusal: WireError | null = null;
   #heldBytes = 0;
-  #readers = 0;
+  readonly #readers = new Set<CallId>();
+  /** The call against whose client's share `#heldBytes` count. */
+  #payer = NO_CALL;
 
   constructor(options: SharedListOptions) {
     this.#options = options;
@@ -77,8 +79,8 @@ export class SharedList implements Task {
         continue;
       }
       this.#answered(callId);
-      this.#readers += 1;
-      const source = new PartsSource([head, ...parts], this.#onRelease);
+      this.#readers.add(callId);
+      const source = new PartsSource([head, ...parts], () => this.#onRelease(callId));
       const { sink, unread } = this.#options;
       sink.replyFrom(callId, bytes, unread.track(source));
     }
@@ -103,21 +105,26 @@ export class SharedList implements Task {
     return true;
   }
 
-  /** Takes memory; false when others hold too much. */
+  /** Takes memory for the first call that still needs the list; false when others hold too much. */
   #hold(bytes: number): boolean {
+    const { memory } = this.#options;
+    const [payer = NO_CALL] = (this.#readers.size > 0 ? this.#readers : this.#waiting).keys();
+    memory.releaseFor(this.#payer, this.#heldBytes);
+    memory.takeFor(payer, this.#heldBytes);
+    this.#payer = payer;
     const more = bytes - this.#heldBytes;
-    if (more <= 0) this.#options.memory.release(-more);
-    else if (!this.#options.memory.tryTake(more, this.#heldBytes)) return false;
+    if (more <= 0) memory.releaseFor(payer, -more);
+    else if (!memory.tryTakeFor(payer, more, this.#heldBytes)) return false;
     this.#heldBytes = bytes;
     return true;
   }
 
-  readonly #onRelease = (): void => {
-    this.#readers -= 1;
+  #onRelease(callId: CallId): void {
+    this.#readers.delete(callId);
     this.#giveUnread();
-  };
+  }
 
   #giveUnread(): void {
-    if (this.#readers === 0 && this.#parts === null) this.#hold(0);
+    this.#hold(this.#readers.size === 0 && this.#parts === null ? 0 : this.#heldBytes);
   }
 }

@@ -128,6 +128,8 @@ test("a member that is behind catches up before it denies a write or reads", () 
     world.root.put("a/new");
     const read = user.start("Txn", nest(1, field(2, field(1, rangeBytes("a/new", "", true)))));
     const calls = [read, user.start("Put", putBytes("a", "v"))];
+    calls.push(user.start("LeaseGrant"));
+    if (isAnonymous) calls.push(user.start("Compact", Buffer.of(0x08, 1)));
     calls.push(...TXNS.map((txn) => user.start("Txn", txn)));
     world.clock.runFor(100);
     world.network.heal();
