@@ -10,10 +10,13 @@ import type { RepairHost } from "./host.ts";
 export const REPAIR_FAULTS: readonly string[] = [
   ...["flipped page", "deleted database", "flipped log", "deleted log", "lost disk"],
   ...["wrong value", "wrong value spread", "kill", "power", "stall", "isolation", "blackout"],
+  "damage before commit",
 ];
 
 /** A power loss hits a repair within this time, which is about what a repair takes. */
 const CUT_OFF_MS = 600;
+/** A disk that is this much slower takes longer for one sync than a repair takes. */
+const SLOW_DISK_FACTOR = 500;
 
 /** Damages one member at a time. In a few runs it does not wait for a healthy majority. */
 export class DamageFaults {
@@ -44,6 +47,7 @@ export class DamageFaults {
       [1, this.#fault("lost disk", false, (host) => (host.crash("kill"), deleteLog(host, true)))],
       [2, this.#fault("wrong value", false, (host) => this.#diverge(host))],
       [1, this.#spread()],
+      [1, this.#beforeCommit()],
     );
     for (const host of cluster.machines) {
       host.onRepair = () => {
@@ -89,6 +93,31 @@ export class DamageFaults {
       return () => away!.start();
     });
     return (prng) => ({ ...draw(prng), forMs: prng.between(700, 1500) });
+  }
+
+  /**
+   * A follower loses its database while it has acknowledged entries that wait for a slow disk of
+   * another follower. The new database lacks those entries, so the repair must keep the log.
+   */
+  #beforeCommit(): Draw<Fault<object>> {
+    const cluster = this.#cluster;
+    const draw = fault<object>("damage before commit", () => {
+      const leader = cluster.leader();
+      if (leader === null || !this.#areAllSound()) return null;
+      const [host, ...slow] = cluster.machines.filter((each) => each !== leader);
+      host!.isDamaged = true;
+      for (const each of slow) each.slowDisk(SLOW_DISK_FACTOR);
+      cluster.hub.block(host!.name, leader.name);
+      return () => {
+        host!.crash("kill");
+        deleteDatabase(host!);
+        cluster.hub.reset(host!.name, leader.name);
+        cluster.hub.unblock(host!.name, leader.name);
+        for (const each of slow) each.slowDisk(1);
+        host!.start();
+      };
+    });
+    return (prng) => ({ ...draw(prng), forMs: prng.between(50, 200) });
   }
 
   #diverge(host: RepairHost): void {

@@ -54,6 +54,7 @@ export class RepairHost implements Victim<object> {
   /** Why the last process has exited; null once a later process serves. */
   exit: Error | null = null;
   readonly #options: HostOptions;
+  readonly #diskMs: Machine["diskMs"];
   #promises: Promises | null = null;
   #wasRepaired = false;
   /** Counts crashes, each of which cancels a restart by the supervisor. */
@@ -63,6 +64,7 @@ export class RepairHost implements Victim<object> {
   constructor(options: HostOptions, machine: Machine) {
     this.#options = options;
     this.machine = machine;
+    this.#diskMs = { ...machine.diskMs };
   }
 
   get name(): string {
@@ -157,7 +159,10 @@ export class RepairHost implements Victim<object> {
 
   setRate(): void {}
 
-  slowDisk(): void {}
+  slowDisk(times: number): void {
+    const { min, max } = this.#diskMs;
+    Object.assign(this.machine.diskMs, { min: min * times, max: max * times });
+  }
 
   #readPromises(): Promises | null {
     const place = { disk: this.disk, dir: WAL };
