@@ -71,19 +71,18 @@ test("garbage is collected once after each flood of calls, and not after a usual
 });
 
 test("near the memory limit garbage is collected, but live data does not cause a loop", () => {
-  let [garbage, collections] = [50 * MIB, 0];
-  const limit = new LimitCollection(400 * MIB, {
-    bytes: () => 200 * MIB + garbage,
-    collect: () => {
-      garbage = 0;
-      collections += 1;
-    },
-  });
-  const counts = [299, 300, 390].map((mib) => {
-    limit.check(mib * MIB);
-    return collections;
-  });
-  assert.deepEqual(counts, [0, 1, 1]);
+  let [garbage, collections, trims] = [50 * MIB, 0, 0];
+  const collect = (): void => {
+    garbage = 0;
+    collections += 1;
+  };
+  const memory = { bytes: () => 200 * MIB + garbage, collect };
+  const limit = new LimitCollection(600 * MIB, memory, () => (trims += 1));
+  const check = (mib: number): number => (limit.check(mib * MIB), collections);
+  assert.deepEqual([299, 300, 590, 590].map(check), [0, 1, 1, 1]);
+  assert.equal(trims, 1, "what the collection has freed goes back to the system");
+  garbage = 30 * MIB;
+  assert.deepEqual([300, 350].map(check), [1, 2], "less garbage may stay nearer to the limit");
 });
 
 test("malloc is trimmed while the process grows, and once more afterwards", () => {

@@ -25,7 +25,11 @@ const FLOOD_CHECK_MS = 100;
 const LOAD_BUSY_MS = 20;
 
 /** Above this part of the memory limit, garbage is collected even under load. */
-const NEAR_LIMIT_FRACTION = 3 / 4;
+const NEAR_LIMIT_FRACTION = 1 / 2;
+/** Garbage may take half of the space below this part of the limit. The rest is for bursts. */
+const TARGET_FRACTION = 2 / 3;
+/** Interval of the check near the limit, in ms. Sockets can deliver some 30 MB in this time. */
+const NEAR_LIMIT_CHECK_MS = 20;
 
 /** Growth that is worth a trim, which takes about a millisecond. */
 const TRIM_GROWTH_BYTES = 4 * 1024 * 1024;
@@ -93,12 +97,17 @@ export class FloodCollection {
 /** Collects garbage near the memory limit, which V8 does not apply to buffers. */
 export class LimitCollection {
   readonly #limitBytes: number;
-  readonly #memory: Pick<ProcessMemory, "bytes" | "collect">;
+  readonly #memory: Omit<ProcessMemory, "utilization">;
+  readonly #trim: () => void;
   #baselineBytes = 0;
+  /** The most bytes in use since the last trim. */
+  #peakBytes = 0;
 
-  constructor(limitBytes: number, memory: Pick<ProcessMemory, "bytes" | "collect">) {
+  /** `trim` returns malloc's free memory, which the heap and large buffers cannot reuse. */
+  constructor(limitBytes: number, memory: Omit<ProcessMemory, "utilization">, trim: () => void) {
     this.#limitBytes = limitBytes;
     this.#memory = memory;
+    this.#trim = trim;
   }
 
   /** Call periodically with the resident size of the process. */
@@ -106,7 +115,13 @@ export class LimitCollection {
     if (residentBytes < this.#limitBytes * NEAR_LIMIT_FRACTION) return;
     const bytes = this.#memory.bytes();
     this.#baselineBytes = Math.min(this.#baselineBytes, bytes);
-    if (bytes < this.#baselineBytes + GARBAGE_MIN) return;
+    this.#peakBytes = Math.max(this.#peakBytes, bytes);
+    if (bytes < this.#peakBytes - GARBAGE_MIN) {
+      this.#trim();
+      this.#peakBytes = bytes;
+    }
+    const spareBytes = this.#limitBytes * TARGET_FRACTION - residentBytes;
+    if (bytes < this.#baselineBytes + Math.max(GARBAGE_MIN, spareBytes / 2)) return;
     this.#memory.collect();
     this.#baselineBytes = this.#memory.bytes();
   }
@@ -147,19 +162,21 @@ export function startCollections(
   const memory = memoryOfProcess();
   const idle = new IdleCollection(memory);
   const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
-  const limit = new LimitCollection(limitBytes, memory);
+  const limit = new LimitCollection(limitBytes, memory, trimMalloc);
   const malloc = new MallocTrim(trimMalloc);
   let resident = residentBytes();
   let idleCheckMs = 0;
   let checkedBusyMs = busyMs();
+  let intervalMs = FLOOD_CHECK_MS;
   let isWatching = false;
   const watchLoad = (): void => {
     flood.check(callBytes());
     resident = residentBytes();
     limit.check(resident);
-    isWatching = busyMs() - checkedBusyMs >= LOAD_BUSY_MS;
+    isWatching = busyMs() - checkedBusyMs >= intervalMs * (LOAD_BUSY_MS / FLOOD_CHECK_MS);
+    intervalMs = resident < limitBytes * NEAR_LIMIT_FRACTION ? FLOOD_CHECK_MS : NEAR_LIMIT_CHECK_MS;
     checkedBusyMs = busyMs();
-    if (isWatching) setTimeout(watchLoad, FLOOD_CHECK_MS).unref();
+    if (isWatching) setTimeout(watchLoad, intervalMs).unref();
   };
   clock.observe(() => {
     if (!isWatching && busyMs() - checkedBusyMs >= LOAD_BUSY_MS) watchLoad();
