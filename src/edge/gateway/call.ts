@@ -156,7 +156,8 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
 
   onWritable(): void {
     this.#isWritable = true;
-    if (this.#pull !== null) this.#context.scheduler.add(this, "bulk");
+    if (this.#pull !== null)
+      this.#context.scheduler.add(this, "bulk", this.party.user ?? this.#context);
     else this.#context.dispatcher.writable(this.#callId);
   }
 
@@ -223,7 +224,7 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
       status: null,
       chargedBytes: 0,
     };
-    this.#context.scheduler.add(this, "bulk");
+    this.#context.scheduler.add(this, "bulk", this.party.user ?? this.#context);
   }
 
   finish(callId: CallId, code: Code, message: string): void {

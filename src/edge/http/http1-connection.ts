@@ -1,4 +1,5 @@
 /** One HTTP/1.1 connection of a client (RFC 9112). */
+import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type {
   HttpBody,
@@ -204,7 +205,7 @@ export class Http1Connection implements SocketHandler {
   #updateInput(): void {
     const unparsedBytes = this.#unparsed?.length ?? 0;
     if (this.#hasClientEnded || (unparsedBytes > 0 && this.#canParse)) {
-      this.owner.scheduler.add(this.#inputTask, "request");
+      this.owner.scheduler.add(this.#inputTask, "request", hostOf(this.remoteAddress));
     }
     const isFull = unparsedBytes > UNPARSED_BYTES_MAX;
     if (isFull && !this.#isPaused) this.#socket.pause();

@@ -86,11 +86,18 @@ export interface HttpRoutesOptions {
   readonly schedule?: (path: string, work: () => void) => void;
 }
 
+/** The metrics for all requests that had arrived when the first of them was answered. */
+interface Scrape {
+  text?: string;
+  packed?: Uint8Array;
+}
+
 /** Routes HTTP requests by path, after etcd's host and origin checks. Performs no I/O. */
 export class HttpRoutes {
   readonly #options: HttpRoutesOptions;
   readonly #health: Health;
   readonly #pages: PagePolicy;
+  #nextScrape: Scrape = {};
 
   constructor(options: HttpRoutesOptions) {
     this.#options = options;
@@ -136,9 +143,11 @@ export class HttpRoutes {
     if (mount !== undefined) return mount.handle(request, response, cors);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
+    const scrape = this.#nextScrape;
     const route = (): void => {
       try {
-        this.#route(request, path, respond);
+        if (path === "/metrics") respond(this.#metrics(request, scrape));
+        else this.#route(request, path, respond);
       } catch (error) {
         this.#fault(error);
         response.abort();
@@ -186,7 +195,6 @@ export class HttpRoutes {
       const location = encoded + (cut < 0 ? "" : target.slice(cut));
       return respond(redirect(location, request.method));
     }
-    if (path === "/metrics") return respond(this.#metrics(request));
     const { debugVars } = this.#options;
     if (path === "/debug/vars" && debugVars !== undefined) {
       if (request.method !== "GET") return respond(methodNotAllowed());
@@ -215,12 +223,13 @@ export class HttpRoutes {
     return jsonReply(200, JSON.stringify(body));
   }
 
-  #metrics(request: HttpRequest): HttpReply {
-    const text = this.#options.exposeMetrics();
+  #metrics(request: HttpRequest, scrape: Scrape): HttpReply {
+    if (scrape === this.#nextScrape) this.#nextScrape = {};
+    const text = (scrape.text ??= this.#options.exposeMetrics());
     const headers: [string, string][] = [["Content-Type", METRICS_CONTENT_TYPE]];
     if (!acceptsGzip(request)) return { status: 200, headers, body: text };
     headers.push(["Content-Encoding", "gzip"]);
-    return { status: 200, headers, body: this.#options.gzip(text) };
+    return { status: 200, headers, body: (scrape.packed ??= this.#options.gzip(text)) };
   }
 }
 

@@ -242,3 +242,27 @@ test("localhost listens on 127.0.0.1 even when the resolver prefers ::1", async 
   await once(client, "connect");
   client.destroy();
 });
+
+test("a much used listener accepts many connections per iteration, until it is closed", async (t) => {
+  if (process.platform !== "linux" || !process.getBuiltinModule("node:ffi")) return t.skip();
+  let accepted = 0;
+  const listener = await new Promise<Listener>((resolve) =>
+    new NodeNetwork().listen(
+      { kind: "tcp", host: "127.0.0.1", port: 0 },
+      (socket) => (accepted++, socket.destroy()),
+      (result) => resolve(result as Listener),
+    ),
+  );
+  const dial = () => net.connect(listener.address as net.TcpNetConnectOpts).on("error", () => {});
+  let most = 0;
+  for (let target = 100; target <= 400; target += 100) {
+    Array.from({ length: 100 }, dial);
+    for (let before = accepted; before < target; before = accepted) {
+      await new Promise(setImmediate);
+      most = Math.max(most, accepted - before);
+    }
+  }
+  listener.close();
+  assert.ok(most > 8, `${most} connections`);
+  await assert.rejects(once(dial(), "connect"), /ECONNREFUSED/);
+});

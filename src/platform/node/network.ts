@@ -3,12 +3,20 @@ import net from "node:net";
 import { isUnspecified, joinHostPort } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
 import { assert } from "../../base/assert.ts";
+import { callLibc } from "./libc.ts";
 import { NodeResolver } from "./resolver.ts";
 import { SharedInput, withSharedInput, WRITE_HIGH_WATER_BYTES } from "./shared-input.ts";
 import type { Address, ByteSocket, Listener, Network, SocketHandler } from "../network.ts";
 
 /** How many connections may wait to be accepted: more than a burst of 1,000 clients. */
 const LISTEN_BACKLOG = 4096;
+/**
+ * Node accepts one connection per descriptor and event-loop iteration, so a busy process would need
+ * a minute for a full backlog. A listener that has had `afterConnections` gets `max` copies of its
+ * descriptor, but only one for each `connectionsPerCopy` that the limit of open files allows.
+ */
+const LISTENER_COPIES = { afterConnections: 256, max: 31, connectionsPerCopy: 128 } as const;
+const F_DUPFD_CLOEXEC = 1030;
 /** Connect timeout, in ms. The OS alone would keep retrying for minutes. */
 const CONNECT_MS = 5000;
 /**
@@ -16,6 +24,15 @@ const CONNECT_MS = 5000;
  * lost power would keep its watches and locks forever.
  */
 const PROBE_AFTER_MS = 30_000;
+
+const SERVER_OPTIONS: net.ServerOpts = {
+  noDelay: true,
+  allowHalfOpen: true,
+  pauseOnConnect: true,
+  highWaterMark: WRITE_HIGH_WATER_BYTES,
+  keepAlive: true,
+  keepAliveInitialDelay: PROBE_AFTER_MS,
+};
 
 export interface NodeNetworkOptions {
   /** Most open connections per listener; further ones are closed at once. Default: no limit. */
@@ -54,15 +71,12 @@ export class NodeNetwork implements Network {
   ): void {
     assert(address.tls === undefined, "a TLS listener must not fall back to plaintext");
     const { maxConnections = Infinity } = this.#options;
-    const server = net.createServer({
-      noDelay: true,
-      allowHalfOpen: true,
-      pauseOnConnect: true,
-      highWaterMark: WRITE_HIGH_WATER_BYTES,
-      keepAlive: true,
-      keepAliveInitialDelay: PROBE_AFTER_MS,
-    });
-    server.on("connection", (accepted) => {
+    const { afterConnections, max, connectionsPerCopy } = LISTENER_COPIES;
+    let copies: net.Server[] = [];
+    let connections = 0;
+    const server = net.createServer(SERVER_OPTIONS, (accepted) => {
+      if (++connections === afterConnections)
+        copies = copiesOf(server, Math.min(max, Math.floor(maxConnections / connectionsPerCopy)));
       if (this.#open >= maxConnections) return void accepted.destroy();
       this.#open++;
       const input = new SharedInput();
@@ -76,7 +90,8 @@ export class NodeNetwork implements Network {
       server.off("error", fail);
       // Accept errors such as EMFILE are transient; the connection stays in the backlog.
       server.on("error", () => {});
-      ready({ address: boundAddress(server, address), close: () => void server.close() });
+      const close = (): void => [server, ...copies].forEach((each) => each.close());
+      ready({ address: boundAddress(server, address), close });
     });
   }
 
@@ -202,6 +217,23 @@ export class NodeSocket implements ByteSocket {
   destroy(): void {
     this.#socket.destroy();
   }
+}
+
+/** Up to `count` further servers that accept connections for `server`; see `LISTENER_COPIES`. */
+function copiesOf(server: net.Server, count: number): net.Server[] {
+  const { _handle: handle } = server as unknown as { _handle: { fd: number } };
+  const copies: net.Server[] = [];
+  try {
+    while (copies.length < count) {
+      const fd = callLibc("fcntl", handle.fd, F_DUPFD_CLOEXEC, 0n);
+      if (fd === null) break;
+      const copy = net.createServer(SERVER_OPTIONS, (socket) => server.emit("connection", socket));
+      copies.push(copy.on("error", () => {}).listen({ fd }, LISTEN_BACKLOG));
+    }
+  } catch {
+    // The process is out of descriptors. The listener works without copies.
+  }
+  return copies;
 }
 
 function peerName(socket: net.Socket): string {

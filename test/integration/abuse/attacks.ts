@@ -31,6 +31,9 @@ const flood = (name: string, count: number, bytes: string | Uint8Array): Attack 
 });
 
 const GET = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n";
+const WEB_SOCKET =
+  "GET /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
+  `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${btoa("x".repeat(16))}\r\n\r\n`;
 const TXN = methodOf("etcdserverpb.KV/Txn");
 const RANGE = methodOf("etcdserverpb.KV/Range");
 const WATCH = methodOf("etcdserverpb.Watch/Watch");
@@ -60,6 +63,18 @@ export const AIMED_ATTACKS: readonly Attack[] = [
     Buffer.concat([PREFACE, settings(), ...HEADER_FRAMES]).subarray(0, -1),
   ),
   flood("unread metrics", 200, `${GET}\r\n`.repeat(200)),
+  flood(
+    "metrics on all connections",
+    CONNECTIONS,
+    `${GET}Accept-Encoding: gzip\r\n\r\n`.repeat(20),
+  ),
+  { ...flood("WebSockets", CONNECTIONS, WEB_SOCKET), needs: GATEWAY },
+  {
+    ...json("JSON on all connections", (a) =>
+      a.flood(CONNECTIONS, repeat(20, a.post(RANGE.paths[0]!, asJson(RANGE, LIST)))),
+    ),
+    isSlow: true,
+  },
   json("incomplete bodies", (a) => a.flood(600, a.post(TXN.paths[0]!, '{"'.padEnd(60_000), 9))),
   slow("streams without a request", (a) => a.hold(RANGE, 3000, 30, null)),
   slow("idle health watches", (a) =>

@@ -73,7 +73,7 @@ export function listeningPorts(pid: number): number[] {
     const [, local, , state, , , , , , inode] = line.trim().split(/\s+/);
     if (state === TCP_LISTEN) ports.set(`socket:[${inode}]`, Number.parseInt(local!.slice(-4), 16));
   }
-  return readdirSync(`/proc/${pid}/fd`).flatMap((descriptor) => {
+  const found = readdirSync(`/proc/${pid}/fd`).flatMap((descriptor) => {
     try {
       return ports.get(readlinkSync(`/proc/${pid}/fd/${descriptor}`)) ?? [];
     } catch {
@@ -81,6 +81,7 @@ export function listeningPorts(pid: number): number[] {
       return [];
     }
   });
+  return [...new Set(found)];
 }
 
 /** The peak resident memory since the last call. @throws Error if the process has exited. */
