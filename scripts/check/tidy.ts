@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { globSync } from "node:fs";
 import path from "node:path";
+import { checkClassNames } from "./tidy/class-names.ts";
 import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkImports } from "./tidy/imports.ts";
@@ -13,6 +14,7 @@ import { checkNames } from "./tidy/names.ts";
 import type { Finding } from "./tidy/project.ts";
 import { parseProject } from "./tidy/project.ts";
 import { checkSizes } from "./tidy/sizes.ts";
+import { checkWiring } from "./tidy/wiring.ts";
 
 const root = path.join(import.meta.dirname, "..", "..");
 
@@ -23,8 +25,10 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkImports(project),
     ...checkDependencies(project),
     ...checkSizes(project),
+    ...checkWiring(project),
     ...checkNames(project),
     ...checkExports(project),
+    ...checkClassNames(project),
     ...checkMarkdown(project),
     ...checkCitations(project),
   ];

@@ -1,4 +1,4 @@
-/** Reports of the changes that a cluster had, and the promoted one did not. */
+/** Reports of the changes that a cluster had applied, and that the promoted cluster lacks. */
 import type { Sliced } from "../base/sliced.ts";
 import { decodeKeyValue } from "../proto/gen/mvccpb.ts";
 import type { DivergenceReport } from "../proto/gen/skeinpb.ts";
@@ -14,7 +14,7 @@ const NAME = /^divergence-(\d+)-(\d+)-(\d+)\.jsonl$/u;
 /** Bytes that are written in one step, or sent in one response. */
 const PART_BYTES = 256 * 1024;
 
-type Files = Pick<Context, "platform" | "config">;
+type Files = Pick<Context, "platform" | "host">;
 
 /**
  * Writes what this cluster has after `fork`, if anything, before `seed` replaces it. The first line
@@ -22,18 +22,18 @@ type Files = Pick<Context, "platform" | "config">;
  * @throws DiskError.
  */
 export function* writingReport(context: Context, fork: Fork, seed: BackendReader): Sliced<void> {
-  const { platform, config, replica, state } = context;
+  const { platform, host, state } = context;
   const { disk, logger } = platform;
-  const { currentRevision: lastRevision, compactRevision } = replica.store;
+  const { currentRevision: lastRevision, compactRevision } = host.store;
   const afterRevision = Math.min(fork.revision, lastRevision);
   const hasOwnRequests = state.shared === undefined || state.appliedSequence > fork.sequence;
   const others = [
-    ...(hasOwnRequests ? differingAccounts(replica.storage.backend, seed) : []),
+    ...(hasOwnRequests ? differingAccounts(host.storage.backend, seed) : []),
     ...pendingRequests(context, fork),
   ];
   if (lastRevision === afterRevision && others.length === 0) return;
   const epoch = state.epoch?.number ?? 0;
-  const dir = `${config.dataDir}/member`;
+  const dir = host.reportsDir;
   const file = disk.openSync(`${dir}/divergence.part`, { write: true, create: true });
   let text = `${JSON.stringify({ epoch, afterRevision, lastRevision, compactRevision })}\n`;
   let [offset, count] = [0, others.length];
@@ -46,7 +46,7 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   };
   try {
     disk.truncateSync(file, 0);
-    const changes = replica.store.newChangeCursor();
+    const changes = host.store.newChangeCursor();
     changes.seek(afterRevision + 1, 0);
     while (changes.next()) {
       const { bytes, start, end } = changes.value;
@@ -70,7 +70,9 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   });
 }
 
-/** Users and roles have no history, so this names those that the seed lacks or has otherwise. */
+/**
+ * Users and roles have no history, so this names those that the seed lacks or that differ in it.
+ */
 function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<object> {
   for (const [type, bucket] of [
     ["USER", "authUsers"],
@@ -80,7 +82,7 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
     while (ours.next()) {
       const [key, value] = [copyOfSpan(ours.key), copyOfSpan(ours.value)];
       theirs.seek(key);
-      // The value contains the name.
+      // The stored value contains the account's name, so comparing the values is enough.
       const isEqual = theirs.next() && compareBytes(copyOfSpan(theirs.value), value) === 0;
       if (!isEqual) yield { type, name: new TextDecoder().decode(key) };
     }
@@ -114,8 +116,8 @@ function lineOf(revision: number, isTombstone: boolean, stored: Uint8Array): str
 }
 
 /** This member's reports, oldest first. They stay until an operator deletes the files. */
-export function listReports({ platform, config }: Files): DivergenceReport[] {
-  const dir = `${config.dataDir}/member`;
+export function listReports({ platform, host }: Files): DivergenceReport[] {
+  const dir = host.reportsDir;
   const reports = platform.disk.listSync(dir).flatMap((name) => {
     const [epoch, afterRevision, lastRevision] = NAME.exec(name)?.slice(1).map(Number) ?? [];
     return epoch === undefined

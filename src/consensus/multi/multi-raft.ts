@@ -5,7 +5,7 @@ import { written } from "./encoding.ts";
 import { Host } from "./host.ts";
 import { ascending, isMoving, replicaOn, writeNodes } from "./membership.ts";
 import { Kind } from "./packets.ts";
-import type { Replica } from "./replica.ts";
+import type { GroupReplica } from "./replica.ts";
 import {
   type Done,
   type ErrorCode,
@@ -19,6 +19,8 @@ import {
 } from "./types.ts";
 
 const MIB = 1024 * 1024;
+/** The default size of a segment of the shared log. */
+export const SEGMENT_BYTES = 16 * MIB;
 /** Voters of a group. More only slow it down, and the size of a `state` record relies on this. */
 const VOTERS_MAX = 9;
 /** With fewer ticks, a single late ping would make a node count as down. */
@@ -226,7 +228,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
   #requestOf<T>(
     group: number,
     done: Done<T> | undefined,
-    start: (replica: Replica, end: Done<T>) => MultiRaftError | void,
+    start: (replica: GroupReplica, end: Done<T>) => MultiRaftError | void,
   ): Promise<T> | void {
     return this.#request(done, (end) => {
       const { usage, tuning } = this.#host.context;
@@ -260,7 +262,7 @@ function tuningOf(options: Partial<Tuning>): Tuning {
     sleepTicks: options.sleepTicks ?? 10,
     requestTimeoutMs: options.requestTimeoutMs ?? 10_000,
     logBytes: options.logBytes ?? 32 * MIB,
-    segmentBytes: options.segmentBytes ?? 16 * MIB,
+    segmentBytes: options.segmentBytes ?? SEGMENT_BYTES,
     pendingBytesMax: options.pendingBytesMax ?? 64 * MIB,
   };
   for (const [name, value] of Object.entries(tuning)) {

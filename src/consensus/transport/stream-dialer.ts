@@ -2,7 +2,7 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../platform/network.ts";
 import type { Message } from "../../raft/message.ts";
 import { encodeHead, type Head } from "../../wire/http1/head.ts";
-import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
 import { capabilityRefusal, type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
@@ -24,9 +24,9 @@ export interface StreamDialerOptions {
   readonly network: Network;
   readonly identity: Identity;
   /** --raft-read-timeout. Default: 5 s. */
-  readonly readTimeoutMs?: number;
+  readonly readTimeoutMs?: number | undefined;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
-  readonly features?: () => readonly string[];
+  readonly features?: (() => readonly string[]) | undefined;
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
@@ -108,7 +108,7 @@ export class StreamDialer {
       reader.stop();
       socket.destroy();
     };
-    const reader = new MessageReader(
+    const reader = new Http1Reader(
       {
         onHead: (head) => this.#answered(head, abort),
         onBody: (bytes, start, end) => {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { utf8 } from "../../base/testing/bytes.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { AuthStore } from "../auth/auth-store.ts";
@@ -28,12 +29,11 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { Applier } from "./applier.ts";
 import { Committer } from "./committer.ts";
 import { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyResults } from "./results.ts";
+import { type ApplyEvents, type ApplyResults, NO_HOOK } from "./results.ts";
 import { Authorizer } from "../kv/authorizer.ts";
 
 const NO_QUOTA = -1;
 const PLENTY = { freeBytes: Number.POSITIVE_INFINITY, isShort: false };
-const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Machine {
   readonly applier: Applier;
@@ -77,6 +77,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
   const committer = new Committer(backend);
   const authStore = new AuthStore(backend);
   const applier = new Applier({
+    hook: () => NO_HOOK,
     memberId: 0n,
     clock,
     store,

@@ -6,7 +6,7 @@ import { messageOf } from "../../../src/proto/testing/arbitrary.ts";
 import { loadCodecs, parseSchema } from "../../../src/proto/testing/model.ts";
 import { DAMAGE, damaged } from "../../../src/proto/testing/mutate.ts";
 import type { Machine } from "../cluster/world.ts";
-import { shardedWorld } from "./world.ts";
+import { shardedWorld, shardingOf } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 const RUNS = Number(process.env["RUNS"] ?? 25);
@@ -24,21 +24,21 @@ function samples(name: string): Uint8Array[] {
 
 /** A Message with a request for shard 0, whose field `number` has these bytes. */
 function requestWith(number: number, bytes: Uint8Array): Uint8Array {
-  const field = (at: number, value: Uint8Array): Uint8Array => {
+  const faultTarget = (at: number, value: Uint8Array): Uint8Array => {
     const varint = (n: number): number[] => (n < 128 ? [n] : [(n & 127) | 128, ...varint(n >>> 7)]);
     return Buffer.concat([
       Uint8Array.from([...varint(at * 8 + 2), ...varint(value.length)]),
       value,
     ]);
   };
-  return field(2, field(number, bytes));
+  return faultTarget(2, faultTarget(number, bytes));
 }
 
 test(`no request, answer or forwarded command of a peer stops a member (SEED=${SEED})`, () => {
   const world = shardedWorld(SEED, { members: 2, config: { shards: 1 } });
   world.start();
   assert.ok(world.put(world.newLeader(), "k", "v").ok);
-  const raftOf = ({ member }: Machine) => member!.host.sharding!.node.raft;
+  const raftOf = ({ member }: Machine) => shardingOf(member!.host).node.raft;
   const [leader, peer] = world.machines
     .map(raftOf)
     .toSorted((a) => (a.status(0)!.leader === a.id ? -1 : 1));
