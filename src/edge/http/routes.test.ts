@@ -42,6 +42,7 @@ function handle(
 function setUp(options: Partial<HttpRoutesOptions> = {}): {
   state: State;
   registry: MetricsRegistry;
+  routes: HttpRoutes;
   get: (target: string, more?: Partial<HttpRequest>) => string;
 } {
   const state: State = { alarms: [], leader: true, learner: false, readError: {} };
@@ -75,7 +76,7 @@ function setUp(options: Partial<HttpRoutesOptions> = {}): {
       .map(([name, value]) => `${name}: ${value}\n`);
     return `${status}\n${shown.join("")}\n${typeof body === "string" ? body : "bytes"}`;
   };
-  return { state, registry, get };
+  return { state, registry, routes, get };
 }
 
 test("doubled slashes and dots in a path lead to the path without them", () => {
@@ -257,4 +258,21 @@ test("without a leader, /health names only a reason that explains it", () => {
   state.refusals = [other, { ...other, name: "CAUSE", explainsNoLeader: true }];
   assert.match(get("/health"), /"reason":"CAUSE: text"/);
   assert.match(get("/health?exclude=CAUSE"), /"reason":"RAFT NO LEADER"/);
+});
+
+test("waiting scrapes share one rendering, but none gets metrics from before its request", () => {
+  const waiting: (() => void)[] = [];
+  const bodies: unknown[] = [];
+  let renderings = 0;
+  const { routes } = setUp({
+    exposeMetrics: () => String(++renderings),
+    schedule: (_, work) => void waiting.push(work),
+  });
+  const scrape = () => handle(routes, { target: "/metrics" }, ({ body }) => void bodies.push(body));
+  scrape();
+  scrape();
+  waiting.shift()!();
+  scrape();
+  for (const work of waiting) work();
+  assert.deepEqual(bodies, ["1", "1", "2"]);
 });

@@ -166,7 +166,7 @@ export class ProxyWatchStream implements Stream {
       this.#awaitingProgress = new Set(this.#watchers.values());
       for (const watcher of this.#awaitingProgress) watcher.requestProgress();
     };
-    clock.defer(upstream.guarded(visit, (error) => this.outbox.finish(error)));
+    clock.defer(upstream.guarded(visit, (error) => this.responses.finish(error)));
   }
 
   #autoId(): bigint {

@@ -139,6 +139,8 @@ export const CONFIG_FILES: Reader<string> = {
     if (theirs.error === "invalid peer-transport-security")
       return "this block may be empty, like all others";
     if (theirs.error?.includes("found a tab character")) return "tabs may indent inside brackets";
+    const line = /line (\d+): found character that cannot start/u.exec(theirs.error ?? "")?.[1];
+    if (text.split(/\r\n?|\n/u)[Number(line) - 1] === "\t") return "an empty line may have a tab";
     const withoutLists = ({ value }: Answer): string | undefined =>
       JSON.stringify(
         value,
