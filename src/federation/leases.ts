@@ -1,11 +1,11 @@
 /** Only the leader of the primary tracks when leases expire. */
 import { assert } from "../base/assert.ts";
+import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { KeeperFailure, LeaseKeeper } from "../service/lease/lease-keeper.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
 import { CallError } from "./remote.ts";
 
-const RETRY_MS = 50;
 /**
  * The time limit of one attempt. A renewal is safe to repeat, and a silent member must not use up
  * the lease's TTL.
@@ -86,7 +86,7 @@ export class FederatedKeeper implements LeaseKeeper {
         return this.#finish(request, result.found ? result.seconds : "not found");
       }
       this.#links.doubt();
-      request.place = now() + RETRY_MS;
+      request.place = now() + RETRY_MS.request;
     });
   }
 
