@@ -92,6 +92,7 @@ export class Exchange implements HttpListener {
   #body: ByteWriter | null = null;
   /** The client is paused when the body is longer. */
   #wantedBytes = SMALL_BODY_BYTES;
+  #chargedBodyBytes = 0;
   #isBodyComplete = false;
   #hasBegun = false;
   #isBlocked = false;
@@ -170,6 +171,7 @@ export class Exchange implements HttpListener {
     const { clock } = this.#world;
     const isTooLarge = (): boolean => (this.#body?.length ?? 0) > bytesMax;
     this.#wantedBytes = bytesMax;
+    this.#chargeBody(0);
     this.#response.holdInput(isTooLarge());
     const giveUp = (): void => this.#stop(408, "timeout while reading the body");
     const timer = clock.startTimer(BODY_TIMEOUT_MS, giveUp);
@@ -225,8 +227,7 @@ export class Exchange implements HttpListener {
   }
 
   onBody(bytes: Uint8Array, start: number, end: number): void {
-    if (this.signal.aborted) return;
-    if (!this.tryCharge(INPUT_COPIES * (end - start))) return this.#stop(503, NO_MEMORY);
+    if (this.signal.aborted || !this.#chargeBody(end - start)) return;
     this.#body ??= new ByteWriter();
     this.#body.raw(bytes, start, end);
     if (this.#body.length <= this.#wantedBytes) return;
@@ -246,6 +247,16 @@ export class Exchange implements HttpListener {
 
   onAbort(): void {
     this.#stop(400, "unexpected EOF");
+  }
+
+  /** A body that is longer than wanted is not parsed yet, so it has no copies. */
+  #chargeBody(moreBytes: number): boolean {
+    const length = (this.#body?.length ?? 0) + moreBytes;
+    const bytes = length > this.#wantedBytes ? length : INPUT_COPIES * length;
+    const isCharged = this.tryCharge(bytes - this.#chargedBodyBytes);
+    if (isCharged) this.#chargedBodyBytes = bytes;
+    else this.#stop(503, NO_MEMORY);
+    return isCharged;
   }
 
   #stop(status: number, reason: string): void {

@@ -1,5 +1,6 @@
 // Fair shares of a memory account whose holders are not calls of the dispatcher.
 
+import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../clock.ts";
 import { FairShare, heaviestFirst, type Holding, type Party } from "./fair-share.ts";
 import type { MemoryAccount } from "./memory-budget.ts";
@@ -85,10 +86,19 @@ export class Claims {
     }
   }
 
+  /**
+   * The small claims of one user and host count alike, so the oldest loses. Otherwise a flood of
+   * the smallest requests would evict each larger one before its caller has logged in.
+   */
   #holdings(spared: Claim | null): Holding[] {
-    return [...this.#open]
-      .filter((claim) => claim !== spared && claim.bytes > 0)
-      .map((claim) => ({ ...claim.party, amount: claim.bytes, evict: () => this.#evict(claim) }));
+    const claims = [...this.#open].filter((claim) => claim !== spared && claim.bytes > 0);
+    const groups = Map.groupBy(claims, ({ party, bytes }, at) =>
+      bytes > SMALL_CLAIM_BYTES ? at : `${hostOf(party.address)} ${party.user ?? ""}`,
+    );
+    return [...groups.values()].flatMap((group) => {
+      const amount = Math.ceil(group.reduce((sum, { bytes }) => sum + bytes, 0) / group.length);
+      return group.map((claim) => ({ ...claim.party, amount, evict: () => this.#evict(claim) }));
+    });
   }
 
   #evict(claim: Claim): void {

@@ -339,19 +339,12 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   #awaitMemory(failures: number): void {
     const { clock } = this.#upstream.options;
-<<<<<<< HEAD
     const retry = this.#guarded(() => {
-      if (!this.#reserve(this.#lackingBytes, false)) {
-        return this.#awaitMemory(Math.min(2 * delayMs, MEMORY_WAIT_MS.max));
-      }
-=======
-    const timer = clock.startTimer(backoffMs("memory", failures), () => {
       if (!this.#reserve(this.#lackingBytes, false)) return this.#awaitMemory(failures + 1);
->>>>>>> main
       this.#lackingBytes = 0;
       this.#try();
     });
-    const timer = clock.startTimer(delayMs, retry);
+    const timer = clock.startTimer(backoffMs("memory", failures), retry);
     this.#stopWaiting = () => clock.cancelTimer(timer);
   }
 

@@ -1,0 +1,20 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { Claims } from "./claims.ts";
+import { MemoryBudget } from "./memory-budget.ts";
+
+test("of the small claims of the heaviest host, the oldest lose and not the largest", () => {
+  const memory = new MemoryBudget(Infinity, { v2: 200_000 }).account("v2");
+  const claims = new Claims(memory, new VirtualClock());
+  const evicted: string[] = [];
+  const take = (address: string, bytes: number): boolean =>
+    claims.take(
+      claims.open({ user: null, address }, () => evicted.push(address)),
+      bytes,
+    );
+  take("light:1", 10_000);
+  for (let port = 0; port < 17; port++)
+    assert.ok(take(`heavy:${port}`, port === 12 ? 40_000 : 10_000));
+  assert.deepEqual(evicted, ["heavy:0", "heavy:1", "heavy:2"]);
+});
