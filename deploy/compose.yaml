@@ -1,14 +1,18 @@
 # Three members on one machine, for development: no TLS, and ports on loopback only.
 #   docker compose -f deploy/compose.yaml up --build --wait
+# The console is at http://127.0.0.1:2379/console/. See docs/guides/hosts.md for a restore.
 name: skein
 
-x-member: &member
+x-container: &container
   build:
     context: ..
     dockerfile: deploy/Containerfile
   restart: on-failure
   read_only: true
   cap_drop: [ALL]
+
+x-member: &member
+  <<: *container
   healthcheck:
     test: [CMD, skeinctl, endpoint, health]
     interval: 10s
@@ -22,7 +26,7 @@ x-cluster: &cluster
 services:
   a:
     <<: *member
-    command: [skein, --name=a]
+    command: [skein, --name=a, --enable-console]
     environment:
       <<: *cluster
       ETCD_ADVERTISE_CLIENT_URLS: http://a:2379
@@ -31,7 +35,7 @@ services:
     volumes: ["a:/var/lib/skein"]
   b:
     <<: *member
-    command: [skein, --name=b]
+    command: [skein, --name=b, --enable-console]
     environment:
       <<: *cluster
       ETCD_ADVERTISE_CLIENT_URLS: http://b:2379
@@ -40,15 +44,51 @@ services:
     volumes: ["b:/var/lib/skein"]
   c:
     <<: *member
-    command: [skein, --name=c]
+    command: [skein, --name=c, --enable-console]
     environment:
       <<: *cluster
       ETCD_ADVERTISE_CLIENT_URLS: http://c:2379
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://c:2380
     ports: ["127.0.0.1:32379:2379"]
     volumes: ["c:/var/lib/skein"]
+  backup:
+    <<: *container
+    command: [skein, backup, --to=/var/lib/skein-backup]
+    environment:
+      ETCDCTL_ENDPOINTS: a:2379,b:2379,c:2379
+    volumes: ["backups:/var/lib/skein-backup"]
+  # docker compose stop; docker compose run --rm restore [FLAGS]; docker compose up --wait
+  restore:
+    <<: *container
+    profiles: [restore]
+    restart: "no"
+    environment: *cluster
+    working_dir: /volumes
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        for name in a b c; do
+          node -e "net.connect(2380, '$$name', process.exit)" 2>/dev/null || continue
+          echo "Member $$name is running. Stop all first: docker compose stop" >&2
+          exit 1
+        done
+        now=$$(date +%s)
+        for name in a b c; do
+          skeinutl backup restore --from=backups --name=$$name --data-dir=$$name/restored-$$now \
+            --initial-cluster=$$ETCD_INITIAL_CLUSTER --initial-cluster-token=$$now \
+            --initial-advertise-peer-urls=http://$$name:2380 "$$@"
+        done
+        # The old data is set aside only after all three restores have succeeded.
+        for name in a b c; do
+          test ! -e $$name/$$name.etcd || mv $$name/$$name.etcd $$name/before-$$now
+          mv $$name/restored-$$now $$name/$$name.etcd
+        done
+      - restore
+    volumes: ["a:/volumes/a", "b:/volumes/b", "c:/volumes/c", "backups:/volumes/backups:ro"]
 
 volumes:
+  backups:
   a:
   b:
   c:

@@ -19,14 +19,15 @@ const WAIT_MS = 180_000;
 export interface Container {
   readonly command: readonly string[];
   readonly env: Readonly<Record<string, string>>;
+  /** The mounted files, by their path from the working directory. */
+  readonly files: Readonly<Record<string, string>>;
 }
 
 /** What the chart renders for one set of values. */
 export interface Release {
-  /** The mounted files, by their path from the working directory. */
-  readonly files: Readonly<Record<string, string>>;
   readonly member: Container;
   readonly hook: Container;
+  readonly backup?: Container | undefined;
 }
 
 /** The pods of one release. Use it only inside namespaces: it replaces /etc/hosts. */
@@ -43,6 +44,7 @@ export class Pods {
     execFileSync("mount", ["--bind", "hosts", "/etc/hosts"]);
     // Secrets keep their first content, as with Helm's `lookup`.
     this.#write("tls/", "tls");
+    this.#write("keys/", "keys");
     this.apply(release);
   }
 
@@ -58,7 +60,7 @@ export class Pods {
   }
 
   #write(mount: string, dir: string): void {
-    for (const [file, text] of Object.entries(this.#release.files)) {
+    for (const [file, text] of Object.entries(this.#release.member.files)) {
       if (!file.startsWith(mount)) continue;
       const target = path.join(dir, file.slice(mount.length));
       mkdirSync(path.dirname(target), { recursive: true });
@@ -71,7 +73,7 @@ export class Pods {
     rmSync(`pod-${at}/tmp`, { recursive: true, force: true });
     mkdirSync(`pod-${at}/tmp`, { recursive: true });
     mkdirSync(`pod-${at}/data`, { recursive: true });
-    for (const mount of ["config", "tls"]) {
+    for (const mount of ["config", "tls", "keys", "api"]) {
       rmSync(`pod-${at}/${mount}`, { force: true });
       symlinkSync(`../${mount}`, `pod-${at}/${mount}`);
     }
@@ -117,19 +119,44 @@ export class Pods {
   }
 
   /** As `kubectl exec`. Returns the trimmed output. @throws Error when the command fails. */
-  async exec(at: number, line: string): Promise<string> {
+  async exec(at: number, line: string, env: NodeJS.ProcessEnv = {}): Promise<string> {
     const [program, ...args] = line.split(" ");
-    return (await promisify(execFile)(program!, args, this.#options(at))).stdout.trim();
+    const options = this.#options(at);
+    Object.assign(options.env, env);
+    return (await promisify(execFile)(program!, args, options)).stdout.trim();
   }
 
   /** Starts the Helm hook of `release`. */
   hook({ hook }: Release): { readonly log: () => string; readonly done: Promise<void> } {
-    const [program, ...args] = hook.command;
-    const child = spawn(program!, args, { env: { ...process.env, ...hook.env } });
+    const { child, log } = this.run(hook);
+    return { log, done: once(child, "close").then(([code]) => assert.equal(code, 0, log())) };
+  }
+
+  /** Starts a container that is not a member. It sees only its own mounts. */
+  run({ command: [program, ...args], env, files }: Container): {
+    readonly child: ChildProcess;
+    readonly log: () => string;
+  } {
+    const cwd = mkdtempSync("pod-");
+    for (const mount of new Set(Object.keys(files).map((file) => path.dirname(file)))) {
+      mkdirSync(path.dirname(path.join(cwd, mount)), { recursive: true });
+      symlinkSync(path.resolve(mount), path.join(cwd, mount));
+    }
+    const child = spawn(program!, args, { cwd, env: { ...process.env, ...env } });
     let log = "";
     child.stderr.setEncoding("utf8").on("data", (text: string) => (log += text));
-    const done = once(child, "close").then(([code]) => assert.equal(code, 0, log));
-    return { log: () => log, done };
+    return { child, log: () => log };
+  }
+
+  /** The process ids in pod `at`: process 1 and its children, including zombies. */
+  processes(at: number): number[] {
+    const childrenOf = (pid: number): number[] =>
+      execFileSync("ps", ["-o", "pid=", `--ppid=${pid}`], { encoding: "utf8" })
+        .trim()
+        .split("\n")
+        .map(Number);
+    const [first] = childrenOf(this.#running.get(at)!.pid!);
+    return [first!, ...childrenOf(first!)];
   }
 
   /** What pod `at` has logged since it was created. */

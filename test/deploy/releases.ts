@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { parseAllDocuments } from "yaml";
 import { ROOT } from "../integration/program.ts";
@@ -9,19 +9,32 @@ import { type Container, DOMAIN, type Release } from "./pods.ts";
 /** The chart's directory. */
 export const CHART = path.join(ROOT, "deploy/helm/skein");
 
-/** The chart values that the scenarios change. */
+/** The Secrets that the operator has created. */
+export const SECRETS: Record<string, Record<string, string>> = {
+  "root-password": { password: "root: secret" },
+  "app-password": { password: "app secret" },
+  "data-key": { key: btoa("d".repeat(32)) },
+  "backup-key": { key: btoa("b".repeat(32)) },
+};
+
+/** Chart values. Only Helm renders those that are not named here. */
 export interface Values {
   readonly replicas: number;
   readonly bootstrap: boolean;
   readonly shards: number;
   readonly shardReplicas: number;
+  readonly [name: string]: unknown;
 }
 
 interface PodSpec {
   readonly containers: readonly {
     readonly command: string[];
     readonly args?: string[];
-    readonly env: { name: string; value?: string }[];
+    readonly env: {
+      name: string;
+      value?: string;
+      valueFrom?: { secretKeyRef?: { name: string; key: string } };
+    }[];
     readonly workingDir: string;
     readonly volumeMounts: { name: string; mountPath: string }[];
   }[];
@@ -41,38 +54,43 @@ interface Manifest {
 
 /** A release without TLS, for machines without Helm. */
 export function plainRelease(values: Values): Release {
-  const settings = JSON.stringify({ name: "skein", domain: DOMAIN, tls: false, ...values });
+  const unset = { tls: false, rejoin: [], backupTo: "", restore: [] };
+  const files: Record<string, string> = {
+    "config/settings.json": JSON.stringify({ name: "skein", domain: DOMAIN, ...unset, ...values }),
+  };
+  for (const file of readdirSync(path.join(CHART, "files"))) {
+    files[`config/${file}`] = readFileSync(path.join(CHART, "files", file), "utf8");
+  }
   const env = { ETCDCTL_ENDPOINTS: "http://127.0.0.1:2379" };
   return {
-    files: {
-      "config/settings.json": settings,
-      "config/entry.mts": readFileSync(path.join(CHART, "files/entry.mts"), "utf8"),
-    },
-    member: { command: ["node", "config/entry.mts", "start"], env },
-    hook: { command: ["node", "config/entry.mts", "shrink"], env: { SETTINGS: settings } },
+    member: { command: ["node", "config/entry.mts", "start"], env, files },
+    hook: { command: ["node", "config/entry.mts", "shrink", String(values.replicas)], env, files },
   };
 }
 
 /** The release that Helm renders, with its commands, variables, mounts and certificates. */
 export function helmRelease(values: Values): Release {
-  const flags = Object.entries(values).map(([name, value]) => `--set=${name}=${value}`);
-  const args = ["template", "skein", CHART, ...flags];
-  const documents = parseAllDocuments(execFileSync("helm", args, { encoding: "utf8" }));
-  const manifests = documents.map((document) => document.toJS() as Manifest);
-  const podOf = (kind: string) => manifests.find((each) => each.kind === kind)!.spec.template.spec;
-  const files = mountedFiles(podOf("StatefulSet"), manifests);
-  const hookFiles = Object.keys(mountedFiles(podOf("Job"), manifests));
-  const hook = containerOf(podOf("Job"));
-  for (const file of [hook.command[1]!, hook.env["ETCDCTL_KEY"]!]) {
-    assert.ok(hookFiles.includes(file), `the hook does not mount ${file}`);
-  }
-  return { files, member: containerOf(podOf("StatefulSet")), hook };
+  const args = ["template", "skein", CHART, "--namespace=default", "--values=-"];
+  const text = execFileSync("helm", args, { encoding: "utf8", input: JSON.stringify(values) });
+  const manifests = parseAllDocuments(text).map((document) => document.toJS() as Manifest);
+  const [member, hook, backup] = ["StatefulSet", "Job", "Deployment"].map((kind) => {
+    const pod = manifests.find((each) => each.kind === kind)?.spec.template.spec;
+    return pod && containerOf(pod, manifests);
+  });
+  return { member: member!, hook: hook!, backup };
 }
 
-function containerOf({ containers: [container] }: PodSpec): Container {
-  const { command, args = [], env } = container!;
-  const pairs = env.map(({ name, value = "" }) => [name, value] as const);
-  return { command: [...command, ...args], env: Object.fromEntries(pairs) };
+function containerOf(pod: PodSpec, manifests: readonly Manifest[]): Container {
+  const { command, args = [], env } = pod.containers[0]!;
+  const pairs = env.map(
+    ({ name, value = "", valueFrom: { secretKeyRef: from } = {} }) =>
+      [name, from ? SECRETS[from.name]![from.key]! : value] as const,
+  );
+  return {
+    command: [...command, ...args],
+    env: Object.fromEntries(pairs),
+    files: mountedFiles(pod, manifests),
+  };
 }
 
 function mountedFiles(pod: PodSpec, manifests: readonly Manifest[]): Record<string, string> {
@@ -81,10 +99,10 @@ function mountedFiles(pod: PodSpec, manifests: readonly Manifest[]): Record<stri
   for (const { name, configMap, secret } of pod.volumes) {
     const [kind, source] = secret ? ["Secret", secret.secretName] : ["ConfigMap", configMap?.name];
     if (source === undefined) continue;
-    const { data } = manifests.find((each) => each.kind === kind && each.metadata.name === source)!;
+    const rendered = manifests.find((each) => each.kind === kind && each.metadata.name === source);
     const dir = path.relative(workingDir, volumeMounts.find((at) => at.name === name)!.mountPath);
-    for (const [key, value] of Object.entries(data)) {
-      files[`${dir}/${key}`] = secret ? atob(value) : value;
+    for (const [key, value] of Object.entries(rendered?.data ?? SECRETS[source]!)) {
+      files[`${dir}/${key}`] = secret && rendered ? atob(value) : value;
     }
   }
   return files;

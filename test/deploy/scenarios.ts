@@ -2,19 +2,22 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { Pods, type Release } from "./pods.ts";
+import { FEATURE_SCENARIOS } from "./feature-scenarios.ts";
 import { helmRelease, plainRelease } from "./releases.ts";
 
-type Render = (replicas: number, bootstrap?: boolean) => Release;
+type Render = (replicas: number, values?: object) => Release;
 
 /** Each scenario starts with three ready pods that hold one key. */
 export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<void>> = {
-  async "the first pod loses its volume while the others are down"(pods) {
+  async "the first pod loses its volume while the others are down"(pods, render) {
     const before = await voters(pods, 0);
     await pods.delete(1, 2);
     await pods.destroy(0);
     pods.create(0);
     await pods.logged(0, /skein-1, skein-2 may have data/);
     assert.ok(await pods.probe(0, "/livez"));
+    // An upgrade that removes no member does not wait for a quorum.
+    await pods.hook(render(3)).done;
     // One member without a quorum is no reason to create a cluster either.
     await pods.delete(0);
     pods.create(1);
@@ -22,6 +25,9 @@ export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<v
     pods.create(0);
     await pods.logged(0, /skein-1, skein-2 may have data/);
     pods.create(2);
+    await pods.logged(0, /has run in this pod, but the volume is empty/);
+    assert.deepEqual(await voters(pods, 1), before);
+    await pods.exec(0, "node config/entry.mts rejoin");
     await pods.ready(0, 1, 2);
     const after = await voters(pods, 0);
     assert.notEqual(after["skein-0"], before["skein-0"]);
@@ -62,7 +68,7 @@ export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<v
     await pods.logged(0, /and skein-2 may have data/);
     await assert.rejects(restore(), /skein-2 may have data/);
 
-    pods.apply(render(3, false));
+    pods.apply(render(3, { bootstrap: false }));
     await pods.logged(0, /`bootstrap` is false/);
     await pods.destroy(2);
     pods.create(2);
@@ -76,7 +82,7 @@ export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<v
   async "a volume is lost while authentication is enabled"(pods, render) {
     await pods.exec(0, "skeinctl user add root:secret");
     await pods.exec(0, "skeinctl auth enable");
-    const { member, ...release } = render(3);
+    const { member, ...release } = render(3, { rejoin: ["skein-1"] });
     // With TLS, the certificate identifies root.
     const login = "ETCDCTL_CERT" in member.env ? {} : { ETCDCTL_USER: "root:secret" };
     pods.apply({ ...release, member: { ...member, env: { ...member.env, ...login } } });
@@ -102,7 +108,7 @@ export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<v
 
     await pods.exec(0, "skeinctl snapshot save ../backup.db");
     await pods.destroy(0);
-    pods.apply(render(1, false));
+    pods.apply(render(1, { bootstrap: false }));
     pods.create(0);
     await pods.exec(0, "node config/entry.mts restore ../backup.db");
     await pods.ready(0);
@@ -124,14 +130,21 @@ async function assertKept(pods: Pods, via: number): Promise<void> {
 }
 
 async function main(name: string, source: string): Promise<void> {
+  if (name in FEATURE_SCENARIOS) return FEATURE_SCENARIOS[name]!();
   const layout = { shards: name.includes("sharded") ? 3 : 0, shardReplicas: 1 };
-  const render: Render = (replicas, bootstrap = true) =>
-    (source === "helm" ? helmRelease : plainRelease)({ replicas, bootstrap, ...layout });
+  const render: Render = (replicas, values) =>
+    (source === "helm" ? helmRelease : plainRelease)({
+      replicas,
+      bootstrap: true,
+      ...layout,
+      ...values,
+    });
   const pods = new Pods(render(3));
   for (const at of [0, 1, 2]) pods.create(at);
   await pods.ready(0, 1, 2);
   for (const at of [1, 2]) assert.match(pods.log(at), /joining as a learner/);
   await pods.exec(2, "skeinctl put key kept --command-timeout=60s");
+  await pods.until("the helper to be reaped", () => pods.processes(0).length === 2);
   await SCENARIOS[name]!(pods, render);
 }
 

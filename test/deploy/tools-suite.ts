@@ -8,26 +8,55 @@ import { parse } from "yaml";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { Harness } from "../compat/programs/harness.ts";
 import { install, PACKAGES } from "../compat/programs/install.ts";
-import { KUBECONFIG, startApiServer } from "../compat/programs/kubernetes.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
+import { FEATURES, OWN_SECRETS, secondDay } from "./control-plane.ts";
+import { FEATURE_SCENARIOS } from "./feature-scenarios.ts";
 import { CHART } from "./releases.ts";
 import { SCENARIOS } from "./scenarios.ts";
 import { runScenario } from "./suite.ts";
 
 const HELM = { conda: ["kubernetes-helm=4.2.0"] };
 
+/** Each would otherwise be ignored, or hide the members' data. */
+const REFUSED = [
+  "replicas=0",
+  "replicas=12",
+  "tls.peerSecret=b",
+  "auth.users[0].name=app",
+  "auth.enabled=true,auth.users[0].name=root",
+  "auth.enabled=true,tls.enabled=false",
+  "backup.to=/not-mounted",
+  "extraArgs={--data-dir=/tmp}",
+  "extraEnv[0].name=ETCD_WAL_DIR",
+  "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/skein/data",
+];
+
+/** An unknown key at each level of the values. Empty maps and resource names are free-form. */
+function misspelt(values: object, prefix = ""): string[] {
+  const below = Object.entries(values).flatMap(([key, value]: [string, object]) =>
+    value.constructor === Object && Object.keys(value).length > 0 && !/requests|limits/.test(key)
+      ? misspelt(value, `${prefix}${key}.`)
+      : [],
+  );
+  return [`${prefix}misspelt=a`, ...below];
+}
+
 function lint(): void {
-  const own = "tls.serverSecret=a,tls.peerSecret=b,tls.clientSecret=c";
-  for (const values of [
-    "replicas=3",
-    "replicas=1,tls.enabled=false",
-    "replicas=12,shards=8",
-    own,
-  ]) {
+  const template = (values: string) =>
+    spawnSync("helm", ["template", CHART, `--set=${values}`], { encoding: "utf8" });
+  const managed = `${FEATURES},serviceMonitor.enabled=true,tls.certManager.enabled=true`;
+  const withoutKeys = [OWN_SECRETS, managed, `${managed},tls.certManager.issuerRef.name=own`];
+  for (const values of ["replicas=1,tls.enabled=false", "replicas=12,shards=8", ...withoutKeys]) {
     execFileSync("helm", ["lint", "--strict", CHART, `--set=${values}`]);
   }
-  for (const values of ["replicas=0", "replicas=12", "tls.peerSecret=b"]) {
-    assert.notEqual(spawnSync("helm", ["template", CHART, `--set=${values}`]).status, 0, values);
+  for (const values of withoutKeys) {
+    const { stdout } = template(values);
+    assert.match(stdout, /kind: StatefulSet/);
+    assert.equal(template(values).stdout, stdout, "Argo CD needs the same objects each time");
+  }
+  const defaults = parse(readFileSync(path.join(CHART, "values.yaml"), "utf8")) as object;
+  for (const values of [...REFUSED, ...misspelt(defaults)]) {
+    assert.match(template(values).stderr, /schema|execution error at .*checks.yaml/, values);
   }
 }
 
@@ -39,28 +68,6 @@ async function withKubernetes(use: (harness: Harness) => Promise<void>): Promise
     await harness.stop();
     rmSync(harness.dir, { recursive: true, force: true, maxRetries: 3 });
   }
-}
-
-/** There is no kubelet, so the pods never run and the hook is only validated. */
-async function installChart(harness: Harness): Promise<void> {
-  await startApiServer(harness);
-  const kubectl = (line: string) => harness.run("kubectl", KUBECONFIG, ...line.split(" "));
-  const helm = (...args: string[]) => harness.run("helm", KUBECONFIG, ...args);
-  await kubectl("label namespace default pod-security.kubernetes.io/warn=restricted");
-  for (const values of ["antiAffinity=required", "tls.enabled=false"]) {
-    harness.write("all.yaml", await helm("template", "skein", CHART, `--set=${values}`));
-    await kubectl("create --dry-run=server --validate=strict --warnings-as-errors -f all.yaml");
-  }
-  const stable = () =>
-    kubectl(
-      "get statefulset/skein secret/skein-peer-tls -o jsonpath={..spec.template}{..data.tls\\.key}",
-    );
-  await helm("install", "skein", CHART);
-  const before = await stable();
-  assert.match(before, /entry\.mts.*LS0tLS1CRUdJTi/s);
-  await helm("upgrade", "skein", CHART, "--no-hooks", "--set=replicas=5");
-  assert.equal(await kubectl("get statefulset skein -o jsonpath={.spec.replicas}"), "5");
-  assert.equal(await stable(), before, "scaling must keep the certificates and the pod template");
 }
 
 async function patchKubeadm(harness: Harness): Promise<void> {
@@ -84,10 +91,10 @@ async function patchKubeadm(harness: Harness): Promise<void> {
   assert.deepEqual(securityContext, { runAsUser: 0, runAsGroup: 0 });
 }
 
-function verifyUnit(): Promise<void> {
+function verifyUnit(name: string): Promise<void> {
   return withTempDir(async (dir) => {
-    const unit = readFileSync(path.join(ROOT, "deploy/skein.service"), "utf8");
-    const file = path.join(dir, "skein.service");
+    const unit = readFileSync(path.join(ROOT, "deploy", name), "utf8");
+    const file = path.join(dir, name);
     // The program must exist.
     writeFileSync(file, unit.replace("/usr/local/bin/skein", process.execPath));
     // An unknown setting is only a warning.
@@ -98,12 +105,13 @@ function verifyUnit(): Promise<void> {
 
 const CHECKS: Record<string, () => unknown> = {
   "helm lint": lint,
-  "systemd-analyze verify": verifyUnit,
+  "systemd-analyze verify": () =>
+    Promise.all(["skein.service", "skein-backup.service"].map(verifyUnit)),
   "kubeadm applies the patch": () => withKubernetes(patchKubeadm),
-  "the API server accepts the chart": () => withKubernetes(installChart),
+  "a control plane installs, repairs and upgrades the chart": () => withKubernetes(secondDay),
   ...Object.fromEntries(
-    Object.keys(SCENARIOS).map((name) => [
-      `rendered chart: ${name}`,
+    Object.keys({ ...SCENARIOS, ...FEATURE_SCENARIOS }).map((name) => [
+      `as processes: ${name}`,
       async () => assert.ok(await runScenario(name, "helm")),
     ]),
   ),

@@ -2,13 +2,19 @@
 replicas: 3
 
 # Spreads the keys over this many shards, such as 128, each on `shardReplicas` members.
-# Both count only when the cluster is created or restored.
+# Neither can be changed after the installation.
 shards: 0
 shardReplicas: 3
 
-# Lets the first pod create an empty cluster when the volumes of all pods are empty.
-# With false, the pods wait for a restore instead.
+# Lets the first pod create an empty cluster when the volumes of all pods are empty, and nothing
+# remembers an earlier cluster. With false, the pods always wait for a restore.
 bootstrap: true
+# Records in a ConfigMap that the cluster exists, so that the loss of all volumes is noticed.
+# The members need to reach the Kubernetes API for that, where they may change only this ConfigMap.
+rememberCluster: true
+# Pods that may replace their member when their volume is empty, such as [skein-1].
+# Empty the list afterwards, or it will hide the next volume that is not mounted.
+rejoin: []
 
 # No image is published. Build deploy/Containerfile and push it to your registry.
 image:
@@ -22,13 +28,62 @@ tls:
   # Mutual TLS for clients and peers. It cannot be changed after the installation.
   enabled: true
   # Your own Secrets, each with tls.crt, tls.key and ca.crt. Name all three or none.
-  # With none, the chart generates them once.
+  # With none, the chart generates them, which needs `helm install` instead of `helm template`.
   serverSecret: ""
   peerSecret: ""
   clientSecret: ""
-  # Lifetime of generated certificates.
+  # Lifetime of generated certificates. Their CAs last twenty years.
   validityDays: 1825
+  # More DNS names for the server certificate.
+  extraHosts: []
+  certManager:
+    # Lets cert-manager issue and renew the certificates. It cannot be changed later.
+    enabled: false
+    # Your issuer for servers and clients, such as {name: ca, kind: ClusterIssuer}.
+    # Default: a CA of this release. Peers always have a CA of their own.
+    issuerRef: {}
 
+auth:
+  # Creates root and the users below, and enables authentication. It cannot be turned off later.
+  enabled: false
+  # A Secret with the key `password`. Optional with TLS, where root has a certificate.
+  rootPasswordSecret: ""
+  # - name: app
+  #   passwordSecret: app-password   # optional with TLS
+  #   permissions:
+  #     - { prefix: app/, access: readwrite }   # or read, or write
+  users: []
+
+encryption:
+  # A Secret with the key `key`, from `openssl rand -base64 32`. It encrypts the volumes.
+  # Encryption cannot be turned on or off later.
+  keySecret: ""
+
+backup:
+  # Runs a continuous backup to s3://BUCKET/PREFIX, or to a directory in `extraVolumeMounts`.
+  to: ""
+  # A Secret with variables for S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
+  # perhaps AWS_ENDPOINT_URL. A restore uses it too.
+  credentialsSecret: ""
+  # A Secret with the key `key`, which encrypts the backups. A restore uses it too.
+  keySecret: ""
+  # More flags of `skein backup`, such as --retention=720h.
+  extraArgs: []
+  resources:
+    requests:
+      cpu: 50m
+      memory: 256Mi
+    limits:
+      memory: 512Mi
+
+restore:
+  # When the volumes of all pods are empty, creates the cluster from this backup target or snapshot
+  # file. Clear it afterwards, or the next loss is restored without a question.
+  from: ""
+  # More flags of `skeinutl backup restore`, such as --to-time=2026-01-02T15:04:05Z.
+  extraArgs: []
+
+# Neither value can be changed with `helm upgrade` alone; see the README.
 storage:
   size: 8Gi
   # Default: the cluster's default class.
@@ -45,8 +100,37 @@ resources:
 # More server flags.
 extraArgs:
   - --auto-compaction-retention=1h
-# More environment variables for the members and the scaling hook, such as ETCDCTL_USER.
+# More environment variables for all pods.
 extraEnv: []
+# More volumes for the members and the backup.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Any user works. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+serviceMonitor:
+  # Lets the Prometheus operator scrape the members and the backup.
+  enabled: false
+  interval: 30s
+  labels: {}
+
+networkPolicy:
+  # Lets only members reach the peer port, and only these peers the client and metrics ports.
+  enabled: false
+  # Default: the pods of this namespace.
+  clientsFrom:
+    - podSelector: {}
+  # Default: the pods of all namespaces.
+  metricsFrom:
+    - namespaceSelector: {}
 
 # "required" gives each member a node of its own. "preferred" also runs on a single node.
 antiAffinity: preferred
@@ -55,4 +139,5 @@ tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
 clusterDomain: cluster.local

@@ -1,9 +1,8 @@
 # The settings are not part of the pod template, so scaling restarts no member.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ include "skein.name" . }}
-  labels: {{- include "skein.labels" . | nindent 4 }}
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
 data:
-  settings.json: {{ include "skein.settings" . | quote }}
-  entry.mts: | {{- .Files.Get "files/entry.mts" | nindent 4 }}
+  settings.json: {{ include "skein.settings" . | fromYaml | toJson | quote }}
+  fixed.yaml: {{ include "skein.fixed" . | quote }}
+  {{- (.Files.Glob "files/*").AsConfig | nindent 2 }}

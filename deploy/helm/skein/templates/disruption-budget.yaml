@@ -2,9 +2,7 @@
 # With one or two members, every eviction costs the quorum, and a budget would block all drains.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "skein.name" . }}
-  labels: {{- include "skein.labels" . | nindent 4 }}
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,34 +1,43 @@
-{{- $own := compact (list .Values.tls.serverSecret .Values.tls.peerSecret .Values.tls.clientSecret) }}
-{{- if not (has (len $own) (list 0 3)) }}
-{{- fail "set all of tls.serverSecret, tls.peerSecret and tls.clientSecret, or none" }}
-{{- end }}
-{{- if and .Values.tls.enabled (empty $own) }}
+{{- if and .Values.tls.enabled (not .Values.tls.serverSecret) (not .Values.tls.certManager.enabled) }}
 {{- $name := include "skein.name" . }}
-{{- $days := int .Values.tls.validityDays }}
-{{- $pods := printf "*.%s" (include "skein.domain" .) }}
-{{- $service := printf "%s.%s" $name .Release.Namespace }}
-{{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" }}
-{{- /* Peers have their own CA, so that a client certificate cannot act as a member. */}}
-{{- $ca := genCA (print $name " CA") $days }}
-{{- $peerCa := genCA (print $name " peer CA") $days }}
-{{- $pairs := dict
-  "server" (genSignedCert "skein-server" (list "127.0.0.1") $hosts $days $ca)
-  "client" (genSignedCert "root" nil nil $days $ca)
-  "peer" (genSignedCert "skein-peer" nil (list $pods) $days $peerCa) }}
-{{- range $role, $pair := $pairs }}
-{{- $secret := printf "%s-%s-tls" $name $role }}
+{{- $cas := dict }}
+{{- range $role := list "ca" "peer-ca" }}
+{{- with lookup "v1" "Secret" $.Release.Namespace (print $name "-" $role) }}
+{{- $_ := set $cas $role (buildCustomCert (get .data "tls.crt") (get .data "tls.key")) }}
+{{- else }}
+{{- $_ := set $cas $role (genCA (print $name "-" $role) 7300) }}
+{{- end }}
 ---
+# No pod mounts a CA. Like the volumes, it outlives the release.
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
-metadata:
-  name: {{ $secret }}
-  labels: {{- include "skein.labels" $ | nindent 4 }}
-{{- with lookup "v1" "Secret" $.Release.Namespace $secret }}
-data: {{ toJson .data }}
-{{- else }}
+metadata: {{- include "skein.metadata" (list $ (print "-" $role)) | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
 data:
-  ca.crt: {{ (ternary $peerCa $ca (eq $role "peer")).Cert | b64enc }}
+  tls.crt: {{ (get $cas $role).Cert | b64enc }}
+  tls.key: {{ (get $cas $role).Key | b64enc }}
+{{- end }}
+{{- range $role, $spec := include "skein.certificates" . | fromYaml }}
+{{- $ca := get $cas $spec.ca }}
+{{- $days := int $.Values.tls.validityDays }}
+{{- $checksum := list $spec $days $ca.Cert | toJson | sha256sum }}
+{{- $live := lookup "v1" "Secret" $.Release.Namespace (print $name "-" $role "-tls") }}
+---
+# The certificate is issued again if its Secret is gone, or its names, lifetime or CA have changed.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata: {{- include "skein.metadata" (list $ (print "-" $role "-tls")) | nindent 2 }}
+  annotations:
+    skein/checksum: {{ quote $checksum }}
+{{- if eq (dig "metadata" "annotations" "skein/checksum" "" $live) $checksum }}
+data: {{ toJson $live.data }}
+{{- else }}
+{{- $pair := genSignedCert $spec.name $spec.ips $spec.hosts $days $ca }}
+data:
+  ca.crt: {{ $ca.Cert | b64enc }}
   tls.crt: {{ $pair.Cert | b64enc }}
   tls.key: {{ $pair.Key | b64enc }}
 {{- end }}

@@ -1,8 +1,6 @@
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "skein.name" . }}
-  labels: {{- include "skein.labels" . | nindent 4 }}
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
 spec:
   selector: {{- include "skein.selector" . | nindent 4 }}
   ports:
@@ -10,9 +8,8 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "skein.name" . }}-peers
-  labels: {{- include "skein.labels" . | nindent 4 }}
+metadata: {{- include "skein.metadata" (list . "-peers") | nindent 2 }}
+    app.kubernetes.io/component: member
 spec:
   clusterIP: None
   # Members must find each other before they can become ready.

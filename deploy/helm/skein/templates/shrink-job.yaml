@@ -1,28 +1,35 @@
+{{- $live := lookup "v1" "ConfigMap" .Release.Namespace (include "skein.name" .) }}
+{{- $before := (dig "data" "settings.json" "{}" $live | fromJson).replicas }}
+{{- /* `helm template` and a later rollback cannot know the number, so there the job finds it out. */}}
+{{- $mayShrink := or (not $before) (lt (int .Values.replicas) (int $before)) }}
 # Drains and removes surplus members before their pods are deleted. If it fails, Helm changes
 # nothing. The second run removes a pod that was recreated, and joined again, in between.
 apiVersion: batch/v1
 kind: Job
-metadata:
-  name: {{ include "skein.name" . }}-shrink
-  labels: {{- include "skein.labels" . | nindent 4 }}
+# The name follows the values, because `kubectl apply` cannot update a job.
+metadata: {{- include "skein.metadata" (list . (list .Values .Chart | toJson | sha256sum | trunc 5 | print "-shrink-")) | nindent 2 }}
   annotations:
-    helm.sh/hook: pre-upgrade,post-upgrade,pre-rollback,post-rollback
+    helm.sh/hook: {{ if $mayShrink }}pre-upgrade,post-upgrade,{{ end }}pre-rollback,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
   # Below Helm's default timeout, so that the job cannot act after Helm has given up.
   activeDeadlineSeconds: 240
+  ttlSecondsAfterFinished: 3600
   template:
+    metadata:
+      labels: {{ merge (include "skein.component" (list . "shrink") | fromYaml) .Values.podLabels | toJson }}
     spec:
       restartPolicy: Never
       {{- include "skein.pod" . | nindent 6 }}
       containers:
         - name: shrink
-          command: [node, config/entry.mts, shrink]
-          {{- include "skein.container" . | nindent 10 }}
-            # The ConfigMap still has the settings from before the upgrade.
-            - name: SETTINGS
-              value: {{ include "skein.settings" . | quote }}
+          # Argo CD also runs this hook before the first sync, when the volumes below are empty.
+          command:
+            - sh
+            - -c
+            - test ! -e config/entry.mts || exec node config/entry.mts shrink {{ .Values.replicas }}
+          {{- include "skein.container" . | replace "key: password }" "key: password, optional: true }" | nindent 10 }}
           resources:
             requests: { cpu: 50m, memory: 128Mi }
             limits: { memory: 256Mi }
@@ -33,8 +40,8 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap:
-            name: {{ include "skein.name" . }}
-        {{- if .Values.tls.enabled }}
-        {{- include "skein.tlsVolume" (list . "client") | nindent 8 }}
+          configMap: { name: {{ include "skein.name" . }}, optional: true }
+        {{- with get (include "skein.secrets" . | fromYaml) "tls/client" }}
+        - name: tls-client
+          secret: { secretName: {{ quote . }}, optional: true }
         {{- end }}

@@ -1,0 +1,128 @@
+/**
+ * What a pod knows of itself and of the other pods. Paths are relative to the working directory,
+ * where the chart mounts config/, data/, keys/, tls/ and tmp/.
+ */
+import { execFile } from "node:child_process";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+/** Pod `i` is `${name}-${i}`, at the host `${name}-${i}.${domain}`. */
+interface Settings {
+  readonly name: string;
+  readonly domain: string;
+  readonly replicas: number;
+  readonly bootstrap: boolean;
+  readonly tls: boolean;
+  /** For a new cluster; 0 for no shards. Members that join learn both from the others. */
+  readonly shards: number;
+  readonly shardReplicas: number;
+  /** The pods that may replace their member if their volume is empty. */
+  readonly rejoin: readonly string[];
+  /** The target of the continuous backup; empty without one. */
+  readonly backupTo: string;
+  /** The source and flags of the restore that replaces a bootstrap; empty without one. */
+  readonly restore: readonly string[];
+}
+
+/** The member's data directory. */
+export const DATA_DIR = "data/skein";
+/** Serves probes and metrics, without TLS. */
+export const STATUS_PORT = 2381;
+/** The name of this pod. */
+export const POD = process.env["POD_NAME"] ?? "";
+/** The pause after a failure. It grows while the reason stays, because attempts start programs. */
+const RETRY_MS = { first: 1000, step: 250, max: 10_000 };
+/** A pod that takes longer counts as unreachable, which only delays a decision. */
+const PROBE_TIMEOUT_MS = 3000;
+
+/** Read on each use, because Kubernetes updates the file of a running pod. */
+export function settings(): Settings {
+  return JSON.parse(readFileSync("config/settings.json", "utf8")) as Settings;
+}
+
+/** The names of the first `count` pods. */
+export function pods(count = settings().replicas): string[] {
+  const { name } = settings();
+  return Array.from({ length: count }, (_, ordinal) => `${name}-${ordinal}`);
+}
+
+export const otherPods = (): string[] => pods().filter((pod) => pod !== POD);
+export const scheme = (): string => (settings().tls ? "https" : "http");
+export const clientUrl = (pod: string): string => `${scheme()}://${pod}.${settings().domain}:2379`;
+export const peerUrl = (pod: string): string => `${scheme()}://${pod}.${settings().domain}:2380`;
+export const log = (message: string): void => console.error(`entry: ${message}`);
+
+/** True if this pod's volume has the data of a member. */
+export function hasData(): boolean {
+  const hasMember = (dir: string): boolean => {
+    const wal = `${dir}/member/wal`;
+    const hasWal = existsSync(wal) && readdirSync(wal).some((file) => file.endsWith(".wal"));
+    return hasWal || existsSync(`${dir}/member/snap/db`);
+  };
+  const shards = `${DATA_DIR}/shards`;
+  return hasMember(DATA_DIR) || hasMember(`${shards}/control`) || existsSync(`${shards}/log`);
+}
+
+/** Repeats `attempt` until it succeeds, and logs each new reason for a failure. */
+export async function retry<T>(attempt: () => T | Promise<T>): Promise<T> {
+  for (let logged = "", pauseMs = 0; ; await sleep(Math.min(pauseMs, RETRY_MS.max))) {
+    try {
+      return await attempt();
+    } catch (error) {
+      const { message } = error as Error;
+      if (message !== logged) log(`waiting: ${message}`);
+      pauseMs = message === logged ? pauseMs + RETRY_MS.step : RETRY_MS.first;
+      logged = message;
+    }
+  }
+}
+
+/** Runs skeinctl or skeinutl. @throws Error with the program's own message. */
+export async function run(
+  [program, ...args]: readonly string[],
+  { env = {}, input = "" }: { env?: NodeJS.ProcessEnv; input?: string } = {},
+): Promise<{ stdout: string; stderr: string }> {
+  const running = promisify(execFile)(program!, args, { env: { ...process.env, ...env } });
+  // The program may end before it reads its input.
+  running.child.stdin!.on("error", () => {}).end(input);
+  return running.catch(({ message, stderr }: Error & { stderr: string }) => {
+    throw new Error(/^Error: (.*(?:\nCause: .*)?)/m.exec(stderr)?.[1] ?? message);
+  });
+}
+
+/** Runs skeinctl against one pod. Credentials come from this pod's ETCDCTL_ variables. */
+export async function skeinctl(pod: string, ...args: string[]): Promise<string> {
+  return (await run(["skeinctl", ...args], { env: { ETCDCTL_ENDPOINTS: clientUrl(pod) } })).stdout;
+}
+
+/** The pods among `candidates` whose status port answers 200 at `route`. */
+async function answering(candidates: string[], route: (pod: string) => string): Promise<string[]> {
+  const answers = await Promise.all(
+    candidates.map(async (pod) => {
+      const url = `http://${pod}.${settings().domain}:${STATUS_PORT}${route(pod)}`;
+      const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+      return (await fetch(url, { signal }).catch(() => null))?.ok === true;
+    }),
+  );
+  return candidates.filter((_, at) => answers[at]);
+}
+
+/** The pods that reach a quorum, and run a voter or any member of a sharded cluster. */
+export const readyAmong = (candidates: string[]): Promise<string[]> =>
+  answering(candidates, () => "/readyz");
+
+/** The route names the pod, because a stale DNS record can lead to another one. */
+export const emptyAmong = (candidates: string[]): Promise<string[]> =>
+  answering(candidates, (pod) => `/empty/${pod}.${settings().domain}`);
+
+/** The flags that name this pod's member and its cluster. By default, it is the only member. */
+export function identityFlags(cluster = `${POD}=${peerUrl(POD)}`): string[] {
+  return [
+    `--name=${POD}`,
+    `--initial-advertise-peer-urls=${peerUrl(POD)}`,
+    `--initial-cluster=${cluster}`,
+    // A new token gives a new cluster id, so members of an earlier cluster are rejected.
+    `--initial-cluster-token=${crypto.randomUUID()}`,
+  ];
+}

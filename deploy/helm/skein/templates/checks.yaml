@@ -1,0 +1,68 @@
+{{- /* Refuses values that do not fit each other, or the installed release. It renders nothing. */}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,49}$" .Release.Name) }}
+  {{- fail "the release's name becomes a host name: begin with a letter, and use no dots and at most 50 characters" }}
+{{- end }}
+{{- with .Values }}
+  {{- $own := compact (list .tls.serverSecret .tls.peerSecret .tls.clientSecret) }}
+  {{- if not (has (len $own) (list 0 3)) }}
+    {{- fail "set all of tls.serverSecret, tls.peerSecret and tls.clientSecret, or none" }}
+  {{- else if and $own .tls.certManager.enabled }}
+    {{- fail "set either tls.certManager.enabled or the names of your own Secrets" }}
+  {{- else if and (or $own .tls.certManager.enabled) (not .tls.enabled) }}
+    {{- fail "certificates need tls.enabled" }}
+  {{- else if and .tls.certManager.issuerRef (not .tls.certManager.enabled) }}
+    {{- fail "tls.certManager.issuerRef needs tls.certManager.enabled" }}
+  {{- else if and (or .auth.users .auth.rootPasswordSecret) (not .auth.enabled) }}
+    {{- fail "auth.users and auth.rootPasswordSecret need auth.enabled" }}
+  {{- else if and .auth.enabled (not .tls.enabled) (not .auth.rootPasswordSecret) }}
+    {{- fail "without TLS, auth.enabled needs auth.rootPasswordSecret" }}
+  {{- end }}
+  {{- $names := list "root" }}
+  {{- range .auth.users }}
+    {{- if has .name $names }}
+      {{- fail (print "auth.users: there is already a user " .name) }}
+    {{- else if not (or $.Values.tls.enabled .passwordSecret) }}
+      {{- fail (print "without TLS, the user " .name " needs a passwordSecret") }}
+    {{- end }}
+    {{- $names = append $names .name }}
+  {{- end }}
+
+  {{- $owned := "^--?(name|(data|wal)-dir|config-file|rejoin|force-new-cluster|shards|shard-replicas|initial-cluster[a-z-]*|initial-advertise-peer-urls)(=|$)" }}
+  {{- range .extraArgs }}
+    {{- if regexMatch $owned . }}
+      {{- fail (print "extraArgs: remove " . ", because the chart manages the members' identity and data") }}
+    {{- else if regexMatch "^--?encryption-key-" . }}
+      {{- fail "extraArgs: a restore needs the key too, so set encryption.keySecret, or ETCD_ENCRYPTION_KEY_COMMAND in extraEnv" }}
+    {{- end }}
+  {{- end }}
+  {{- range .extraEnv }}
+    {{- if regexMatch $owned (.name | replace "ETCD_" "--" | replace "_" "-" | lower) }}
+      {{- fail (print "extraEnv: remove " .name ", because the chart manages the members' identity and data") }}
+    {{- end }}
+  {{- end }}
+  {{- $hasTarget := or (not .backup.to) (hasPrefix "s3://" .backup.to) }}
+  {{- range .extraVolumeMounts }}
+    {{- $dir := print (clean .mountPath) "/" }}
+    {{- if hasPrefix "/skein/data/" $dir }}
+      {{- fail (print "extraVolumeMounts: " .mountPath " would hide the member's data") }}
+    {{- end }}
+    {{- $hasTarget = or $hasTarget (hasPrefix $dir (print $.Values.backup.to "/")) }}
+  {{- end }}
+  {{- if not $hasTarget }}
+    {{- fail "backup.to must be s3://BUCKET/PREFIX, or a directory in one of extraVolumeMounts" }}
+  {{- end }}
+{{- end }}
+
+{{- $name := include "skein.name" . }}
+{{- $wanted := include "skein.fixed" . | fromYaml }}
+{{- range $key, $was := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "fixed.yaml" "" | fromYaml }}
+  {{- $now := get $wanted $key }}
+  {{- if and (ne $was $now) (not (and (eq $key "auth.enabled") $now)) }}
+    {{- fail (printf "%s cannot be changed from %v to %v. Keep the value, or install another release and restore a backup there" $key $was $now) }}
+  {{- end }}
+{{- end }}
+{{- range $key, $was := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "skein/storage" "{}" | fromJson }}
+  {{- if ne $was (get $.Values.storage $key) }}
+    {{- fail (printf "storage.%s cannot be changed from %q, because the claims would stay as they are. Change the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $key $was $name) }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,27 @@
+{{- if .Values.rememberCluster }}
+{{- $name := include "skein.name" . }}
+# The members write the data of this ConfigMap. The chart renders none, so upgrades keep it.
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "skein.metadata" (list . "-record") | nindent 2 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $name }}-record]
+    verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
+subjects:
+  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }
+{{- end }}

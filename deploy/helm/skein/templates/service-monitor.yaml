@@ -1,0 +1,25 @@
+{{- if .Values.serviceMonitor.enabled }}
+{{- /* The alert rules take each job with "skein" in its name for the members of one cluster. */}}
+{{- $release := print .Release.Namespace "/" .Release.Name }}
+{{- $jobs := dict "member" (print "skein/" $release) }}
+{{- if .Values.backup.to }}
+{{- $_ := set $jobs "backup" (print "backup/" (replace "skein" "Skein" $release)) }}
+{{- end }}
+{{- range $component, $job := $jobs }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata: {{- include "skein.metadata" (list $ (print "-" $component)) | nindent 2 }}
+    {{- with $.Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels: {{- include "skein.component" (list $ $component) | nindent 6 }}
+  endpoints:
+    - port: metrics
+      interval: {{ $.Values.serviceMonitor.interval }}
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: {{ $job }} }
+{{- end }}
+{{- end }}

@@ -1,0 +1,151 @@
+/** Scenarios for users, encryption, backup and restore. Those of the chart need Helm. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer } from "node:https";
+import path from "node:path";
+import { text } from "node:stream/consumers";
+import { restoreCompose } from "./compose.ts";
+import { Pods, type Release } from "./pods.ts";
+import { helmRelease, SECRETS } from "./releases.ts";
+
+const BASE = { replicas: 1, bootstrap: true, shards: 0, shardReplicas: 3 };
+const APP = { name: "app", permissions: [{ prefix: "app/", access: "readwrite" }] };
+const PATIENT = "--command-timeout=60s";
+
+/** Each scenario creates its own pods. */
+export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
+  "the compose file survives a restore": restoreCompose,
+
+  async "with TLS, users and encryption, a backup brings back all lost volumes"() {
+    const target = path.resolve("backups");
+    const values = {
+      ...BASE,
+      replicas: 3,
+      auth: { enabled: true, users: [APP] },
+      encryption: { keySecret: "data-key" },
+      backup: { to: target, keySecret: "backup-key" },
+      extraVolumes: [
+        { name: "backups", persistentVolumeClaim: { claimName: "backups" } },
+        { name: "app", secret: { secretName: "skein-user-app-tls" } },
+      ],
+      extraVolumeMounts: [
+        { name: "backups", mountPath: target },
+        { name: "app", mountPath: "/skein/tls/app" },
+      ],
+    };
+    const release = helmRelease(values);
+    const pods = new Pods(release);
+    const asApp = (line: string) =>
+      pods.exec(2, `skeinctl ${line} ${PATIENT}`, {
+        ETCDCTL_CERT: "tls/app/tls.crt",
+        ETCDCTL_KEY: "tls/app/tls.key",
+      });
+    const assertProtected = async (): Promise<void> => {
+      assert.equal(await asApp("get app/key"), "app/key\nconfidential");
+      await assert.rejects(asApp("get other"), /permission denied/);
+      const dirs = [target, "pod-0/data", "pod-1/data", "pod-2/data"];
+      assert.equal(spawnSync("grep", ["-r", "confidential", ...dirs]).status, 1);
+    };
+    // Argo CD runs the hook before anything else exists.
+    await pods.hook({ ...release, hook: { ...release.hook, files: {} } }).done;
+    const backup = pods.run(release.backup!);
+    for (const at of [0, 1, 2]) pods.create(at);
+    await pods.ready(0, 1, 2);
+    await pods.logged(0, /the users are up to date/);
+    await pods.until("a snapshot", () => backup.log().includes("stored a snapshot"));
+    const put = await asApp("put app/key confidential -w json");
+    const stored = `\nskein_backup_revision ${/"revision":(\d+)/.exec(put)![1]}\n`;
+    await pods.until("the backup of the write", async () =>
+      (await (await fetch("http://127.0.0.1:2382/metrics")).text()).includes(stored),
+    );
+    await assertProtected();
+
+    await pods.destroy(0, 1, 2);
+    for (const at of [0, 1, 2]) pods.create(at);
+    await pods.logged(0, /has backups of an earlier cluster/);
+    pods.apply(helmRelease({ ...values, restore: { from: `${target}-misspelt` } }));
+    await pods.logged(0, /misspelt has no backup/);
+    pods.apply(helmRelease({ ...values, restore: { from: target } }));
+    await pods.ready(0, 1, 2);
+    await assertProtected();
+    await pods.until(
+      "a healthy backup",
+      async () => (await fetch("http://127.0.0.1:2382/health")).ok,
+    );
+  },
+
+  async "without TLS, no client finds the cluster open, and upgrades take permissions away"() {
+    const render = (...users: object[]) =>
+      helmRelease({
+        ...BASE,
+        shards: 2,
+        tls: { enabled: false },
+        auth: {
+          enabled: true,
+          rootPasswordSecret: "root-password",
+          users: users.map((user) => ({ ...user, passwordSecret: "app-password" })),
+        },
+      });
+    const pods = new Pods(
+      render({ ...APP, permissions: [{ prefix: "", access: "read" }] }, { name: "former" }),
+    );
+    const as = (ETCDCTL_USER: string, line: string) =>
+      pods.exec(0, `skeinctl ${line} ${PATIENT}`, {
+        ETCDCTL_USER,
+        ETCDCTL_PASSWORD: SECRETS["app-password"]!["password"],
+      });
+    pods.create(0);
+    await assert.rejects(as("", "put early 1"), /user name is empty/);
+    await pods.logged(0, /the users are up to date/);
+    await as("app", "get other");
+    await pods.exec(0, "skeinctl user add manual:secret");
+
+    pods.apply(render(APP));
+    await pods.delete(0);
+    pods.create(0);
+    await pods.logged(0, /the users are up to date/);
+    await as("app", "put app/key 1");
+    await assert.rejects(as("app", "get other"), /permission denied/);
+    assert.equal(await pods.exec(0, "skeinctl user list"), "app\nmanual\nroot");
+  },
+
+  async "the record prevents an empty cluster until the operator asks for one"() {
+    const release = helmRelease(BASE);
+    const pods = new Pods(release);
+    Object.assign(process.env, {
+      KUBERNETES_SERVICE_HOST: "127.0.0.1",
+      KUBERNETES_SERVICE_PORT: "6443",
+    });
+    pods.create(0);
+    await pods.logged(0, /cannot GET .* at the Kubernetes API/);
+    await serveRecordUntilPatched(release);
+    await pods.destroy(0);
+    pods.create(0);
+    await pods.logged(0, /this release has had a cluster since/);
+    await pods.exec(0, "node config/entry.mts bootstrap");
+    await pods.ready(0);
+    process.kill(pods.processes(0)[0]!, "SIGTERM");
+    await pods.logged(0, /closed etcd server[^]*ready to serve/);
+  },
+};
+
+/** Stands in for the API server, and keeps serving afterwards. control-plane.ts has a real one. */
+async function serveRecordUntilPatched({ member: { files } }: Release): Promise<void> {
+  mkdirSync("api");
+  writeFileSync("api/token", "token");
+  writeFileSync("api/ca.crt", files["tls/server/ca.crt"]!);
+  let record = "{}";
+  const server = createServer(
+    { cert: files["tls/server/tls.crt"], key: files["tls/server/tls.key"] },
+    (request, response) => {
+      void text(request).then((patch) => {
+        record = patch || record;
+        response.end(record);
+        if (patch !== "") server.emit("patched");
+      });
+    },
+  );
+  await once(server.listen(6443, "127.0.0.1"), "patched");
+}
