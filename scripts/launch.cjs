@@ -47,7 +47,7 @@ function memoryLimitMib() {
   const flags = [...process.argv.join("\0").matchAll(/\0--?memory-limit[=\0]([^\0]*)/g)];
   const text = flags.at(-1)?.[1] ?? process.env.ETCD_MEMORY_LIMIT ?? "";
   const [, amount, unit = " ", binary] =
-    /^([\d.]+)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase()) ?? [];
+    /^([\d.]+) ?(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase()) ?? [];
   const bytes = Number(amount) * (binary ? 1024 : 1000) ** " KMGT".indexOf(unit);
   return (
     (bytes || Math.min(process.constrainedMemory() || Infinity, require("node:os").totalmem())) /

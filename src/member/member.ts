@@ -13,6 +13,7 @@ import { type MemberRun, restartConfig, Restarts } from "../replica/repair/resta
 import type { ReplicaTuning } from "../replica/replica.ts";
 import { OtherLayoutError } from "../replica/start-error.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
+import { logWaits } from "../replica/wait-log.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { installInterceptors } from "./interceptors.ts";
 import { Listeners, logClientListeners } from "./listeners.ts";
@@ -134,6 +135,7 @@ class RunningMember implements MemberRun {
   readonly #clientListeners: Listeners;
   readonly #peerListeners: Listeners;
   readonly #sequence: StartSequence;
+  readonly #stopWaitLog: () => void;
   #closeInterceptors: (() => Promise<void>) | null = null;
   #isClosing = false;
   #onFailed = (): void => {};
@@ -150,11 +152,12 @@ class RunningMember implements MemberRun {
     this.#platform = platform;
     this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
+    const transport = new Transport(platform);
     this.#host = new ReplicaHost({
       ...tuning,
       platform,
       dispatcher,
-      transport: new Transport(platform),
+      transport,
       peerPort: this.#peerPort,
       onFatal,
       // Deferred, because the entry is still being applied.
@@ -174,6 +177,7 @@ class RunningMember implements MemberRun {
       // Until this member serves again, gRPC clients should send their calls to the others.
       onRepair: () => this.#frontEnds.refuseGrpc(true),
     });
+    this.#stopWaitLog = logWaits(platform, { config, host: this.#host, transport, dispatcher });
   }
 
   start(started: (error: Error | null) => void, failed: () => void): void {
@@ -205,6 +209,7 @@ class RunningMember implements MemberRun {
 
   close(done: (reason: Error | null) => void): void {
     this.#isClosing = true;
+    this.#stopWaitLog();
     void this.#stop().then(done);
   }
 

@@ -240,6 +240,7 @@ export function givenConfig(options: SimMemberOptions): MemberConfig {
 export class SimMember implements MemberRun {
   readonly host: ReplicaHost;
   readonly dispatcher: Dispatcher;
+  readonly transport: Transport;
   /** For a test that adds a front end. */
   readonly platform: ProcessPlatform;
   readonly #clock: ProcessClock;
@@ -285,6 +286,7 @@ export class SimMember implements MemberRun {
     // Without a logger, an exception of a handler fails the simulation.
     const dispatcher = new Dispatcher({ clock: shared.clock, memory: shared.memory });
     this.dispatcher = dispatcher;
+    this.transport = new Transport(shared);
     this.platform = shared;
     const peerPort = new PeerPort(shared);
     const { beforeRun = (_replica, _surroundings, run) => run() } = options;
@@ -292,7 +294,7 @@ export class SimMember implements MemberRun {
       ...options,
       platform: shared,
       dispatcher,
-      transport: new Transport(shared),
+      transport: this.transport,
       peerPort,
       onFatal,
       newSharding: options.shards?.newSharding,

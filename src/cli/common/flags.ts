@@ -1,6 +1,7 @@
 import { goDuration, goQuote } from "../../base/go/go-text.ts";
 import { parseBool, parseDurationMs, parseInt64 } from "../../base/go/go-number.ts";
 import type { Parsed } from "../../base/go/go-number.ts";
+import { withoutUnit } from "./size.ts";
 
 /**
  * A command-line flag. Flags are parsed as by etcdctl: POSIX with long names as in GNU tools, flags
@@ -41,7 +42,7 @@ function parseValue(spec: FlagSpec, text: string): Parsed<FlagValue> {
       return parseDurationMs(text, quoted);
     case "int":
     case "int64":
-      return parseInt64(text, 0, quoted);
+      return parseInt64(withoutUnit(spec.name, text), 0, quoted);
   }
 }
 

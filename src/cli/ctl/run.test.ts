@@ -132,7 +132,6 @@ test("wrong usage of commands that last", async () => {
     [["elect", "a"], 128, "no proposal argument but -l not set"],
     [["elect", "a", "b", "-l"], 128, "proposal given but -l is set"],
     [["move-leader"], 128, "move-leader command needs 1 argument"],
-    [["move-leader", "zz"], 128, 'strconv.ParseUint: parsing "zz": invalid syntax'],
     [["member", "add"], 128, "member name not provided"],
     [["member", "add", "m"], 128, "member peer urls not provided"],
     [
@@ -141,11 +140,6 @@ test("wrong usage of commands that last", async () => {
       "too many arguments, did you mean --peer-urls=http://a:1",
     ],
     [["member", "remove"], 128, "member ID is not provided"],
-    [
-      ["member", "promote", "zz"],
-      128,
-      'bad member ID arg (strconv.ParseUint: parsing "zz": invalid syntax), expecting ID in Hex',
-    ],
     [["member", "update", "5"], 128, "member peer urls not provided"],
     [
       ["member", "add", "m", "--peer-urls=a:1"],

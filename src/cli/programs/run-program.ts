@@ -10,7 +10,7 @@ import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/sig
 import { applyVariables } from "./client-flags.ts";
 import { flag } from "./command.ts";
 import type { PagePolicy } from "../../edge/http/origin.ts";
-import { parseSize } from "../server/flags/values.ts";
+import { parseSize } from "../common/size.ts";
 import { startCollections } from "../server/garbage-collection.ts";
 import { Exchanges } from "../../edge/http/exchange.ts";
 

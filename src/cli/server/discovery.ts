@@ -85,7 +85,7 @@ async function join(registry: Registry): Promise<string> {
   for (;;) {
     const { members, revision } = await readMembers(registry, size);
     if (members.length === size) return members.join(",");
-    logger.log("info", "waiting for peers from discovery service", {
+    logger.log("warn", "waiting for peers from discovery service", {
       clusterSize: size,
       "found-peers": members.length,
     });

@@ -45,8 +45,9 @@ const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
   const isTerminal = log.format === "auto" && IS_NPM_START && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
+const level = isTerminal && log.isDefault === true ? "warn" : log.level;
   try {
-    return createNodeLogger({ ...log, format });
+    return createNodeLogger({ ...log, level, format });
   } catch (error) {
     const logger = createNodeLogger({ outputs: ["stderr"], level: "info", format });
     logger.fatal("cannot open the log", { error: String(error) });

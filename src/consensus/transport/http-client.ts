@@ -4,7 +4,7 @@ import type { Network } from "../../platform/network.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { type IdleConnections, ReusableConnection } from "./idle-connections.ts";
-import { dialPeer, hostField } from "./peer-address.ts";
+import { closedEarly, dialPeer, hostField } from "./peer-address.ts";
 import { CAPABILITIES_FIELD } from "./identity.ts";
 
 /** The default limit for a response body. It must hold the keys of a large lease. */
@@ -21,6 +21,8 @@ export interface PeerRequest {
   readonly responseBytesMax?: number;
   /** Called when the connection is established, just before the request is written. */
   readonly onSent?: () => void;
+  /** Called with the cause, before a request ends without a response. */
+  readonly onFailure?: (cause: string, url: string) => void;
   /** The connection pool. Without one, the request opens and closes its own connection. */
   readonly pool?: IdleConnections;
 }
@@ -47,6 +49,7 @@ export function sendRequest(
   const { clock } = platform;
   let connection: ReusableConnection | null = null;
   let isOver = false;
+let cause: string | undefined;
   const cancel = (): void => {
     if (isOver) return;
     isOver = true;
@@ -60,9 +63,14 @@ export function sendRequest(
       connection = null;
     }
     cancel();
+if (answer === null) request.onFailure?.(cause ?? closedEarly(url), url);
     done(answer);
   };
-  const timer = clock.startTimer(request.timeoutMs, () => finish(null));
+  const failed = ({ message }: { readonly message: string }): void => {
+  cause = message;
+  finish(null);
+  };
+  const timer = clock.startTimer(request.timeoutMs, () => failed({ message: "no answer" }));
   const connected = (opened: ReusableConnection): void => {
     if (isOver) {
       opened.socket.destroy();
@@ -72,7 +80,6 @@ export function sendRequest(
     request.onSent?.();
     exchange(opened, request, finish);
   };
-  const failed = (): void => finish(null);
   const idle = pool?.take(url);
   if (idle === undefined)
     dialPeer(platform, url, (socket) => connected(new ReusableConnection(socket)), failed);

@@ -35,3 +35,9 @@ export function hostField(url: string): readonly ["Host", string] {
   // A socket's path is not a valid host: Go's server would answer 400.
   return ["Host", /^\w+:\/\/(?:[^/?#]*@)?([^/?#@]+)/u.exec(trimSpace(url))?.[1] ?? "localhost"];
 }
+
+/** Why a peer may have accepted a connection, and then ended it without an HTTP response. */
+export function closedEarly(url: string): string {
+  const guess = peerAddress(url)?.tls === undefined ? "it may expect https" : "it may have refused this member's certificate";
+  return `the peer closed the connection without an answer; ${guess}`;
+}

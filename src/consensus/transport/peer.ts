@@ -81,6 +81,8 @@ export class Peer {
   #timer: TimerHandle;
   /** When the peer became reachable, in monotonic ms; null while it is unreachable. */
   activeSinceMs: number | null = null;
+  /** Why the last stream from the peer has failed; empty while streams can be opened. */
+  failure = "no answer";
   /** False when the last post failed. */
   #takesPosts = true;
 
@@ -91,7 +93,10 @@ export class Peer {
     this.#options = options;
     const { urls } = this;
     const onRemoved = (): void => events.onRemoved();
-    const onChange = (isUp: boolean, reason: string): void => this.#noteActive(isUp, reason);
+    const onChange = (isUp: boolean, reason: string): void => {
+this.failure = reason;
+this.#noteActive(isUp, reason);
+};
     const onMessage = (message: Message): void => events.onMessage(message);
     this.#dialers = [StreamKind.append, StreamKind.message].map(
       (kind) =>

@@ -12,7 +12,7 @@ const PAUSE_MS = 4000;
 const PROBE = { path: "/raft/probing", timeoutMs: 5000, responseBytesMax: 1024 };
 /** Clocks may differ by this much without a warning (etcd's). */
 const DIFFERENCE_MS_MAX = 1000;
-/** A warning is not repeated sooner, so that a dead peer does not fill the log. */
+/** A warning is not repeated sooner, so that an unstable peer does not fill the log. */
 const REPEAT_MS = 30_000;
 /** Weight of a new sample in the smoothed round-trip time (RFC 6298), which etcd reports too. */
 const SAMPLE_WEIGHT = 1 / 8;
@@ -34,6 +34,8 @@ export class Prober {
   readonly #options: ProberOptions;
   /** When each warning was last given, monotonic ms. */
   readonly #warnedMs = new Map<string, number>();
+  /** The logged reason why the peer is still unhealthy, or empty. */
+  #reported = "";
   #smoothedMs: number | null = null;
   #timer: TimerHandle;
   #cancel = (): void => {};
@@ -56,20 +58,25 @@ export class Prober {
     const onSent = (): void => {
       sentMs = clock.monotonicMs();
     };
+let failure = "";
+const onFailure = (cause: string): void => void (failure = cause);
     this.#cancel = sendRequest(
       this.#options,
-      { ...PROBE, method: "GET", url, onSent },
+      { ...PROBE, method: "GET", url, onSent, onFailure },
       (answer) => {
         this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
-        const time = timeOf(answer);
-        if (typeof time === "string") this.#warn("peer is unhealthy", { url, reason: time });
-        else this.#answered(time, clock.monotonicMs() - sentMs);
+        const time = answer === null ? failure : timeOf(answer);
+        if (typeof time !== "string") this.#answered(time, clock.monotonicMs() - sentMs);
+        else if (time !== this.#reported && this.#warn("peer is unhealthy", { url, reason: time })) {
+        this.#reported = time;
+        }
       },
     );
   };
 
   #answered(peerMs: number, roundTripMs: number): void {
     const { clock, roundTrips } = this.#options;
+this.#reported = "";
     this.#smoothedMs ??= roundTripMs;
     this.#smoothedMs += SAMPLE_WEIGHT * (roundTripMs - this.#smoothedMs);
     roundTrips.observe(this.#smoothedMs / 1000);
@@ -80,18 +87,19 @@ export class Prober {
     this.#warn("clock of peer differs", { "ahead-ms": Math.round(aheadMs) });
   }
 
-  #warn(text: string, fields: LogFields): void {
+  /** Returns false if it is too early to repeat the warning. */
+  #warn(text: string, fields: LogFields): boolean {
     const { clock, logger, id } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (nowMs - (this.#warnedMs.get(text) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) return;
+    if (nowMs - (this.#warnedMs.get(text) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) return false;
     this.#warnedMs.set(text, nowMs);
     logger.log("warn", text, { "peer-id": id.toString(16), ...fields });
+return true;
   }
 }
 
 /** The time of a healthy peer in Unix ms, or a description of the problem. */
-function timeOf(answer: PeerResponse | null): number | string {
-  if (answer === null) return "no answer";
+function timeOf(answer: PeerResponse): number | string {
   if (answer.status !== 200) return `answered ${answer.status}`;
   try {
     const said = JSON.parse(new TextDecoder().decode(answer.body)) as Record<

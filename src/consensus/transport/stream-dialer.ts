@@ -6,7 +6,7 @@ import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
 import { capabilityRefusal, type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
-import { dialPeer, hostField } from "./peer-address.ts";
+import { closedEarly, dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 
 /** The two streams on which members receive messages. */
@@ -18,6 +18,12 @@ const IDLE_CHECK_MS = 1250;
 /** By default a stream is closed after three missed heartbeats. */
 const READ_TIMEOUT_MS = 5000;
 const REDIAL_MS = 100;
+/** What the refusal of a stream usually means. */
+const STATUS_CAUSES: Readonly<Record<string, string>> = {
+  400: "; it may expect https",
+  404: "; it does not know this member, or this is not its peer port",
+  412: "; cluster ID mismatch (another --initial-cluster, token or restore), or incompatible version",
+};
 
 export interface StreamDialerOptions {
   readonly clock: Clock;
@@ -102,7 +108,7 @@ export class StreamDialer {
       kind === StreamKind.append
         ? new AppendDecoder(peerId, identity.memberId)
         : new MessageDecoder();
-    let ending = "the stream ended";
+    let ending: string | undefined;
     const abort = (reason: string): void => {
       ending = reason;
       reader.stop();
@@ -134,7 +140,9 @@ export class StreamDialer {
       onDrain: () => {},
       onEnd: () => socket.destroy(),
       onClose: (error) => {
-        if (this.#socket === socket) this.#failed(error ?? ending);
+        if (this.#socket !== socket) return;
+if (this.#isUp) this.#failed(error ?? ending ?? "the stream ended");
+else this.#failed(ending ?? (this.#idleChecks > 1 ? "no answer" : closedEarly(this.#url)));
       },
     };
   }
@@ -143,7 +151,7 @@ export class StreamDialer {
     const status = line[1];
     const refusal = capabilityRefusal(this.#options.features?.() ?? [], fields);
     if (status === "410") this.#options.onRemoved();
-    if (status !== "200") abort(`answered ${status}`);
+    if (status !== "200") abort(`answered ${status}${STATUS_CAUSES[status ?? ""] ?? ""}`);
     else if (fields.get("x-server-version") === undefined) abort("answered by no member");
     else if (refusal !== null) abort(refusal);
     else {

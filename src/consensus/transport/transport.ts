@@ -159,6 +159,11 @@ export class Transport {
     return this.#peers.get(id)?.activeSinceMs ?? null;
   }
 
+  /** See `Peer.failure`; empty for an unknown `id`. */
+  failureOf(id: bigint): string {
+    return this.#peers.get(id)?.failure ?? "";
+  }
+
   /** Call once per tick: reports the size of the send queues to the memory budget. */
   tick(): void {
     let bytes = 0;

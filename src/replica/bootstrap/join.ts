@@ -23,6 +23,8 @@ import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./
 /** etcd's request timeouts. */
 const MEMBERS_MS = 10_000;
 const VERSION_MS = 3000;
+/** A longer wait for the member list is logged. */
+const QUIET_MS = 3000;
 
 type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
 
@@ -45,7 +47,13 @@ export function joinCluster(
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
   const request = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
-  tryUrls(platform, request, readCluster, (reported) => {
+  const { clock, logger } = platform;
+  const timer = clock.startTimer(QUIET_MS, () => {
+    logger.log("warn", "waiting for a member of the existing cluster to answer", { urls });
+  });
+  const onFailure = (error: string, address: string): void => logger.log("warn", "failed to get cluster response", { address, error });
+  tryUrls(platform, { ...request, onFailure }, readCluster, (reported) => {
+  clock.cancelTimer(timer);
     if (reported === null) return done(unreached(urls));
     const { layout } = reported;
     const otherLayout = layout === config.shardLayout ? null : new OtherLayoutError(layout);

@@ -62,6 +62,7 @@ function resolveUrl(
   const { clock, logger, resolver } = platform;
   const name = nameIn(url)!;
   const [scheme, host = ""] = comparableUrl(url).split("://");
+  let logged = "";
   const attempt = (): void => {
     resolver.lookupHost(name, (address) => {
       if (typeof address === "string") {
@@ -72,7 +73,8 @@ function resolveUrl(
       }
       const fields = { url, host, "retry-interval": "1s", error: address.message };
       if (clock.monotonicMs() + RETRY_MS <= untilMs) {
-        logger.log("warn", "failed to resolve URL Host", fields);
+        if (fields.error !== logged) logger.log("warn", "failed to resolve URL Host", fields);
+logged = fields.error;
         clock.startTimer(RETRY_MS, attempt);
         return;
       }

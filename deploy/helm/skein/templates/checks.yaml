@@ -2,6 +2,21 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,49}$" .Release.Name) }}
   {{- fail "the release's name becomes a host name: begin with a letter, and use no dots and at most 50 characters" }}
 {{- end }}
+
+{{- $name := include "skein.name" . }}
+{{- $wanted := include "skein.fixed" . | fromYaml }}
+{{- range $key, $was := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "fixed.yaml" "" | fromYaml }}
+  {{- $now := get $wanted $key }}
+  {{- if and (ne $was $now) (not (and (eq $key "auth.enabled") $now)) }}
+    {{- fail (printf "%s cannot be changed from %v to %v. Keep the value, or install another release and restore a backup there" $key $was $now) }}
+  {{- end }}
+{{- end }}
+{{- range $key, $was := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "skein/storage" "{}" | fromJson }}
+  {{- if ne $was (get $.Values.storage $key) }}
+    {{- fail (printf "storage.%s cannot be changed from %q, because the claims would stay as they are. Change the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $key $was $name) }}
+  {{- end }}
+{{- end }}
+
 {{- with .Values }}
   {{- $own := compact (list .tls.serverSecret .tls.peerSecret .tls.clientSecret) }}
   {{- if not (has (len $own) (list 0 3)) }}
@@ -50,19 +65,5 @@
   {{- end }}
   {{- if not $hasTarget }}
     {{- fail "backup.to must be s3://BUCKET/PREFIX, or a directory in one of extraVolumeMounts" }}
-  {{- end }}
-{{- end }}
-
-{{- $name := include "skein.name" . }}
-{{- $wanted := include "skein.fixed" . | fromYaml }}
-{{- range $key, $was := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "fixed.yaml" "" | fromYaml }}
-  {{- $now := get $wanted $key }}
-  {{- if and (ne $was $now) (not (and (eq $key "auth.enabled") $now)) }}
-    {{- fail (printf "%s cannot be changed from %v to %v. Keep the value, or install another release and restore a backup there" $key $was $now) }}
-  {{- end }}
-{{- end }}
-{{- range $key, $was := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "skein/storage" "{}" | fromJson }}
-  {{- if ne $was (get $.Values.storage $key) }}
-    {{- fail (printf "storage.%s cannot be changed from %q, because the claims would stay as they are. Change the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $key $was $name) }}
   {{- end }}
 {{- end }}

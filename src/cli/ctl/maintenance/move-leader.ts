@@ -1,11 +1,10 @@
 import { encodeResult } from "../../../client/index.ts";
 import type { Client, MoveLeaderResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { parseUint64 } from "../../../base/go/go-number.ts";
-import { goQuote } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
+import { resolveMember } from "../member/names.ts";
 import { header, object } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
@@ -44,14 +43,13 @@ function runMoveLeader(invocation: Invocation): Promise<number> {
   if (given === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "move-leader command needs 1 argument");
   }
-  const target = parseUint64(given, 16, goQuote(given));
-  if ("error" in target) throw new ToolError(Exit.badArgs, target.error);
   return withSession(invocation, async (session) => {
     try {
       const { client, id } = await leaderOf(session);
       const { timeoutMs } = session;
-      const result = await client.maintenance.moveLeader(target.value, { timeoutMs });
-      io.out(shown(flags.text("write-out"), id, target.value, result));
+const target = await resolveMember(client, given, timeoutMs);
+      const result = await client.maintenance.moveLeader(target, { timeoutMs });
+      io.out(shown(flags.text("write-out"), id, target, result));
     } catch (error) {
       if (error instanceof ToolError) throw error;
       throw new ToolError(Exit.error, errorText(error));
@@ -63,7 +61,7 @@ function runMoveLeader(invocation: Invocation): Promise<number> {
 /** The command `move-leader`. */
 export const MOVE_LEADER: Command = {
   name: "move-leader",
-  args: "<member id>",
+  args: "<member name or id>",
   summary: "Transfers leadership to another member",
   group: "Cluster maintenance commands",
   run: runMoveLeader,

@@ -7,6 +7,7 @@ import { requireArgs } from "../auth/auth.ts";
 import { type ExtensionContext, withExtension } from "../command/extension.ts";
 import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
+import { findMember } from "../member/names.ts";
 
 const NOT_SHARDED = "This cluster has no shards. Only a new cluster can have --shards.";
 /** A move takes about this long, or longer. */
@@ -129,7 +130,7 @@ function runDrain(invocation: Invocation): Promise<number> {
   return withShards(invocation, async ({ session, shards, print }) => {
     const options = { timeoutMs: session.timeoutMs };
     const { members } = await shards.status(options);
-    const id = members.find((each) => each.name === given || each.id.toString(16) === given)?.id;
+    const id = findMember(members, given);
     if (id === undefined) {
       const text = `no member has the name or the ID ${given}; see skeinctl member list`;
       throw new ToolError(Exit.error, toByteString(members.length === 0 ? NOT_SHARDED : text));

@@ -3,13 +3,13 @@ import type { Client, MemberAddResult, MemberListResult } from "../../../client/
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { parseUrl } from "../../../base/address.ts";
-import { parseUint64 } from "../../../base/go/go-number.ts";
 import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { errorText, isUnknownMethod, withSession } from "../command/session.ts";
+import { resolveMember } from "./names.ts";
 
 const PEER_URLS: FlagSpec = {
   name: "peer-urls",
@@ -51,14 +51,12 @@ function encoded(result: MemberListResult | MemberAddResult): Uint8Array {
   return "member" in result ? encodeResult.memberAdd(result) : encodeResult.memberList(result);
 }
 
-function idOf({ args }: Invocation): bigint {
+function memberArg({ args }: Invocation): string {
   const [given] = args;
   if (given === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "member ID is not provided");
   }
-  const id = parseUint64(given, 16, goQuote(given));
-  if ("value" in id) return id.value;
-  throw new ToolError(Exit.badArgs, `bad member ID arg (${id.error}), expecting ID in Hex`);
+  return given;
 }
 
 function peerUrlsOf({ flags }: Invocation): readonly string[] {
@@ -113,19 +111,23 @@ function runOn(
   done: string,
   request: (client: Client, id: bigint, timeoutMs: number) => Promise<MemberListResult>,
 ): Promise<number> {
-  const id = idOf(invocation);
+  const given = memberArg(invocation);
+  let id = 0n;
   return change(
     invocation,
-    (client, timeoutMs) => request(client, id, timeoutMs),
+    async (client, timeoutMs) => {
+      id = await resolveMember(client, given, timeoutMs);
+      return request(client, id, timeoutMs);
+    },
     ({ header }) => `Member ${paddedId(id)} ${done} cluster ${paddedId(header.clusterId)}\n`,
   );
 }
 
 function runUpdate(invocation: Invocation): Promise<number> {
-  idOf(invocation);
-  const urls = peerUrlsOf(invocation);
+  memberArg(invocation);
+  const urls = checked(peerUrlsOf(invocation));
   return runOn(invocation, "updated in", ({ cluster }, id, timeoutMs) =>
-    cluster.memberUpdate(id, checked(urls), { timeoutMs }),
+    cluster.memberUpdate(id, urls, { timeoutMs }),
   );
 }
 
@@ -144,7 +146,7 @@ export const MEMBER_ADD: Command = {
 /** The command `member demote`. */
 export const MEMBER_DEMOTE: Command = {
   name: "demote",
-  args: "<member id>",
+  args: "<member name or id>",
   summary: "Makes a voter a learner; needs the feature member-demotion",
   isExtension: true,
   run: (invocation) =>
@@ -165,7 +167,7 @@ export const MEMBER_DEMOTE: Command = {
 /** The command `member promote`. */
 export const MEMBER_PROMOTE: Command = {
   name: "promote",
-  args: "<member id>",
+  args: "<member name or id>",
   summary: "Makes a learner a voter",
   run: (invocation) =>
     runOn(invocation, "promoted in", ({ cluster }, id, timeoutMs) =>
@@ -176,7 +178,7 @@ export const MEMBER_PROMOTE: Command = {
 /** The command `member remove`. */
 export const MEMBER_REMOVE: Command = {
   name: "remove",
-  args: "<member id>",
+  args: "<member name or id>",
   summary: "Removes a member permanently",
   run: (invocation) =>
     runOn(invocation, "removed from", ({ cluster }, id, timeoutMs) =>
@@ -187,7 +189,7 @@ export const MEMBER_REMOVE: Command = {
 /** The command `member update`. */
 export const MEMBER_UPDATE: Command = {
   name: "update",
-  args: "<member id>",
+  args: "<member name or id>",
   summary: "Changes a member's peer URLs",
   flags: [PEER_URLS],
   run: runUpdate,

@@ -5,6 +5,7 @@ import { execute } from "../../common/command-tree.ts";
 import { ToolError } from "../../common/exit.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import type { Command, Invocation, Io } from "../io.ts";
+import { findMember } from "../member/names.ts";
 import { Api, type Call, failure, flag, GLOBAL_FLAGS, parse, V2Exit } from "./api.ts";
 import { KEY_COMMANDS } from "./keys.ts";
 
@@ -49,6 +50,11 @@ function memberCommand(
   };
 }
 
+async function idOf(api: Api, given: string): Promise<string> {
+const members = (await listMembers(api)).map(({ id, name }) => ({ id: BigInt(`0x${id}`), name }));
+return findMember(members, given)?.toString(16) ?? given;
+}
+
 const MEMBER_COMMANDS = [
   memberCommand("list", "Lists the members", async (api) => {
     const members = await listMembers(api);
@@ -71,11 +77,13 @@ const MEMBER_COMMANDS = [
       `ETCD_INITIAL_CLUSTER=${goQuote(cluster.join(","))}\nETCD_INITIAL_CLUSTER_STATE="existing"\n`
     );
   }),
-  memberCommand("remove <id>", "Removes a member", async (api, [id]) => {
+  memberCommand("remove <member>", "Removes a member", async (api, [given]) => {
+const id = await idOf(api, given!);
     await callMembers(api, "DELETE", `/${id}`);
     return `Removed member ${id} from cluster\n`;
   }),
-  memberCommand("update <id> <peerURLs>", "Changes the peer URLs", async (api, [id, urls]) => {
+  memberCommand("update <member> <peerURLs>", "Changes the peer URLs", async (api, [given, urls]) => {
+const id = await idOf(api, given!);
     await callMembers(api, "PUT", `/${id}`, { peerURLs: urls!.split(",") });
     return `Updated member with ID ${id} in cluster\n`;
   }),

@@ -1,4 +1,5 @@
 import { type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
+import { withoutUnit } from "../../common/size.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { SETTINGS } from "../flag-table/flag-table.ts";
 import { parseGoYaml, type YamlValue } from "./go-yaml.ts";
@@ -148,6 +149,7 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
     case "uint64":
     case "int":
     case "int64":
+      if (typeof found === "string" && withoutUnit(flag.name, found) !== found) return parseValue(flag, found);
       if (!isInteger(found)) return wrong;
       return "value" in parseValue(flag, String(found)) ? { value: Number(found) } : wrong;
     case "list":

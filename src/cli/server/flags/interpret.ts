@@ -36,6 +36,8 @@ export interface Surroundings {
 export interface LogSettings {
   readonly outputs: readonly string[];
   readonly level: string;
+  /** True if no flag chooses the level or the outputs. A terminal then shows only warnings. */
+  readonly isDefault?: boolean;
   /** `auto` when not configured: console format under `npm start` on a terminal, otherwise JSON. */
   readonly format: "json" | "console" | "auto";
   /** Null without --enable-log-rotation. */
@@ -135,6 +137,7 @@ function fromSettings(
     log: {
       outputs: outputs.value,
       level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",
+      isDefault: !settings.isSet("log-level") && !settings.isSet("log-outputs"),
       format,
       rotation: rotation.value,
     },

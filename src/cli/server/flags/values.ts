@@ -4,6 +4,7 @@ import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
 import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "../../../base/go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
+import { parseSize, withoutUnit } from "../../common/size.ts";
 import { parseUrls } from "../../common/urls.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 
@@ -47,7 +48,7 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
     case "uint":
     case "uint32":
     case "uint64":
-      return parseInteger(flag.kind, text);
+      return parseInteger(flag.kind, withoutUnit(flag.name, text));
     case "duration": {
       const parsed = parseDurationMs(toByteString(text), text);
       return "value" in parsed ? parsed : { error: "parse error" };
@@ -97,15 +98,6 @@ function splitList({ name }: FlagSpec, text: string): readonly string[] {
     .split(",")
     .map((part) => part.trim())
     .filter((part) => part !== "");
-}
-
-/** Bytes, with an optional decimal (`M`, `MB`) or binary (`Mi`, `MiB`) unit. */
-export function parseSize(text: string): Parsed<number> {
-  const match = /^(\d+(?:\.\d+)?)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase());
-  if (match === null) return { error: "expected a size such as 512MiB, 2GB or 1073741824" };
-  const [, amount, unit, binary] = match;
-  const power = unit === undefined ? 0 : "KMGT".indexOf(unit) + 1;
-  return { value: Math.floor(Number(amount) * (binary === undefined ? 1000 : 1024) ** power) };
 }
 
 function parseInteger(kind: FlagKind, text: string): Parsed<number> {

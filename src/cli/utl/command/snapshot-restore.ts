@@ -1,6 +1,7 @@
 import { DiskError } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
 import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
+import { withoutUnit } from "../../common/size.ts";
 import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
@@ -89,7 +90,7 @@ const UNSIGNED = ["initial-memory-map-size", "bump-revision"] as const;
 
 /** The value of an unsigned flag. @throws UsageError with Go's texts. */
 function unsignedFlag(flags: FlagSet, name: string): number {
-  const text = textFlag(flags, name);
+  const text = withoutUnit(name, textFlag(flags, name));
   const digits = /^(0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+|\d+)$/.test(text);
   const value = digits ? BigInt(/^0\d+$/.test(text) ? `0o${text.slice(1)}` : text) : -1n;
   if (value >= 0n && value < 2n ** 64n) return Number(value);
@@ -171,18 +172,21 @@ function reportSettings({ err }: World, kept: ClusterSettings, disabled: readonl
 }
 
 /** Refuses to write over anything that exists. */
-function refuseExisting({ disk }: World, dataDir: string, walDir: string): void {
-  if (disk.existsSync(dataDir) && !isEmpty(disk, dataDir)) {
+function refuseExisting({ disk, err }: World, dataDir: string, walDir: string): void {
+  const found = disk.existsSync(dataDir) ? contentOf(disk, dataDir) : [];
+  if (found?.length !== 0) {
+    if (found !== null) err(`Found ${found[0]} in ${dataDir}. Move it aside, or choose another --data-dir.\n`);
     throw new ToolError(Exit.error, `data-dir ${quoted(dataDir)} not empty or could not be read`);
   }
   if (disk.existsSync(walDir)) throw new ToolError(Exit.error, `wal-dir ${quoted(walDir)} exists`);
 }
 
-function isEmpty(disk: World["disk"], dir: string): boolean {
+/** Null if `dir` cannot be read. A mount point or a home directory is never quite empty. */
+function contentOf(disk: World["disk"], dir: string): string[] | null {
   try {
-    return disk.listSync(dir).length === 0;
+    return disk.listSync(dir).filter((name) => name !== "lost+found" && name !== ".cache");
   } catch (error) {
-    if (error instanceof DiskError) return false;
+    if (error instanceof DiskError) return null;
     throw error;
   }
 }

@@ -1,0 +1,101 @@
+// Says what a member waits for: once when the wait has lasted a few seconds, and once at its end.
+
+import type { Transport } from "../consensus/transport/transport.ts";
+import type { LogFields } from "../platform/logger.ts";
+import type { Platform } from "../platform/platform.ts";
+import type { Refusal } from "../rpc/refusal.ts";
+import { STARTING } from "../rpc/waiting-calls.ts";
+import type { MemberConfig } from "./config.ts";
+import type { Replica } from "./replica.ts";
+
+const CHECK_MS = 1000;
+/** An ordinary election or start is over after fewer checks. */
+const CHECKS_MIN = 3;
+/** A wait is logged again when its cause changes, but an unstable cause must not fill the log. */
+const CAUSES_MAX = 5;
+
+/** The parts of a member that know why it does not serve. */
+export interface WaitSources {
+  readonly config: Pick<MemberConfig, "listenPeerUrls">;
+  readonly host: { readonly isOpen: boolean; readonly replica: Replica };
+  readonly transport: Transport;
+  readonly dispatcher: { refusals(): readonly Refusal[] };
+}
+
+interface Wait {
+  readonly message: string;
+  readonly fields: LogFields;
+  /** The part of the fields whose change is worth another line. */
+  readonly cause: string;
+}
+
+/** Starts logging the member's waits. Returns a function that stops it. */
+export function logWaits({ clock, logger }: Pick<Platform, "clock" | "logger">, sources: WaitSources): () => void {
+  const logged = new Map<string, Set<string>>();
+  let [previous, checks] = ["", 0];
+  const check = (): void => {
+    timer = clock.startTimer(CHECK_MS, check);
+    const wait = currentWait(sources);
+    checks = wait?.message === previous ? checks + 1 : 1;
+    previous = wait?.message ?? "";
+    if (wait === null) {
+      if (logged.size > 0) logger.log("info", "this member has stopped waiting");
+      logged.clear();
+    } else if (checks >= CHECKS_MIN) {
+      const causes = logged.get(wait.message) ?? new Set();
+      if (causes.has(wait.cause) || causes.size === CAUSES_MAX) return;
+      logged.set(wait.message, causes.add(wait.cause));
+      logger.log("warn", wait.message, wait.fields);
+    }
+  };
+  let timer = clock.startTimer(CHECK_MS, check);
+  return () => clock.cancelTimer(timer);
+}
+
+/** Discovery, joining and repairs come before the replica is open. They log their own waits. */
+function currentWait(sources: WaitSources): Wait | null {
+  const { host, dispatcher } = sources;
+  if (!host.isOpen) return null;
+  const { group } = host.replica;
+  const refusals = dispatcher.refusals();
+  const isExplained = refusals.some((each) => each.explainsNoLeader === true);
+  if (group.leader === 0n && !isExplained) return quorumWait(sources);
+  const [refusal] = refusals;
+  if (refusal === undefined) return null;
+  if (refusal === STARTING) {
+    const fields = { "applied-index": group.appliedIndex, "commit-index": group.commitIndex };
+    return { message: "waiting to catch up with the leader", fields, cause: "" };
+  }
+  const fields = { reason: refusal.name, detail: refusal.message };
+  return { message: "waiting until requests can be served", fields, cause: refusal.name };
+}
+
+function quorumWait({ config, host, transport }: WaitSources): Wait {
+  const { membership, start } = host.replica;
+  const own = membership.get(start.memberId);
+  const members = own === undefined ? (start.joining?.members ?? membership.list()) : membership.list();
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const unreachable = voters.flatMap(({ id, name, peerUrls }) => {
+    const failure = transport.failureOf(id);
+    return failure === "" ? [] : [`${name || id.toString(16)} at ${peerUrls.join()}: ${failure}`];
+  });
+  const [needed, reached] = [Math.floor(voters.length / 2) + 1, voters.length - unreachable.length];
+  const ownUrls = members.find(({ id }) => id === start.memberId)?.peerUrls ?? [];
+  const remedy = schemeRemedy(ownUrls, config) ?? (reached < needed
+    ? "Start the unreachable members, or correct what keeps this member from connecting to them."
+    : `Check that the other members can connect to ${ownUrls.join()}, and read their logs.`);
+  const fields = { voters: voters.length, needed, reached, unreachable, remedy };
+  return { message: "waiting for a quorum to elect a leader", fields, cause: unreachable.join() };
+}
+
+/** Peer URLs come from the data directory, so the flags of a later start cannot correct them. */
+function schemeRemedy(stored: readonly string[], config: WaitSources["config"]): string | null {
+  const listening = config.listenPeerUrls.map(({ text }) => text);
+  const schemeOf = (url: string) => url.trim().toLowerCase().split(":")[0];
+  if (stored.every((url) => listening.map(schemeOf).includes(schemeOf(url)))) return null;
+  return (
+    `The data directory has this member's peer URL as ${stored.join()}, but it listens on ` +
+    `${listening.join()}. After a restore, restore again with the right scheme in --initial-cluster ` +
+    "and --initial-advertise-peer-urls. Otherwise listen as before, and run skeinctl member update."
+  );
+}

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Logger } from "../../../src/platform/logger.ts";
+import { logWaits } from "../../../src/replica/wait-log.ts";
+import { ClusterWorld } from "./world.ts";
+
+/** Each state is reached from a world whose first member has just started alone. */
+const STATES: Record<string, [enter: (world: ClusterWorld) => void, said: RegExp | null]> = {
+  "the peers never start": [() => {}, /quorum.*"needed":2,"reached":1.*m1 at http:.*Start the/u],
+  "the peers are of another cluster": [
+    (world) => {
+      for (const each of world.machines.slice(1))
+        world.boot(each, {}, { initialClusterToken: "b" });
+    },
+    /quorum.*cluster ID mismatch/u,
+  ],
+  "the peers die": [
+    (world) => {
+      for (const each of startOthers(world)) world.kill(each, "kill");
+    },
+    /quorum.*"reached":1/u,
+  ],
+  "a component refuses requests": [
+    (world) => {
+      startOthers(world);
+      const message = () => `since ${world.clock.monotonicMs()}`;
+      world.machines[0]!.run!.dispatcher.addRefusals(() => [
+        { name: "FENCED", message: message(), refusesReads: true },
+      ]);
+    },
+    /FENCED.*since/u,
+  ],
+  "all members start": [startOthers, null],
+};
+
+function startOthers(world: ClusterWorld) {
+  const others = world.machines.slice(1);
+  for (const each of others) world.boot(each);
+  world.clock.runFor(5000);
+  return others;
+}
+
+for (const preVote of [true, false]) {
+  for (const [name, [enter, said]] of Object.entries(STATES)) {
+    test(`a wait is logged once, and then the log is quiet: ${name}, pre-vote ${preVote}`, () => {
+      const lines: string[] = [];
+      const logger: Logger = {
+        enabled: () => true,
+        log: (level, message, fields) => {
+          if (level !== "debug")
+            lines.push(message.startsWith("waiting") ? message + JSON.stringify(fields) : message);
+        },
+        with: () => logger,
+      };
+      const world = new ClusterWorld(1, 3, { logger, config: { preVote } });
+      const first = world.machines[0]!;
+      world.boot(first);
+      const { host, transport, dispatcher } = first.run!;
+      logWaits(
+        { clock: world.clock, logger },
+        { config: world.configOf(first), host, transport, dispatcher },
+      );
+      enter(world);
+      world.clock.runFor(25_000);
+      const waits = lines.splice(0).filter((line) => line.startsWith("waiting"));
+      assert.equal(waits.length, said === null ? 0 : 1, waits.join("\n"));
+      if (said !== null) assert.match(waits[0]!, said);
+      world.clock.runFor(35_000);
+      assert.deepEqual(lines, []);
+    });
+  }
+}
