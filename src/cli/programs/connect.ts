@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
+import { logOutages } from "../common/outage.ts";
 import type { ProgramContext } from "./run-program.ts";
 
 /** Members close a connection that pings too often, so gRPC clients have this minimum. */
@@ -64,6 +65,7 @@ export function connect(context: ProgramContext, options: ClientOptions): Client
     if (options.tls !== undefined) warnOfPlainEndpoints(context, [options.endpoints ?? []].flat());
     const client = new Client(options);
     context.onStop(() => client.close());
+    context.onStop(logOutages(client, (...line) => context.platform.logger.log(...line)));
     return client;
   } catch (error) {
     if (!(error instanceof RangeError || error instanceof TlsConfigError)) throw error;

@@ -19,6 +19,7 @@ import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
+import { logOutages } from "../common/outage.ts";
 import type { ProgramCommand } from "./command.ts";
 import { clientOptions, clientTls, PING_INTERVAL_MIN_MS, warnOfPlainEndpoints } from "./connect.ts";
 import { discover } from "./discover.ts";
@@ -141,6 +142,7 @@ async function openPool(
       maxReceiveBytes: Number(flags.number("max-recv-bytes")),
     });
     context.onStop(() => pool.close());
+    context.onStop(logOutages(pool, (...line) => logger.log(...line)));
     const useEndpoints = (listed: readonly string[]): void => {
       const sorted = [...new Set(listed)].sort();
       if (sorted.join() === urls.join()) return;

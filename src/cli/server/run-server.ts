@@ -45,7 +45,7 @@ const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
   const isTerminal = log.format === "auto" && IS_NPM_START && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
-const level = isTerminal && log.isDefault === true ? "warn" : log.level;
+  const level = isTerminal && log.isDefault === true ? "warn" : log.level;
   try {
     return createNodeLogger({ ...log, level, format });
   } catch (error) {

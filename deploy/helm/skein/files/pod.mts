@@ -87,7 +87,8 @@ export async function run(
   // The program may end before it reads its input.
   running.child.stdin!.on("error", () => {}).end(input);
   return running.catch(({ message, stderr }: Error & { stderr: string }) => {
-    throw new Error(/^Error: (.*(?:\nCause: .*)?)/m.exec(stderr)?.[1] ?? message);
+    const cause = /"cannot connect","error":"(.*)"/.exec(stderr) ?? /^Error: (.*)/m.exec(stderr);
+    throw new Error(cause?.[1] ?? message);
   });
 }
 

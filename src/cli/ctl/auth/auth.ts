@@ -2,7 +2,6 @@ import { type Auth, type CallOptions, EtcdError } from "../../../client/index.ts
 import { Exit, ToolError } from "../../common/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
-import { logOutages } from "../outage.ts";
 import { AuthPrinter } from "./auth-print.ts";
 
 /** The help heading of `auth`, `user` and `role`. */
@@ -23,15 +22,11 @@ export function withAuth(
 ): Promise<number> {
   return withSession(invocation, async (session) => {
     const client = await session.client();
-    const done = new AbortController();
-    void logOutages(client, invocation.io, done.signal);
     try {
       await work(client.auth, new AuthPrinter(invocation), { timeoutMs: session.timeoutMs });
       return Exit.ok;
     } catch (error) {
       throw error instanceof EtcdError ? new ToolError(Exit.error, errorText(error)) : error;
-    } finally {
-      done.abort();
     }
   });
 }

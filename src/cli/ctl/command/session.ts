@@ -4,6 +4,7 @@ import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
+import { logOutages } from "../../common/outage.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
 import { FieldsPrinter } from "../print/fields.ts";
@@ -26,7 +27,7 @@ export interface Session {
   readonly timeoutMs: number;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
-   * With `logsInNow: false`, it logs in at its first call instead.
+   * With `logsInNow: false`, it logs in at its first call instead, and the caller shows outages.
    * @throws ToolError (exit code 2) if the login fails.
    */
   client(endpoints?: readonly string[], options?: { logsInNow: boolean }): Promise<Client>;
@@ -57,6 +58,12 @@ export async function withErrorTexts<T>(body: () => Promise<T>): Promise<T> {
   }
 }
 
+/** Call it when a command has failed: etcdctl's error text is only "context deadline exceeded". */
+export function logConnectionErrors(client: Client, io: Io): void {
+  const error = client.connectionErrors();
+  if (error !== "") log(io, "warn", "cannot connect", { error });
+}
+
 function warnOfRetry(io: Io, notice: RetryNotice): void {
   const { method, attempt, error } = notice;
   log(io, "warn", "attempt failed, trying again", { method, attempt, error: error.message });
@@ -85,6 +92,7 @@ export async function withSession(
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const opened: Client[] = [];
+  const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
       ...login,
@@ -103,6 +111,7 @@ export async function withSession(
       onRetry: (notice) => warnOfRetry(io, notice),
     });
     opened.push(made);
+    if (how.logsInNow) stops.push(logOutages(made, (...line) => log(io, ...line)));
     try {
       if (how.logsInNow) await made.login();
     } catch (error) {
@@ -116,10 +125,9 @@ export async function withSession(
     exitCode = await body({ printer, endpoints, timeoutMs, client });
     return exitCode;
   } finally {
+    for (const stop of stops) stop();
     for (const each of opened) {
-      // etcdctl's error text for a failed TLS handshake is only "context deadline exceeded".
-      const error = exitCode === Exit.ok ? "" : each.connectionErrors();
-      if (error !== "") log(io, "warn", "cannot connect", { error });
+      if (exitCode !== Exit.ok) logConnectionErrors(each, io);
       each.close();
     }
   }

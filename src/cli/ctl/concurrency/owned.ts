@@ -4,7 +4,6 @@ import { Exit, ToolError } from "../../common/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Invocation } from "../io.ts";
 import { log } from "../log.ts";
-import { logOutages } from "../outage.ts";
 import type { Printer } from "../print/printer.ts";
 
 /** The state that `lock` and `elect` share. */
@@ -25,7 +24,6 @@ export function withContext(
     const interrupted = io.interruption();
     try {
       const connected = await client();
-      void logOutages(connected, io, interrupted);
       await work({ client: connected, printer, interrupted }, timeoutMs);
     } catch (error) {
       if (error instanceof ToolError) throw error;

@@ -4,9 +4,13 @@ import type { FlagSet } from "../../common/flags.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
-import { type Session, withErrorTexts, withSession } from "../command/session.ts";
+import {
+  type Session,
+  logConnectionErrors,
+  withErrorTexts,
+  withSession,
+} from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
-import { log } from "../log.ts";
 import { keyValue, object } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
@@ -115,8 +119,7 @@ function runDiff(invocation: Invocation): Promise<number> {
     try {
       return await printDiff(invocation, session, other);
     } finally {
-      const reason = other?.connectionErrors() ?? "";
-      if (reason !== "") log(invocation.io, "warn", "cannot connect", { error: reason });
+      if (other !== null) logConnectionErrors(other, invocation.io);
       other?.close();
     }
   };

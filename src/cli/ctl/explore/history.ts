@@ -5,7 +5,6 @@ import { ProgressBar } from "../../common/progress.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { logOutages } from "../outage.ts";
 import { keyValue } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
@@ -37,7 +36,6 @@ async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
     await io.sleep(PROGRESS_DELAY_MS);
     if (!over.signal.aborted) client.requestWatchProgress();
   };
-  void logOutages(client, io, over.signal);
   let mayEnd = !endsWithEvent;
   try {
     for await (const batch of client.watch(key, { startRevision, createdNotify: true })) {

@@ -47,7 +47,7 @@ function runMoveLeader(invocation: Invocation): Promise<number> {
     try {
       const { client, id } = await leaderOf(session);
       const { timeoutMs } = session;
-const target = await resolveMember(client, given, timeoutMs);
+      const target = await resolveMember(client, given, timeoutMs);
       const result = await client.maintenance.moveLeader(target, { timeoutMs });
       io.out(shown(flags.text("write-out"), id, target, result));
     } catch (error) {

@@ -1,7 +1,7 @@
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";
-import { errorText, withSession } from "../command/session.ts";
+import { errorText, logConnectionErrors, withSession } from "../command/session.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { Copier } from "./copier.ts";
@@ -57,6 +57,7 @@ function runMirror(invocation: Invocation): Promise<number> {
       if (error instanceof ToolError) throw error;
       throw new ToolError(Exit.error, errorText(error));
     } finally {
+      logConnectionErrors(to, io);
       to.close();
     }
     return Exit.error;

@@ -51,8 +51,8 @@ function memberCommand(
 }
 
 async function idOf(api: Api, given: string): Promise<string> {
-const members = (await listMembers(api)).map(({ id, name }) => ({ id: BigInt(`0x${id}`), name }));
-return findMember(members, given)?.toString(16) ?? given;
+  const members = (await listMembers(api)).map(({ id, name }) => ({ id: BigInt(`0x${id}`), name }));
+  return findMember(members, given)?.toString(16) ?? given;
 }
 
 const MEMBER_COMMANDS = [
@@ -78,15 +78,19 @@ const MEMBER_COMMANDS = [
     );
   }),
   memberCommand("remove <member>", "Removes a member", async (api, [given]) => {
-const id = await idOf(api, given!);
+    const id = await idOf(api, given!);
     await callMembers(api, "DELETE", `/${id}`);
     return `Removed member ${id} from cluster\n`;
   }),
-  memberCommand("update <member> <peerURLs>", "Changes the peer URLs", async (api, [given, urls]) => {
-const id = await idOf(api, given!);
-    await callMembers(api, "PUT", `/${id}`, { peerURLs: urls!.split(",") });
-    return `Updated member with ID ${id} in cluster\n`;
-  }),
+  memberCommand(
+    "update <member> <peerURLs>",
+    "Changes the peer URLs",
+    async (api, [given, urls]) => {
+      const id = await idOf(api, given!);
+      await callMembers(api, "PUT", `/${id}`, { peerURLs: urls!.split(",") });
+      return `Updated member with ID ${id} in cluster\n`;
+    },
+  ),
 ];
 
 /** Prints the health of one member, and returns it. */

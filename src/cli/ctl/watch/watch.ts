@@ -9,7 +9,6 @@ import { Exit, ToolError } from "../../common/exit.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { logOutages } from "../outage.ts";
 import type { Printer, WatchAnswer } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { readWatchCommands } from "./interactive.ts";
@@ -98,7 +97,6 @@ function runWatch(invocation: Invocation): Promise<number> {
   return withSession(invocation, async ({ printer, client }) => {
     const over = new AbortController();
     const context = { client: await client(), printer, io, over: over.signal };
-    void logOutages(context.client, io, over.signal);
     try {
       if (spec === null) {
         const failure = Promise.withResolvers<never>();

@@ -149,7 +149,8 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
     case "uint64":
     case "int":
     case "int64":
-      if (typeof found === "string" && withoutUnit(flag.name, found) !== found) return parseValue(flag, found);
+      if (typeof found === "string" && withoutUnit(flag.name, found) !== found)
+        return parseValue(flag, found);
       if (!isInteger(found)) return wrong;
       return "value" in parseValue(flag, String(found)) ? { value: Number(found) } : wrong;
     case "list":

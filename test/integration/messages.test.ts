@@ -1,0 +1,91 @@
+/** What the programs say after an operator's usual mistakes. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync } from "node:fs";
+import { test, type TestContext } from "node:test";
+import { cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
+import { ANY_PORT_URL, freePorts } from "./server-process.ts";
+
+const PROGRAMS = {
+  skein: "scripts/start.cjs",
+  skeinctl: "src/cli/ctl/main.ts",
+  skeinutl: "src/cli/utl/main.ts",
+};
+
+function start(t: TestContext, name: keyof typeof PROGRAMS, ...lines: string[]): Program {
+  const command = [process.execPath, PROGRAMS[name], ...lines.join(" ").split(" ")];
+  const program = new Program(command, cleanEnv(), ROOT);
+  t.after(() => program.kill("SIGKILL"));
+  return program;
+}
+
+async function outputOf(program: Program): Promise<string> {
+  await program.exited;
+  return program.stdout + program.stderr;
+}
+
+test("a member has a name, and says why it finds no cluster after a restore with http", (t) =>
+  withTempDir(async (dir) => {
+    const [client, peer] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+    const first = start(
+      t,
+      "skein",
+      `--name=c --data-dir=${dir}/old --listen-client-urls=http://${client} --listen-peer-urls=${ANY_PORT_URL}`,
+    );
+    const skeinctl = (line: string) =>
+      outputOf(start(t, "skeinctl", `--endpoints=${client} --command-timeout=60s`, line));
+    await first.saw(/ready to serve/);
+    assert.match(
+      await skeinctl("member update c --peer-urls=http://c:1"),
+      /^Member +\w{9,} updated/,
+    );
+    assert.match(
+      await skeinctl("move-leader zz"),
+      /expecting ID in Hex or the name of a member: c\n/,
+    );
+    await skeinctl(`snapshot save ${dir}/db`);
+    first.kill("SIGKILL");
+
+    for (const name of [".cache", "lost+found"])
+      mkdirSync(`${dir}/new/${name}`, { recursive: true });
+    const own = `--name=c --data-dir=${dir}/new`;
+    // The URL of d leads to the TLS port of c, which stands in for a second member.
+    const restore = start(
+      t,
+      "skeinutl",
+      `snapshot restore ${dir}/db ${own} --initial-advertise-peer-urls=http://c:1`,
+      `--initial-cluster=c=http://c:1,d=http://${peer}`,
+    );
+    assert.equal((await restore.exited).code, 0, restore.stderr);
+    const restored = start(
+      t,
+      "skein",
+      `${own} --listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=https://${peer} --peer-auto-tls`,
+    );
+    await restored.saw(/it may expect https.*restore again with the right.*waiting for a quorum/);
+    restored.kill("SIGKILL");
+    await Promise.all([first.exited, restored.exited]);
+  }));
+
+test("a command and a program that wait for a cluster name the cause", async (t) => {
+  const waiting = [
+    start(t, "skeinctl", "make-mirror 127.0.0.1:2 --endpoints=127.0.0.1:1"),
+    start(t, "skein", "grpc-proxy start --listen-addr=127.0.0.1:0 --endpoints=127.0.0.1:1"),
+  ];
+  for (const each of waiting) await each.saw(/^(?=.*cannot be reached).*refused/im);
+});
+
+const skip = spawnSync("script", ["-qec", "true", "/dev/null"]).status !== 0 && "needs util-linux";
+
+test("on a terminal, npm start shows nothing but warnings before its banner", { skip }, (t) =>
+  withTempDir(async (dir) => {
+    const urls = `--listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=${ANY_PORT_URL}`;
+    const line = `exec ${process.execPath} ${PROGRAMS.skein} --data-dir=${dir} ${urls}`;
+    const env = cleanEnv({ npm_lifecycle_event: "start" });
+    const terminal = new Program(["script", "-qec", line, "/dev/null"], env, ROOT);
+    t.after(() => terminal.kill("SIGKILL"));
+    await terminal.saw(/Try in another terminal/);
+    terminal.child.stdin!.write("\x03");
+    assert.doesNotMatch(await outputOf(terminal), /\tinfo\t/);
+  }),
+);
