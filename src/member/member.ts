@@ -13,7 +13,7 @@ import { type MemberRun, restartConfig, Restarts } from "./repair/restarts.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
 import { OtherLayoutError } from "../replica/start-error.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
-import { logWaits } from "../replica/wait-log.ts";
+import { logWaits } from "./wait-log.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { installInterceptors } from "./interceptors.ts";
 import { adoptLayout, chooseKeySpace, type KeySpaceChoice } from "./key-spaces.ts";

@@ -30,7 +30,8 @@ test("a member has a name, and says why it finds no cluster after a restore with
     const first = start(
       t,
       "skein",
-      `--name=c --data-dir=${dir}/old --listen-client-urls=http://${client} --listen-peer-urls=${ANY_PORT_URL}`,
+      `--name=c --data-dir=${dir}/old --listen-client-urls=http://${client}`,
+      `--listen-peer-urls=${ANY_PORT_URL}`,
     );
     const skeinctl = (line: string) =>
       outputOf(start(t, "skeinctl", `--endpoints=${client} --command-timeout=60s`, line));
@@ -60,7 +61,8 @@ test("a member has a name, and says why it finds no cluster after a restore with
     const restored = start(
       t,
       "skein",
-      `${own} --listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=https://${peer} --peer-auto-tls`,
+      `${own} --listen-client-urls=${ANY_PORT_URL}`,
+      `--listen-peer-urls=https://${peer} --peer-auto-tls`,
     );
     await restored.saw(/it may expect https.*restore again with the right.*waiting for a quorum/);
     restored.kill("SIGKILL");

@@ -49,7 +49,7 @@ export function sendRequest(
   const { clock } = platform;
   let connection: ReusableConnection | null = null;
   let isOver = false;
-let cause: string | undefined;
+  let cause: string | undefined;
   const cancel = (): void => {
     if (isOver) return;
     isOver = true;
@@ -63,12 +63,12 @@ let cause: string | undefined;
       connection = null;
     }
     cancel();
-if (answer === null) request.onFailure?.(cause ?? closedEarly(url), url);
+    if (answer === null) request.onFailure?.(cause ?? closedEarly(url), url);
     done(answer);
   };
   const failed = ({ message }: { readonly message: string }): void => {
-  cause = message;
-  finish(null);
+    cause = message;
+    finish(null);
   };
   const timer = clock.startTimer(request.timeoutMs, () => failed({ message: "no answer" }));
   const connected = (opened: ReusableConnection): void => {

@@ -38,6 +38,9 @@ export function hostField(url: string): readonly ["Host", string] {
 
 /** Why a peer may have accepted a connection, and then ended it without an HTTP response. */
 export function closedEarly(url: string): string {
-  const guess = peerAddress(url)?.tls === undefined ? "it may expect https" : "it may have refused this member's certificate";
+  const guess =
+    peerAddress(url)?.tls === undefined
+      ? "it may expect https"
+      : "it may have refused this member's certificate";
   return `the peer closed the connection without an answer; ${guess}`;
 }

@@ -94,9 +94,9 @@ export class Peer {
     const { urls } = this;
     const onRemoved = (): void => events.onRemoved();
     const onChange = (isUp: boolean, reason: string): void => {
-this.failure = reason;
-this.#noteActive(isUp, reason);
-};
+      this.failure = reason;
+      this.#noteActive(isUp, reason);
+    };
     const onMessage = (message: Message): void => events.onMessage(message);
     this.#dialers = [StreamKind.append, StreamKind.message].map(
       (kind) =>

@@ -58,8 +58,8 @@ export class Prober {
     const onSent = (): void => {
       sentMs = clock.monotonicMs();
     };
-let failure = "";
-const onFailure = (cause: string): void => void (failure = cause);
+    let failure = "";
+    const onFailure = (cause: string): void => void (failure = cause);
     this.#cancel = sendRequest(
       this.#options,
       { ...PROBE, method: "GET", url, onSent, onFailure },
@@ -67,8 +67,11 @@ const onFailure = (cause: string): void => void (failure = cause);
         this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
         const time = answer === null ? failure : timeOf(answer);
         if (typeof time !== "string") this.#answered(time, clock.monotonicMs() - sentMs);
-        else if (time !== this.#reported && this.#warn("peer is unhealthy", { url, reason: time })) {
-        this.#reported = time;
+        else if (
+          time !== this.#reported &&
+          this.#warn("peer is unhealthy", { url, reason: time })
+        ) {
+          this.#reported = time;
         }
       },
     );
@@ -76,7 +79,7 @@ const onFailure = (cause: string): void => void (failure = cause);
 
   #answered(peerMs: number, roundTripMs: number): void {
     const { clock, roundTrips } = this.#options;
-this.#reported = "";
+    this.#reported = "";
     this.#smoothedMs ??= roundTripMs;
     this.#smoothedMs += SAMPLE_WEIGHT * (roundTripMs - this.#smoothedMs);
     roundTrips.observe(this.#smoothedMs / 1000);
@@ -94,7 +97,7 @@ this.#reported = "";
     if (nowMs - (this.#warnedMs.get(text) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) return false;
     this.#warnedMs.set(text, nowMs);
     logger.log("warn", text, { "peer-id": id.toString(16), ...fields });
-return true;
+    return true;
   }
 }
 

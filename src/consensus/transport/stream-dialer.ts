@@ -22,7 +22,7 @@ const REDIAL_MS = 100;
 const STATUS_CAUSES: Readonly<Record<string, string>> = {
   400: "; it may expect https",
   404: "; it does not know this member, or this is not its peer port",
-  412: "; cluster ID mismatch (another --initial-cluster, token or restore), or incompatible version",
+  412: "; cluster ID mismatch (another --initial-cluster, token or restore), or a wrong version",
 };
 
 export interface StreamDialerOptions {
@@ -141,8 +141,8 @@ export class StreamDialer {
       onEnd: () => socket.destroy(),
       onClose: (error) => {
         if (this.#socket !== socket) return;
-if (this.#isUp) this.#failed(error ?? ending ?? "the stream ended");
-else this.#failed(ending ?? (this.#idleChecks > 1 ? "no answer" : closedEarly(this.#url)));
+        if (this.#isUp) this.#failed(error ?? ending ?? "the stream ended");
+        else this.#failed(ending ?? (this.#idleChecks > 1 ? "no answer" : closedEarly(this.#url)));
       },
     };
   }

@@ -56,9 +56,10 @@ export function joinCluster(
   const timer = clock.startTimer(QUIET_MS, () => {
     logger.log("warn", "waiting for a member of the existing cluster to answer", { urls });
   });
-  const onFailure = (error: string, address: string): void => logger.log("warn", "failed to get cluster response", { address, error });
+  const onFailure = (error: string, address: string): void =>
+    logger.log("warn", "failed to get cluster response", { address, error });
   tryUrls(platform, { ...request, onFailure }, readCluster, (reported) => {
-  clock.cancelTimer(timer);
+    clock.cancelTimer(timer);
     if (reported === null) return done(unreached(urls));
     const { layout } = reported;
     const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);

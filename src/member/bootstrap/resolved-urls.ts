@@ -74,7 +74,7 @@ function resolveUrl(
       const fields = { url, host, "retry-interval": "1s", error: address.message };
       if (clock.monotonicMs() + RETRY_MS <= untilMs) {
         if (fields.error !== logged) logger.log("warn", "failed to resolve URL Host", fields);
-logged = fields.error;
+        logged = fields.error;
         clock.startTimer(RETRY_MS, attempt);
         return;
       }

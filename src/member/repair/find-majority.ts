@@ -112,14 +112,15 @@ export function* findMajority(
 ): Steps<HealthyCluster> {
   const { platform, config, routine } = context;
   const endMs = platform.clock.monotonicMs() + PATIENCE_ELECTIONS * config.electionTimeoutMs;
-  for (let logged = ""; ; ) {
+  for (let logged = ""; ;) {
     const isLast = platform.clock.monotonicMs() >= endMs;
     const view = yield* viewCluster(context, contacts);
     const found = typeof view === "string" ? view : yield* compare(context, view, isOwn);
     if (typeof found !== "string") return found;
     if (isLast) throw new RepairRefused(found);
-if (found !== logged) platform.logger.log("warn", "waiting for a healthy majority", { reason: found });
-logged = found;
+    if (found !== logged)
+      platform.logger.log("warn", "waiting for a healthy majority", { reason: found });
+    logged = found;
     yield* routine.sleep(config.electionTimeoutMs / 2);
   }
 }

@@ -6,7 +6,7 @@ import type { RaftLogger } from "../../raft/logger.ts";
  * storage writes, so it is lowered to debug level.
  */
 const ACKNOWLEDGED_AGAIN = "missing from unstable log; ignoring";
-/** Lines that a member without a quorum repeats after each election timeout, or for each request. */
+/** Lines that a member without a quorum repeats for each election or request. */
 const WITHOUT_QUORUM = /new election|candidate|Msg(?:Pre)?Vote|no leader at term/u;
 /** More than the different lines of one election among nine voters. */
 const LINES_MAX = 100;

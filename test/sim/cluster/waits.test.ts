@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../src/platform/logger.ts";
-import { logWaits } from "../../../src/replica/wait-log.ts";
+import { logWaits } from "../../../src/member/wait-log.ts";
 import { ClusterWorld } from "./world.ts";
 
 /** Each state is reached from a world whose first member has just started alone. */

@@ -175,8 +175,9 @@ function reportSettings({ err }: World, kept: ClusterSettings, disabled: readonl
 function refuseExisting({ disk, err }: World, dataDir: string, walDir: string): void {
   const found = disk.existsSync(dataDir) ? contentOf(disk, dataDir) : [];
   if (found?.length !== 0) {
-    if (found !== null)
-      err(`Found ${found[0]} in ${dataDir}. Move it aside, or choose another --data-dir.\n`);
+    if (found?.every((name) => name.startsWith(".")) === true) {
+      err(`${dataDir} has hidden files, such as ${found[0]}. Move them aside.\n`);
+    }
     throw new ToolError(Exit.error, `data-dir ${quoted(dataDir)} not empty or could not be read`);
   }
   if (disk.existsSync(walDir)) throw new ToolError(Exit.error, `wal-dir ${quoted(walDir)} exists`);

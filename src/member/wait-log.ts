@@ -5,8 +5,8 @@ import type { LogFields } from "../platform/logger.ts";
 import type { Platform } from "../platform/platform.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { STARTING } from "../rpc/waiting-calls.ts";
-import type { MemberConfig } from "./config.ts";
-import type { Replica } from "./replica.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import type { Replica } from "../replica/replica.ts";
 
 const CHECK_MS = 1000;
 /** An ordinary election or start is over after fewer checks. */
@@ -95,7 +95,8 @@ function schemeRemedy(stored: readonly string[], config: WaitSources["config"]):
   if (stored.every((url) => listening.map(schemeOf).includes(schemeOf(url)))) return null;
   return (
     `The data directory has this member's peer URL as ${stored.join()}, but it listens on ` +
-    `${listening.join()}. After a restore, restore again with the right scheme in --initial-cluster ` +
-    "and --initial-advertise-peer-urls. Otherwise listen as before, and run skeinctl member update."
+    `${listening.join()}. After a restore, restore again with the right scheme in ` +
+    "--initial-cluster and --initial-advertise-peer-urls. Otherwise listen as before, " +
+"and run skeinctl member update."
   );
 }
