@@ -30,7 +30,10 @@ interface Wait {
 }
 
 /** Starts logging the member's waits. Returns a function that stops it. */
-export function logWaits({ clock, logger }: Pick<Platform, "clock" | "logger">, sources: WaitSources): () => void {
+export function logWaits(
+  { clock, logger }: Pick<Platform, "clock" | "logger">,
+  sources: WaitSources,
+): () => void {
   const logged = new Map<string, Set<string>>();
   let [previous, checks] = ["", 0];
   const check = (): void => {
@@ -73,7 +76,8 @@ function currentWait(sources: WaitSources): Wait | null {
 function quorumWait({ config, host, transport }: WaitSources): Wait {
   const { membership, start } = host.replica;
   const own = membership.get(start.memberId);
-  const members = own === undefined ? (start.joining?.members ?? membership.list()) : membership.list();
+  const members =
+    own === undefined ? (start.joining?.members ?? membership.list()) : membership.list();
   const voters = members.filter(({ isLearner }) => !isLearner);
   const unreachable = voters.flatMap(({ id, name, peerUrls }) => {
     const failure = transport.failureOf(id);
@@ -81,9 +85,11 @@ function quorumWait({ config, host, transport }: WaitSources): Wait {
   });
   const [needed, reached] = [Math.floor(voters.length / 2) + 1, voters.length - unreachable.length];
   const ownUrls = members.find(({ id }) => id === start.memberId)?.peerUrls ?? [];
-  const remedy = schemeRemedy(ownUrls, config) ?? (reached < needed
-    ? "Start the unreachable members, or correct what keeps this member from connecting to them."
-    : `Check that the other members can connect to ${ownUrls.join()}, and read their logs.`);
+  const remedy =
+    schemeRemedy(ownUrls, config) ??
+    (reached < needed
+      ? "Start the unreachable members, or correct what keeps this member from connecting to them."
+      : `Check that the other members can connect to ${ownUrls.join()}, and read their logs.`);
   const fields = { voters: voters.length, needed, reached, unreachable, remedy };
   return { message: "waiting for a quorum to elect a leader", fields, cause: unreachable.join() };
 }
@@ -97,6 +103,6 @@ function schemeRemedy(stored: readonly string[], config: WaitSources["config"]):
     `The data directory has this member's peer URL as ${stored.join()}, but it listens on ` +
     `${listening.join()}. After a restore, restore again with the right scheme in ` +
     "--initial-cluster and --initial-advertise-peer-urls. Otherwise listen as before, " +
-"and run skeinctl member update."
+    "and run skeinctl member update."
   );
 }
