@@ -18,6 +18,8 @@ import {
 } from "../transport/options.ts";
 
 const PREFIX_DEFAULT = "services/";
+/** The directory, beside the services, in which unhealthy instances say why their check fails. */
+const FAILING = ".failing";
 
 /** One registered instance of a service. `M` is the type of its metadata, and is not checked. */
 export interface Instance<M = unknown> {
@@ -80,12 +82,13 @@ export class Registry<M = unknown> {
       { Op: 0, Addr: address, Metadata: options.metadata ?? null },
       "metadata",
     );
-    return Registration.open(this.client, { key, value }, options);
+    const failureKey = `${this.#prefix}${FAILING}/${key.slice(this.#prefix.length)}`;
+    return Registration.open(this.client, { key, value, failureKey, address }, options);
   }
 
   /** The sorted names of the services that have an instance. */
-  services(options: CallOptions = {}): Promise<string[]> {
-    return children(this.client, this.#prefix, options);
+  async services(options: CallOptions = {}): Promise<string[]> {
+    return (await children(this.client, this.#prefix, options)).filter((name) => name !== FAILING);
   }
 
   /** The instances of a service, sorted by id. */

@@ -11,11 +11,12 @@ const TIMEOUT_MS = 10_000;
 export async function memberMetrics(
   endpoint: Endpoint | undefined,
   tls: TlsOptions,
+  path = "/metrics",
 ): Promise<HttpReply> {
   try {
     if (endpoint === undefined) throw new Error("no member is reachable");
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    const { status, body } = await sendHttp(endpoint, { path: "/metrics", tls, signal });
+    const { status, body } = await sendHttp(endpoint, { path, tls, signal });
     const headers = [["Content-Type", "text/plain; version=0.0.4"]] as const;
     return { status, headers, body };
   } catch (error) {

@@ -116,6 +116,8 @@ export interface UpstreamOptions {
   readonly pool: Pool;
   readonly namespace: Namespace | null;
   readonly maxSendBytes: number;
+  /** Calls without a token act as the user in our certificate. Only for its owner's own calls. */
+  readonly lendsCertificate?: boolean | undefined;
 }
 
 /** Starts calls on the connections to the cluster. Requests and responses have clients' keys. */
@@ -176,8 +178,9 @@ export class Upstream {
   attempt({ path, request, metadata }: Request, handler: CallHandler): LiveCall | null {
     const connection = this.options.pool.pick();
     if (connection === null) return null;
+    const extraFields: [string, string][] = [];
     // With this field, a member never takes the name in the proxy's certificate for the user.
-    const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
+    if (!this.options.lendsCertificate) extraFields.push(["grpcgateway-accept", "*/*"]);
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
