@@ -21,6 +21,7 @@ async function buildApiReference(): Promise<void> {
     tsconfig: path.join(SITE, "tsconfig.api.json"),
     navigationLinks: { Documentation: "/" },
     readme: "none",
+    includeHierarchySummary: false,
     disableSources: true,
     excludeExternals: true,
     excludeInternal: true,

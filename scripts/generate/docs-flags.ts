@@ -12,25 +12,28 @@ const page = path.join(import.meta.dirname, "..", "..", "docs", "reference", "se
 const START = "<!-- flags: written by scripts/generate/docs-flags.ts -->";
 const END = "<!-- end of flags -->";
 
-const STATUS: Readonly<Record<FlagSpec["status"], string>> = {
-  supported: "yes",
-  ignored: "no effect",
-};
+/** How the configuration file differs, or "" if its key is the flag's name. */
+function fileNote({ name, fileKey }: FlagSpec): string {
+  if (fileKey === null) return "Not in the YAML file.";
+  return fileKey.join(".") === name ? "" : `In the YAML file: \`${fileKey.join(".")}\`.`;
+}
 
+/** Two columns, so that the table fits a narrow page. */
 function row(flag: FlagSpec): string {
-  const value = flag.defaultText === "" ? "" : `\`${flag.defaultText}\``;
-  const key = flag.fileKey === null ? "none" : `\`${flag.fileKey.join(".")}\``;
-  const file = flag.fileKey?.join(".") === flag.name ? "" : key;
-  const doc = flag.doc.replaceAll("|", "\\|").replaceAll("<", "&lt;");
-  return `| \`--${flag.name}\` | ${value} | ${STATUS[flag.status]} | ${file} | ${doc} |`;
+  const sentences = [
+    flag.status === "ignored" ? "**No effect.**" : "",
+    flag.doc.replaceAll("|", "\\|").replaceAll("<", "&lt;"),
+    flag.defaultText === "" ? "" : `Default: \`${flag.defaultText}\`.`,
+    fileNote(flag),
+  ];
+  return `| \`--${flag.name}\` | ${sentences.filter(Boolean).join(" ")} |`;
 }
 
 /** The tables of all sections. */
 export function flagTables(): string {
   const tables = SECTIONS.map((name) => {
     const rows = FLAGS.filter((flag) => flag.section === name).map(row);
-    const head =
-      "| flag | default | supported | key in the file | what it does |\n|---|---|---|---|---|";
+    const head = "| flag | what it does |\n|---|---|";
     return `### ${name}\n\n${head}\n${rows.join("\n")}\n`;
   });
   return `${START}\n\n${tables.join("\n")}\n${END}`;
