@@ -65,8 +65,9 @@ const KEYS = 1000;
 const VALUE_BYTES = 1024;
 
 /** The method, for bench/RESULTS.md. */
-export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and of etcd
-run these loads in order. CPU is that of all threads and members. Memory is the RSS of a member.
+export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and
+of etcd run these loads in order. CPU is that of all threads and members.
+Memory is the RSS of a member.
 
 1. Light load for 150 s: 100 puts of 1 KiB and 100 linearizable gets a second, to the leader, over
    1,000 keys. The first and the last 30 s are measured, and memory at the end.

@@ -44,7 +44,9 @@ export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large 
   --dir D --record   as above`;
 
 function about({ pods, seconds, rates }: Size): string {
-  const reduced = `\n\n**All rates are multiplied by ${rates}**, because the full load saturates this machine.`;
+  const reduced =
+    `\n\n**All rates are multiplied by ${rates}**, ` +
+    "because the full load saturates this machine.";
   return `Three members with mutual TLS run on one machine with the load generator, first Skein
 and then etcd. The generator uses etcd's Go client. It stores ${pods} pods of 4 KiB, and then plays
 these parts for ${seconds} s:
@@ -57,7 +59,8 @@ these parts for ${seconds} s:
   lists all objects in pages of 10,000.
 
 CPU is the sum over the members. Memory is the mean RSS of a member, which for etcd includes its
-mapped database file. Delays count from the time at which a write was due.${rates === "1" ? "" : reduced}`;
+mapped database file. Delays count from the time at which a write
+was due.${rates === "1" ? "" : reduced}`;
 }
 
 /** @throws Error if a request fails or a watch misses an event. */

@@ -4,80 +4,14 @@ import { asV2, type ConfChange, ConfChangeType } from "../../raft/conf-change.ts
 import { encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { QUIET } from "../../raft/logger.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import { type Entry, EntryType, type HardState, NO_CONF_STATE } from "../../raft/types.ts";
+import { EntryType, NO_CONF_STATE } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
-import type { LogStorage, StateMachine } from "../state-machine.ts";
 import { Group } from "./group.ts";
 import { APPLY_BACKLOG_MAX } from "./proposals.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
-
-/** A log whose durability the test decides. */
-class ManualLog implements LogStorage {
-  readonly saved: number[] = [];
-  readonly states: (HardState | null)[] = [];
-  full = false;
-  ticket = 0;
-  durable = 0;
-  flushes = 0;
-
-  save(hardState: HardState | null, entries: readonly Entry[]): number {
-    assert.equal(this.full, false, "saved into a full log");
-    const last = this.states.findLast((state) => state !== null);
-    const isVote = hardState?.term !== last?.term || hardState?.vote !== last?.vote;
-    this.states.push(hardState);
-    this.saved.push(...entries.map((entry) => entry.index));
-    // A commit index alone is written with what comes next.
-    if (entries.length > 0 || (hardState !== null && isVote)) this.ticket += 1;
-    return this.ticket;
-  }
-
-  saveCommit(hardState: HardState): number {
-    this.states.push(hardState);
-    this.ticket += 1;
-    return this.ticket;
-  }
-
-  flush(): void {
-    this.flushes += 1;
-  }
-
-  durableTicket(): number {
-    return this.durable;
-  }
-
-  isFull(): boolean {
-    return this.full;
-  }
-
-  keepFrom(index: number): number {
-    return index;
-  }
-
-  readerAt(): never {
-    throw new Error("nobody lacks anything");
-  }
-
-  isUnreadable(error: unknown): error is Error {
-    throw error;
-  }
-}
-
-/** Applies `perCall` entries a call, 0 for a stuck one. */
-class CountingMachine implements StateMachine {
-  readonly applied: number[] = [];
-  perCall = Number.POSITIVE_INFINITY;
-  isBlocked = false;
-  calls = 0;
-
-  apply(entries: readonly Entry[], from: number): number {
-    this.calls += 1;
-    const count = this.isBlocked ? 0 : Math.min(entries.length - from, this.perCall);
-    for (let i = from; i < from + count; i += 1) this.applied.push(entries[i]!.index);
-    return count;
-  }
-}
+import { CountingMachine, ManualLog } from "./testing/fakes.ts";
 
 interface Rig {
   readonly clock: VirtualClock;

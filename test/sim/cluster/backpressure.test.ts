@@ -35,7 +35,7 @@ test("a burst through a follower that is larger than the queue to the leader los
   assert.deepEqual(outcomes, { ok: 40 });
 });
 
-test("of 12,000 puts in flight at a leader and a follower none is refused, and reads overtake", () => {
+test("of 12,000 puts at a leader and a follower none is refused, and reads overtake", () => {
   const { world, leader, follower } = throughFollower(133);
   const ends: string[] = [];
   for (let i = 0; i < 12_000; i += 1) {

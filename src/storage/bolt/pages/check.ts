@@ -20,7 +20,8 @@ import {
   pageOverflow,
   readU32,
 } from "./format.ts";
-import { readFreeList, type PageFile } from "./page-file.ts";
+import { readFreeList } from "./free-list.ts";
+import type { PageFile } from "./page-file.ts";
 
 /** Pages that are checked between two pauses: about half a millisecond. */
 const PAUSE_PAGES = 64;
