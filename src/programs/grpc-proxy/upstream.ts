@@ -195,6 +195,20 @@ export class Upstream {
     logRequestFault(this.options.logger, error);
     return WIRE_ERRORS.handlerFault;
   }
+
+  /** Wraps the callback of a timer. If it throws, `fail` must end the calls that it worked for. */
+  guarded<Args extends unknown[]>(
+    callback: (...args: Args) => void,
+    fail: (error: WireError) => void,
+  ): (...args: Args) => void {
+    return (...args) => {
+      try {
+        callback(...args);
+      } catch (error) {
+        fail(this.fault(error));
+      }
+    };
+  }
 }
 
 interface Request {
@@ -310,7 +324,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
       (code === Code.unavailable && isRead(this.#request.path));
     const { clock, pool } = this.#upstream.options;
     if (mayRepeat && !this.#isAnswered && ++this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) {
-      clock.defer(() => this.#try());
+      clock.defer(this.#guarded(() => this.#try()));
     } else this.#end({ code: code as Code, message });
   }
 
@@ -328,12 +342,17 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   #awaitMemory(failures: number): void {
     const { clock } = this.#upstream.options;
-    const timer = clock.startTimer(backoffMs("memory", failures), () => {
+    const retry = this.#guarded(() => {
       if (!this.#reserve(this.#lackingBytes, false)) return this.#awaitMemory(failures + 1);
       this.#lackingBytes = 0;
       this.#try();
     });
+    const timer = clock.startTimer(backoffMs("memory", failures), retry);
     this.#stopWaiting = () => clock.cancelTimer(timer);
+  }
+
+  #guarded(callback: () => void): () => void {
+    return this.#upstream.guarded(callback, (error) => this.#abort(error));
   }
 
   #abort(status: WireError): void {
@@ -356,10 +375,11 @@ export class UpstreamCall implements CallHandler, PacedCall {
     this.#slots.release(this);
     const { clock, pool } = this.#upstream.options;
     const forget = pool.whenReady(() => this.#try());
-    const timer = clock.startTimer(CONNECT_WAIT_MS, () => {
+    const giveUp = this.#guarded(() => {
       const message = `skein: the proxy cannot reach any member: ${pool.connectionErrors()}`;
       this.#end({ code: Code.unavailable, message });
     });
+    const timer = clock.startTimer(CONNECT_WAIT_MS, giveUp);
     this.#stopWaiting = () => {
       forget();
       clock.cancelTimer(timer);

@@ -4,6 +4,7 @@ import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
+import { logOutages } from "../../common/outage.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
 import { FieldsPrinter } from "../print/fields.ts";
@@ -28,7 +29,7 @@ export interface Session {
   readonly clientOptions: ClientOptions;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
-   * With `logsInNow: false`, it logs in at its first call instead.
+   * With `logsInNow: false`, it logs in at its first call instead, and the caller shows outages.
    * @throws ToolError (exit code 2) if the login fails.
    */
   client(endpoints?: readonly string[], options?: { logsInNow: boolean }): Promise<Client>;
@@ -57,6 +58,12 @@ export async function withErrorTexts<T>(body: () => Promise<T>): Promise<T> {
   } catch (error) {
     throw error instanceof EtcdError ? new ToolError(Exit.error, errorText(error)) : error;
   }
+}
+
+/** Call it when a command has failed: etcdctl's error text is only "context deadline exceeded". */
+export function logConnectionErrors(client: Client, io: Io): void {
+  const error = client.connectionErrors();
+  if (error !== "") log(io, "warn", "cannot connect", { error });
 }
 
 function warnOfRetry(io: Io, notice: RetryNotice): void {
@@ -108,6 +115,7 @@ export async function withSession(
     },
   };
   const opened: Client[] = [];
+  const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
       ...clientOptions,
@@ -115,6 +123,7 @@ export async function withSession(
       onRetry: (notice) => warnOfRetry(io, notice),
     });
     opened.push(made);
+    if (how.logsInNow) stops.push(logOutages(made, (...line) => log(io, ...line)));
     try {
       if (how.logsInNow) await made.login();
     } catch (error) {
@@ -128,10 +137,9 @@ export async function withSession(
     exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
   } finally {
+    for (const stop of stops) stop();
     for (const each of opened) {
-      // etcdctl's error text for a failed TLS handshake is only "context deadline exceeded".
-      const error = exitCode === Exit.ok ? "" : each.connectionErrors();
-      if (error !== "") log(io, "warn", "cannot connect", { error });
+      if (exitCode !== Exit.ok) logConnectionErrors(each, io);
       each.close();
     }
   }
