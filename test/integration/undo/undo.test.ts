@@ -16,6 +16,7 @@ const PEER_URL = "http://127.0.0.1:1";
 async function afterMistake(t: TestContext, value = "v", flags = {}) {
   const member = await startMember({
     inMemory: true,
+    listenClientUrls: ["http://127.0.0.1:0"],
     initialAdvertisePeerUrls: [PEER_URL],
     flags: { "initial-cluster-token": "undo", ...flags },
   });
