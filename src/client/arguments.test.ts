@@ -17,6 +17,12 @@ test("a wrong argument is named, and nothing is sent", async () => {
     [() => kv.put("k", wrong(Promise.resolve())), /is an await missing/],
     [() => kv.putJson("k", undefined), /value must be a JSON value/],
     [() => kv.putJson("k", { id: 1n }), /value cannot be stored as JSON/],
+    [() => kv.putJson("k", Promise.resolve(1)), /is an await missing/],
+    [() => kv.putJson("k", { tags: new Set([1]) }), /a Map or Set would become/],
+    [() => kv.put("k", "v", { ttl: 0 }), /ttl \(in seconds\) must be at least 1/],
+    [async () => client.watch("k", wrong(String)), /watch takes no callback/],
+    // @ts-expect-error Only a JavaScript caller can pass options.
+    [() => transact(client, async (txn) => txn.delete("k", { prefix: true })), /single keys/],
     [() => kv.put("k", "v", { lease: wrong(7) }), /lease must be a lease or its id/],
     [() => kv.put("k", "v", { ttl: 0.5 }), /ttl \(in seconds\) must be a whole number/],
     [() => kv.put("k", "v", wrong(10)), /options must be an object, but is 10/],

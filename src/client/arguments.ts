@@ -52,11 +52,20 @@ function isBytes(value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === "Uint8Array";
 }
 
+/** A replacer that refuses the objects whose contents JSON drops silently. */
+function refuseOpaque(_key: string, value: unknown): unknown {
+  if (value instanceof Promise) throw new Error("a promise would become {} (is an await missing?)");
+  if (value instanceof Map || value instanceof Set) {
+    throw new Error("a Map or Set would become {}; convert it to an object or an array");
+  }
+  return value;
+}
+
 /** @throws TypeError if `value` has no JSON form. */
 export function jsonText(value: unknown, name = "value"): string {
   let text: string | undefined;
   try {
-    text = JSON.stringify(value);
+    text = JSON.stringify(value, refuseOpaque);
   } catch (cause) {
     throw new TypeError(`${name} cannot be stored as JSON: ${(cause as Error).message}`, { cause });
   }

@@ -25,7 +25,7 @@ import {
   txnRequest,
   txnResult,
 } from "./ops.ts";
-import { checkLimits, integer, jsonText, toBytes, valueBytes } from "./arguments.ts";
+import { checkLimits, integer, jsonText, positive, toBytes, valueBytes } from "./arguments.ts";
 import { EtcdError } from "./errors.ts";
 import type { Condition, Op, TxnParts } from "./ops.ts";
 import type { KeySpace } from "./key-space.ts";
@@ -120,7 +120,7 @@ export class Kv {
 
   /**
    * Stores a value; `revision` of the header is that of the change.
-   * @throws RangeError (by rejection) when both a lease and a ttl are given.
+   * @throws RangeError (by rejection) when both a lease and a ttl are given, or the ttl is below 1.
    * @example
    * ```ts
    * await client.kv.put("greeting", "hello");
@@ -136,7 +136,8 @@ export class Kv {
     // Check the arguments before a lease exists.
     const [keyBytes, bytes] = [toBytes(key), valueBytes(value)];
     const call = callOptionsOf(options, PUT_OPTIONS);
-    const { id } = await this.#lease.grant(ttl, call);
+    // Other stores read 0 as "never expires", but the server would grant its shortest lease.
+    const { id } = await this.#lease.grant(positive(ttl, "ttl (in seconds)"), call);
     try {
       return await this.#put(keyBytes, bytes, { ...others, lease: id });
     } catch (error) {

@@ -139,6 +139,10 @@ export class Watches {
     options: WatchOptions,
     space: KeySpace,
   ): AsyncGenerator<WatchBatch, void, undefined> {
+    // The loop reports other mistakes, but a caller who passes a callback has no loop.
+    if (typeof options === "function") {
+      throw new TypeError("watch takes no callback; loop over its result with `for await`");
+    }
     const end = new AbortController();
     return startNow(this.#run(key, options, space, end), () => end.abort());
   }

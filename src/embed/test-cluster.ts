@@ -8,6 +8,7 @@ import type { LeaseRef } from "../client/types.ts";
 import { localClient } from "../member/local-client.ts";
 import type { Member } from "../member/member.ts";
 import { NodeClock } from "../platform/node/clock.ts";
+import { requireServerNode } from "../platform/node/platform.ts";
 import { VirtualSwitch } from "../sim/world/network.ts";
 import { startEmbedded } from "./embedded-member.ts";
 import { MemberProcess } from "./member-process.ts";
@@ -66,6 +67,8 @@ const TIMING_FLAGS = { "heartbeat-interval": 50, "election-timeout": 500 };
 const LEADER_POLL_MS = 10;
 /** Dozens of election timeouts: a cluster without a leader by then has no quorum. */
 const LEADER_WAIT_MS = 30_000;
+/** A renewal fails at a frozen or isolated member. A quorum of nine leaves four of those. */
+const REFRESHES_MAX = 5;
 
 /** The host name of member `index` on the virtual network. */
 function hostOf(index: number): string {
@@ -170,7 +173,10 @@ export async function expireLease(member: Member, holder: LeaseHolder): Promise<
   const lease = typeof holder === "object" && "lease" in holder ? holder.lease : holder;
   using root = localClient({ connect: () => member.connect("root") });
   await root.lease.revoke(lease);
-  if (lease instanceof KeptLease) await lease.refresh();
+  if (!(lease instanceof KeptLease)) return;
+  for (let attempt = 0; attempt < REFRESHES_MAX && lease.lost === null; attempt++) {
+    await lease.refresh();
+  }
 }
 
 /** The implementation of `TestCluster`. */
@@ -182,6 +188,7 @@ export class InMemoryCluster implements TestCluster {
 
   /** Starts `size` members, and resolves when all of them serve. */
   static async start(size: number, options: MemberOptions): Promise<InMemoryCluster> {
+    requireServerNode();
     const cluster = new InMemoryCluster(size, options);
     try {
       await Promise.all(cluster.members.map((member) => member.start()));

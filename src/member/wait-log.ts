@@ -16,7 +16,7 @@ const CAUSES_MAX = 5;
 
 /** The parts of a member that know why it does not serve. */
 export interface WaitSources {
-  readonly config: Pick<MemberConfig, "listenPeerUrls">;
+  readonly config: Pick<MemberConfig, "listenPeerUrls" | "initialCluster">;
   readonly host: { readonly isOpen: boolean; readonly replica: Replica };
   readonly transport: Transport;
   readonly dispatcher: { refusals(): readonly Refusal[] };
@@ -36,6 +36,7 @@ export function logWaits(
 ): () => void {
   const logged = new Map<string, Set<string>>();
   let [previous, checks] = ["", 0];
+  let hasServed = false;
   const check = (): void => {
     timer = clock.startTimer(CHECK_MS, check);
     const wait = currentWait(sources);
@@ -44,6 +45,9 @@ export function logWaits(
     if (wait === null) {
       if (logged.size > 0) logger.log("info", "this member has stopped waiting");
       logged.clear();
+      if (hasServed || !sources.host.isOpen) return;
+      hasServed = true;
+      warnIfAlone(logger, sources);
     } else if (checks >= CHECKS_MIN) {
       const causes = logged.get(wait.message) ?? new Set();
       if (causes.has(wait.cause) || causes.size === CAUSES_MAX) return;
@@ -53,6 +57,19 @@ export function logWaits(
   };
   let timer = clock.startTimer(CHECK_MS, check);
   return () => clock.cancelTimer(timer);
+}
+
+/** A member that was restored without its cluster's flags does not wait for the others at all. */
+function warnIfAlone(logger: Platform["logger"], { config, host }: WaitSources): void {
+  const members = host.replica.membership.list();
+  if (members.length !== 1 || config.initialCluster.length < 2) return;
+  const listed = config.initialCluster.flatMap(({ peerUrls }) => peerUrls);
+  if (members[0]!.peerUrls.some((url) => listed.includes(url))) return;
+  logger.log("warn", "this member is a cluster of its own, although --initial-cluster has others", {
+    remedy:
+      "The data directory decides who the members are. After a restore, stop all members, and " +
+      "restore each again with its --name, --initial-advertise-peer-urls and --initial-cluster.",
+  });
 }
 
 /** Discovery, joining and repairs come before the replica is open. They log their own waits. */
@@ -87,11 +104,22 @@ function quorumWait({ config, host, transport }: WaitSources): Wait {
   const ownUrls = members.find(({ id }) => id === start.memberId)?.peerUrls ?? [];
   const remedy =
     schemeRemedy(ownUrls, config) ??
+    mismatchRemedy(unreachable) ??
     (reached < needed
       ? "Start the unreachable members, or correct what keeps this member from connecting to them."
       : `Check that the other members can connect to ${ownUrls.join()}, and read their logs.`);
   const fields = { voters: voters.length, needed, reached, unreachable, remedy };
   return { message: "waiting for a quorum to elect a leader", fields, cause: unreachable.join() };
+}
+
+/** The first start fixes the cluster id, so the flags of a later start cannot correct it. */
+function mismatchRemedy(unreachable: readonly string[]): string | null {
+  if (!unreachable.some((each) => each.includes("cluster ID mismatch"))) return null;
+  return (
+    "Members must be created or restored with the same --initial-cluster and token. If this is " +
+    "a new member that has never served, run skeinctl member add, move its data directory " +
+    "aside, and start it with --initial-cluster-state existing."
+  );
 }
 
 /** Peer URLs come from the data directory, so the flags of a later start cannot correct them. */

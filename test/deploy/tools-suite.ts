@@ -21,6 +21,13 @@ const HELM = { conda: ["kubernetes-helm=4.2.0"] };
 const REFUSED = [
   "replicas=0",
   "replicas=12",
+  "replicas=null",
+  "rememberCluster=null",
+  "storage.size=8GB",
+  "image.repository=skein:1",
+  "rejoin={skein1}",
+  "podSecurityContext.runAsUser=0",
+  `${OWN_SECRETS},tls.peerSecret=a,auth.enabled=true`,
   "tls.peerSecret=b",
   "auth.users[0].name=app",
   "auth.enabled=true,auth.users[0].name=root",
@@ -54,6 +61,15 @@ function lint(): void {
     assert.match(stdout, /kind: StatefulSet/);
     assert.equal(template(values).stdout, stdout, "Argo CD needs the same objects each time");
   }
+  // A values file gives numbers as floats, and a key without a value as null.
+  const odd = execFileSync("helm", ["template", CHART, "--values=-"], {
+    input:
+      "image: {repository: 'r:5000/s', tag: 20260102}\npodLabels:\n" +
+      "tls: {extraHosts: [10.0.0.1], certManager: {enabled: true}}",
+    encoding: "utf8",
+  });
+  assert.match(odd, /image: "r:5000\/s:20260102"/);
+  assert.match(odd, /ipAddresses: .*"10.0.0.1"/);
   const defaults = parse(readFileSync(path.join(CHART, "values.yaml"), "utf8")) as object;
   for (const values of [...REFUSED, ...misspelt(defaults)]) {
     assert.match(template(values).stderr, /schema|execution error at .*checks.yaml/, values);

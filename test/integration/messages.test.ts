@@ -66,7 +66,17 @@ test("a member has a name, and says why it finds no cluster after a restore with
     );
     await restored.saw(/it may expect https.*restore again with the right.*waiting for a quorum/);
     restored.kill("SIGKILL");
-    await Promise.all([first.exited, restored.exited]);
+
+    await start(t, "skeinutl", `snapshot restore ${dir}/db --data-dir=${dir}/alone`).exited;
+    const alone = start(
+      t,
+      "skein",
+      `--name=c --data-dir=${dir}/alone --initial-cluster=c=http://c:1,d=http://d:1`,
+      `--listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=${ANY_PORT_URL}`,
+    );
+    await alone.saw(/restore each again.*a cluster of its own/);
+    alone.kill("SIGKILL");
+    await Promise.all([first.exited, restored.exited, alone.exited]);
   }));
 
 test("a command and a program that wait for a cluster name the cause", async (t) => {

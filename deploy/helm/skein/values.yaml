@@ -34,7 +34,7 @@ tls:
   clientSecret: ""
   # Lifetime of generated certificates. Their CAs last twenty years.
   validityDays: 1825
-  # More DNS names for the server certificate.
+  # More DNS names or IP addresses for the server certificate.
   extraHosts: []
   certManager:
     # Lets cert-manager issue and renew the certificates. It cannot be changed later.

@@ -7,7 +7,10 @@ import type { Io } from "./io.ts";
 /** The error line of a command that exists only in v2 mode. */
 const V2_ONLY =
   /^Error: unknown command "(ls|set|mk|rm|update|(set|mk|rm|update)dir|exec-watch|cluster-health)"/;
-const V2_HINT = "This is a v2 command. Set ETCDCTL_API=2, and start the server with --enable-v2.\n";
+const V2_HINT =
+  "Write a key with `put`, list keys with `get --prefix` or `tree`, and delete them with `del`.\n" +
+  "This is a v2 command. If you need etcd's old v2 API, set ETCDCTL_API=2, " +
+  "and start the server with --enable-v2.\n";
 
 /**
  * Runs skeinctl once. `argv` and all texts of `io` are byte strings. @returns the exit code; only

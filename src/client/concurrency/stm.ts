@@ -227,7 +227,10 @@ class Attempt implements Transaction {
     this.put(key, jsonText(value), options);
   }
 
-  delete(key: Bytes): void {
+  delete(key: Bytes, options?: unknown): void {
+    if (typeof options === "object") {
+      throw new TypeError("transact deletes single keys; for a range, use kv.txn() and ops.delete");
+    }
     this.#writes.set(idOf(key), { key, value: null, op: ops.delete(key) });
   }
 

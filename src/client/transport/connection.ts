@@ -314,7 +314,7 @@ export class Connection implements H2Handler {
   /** A TLS server answers plain text by closing the connection, with or without an alert. */
   #withRemedy(reason: string): string {
     if (this.#state !== "connecting" || !this.#hasOpened || this.endpoint.tls) return reason;
-    return `${reason} (the endpoint did not answer in HTTP/2; if it uses TLS, try https://)`;
+    return `${reason} (the endpoint did not answer in HTTP/2; if it uses TLS, try https://; a peer port, such as 2380, serves no clients)`;
   }
 
   #tick(): void {

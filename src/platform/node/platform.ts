@@ -32,8 +32,8 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
-/** The package also installs on older Nodes, for its client. */
-function requireServerNode(): void {
+/** The package also installs on older Nodes, for its client. @throws Error on those. */
+export function requireServerNode(): void {
   const version = process.versions.node;
   // Not `localeCompare`, which loads megabytes of ICU's tables.
   const [major = 0, minor = 0] = version.split(".").map(Number);

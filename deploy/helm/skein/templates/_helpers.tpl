@@ -45,7 +45,7 @@ shards: {{ .Values.shards }}
 shardReplicas: {{ .Values.shardReplicas }}
 rejoin: {{ toJson (.Values.rejoin | default list) }}
 backupTo: {{ .Values.backup.to | default "" | quote }}
-restore: {{ if .Values.restore.from }}{{ prepend .Values.restore.extraArgs .Values.restore.from | toJson }}{{ else }}[]{{ end }}
+restore: {{ if .Values.restore.from }}{{ prepend (.Values.restore.extraArgs | default list) .Values.restore.from | toJson }}{{ else }}[]{{ end }}
 {{- end }}
 
 {{/* The values that the members' data depends on. checks.yaml refuses to change them. */}}
@@ -64,8 +64,12 @@ auth.enabled: {{ .Values.auth.enabled }}
 {{- $name := include "skein.name" . }}
 {{- $pods := printf "*.%s" (include "skein.domain" .) }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
-{{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" -}}
-server: { ca: ca, name: skein-server, hosts: {{ concat $hosts .Values.tls.extraHosts | toJson }}, ips: [127.0.0.1] }
+{{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" }}
+{{- $ips := list "127.0.0.1" }}
+{{- range .Values.tls.extraHosts }}
+  {{- if regexMatch "^[0-9.]+$|:" . }}{{ $ips = append $ips . }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}
+{{- end -}}
+server: { ca: ca, name: skein-server, hosts: {{ toJson $hosts }}, ips: {{ toJson $ips }} }
 peer: { ca: peer-ca, name: skein-peer, hosts: [{{ quote $pods }}], ips: [] }
 client: { ca: ca, name: root, hosts: [], ips: [] }
 {{- range .Values.auth.users }}
@@ -128,7 +132,7 @@ tolerations: {{ toJson .Values.tolerations }}
 
 {{/* Container fields that all pods share. It ends inside the list `env`. */}}
 {{- define "skein.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"") | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 workingDir: /skein
 securityContext:

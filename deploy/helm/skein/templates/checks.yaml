@@ -21,6 +21,8 @@
   {{- $own := compact (list .tls.serverSecret .tls.peerSecret .tls.clientSecret) }}
   {{- if not (has (len $own) (list 0 3)) }}
     {{- fail "set all of tls.serverSecret, tls.peerSecret and tls.clientSecret, or none" }}
+  {{- else if and $own (has .tls.peerSecret (list .tls.serverSecret .tls.clientSecret)) .auth.enabled }}
+    {{- fail "tls.peerSecret needs a CA of its own, or any user could act as a member and bypass authentication" }}
   {{- else if and $own .tls.certManager.enabled }}
     {{- fail "set either tls.certManager.enabled or the names of your own Secrets" }}
   {{- else if and (or $own .tls.certManager.enabled) (not .tls.enabled) }}
@@ -31,6 +33,16 @@
     {{- fail "auth.users and auth.rootPasswordSecret need auth.enabled" }}
   {{- else if and .auth.enabled (not .tls.enabled) (not .auth.rootPasswordSecret) }}
     {{- fail "without TLS, auth.enabled needs auth.rootPasswordSecret" }}
+  {{- end }}
+  {{- if regexMatch ":[^/]*$" .image.repository }}
+    {{- fail "image.repository must not have a tag; put that in image.tag" }}
+  {{- else if and .podSecurityContext .podSecurityContext.runAsNonRoot (eq (toString .podSecurityContext.runAsUser) "0") }}
+    {{- fail "to run as the user 0, set podSecurityContext.runAsNonRoot to false" }}
+  {{- end }}
+  {{- range .rejoin }}
+    {{- if not (regexMatch (print "^" $name "-[0-9]+$") .) }}
+      {{- fail (printf "rejoin: %s is not the name of a pod, such as %s-1" . $name) }}
+    {{- end }}
   {{- end }}
   {{- $names := list "root" }}
   {{- range .auth.users }}

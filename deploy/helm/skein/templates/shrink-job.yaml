@@ -18,7 +18,7 @@ spec:
   ttlSecondsAfterFinished: 3600
   template:
     metadata:
-      labels: {{ merge (include "skein.component" (list . "shrink") | fromYaml) .Values.podLabels | toJson }}
+      labels: {{ merge (include "skein.component" (list . "shrink") | fromYaml) (.Values.podLabels | default dict) | toJson }}
     spec:
       restartPolicy: Never
       {{- include "skein.pod" . | nindent 6 }}

@@ -14,8 +14,8 @@ spec:
     matchLabels: {{- include "skein.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{ merge (include "skein.component" (list . "member") | fromYaml) .Values.podLabels | toJson }}
-      annotations: {{ merge (dict "skein/checksum" (include "skein.checksum" .)) .Values.podAnnotations | toJson }}
+      labels: {{ merge (include "skein.component" (list . "member") | fromYaml) (.Values.podLabels | default dict) | toJson }}
+      annotations: {{ merge (dict "skein/checksum" (include "skein.checksum" .)) (.Values.podAnnotations | default dict) | toJson }}
     {{- include "skein.member" . | nindent 4 }}
   volumeClaimTemplates:
     - metadata:

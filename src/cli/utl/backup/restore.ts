@@ -171,6 +171,11 @@ function historyWarning(backups: readonly Backup[], backup: Backup): string {
   return warning(certain, "was") + (possible === certain ? "" : warning(possible, "may have been"));
 }
 
+/** The same restore on three hosts gives three clusters that look healthy, and have the same id. */
+const ONE_MEMBER_NOTE =
+  "Note: this directory is a cluster of one member, whatever flags you start it with. For " +
+  "several members, restore each with --name, --initial-advertise-peer-urls and --initial-cluster.\n";
+
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
   const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
@@ -199,6 +204,7 @@ async function run(invocation: Invocation): Promise<number> {
   const complete = timeText(rebuilt.completeMs);
   world.err(gapWarning(goal, rebuilt));
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
+  if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);
   world.out(`It has every change before ${complete}.\n`);
