@@ -243,7 +243,7 @@ test("localhost listens on 127.0.0.1 even when the resolver prefers ::1", async 
   client.destroy();
 });
 
-test("a much used listener accepts many connections per iteration, until it is closed", async (t) => {
+test("a busy listener accepts many connections per iteration, until it is closed", async (t) => {
   if (process.platform !== "linux" || !process.getBuiltinModule("node:ffi")) return t.skip();
   let accepted = 0;
   const listener = await new Promise<Listener>((resolve) =>
