@@ -63,14 +63,10 @@ function currentWait(sources: WaitSources): Wait | null {
   const refusals = dispatcher.refusals();
   const isExplained = refusals.some((each) => each.explainsNoLeader === true);
   if (group.leader === 0n && !isExplained) return quorumWait(sources);
-  const [refusal] = refusals;
-  if (refusal === undefined) return null;
-  if (refusal === STARTING) {
-    const fields = { "applied-index": group.appliedIndex, "commit-index": group.commitIndex };
-    return { message: "waiting to catch up with the leader", fields, cause: "" };
-  }
-  const fields = { reason: refusal.name, detail: refusal.message };
-  return { message: "waiting until requests can be served", fields, cause: refusal.name };
+  // The other reasons are logged as "member refuses requests".
+  if (isExplained || !refusals.includes(STARTING)) return null;
+  const fields = { "applied-index": group.appliedIndex, "commit-index": group.commitIndex };
+  return { message: "waiting to catch up with the leader", fields, cause: "" };
 }
 
 function quorumWait({ config, host, transport }: WaitSources): Wait {

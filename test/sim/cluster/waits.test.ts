@@ -20,16 +20,6 @@ const STATES: Record<string, [enter: (world: ClusterWorld) => void, said: RegExp
     },
     /quorum.*"reached":1/u,
   ],
-  "a component refuses requests": [
-    (world) => {
-      startOthers(world);
-      const message = () => `since ${world.clock.monotonicMs()}`;
-      world.machines[0]!.run!.dispatcher.addRefusals(() => [
-        { name: "FENCED", message: message(), refusesReads: true },
-      ]);
-    },
-    /FENCED.*since/u,
-  ],
   "all members start": [startOthers, null],
 };
 
