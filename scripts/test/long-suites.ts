@@ -47,6 +47,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "kubernetes-objects": {
+    module: "test/compat/kubernetes/objects-suite.ts",
+    what: "our YAML of every Kubernetes kind, compared with Kubernetes' own fixtures; needs Go",
+    inCi: false,
+  },
+  undo: {
+    module: "test/integration/undo/suite.ts",
+    what: "random histories, undone on Skein, shards and etcd, and from backups; --only PATTERN",
+    inCi: true,
+  },
   "kubernetes-storage": {
     module: "test/compat/kubernetes/suite.ts",
     what: "Kubernetes' own storage tests; needs `npm run oracles -- kubernetes`; --only REGEX",
@@ -185,8 +195,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   console: {
     module: "test/console/suite.ts",
-    what: "the web console in Chromium against three members; --only REGEX, --screenshots DIR",
-    inCi: false,
+    what: "the console in Chromium, on Skein and etcd; --on REGEX, --only REGEX, --screenshots DIR",
+    inCi: true,
+    isPartlyInCi: true,
+    isLoadSensitive: true,
   },
   rebinding: {
     module: "test/integration/programs/rebinding-suite.ts",

@@ -125,7 +125,7 @@ async function permissions(world: World): Promise<void> {
   );
   await page.getByRole("treeitem").last().click();
   await press(page, "Edit");
-  await page.getByLabel("Value").fill("changed");
+  await page.getByLabel("Value", { exact: true }).fill("changed");
   await press(page, "Save");
   await see(page, "etcdserver: permission denied");
   assert.equal(await world.get("team/a/2"), "v");
@@ -147,7 +147,7 @@ async function permissions(world: World): Promise<void> {
 
 export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "HTML, invalid UTF-8 and a megabyte", run: hostileData },
-  { name: "a page of another origin", isAlwaysRun: true, run: otherOrigin },
+  { name: "a page of another origin", run: otherOrigin },
   { name: "another site and a member without authentication", run: withoutAuthentication },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

@@ -1,4 +1,5 @@
 /** Keys and leases. */
+import type { Kv } from "../../../src/programs/keyspace/store.ts";
 import { type Bytes, type KeyRange, singleKey } from "../lib/bytes.ts";
 import { call } from "./gateway.ts";
 
@@ -12,15 +13,7 @@ export interface WireKv {
   readonly lease?: string;
 }
 
-export interface Kv {
-  readonly key: Bytes;
-  readonly value: Bytes;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  /** Decimal; null without a lease. */
-  readonly lease: string | null;
-}
+export type { Kv };
 
 export interface RangeResult {
   readonly kvs: readonly Kv[];
@@ -111,6 +104,8 @@ export interface Lease {
   readonly id: string;
   /** Seconds left; -1 if it has expired. */
   readonly ttl: number;
+  /** When `ttl` was asked for, by `performance.now()`. */
+  readonly readMs: number;
   readonly grantedTtl: number;
   readonly keys: readonly Bytes[];
 }
@@ -123,7 +118,14 @@ export async function leaseIds(): Promise<string[]> {
 
 export async function lease(id: string, withKeys = true): Promise<Lease> {
   type Result = { TTL?: string; grantedTTL?: string; keys?: string[] };
+  const readMs = performance.now();
   const result = await call<Result>("lease/timetolive", { ID: id, keys: withKeys });
   const keys = (result.keys ?? []).map((key) => atob(key)).sort();
-  return { id, ttl: Number(result.TTL ?? 0), grantedTtl: Number(result.grantedTTL ?? 0), keys };
+  return {
+    id,
+    readMs,
+    ttl: Number(result.TTL ?? 0),
+    grantedTtl: Number(result.grantedTTL ?? 0),
+    keys,
+  };
 }

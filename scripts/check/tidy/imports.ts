@@ -82,6 +82,8 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 
       "cli/common",
       "cli/utl",
+      "programs/keyspace",
+      "cli/programs",
     ],
   },
   "cli/utl": {

@@ -11,10 +11,14 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
+import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 const HEX = 16;
 const READERS = "read/";
-const WRITERS = "write/";
+/** By these marks, the web console tells the keys from those of a mutex or an election. */
+const PERMIT = "permit-";
+const READER = `${READERS}rw-`;
+const WRITER = "write/rw-";
 
 /** One attempt to take a lock. */
 interface LockRequest {
@@ -31,8 +35,9 @@ interface LockRequest {
 /** Resolves with null only for a request that does not wait. */
 function acquire(client: ClientView, request: LockRequest): Promise<Lock | null> {
   const prefix = `${request.name}/`;
-  const what = `the lock "${request.name}"`;
-  return withOwnSession(client, what, request.options, async (session, signal) => {
+  const call = request.kind === "" ? "Semaphore" : "ReadWriteLock";
+  const subject = { call, key: request.name, what: "the lock" };
+  return withOwnSession(client, subject, request.options, async (session, signal) => {
     const ownName = request.kind + session.id.toString(HEX);
     const key = prefix + ownName;
     // A repeated put keeps the create revision, and so the position.
@@ -67,7 +72,7 @@ export class Semaphore {
     this.#client = client;
     this.#name = nonEmpty(name, "name");
     this.#permits = positive(permits, "permits");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /** Waits for a permit; there is no default timeout. */
@@ -95,7 +100,7 @@ export class Semaphore {
       );
     };
     const options = { ...this.#options, ...call };
-    return acquire(this.#client, { name, kind: "", value, waits, options, isGranted });
+    return acquire(this.#client, { name, kind: PERMIT, value, waits, options, isGranted });
   }
 }
 
@@ -112,34 +117,34 @@ export class ReadWriteLock {
   constructor(client: ClientView, name: string, options: TtlOptions = {}) {
     this.#client = client;
     this.#name = nonEmpty(name, "name");
-    this.#options = options;
+    this.#options = checkOptions(options, TTL_OPTIONS);
   }
 
   /** Waits for a shared lock; there is no default timeout. */
   async readLock(options: CallOptions = {}): Promise<Lock> {
-    return (await this.#acquire(READERS, true, options))!;
+    return (await this.#acquire(READER, true, options))!;
   }
 
   /** Waits for the exclusive lock; there is no default timeout. */
   async writeLock(options: CallOptions = {}): Promise<Lock> {
-    return (await this.#acquire(WRITERS, true, options))!;
+    return (await this.#acquire(WRITER, true, options))!;
   }
 
   /** A shared lock if no writer holds the lock or waits for it, else null. */
   tryReadLock(options: CallOptions = {}): Promise<Lock | null> {
-    return this.#acquire(READERS, false, options);
+    return this.#acquire(READER, false, options);
   }
 
   /** The exclusive lock if it is free, else null. */
   tryWriteLock(options: CallOptions = {}): Promise<Lock | null> {
-    return this.#acquire(WRITERS, false, options);
+    return this.#acquire(WRITER, false, options);
   }
 
   #acquire(kind: string, waits: boolean, call: CallOptions): Promise<Lock | null> {
     const name = this.#name;
     const isReader = (kv: KeyValue): boolean => kv.keyText().startsWith(`${name}/${READERS}`);
     const isGranted = (older: readonly KeyValue[]): boolean =>
-      kind === READERS ? older.every(isReader) : older.length === 0;
+      kind === READER ? older.every(isReader) : older.length === 0;
     const options = { ...this.#options, ...call };
     return acquire(this.#client, { name, kind, value: "", waits, options, isGranted });
   }

@@ -9,18 +9,13 @@ import { follow, type Source } from "../../client/recipes/follow.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
-import { DEPTH_MAX, Tree } from "./tree.ts";
+import { DEPTH_MAX, Tree, type Trees } from "./tree.ts";
 import { Pager } from "../common/pager.ts";
 
 /** The keys of mappings and rules. They are never served as data. */
 export const CONTROL_PREFIX = "/_metad/";
 /** The most keys in a page. etcd counts the rest of the range for each page, so pages are long. */
 const PAGE_KEYS = 10_000;
-
-interface Trees {
-  readonly data: Tree;
-  readonly control: Tree;
-}
 
 export interface MirrorOptions {
   readonly client: Client;

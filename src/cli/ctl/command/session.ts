@@ -1,5 +1,5 @@
 import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.ts";
-import type { RetryNotice } from "../../../client/index.ts";
+import type { ClientOptions, RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
@@ -25,6 +25,8 @@ export interface Session {
   readonly endpoints: readonly string[];
   /** Time limit for short commands, ms. */
   readonly timeoutMs: number;
+  /** The options of `client`, for a command that makes its own connections. */
+  readonly clientOptions: ClientOptions;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
    * With `logsInNow: false`, it logs in at its first call instead, and the caller shows outages.
@@ -76,7 +78,12 @@ function warnOfRetry(io: Io, notice: RetryNotice): void {
 export async function withSession(
   invocation: Invocation,
   body: (session: Session) => Promise<number>,
-  options: { readonly valueOnly?: boolean; readonly maxReceiveBytes?: number } = {},
+  options: {
+    readonly valueOnly?: boolean;
+    readonly maxReceiveBytes?: number;
+    /** A format of `--write-out` that the command prints without the session's printer. */
+    readonly ownFormat?: string;
+  } = {},
 ): Promise<number> {
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
@@ -88,26 +95,31 @@ export async function withSession(
   const token = flags.text("auth-jwt-token");
   const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
   const valueOnly = options.valueOnly ?? false;
-  const printer = newPrinter(flags.text("write-out"), io, { hex: flags.flag("hex"), valueOnly });
+  const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
+  const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
+  const clientOptions = {
+    ...login,
+    endpoints: endpoints.map(fromByteString),
+    ...(tls === undefined ? {} : { tls }),
+    ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
+    ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
+    // As in etcdctl, a command without a time limit waits for the cluster.
+    timeoutMs: Infinity,
+    connectTimeoutMs: flags.durationMs("dial-timeout"),
+    keepalive: {
+      timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
+      timeoutMs: flags.durationMs("keepalive-timeout"),
+      withoutStream: false,
+    },
+  };
   const opened: Client[] = [];
   const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
-      ...login,
+      ...clientOptions,
       endpoints: wanted.map(fromByteString),
-      ...(tls === undefined ? {} : { tls }),
-      ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
-      ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
-      // As in etcdctl, a command without a time limit waits for the cluster.
-      timeoutMs: Infinity,
-      connectTimeoutMs: flags.durationMs("dial-timeout"),
-      keepalive: {
-        timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
-        timeoutMs: flags.durationMs("keepalive-timeout"),
-        withoutStream: false,
-      },
       onRetry: (notice) => warnOfRetry(io, notice),
     });
     opened.push(made);
@@ -122,7 +134,7 @@ export async function withSession(
   const timeoutMs = flags.durationMs("command-timeout");
   let exitCode: number = Exit.error;
   try {
-    exitCode = await body({ printer, endpoints, timeoutMs, client });
+    exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
   } finally {
     for (const stop of stops) stop();
