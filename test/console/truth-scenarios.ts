@@ -26,8 +26,10 @@ async function idleCalls(page: Page): Promise<string[]> {
 
 async function recipes(world: World): Promise<void> {
   await using client = world.connect();
-  const cached = await Promise.all(Array.from({ length: 150 }, () => world.grant()));
-  await Promise.all(cached.map(([id], at) => world.put(`cache/${at}`, "v", id)));
+  // With the lowest ids they fill the first page, whatever leases an API server grants meanwhile.
+  const ids = Array.from({ length: 150 }, (_, at) => String(at + 1));
+  await Promise.all(ids.map((ID) => world.call("lease/grant", { ID, TTL: 3600 })));
+  await Promise.all(ids.map((id) => world.put(`cache/item-${id}`, "v", id)));
   const lock = await new Mutex(client, "q/deploy").lock();
   const uploads = new Semaphore(client, "q/uploads", 2);
   const [permit] = [await uploads.acquire(), await uploads.acquire()];
@@ -50,13 +52,12 @@ async function recipes(world: World): Promise<void> {
   await go(page, "locks?prefix=q/catalog/read/");
   await seeBadges(page, "q/catalog", "Read-write lock", "Unknown", "Unknown");
 
-  await world.call("lease/grant", { TTL: 3600, ID: 1 });
   await go(page, "leases");
   await see(page, "cache/");
   await world.put("attached/later", "v", "1");
   await see(page, "attached/later");
   assert.deepEqual(await idleCalls(page), []);
-  await Promise.all([["1"], ...cached].map(([ID]) => world.call("lease/revoke", { ID })));
+  await Promise.all(ids.map((ID) => world.call("lease/revoke", { ID })));
 }
 
 async function failingInstance(world: World): Promise<void> {
