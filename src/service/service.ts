@@ -125,7 +125,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { keyConsensus, sink, access, gate } = this.shared;
+    const { keyConsensus, sink, gate } = this.shared;
     const refusal = this.#options.keySpace().admit(method);
     if (refusal !== null) return refusal;
     if (this.cluster.isRestricted) {
@@ -136,7 +136,7 @@ export class Service implements RpcService {
     }
     if (!keyConsensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return access.admit(call, bytes, start, end) ?? gate.admit(call, bytes, start, end);
+    return gate.admit(call, bytes, start, end);
   }
 
   get isAuthEnabled(): boolean {

@@ -18,6 +18,7 @@ import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
+import { logOutages } from "../common/outage.ts";
 import type { ProgramCommand } from "./command.ts";
 import {
   clientOptions,
@@ -146,6 +147,7 @@ async function openPool(
       maxReceiveBytes: Number(flags.number("max-recv-bytes")),
     });
     context.onStop(() => pool.close());
+    context.onStop(logOutages(pool, (...line) => logger.log(...line)));
     const useEndpoints = (listed: readonly string[]): void => {
       const sorted = [...new Set(listed)].sort();
       if (sorted.join() === urls.join()) return;

@@ -1,3 +1,4 @@
+import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { type Member, startMember } from "../../member/member.ts";
@@ -45,8 +46,9 @@ const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
   const isTerminal = log.format === "auto" && IS_NPM_START && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
+  const level = isTerminal && log.isDefault === true ? "warn" : log.level;
   try {
-    return createNodeLogger({ ...log, format });
+    return createNodeLogger({ ...log, level, format });
   } catch (error) {
     const logger = createNodeLogger({ outputs: ["stderr"], level: "info", format });
     logger.fatal("cannot open the log", { error: String(error) });
@@ -102,6 +104,7 @@ export async function runServer(
   }
   notifyReady(logger);
   startCollections(platform.clock, limitBytes, () => member.callBytes());
+  useHardwareCrcUnderLoad(platform.clock);
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();
