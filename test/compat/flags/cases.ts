@@ -44,7 +44,9 @@ export const FLAG_CASES: readonly FlagCase[] = [
   args("--max-concurrent-streams=4294967296"),
   args("--snapshot-count=1.5"),
   args("--quota-backend-bytes=99999999999999999999"),
-  args("--quota-backend-bytes=1k"),
+  // Sizes accept units such as `k`, unlike in etcd. Other suffixes get the error of etcd.
+  args("--quota-backend-bytes=1x"),
+  args("--snapshot-count=1k"),
   args("--grpc-keepalive-interval=5"),
   args("--grpc-keepalive-interval=1x"),
   args("--grpc-keepalive-interval="),
