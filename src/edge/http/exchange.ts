@@ -197,13 +197,14 @@ export class Exchange implements HttpListener {
     this.#wake?.();
   }
 
-  /** Runs `work` within the time slice for requests, in turn with the work of other addresses. */
+  /** Runs `work` within the time slice for requests, in turn with other users and addresses. */
   async step<T>(work: () => T): Promise<T> {
     const { scheduler } = this.#world;
     if (scheduler.hasTime("request")) return work();
     return new Promise((resolve) => {
       const attempt = async (): Promise<T> => work();
-      scheduler.add({ step: () => (resolve(attempt()), true) }, "request", this.#host);
+      const client = this.#claim.party.user ?? this.#host;
+      scheduler.add({ step: () => (resolve(attempt()), true) }, "request", client);
     });
   }
 

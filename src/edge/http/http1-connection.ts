@@ -10,6 +10,7 @@ import type {
   HttpResponse,
 } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import type { ClientTable } from "../../platform/sched/client-table.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import {
@@ -31,6 +32,7 @@ const COALESCED_CHARACTERS_MAX = 16 * 1024;
 /** What a connection uses of its server. */
 export interface Http1Owner {
   readonly clock: Clock;
+  readonly clients: ClientTable;
   readonly date: HttpDate;
   readonly scheduler: Scheduler;
   readonly memory: MemoryAccount;
@@ -205,7 +207,8 @@ export class Http1Connection implements SocketHandler {
   #updateInput(): void {
     const unparsedBytes = this.#unparsed?.length ?? 0;
     if (this.#hasClientEnded || (unparsedBytes > 0 && this.#canParse)) {
-      this.owner.scheduler.add(this.#inputTask, "request", hostOf(this.remoteAddress));
+      const { user, address } = this.owner.clients.partyOf(this.remoteAddress);
+      this.owner.scheduler.add(this.#inputTask, "request", user ?? hostOf(address));
     }
     const isFull = unparsedBytes > UNPARSED_BYTES_MAX;
     if (isFull && !this.#isPaused) this.#socket.pause();

@@ -24,10 +24,10 @@ export class Http1Server implements Http1Owner {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly memory: MemoryAccount;
+  readonly clients: ClientTable;
   readonly date = new HttpDate();
   isStopping = false;
   readonly #connections = new Set<Http1Connection>();
-  readonly #clients: ClientTable;
   #timer: TimerHandle | null = null;
   #drained: (() => void) | null = null;
 
@@ -35,7 +35,7 @@ export class Http1Server implements Http1Owner {
     this.clock = clock;
     this.scheduler = scheduler;
     this.memory = memory.account("http");
-    this.#clients = memory.clients;
+    this.clients = memory.clients;
   }
 
   /** Number of open connections. */
@@ -86,7 +86,7 @@ export class Http1Server implements Http1Owner {
       for (const connection of connections) connection.charge();
       if (memory.usedBytes <= memory.capBytes) return true;
       const holdings = connections.map((connection) => ({
-        ...this.#clients.partyOf(connection.remoteAddress),
+        ...this.clients.partyOf(connection.remoteAddress),
         amount: connection.chargedBytes,
         evict: () => connection.close(),
       }));

@@ -27,7 +27,7 @@ const OTHER_CLIENTS = [
 const V2_FAULTS = [
   ["programs/v2/store Store get", "GET /v2/keys"],
   ["programs/v2/store Store write", "PUT /v2/keys/k"],
-  ["programs/v2/history History watch", "GET /v2/keys/k?wait=true&waitIndex=1"],
+  ["programs/v2/history EventHistory watch", "GET /v2/keys/k?wait=true&waitIndex=1"],
   ["programs/v2/store Store observe", "GET /v2/keys/k?wait=true&waitIndex=1"],
   ["programs/v2/logins Logins run", "GET /v2/members"],
   ["programs/v2/stats Stats json", "GET /v2/stats/store"],
@@ -119,9 +119,9 @@ async function containsProxyFaults(proxy: Tool): Promise<void> {
     for (const [point, name] of [
       ["response-memory ResponseMemory reply", "Range"],
       ["response-memory ResponseMemory reply", "MemberList"],
-      ["outbox Outbox push", "LeaseKeepAlive"],
-      ["outbox Outbox push", "Watch"],
-      ["outbox Outbox push", "Snapshot"],
+      ["response-queue ResponseQueue push", "LeaseKeepAlive"],
+      ["response-queue ResponseQueue push", "Watch"],
+      ["response-queue ResponseQueue push", "Snapshot"],
     ] as const) {
       const again = await check(
         point,
@@ -144,7 +144,10 @@ async function containsDeferredFaults(proxy: Tool): Promise<void> {
       stream.send(costlyRequest("etcdserverpb.WatchRequest"));
     });
   try {
-    for (const point of ["watch-hub Subscription requestProgress", "upstream UpstreamCall send"]) {
+    for (const point of [
+      "watch-hub FeedSubscription requestProgress",
+      "upstream UpstreamCall send",
+    ]) {
       const { code } = await withFault(proxy, `programs/grpc-proxy/${point}`, requestProgress);
       assert.equal(code, Code.internal, point);
     }
