@@ -174,7 +174,8 @@ function historyWarning(backups: readonly Backup[], backup: Backup): string {
 /** The same restore on three hosts gives three clusters that look healthy, and have the same id. */
 const ONE_MEMBER_NOTE =
   "Note: this directory is a cluster of one member, whatever flags you start it with. For " +
-  "several members, restore each with --name, --initial-advertise-peer-urls and --initial-cluster.\n";
+  "several members, restore each with --name, " +
+  "--initial-advertise-peer-urls and --initial-cluster.\n";
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
