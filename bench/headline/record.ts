@@ -52,7 +52,7 @@ function summaryOf(runs: Record<Benchmark, Run>): string[] {
   );
   return [
     "## Summary",
-    "Each number is Skein's cost as a multiple of etcd's in the same run. Below 1, Skein is better.",
+    "Each number is Skein's cost divided by etcd's in the same run. Below 1, Skein is better.",
     markdownTable(["load", "figure", "1 member", "3 members"], lines),
     `The next two sections have the details. They meet ${aims.filter(isMet).length} of our ` +
       `${aims.length} targets.\nThe later sections are older, and partly from other machines.`,
