@@ -1,6 +1,6 @@
 // The listeners of a tool: plain or TLS sockets, HTTP, and `/metrics` with `/health`.
 
-import { joinHostPort, type MemberUrl, parseUrl } from "../../base/address.ts";
+import { hostOf, joinHostPort, type MemberUrl, parseUrl } from "../../base/address.ts";
 import { ClientPort } from "../../edge/client-port.ts";
 import { containFaults } from "../../edge/http/faults.ts";
 import { Http1Server } from "../../edge/http/http1-server.ts";
@@ -14,7 +14,7 @@ import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
 import type { ProgramContext } from "./run-program.ts";
-import type { ExchangeHandler } from "../../edge/http/exchange.ts";
+import { type ExchangeHandler, HttpError } from "../../edge/http/exchange.ts";
 import { judgePage, originRefused } from "../../edge/http/origin.ts";
 
 /** At shutdown, requests in flight get this long to finish. */
@@ -221,23 +221,30 @@ export async function healthReply(check: HealthCheck): Promise<HttpReply> {
   return errorReply(503, JSON.stringify({ health: "false", reason }));
 }
 
+/** Requests of one host that may wait for one path. More would take the memory of real requests. */
+const WAITERS_MAX = 256;
+
 /** Answers GET requests for these paths. Concurrent requests share one call of a function. */
 export function getRoutes(
   routes: Readonly<Record<`/${string}`, () => HttpReply | Promise<HttpReply>>>,
 ): ExchangeHandler {
   const byPath = new Map(Object.entries(routes));
-  const running = new Map<unknown, Promise<HttpReply>>();
+  const running = new Map<unknown, { reply: Promise<HttpReply>; waiters: Map<string, number> }>();
   return (exchange) => {
     const route = byPath.get(exchange.request.target.split("?", 1)[0]!);
     if (route === undefined) return notFound();
     if (exchange.request.method !== "GET") return methodNotAllowed();
     const start = async (): Promise<HttpReply> => exchange.step(route);
-    if (!running.has(route))
-      running.set(
-        route,
-        start().finally(() => running.delete(route)),
-      );
-    return running.get(route)!;
+    const call = running.get(route) ?? {
+      reply: start().finally(() => running.delete(route)),
+      waiters: new Map<string, number>(),
+    };
+    running.set(route, call);
+    const host = hostOf(exchange.request.remoteAddress);
+    const waiters = call.waiters.get(host) ?? 0;
+    if (waiters >= WAITERS_MAX) throw new HttpError(429, "too many requests at once; retry later");
+    call.waiters.set(host, waiters + 1);
+    return call.reply;
   };
 }
 

@@ -137,7 +137,9 @@ export class Exchange implements HttpListener {
       // An error reply cannot follow a response that has begun.
       else if (this.#hasBegun) this.#response.abort();
       else if ("pieces" in answer) await this.#stream(answer);
-      else this.#send(answer);
+      else if (answer.body.length <= REQUEST_BYTES) this.#send(answer);
+      // Many requests can get one shared answer at once. Unread output is shed only between slices.
+      else await this.step(() => this.#send(answer));
     } catch (error) {
       const failure =
         error instanceof HttpError ? error : new HttpError(500, WIRE_ERRORS.handlerFault.message);
