@@ -169,7 +169,7 @@ function Banner() {
       <Notice tone="bad" title={t("Disconnected")}>
         {refusal.value && <p>{refusal.value}</p>}
         {isSkeinctl.value && refusal.value === "" && (
-          <p>{t("Check that skeinctl console still runs.")}</p>
+          <p>{t("Check that skeinctl console still runs, and that the member responds.")}</p>
         )}
         {status.value === null && !isSkeinctl.value && (
           <p>{t("If this page cannot use the member, run: skeinctl console")}</p>

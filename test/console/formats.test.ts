@@ -41,6 +41,7 @@ test("the editor tells formats apart, and formatting keeps what YAML means", () 
     assert.ok(problemOf(text, "yaml"), text);
   const yaml = `# note\na: 0755\nb: 1.10\nc: "1"\nd:\ne: ~\nf: !!int 1\n---\ng: 9007199254740993\n`;
   assert.equal(formatted(yaml.replaceAll(": ", ":   "), "yaml"), yaml);
+  assert.equal(formatted("a: {{ .Value }}", "yaml"), null);
 });
 
 test("a quantile covers only what was observed between two scrapes", () => {

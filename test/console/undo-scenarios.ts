@@ -29,6 +29,7 @@ async function undoPrefix(world: World): Promise<void> {
   await world.call("lease/revoke", { ID: lost });
   for (const key of ["app/config", "app/new", "app0"]) await world.put(key, '{"replicas":0}');
 
+  await world.put("app/new", "v", alive);
   const page = await world.open("keys?prefix=app/");
   await press(page, "Deleted keys");
   await see(page, "154 deletions found");
@@ -36,6 +37,7 @@ async function undoPrefix(world: World): Promise<void> {
   await press(page, "Undo prefix to before this", "app/raced");
   await see(page, "152 to create, 1 to update, 1 to delete. Skipping 1 key whose lease is gone.");
   await see(page, "Too large for one transaction");
+  await see(page, "This takes 1 key from a live lease");
   await page.locator("summary").getByText("app/config").click();
   await page.locator("ins").getByText('"replicas": 3').waitFor();
   await lookTwice(world, page, "undo-preview");

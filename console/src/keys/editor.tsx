@@ -94,7 +94,9 @@ function ValueField({ draft, syntax, setDraft, setSyntax }: ValueFieldOptions) {
   const format = async (): Promise<void> => {
     const found = problemOf(text, syntax);
     if (found !== null) throw new Error(found);
-    setText(formatted(text, syntax));
+    const next = formatted(text, syntax);
+    if (next === null) throw new Error(t("Formatting would damage the template in this value."));
+    setText(next);
   };
   const choices = [
     ["text", t("Text")],

@@ -1,5 +1,5 @@
 /** Detects, validates and formats the text in the editor, and is loaded with it. */
-import { parseAllDocuments } from "yaml";
+import { type Document, isMap, parseAllDocuments, visit } from "yaml";
 import { indentJson } from "../lib/formats.ts";
 
 export type Syntax = "text" | "json" | "yaml";
@@ -34,12 +34,17 @@ export function syntaxOf(key: string, text: string): Syntax {
   return /^ *(---|-|[^\s:]+:)( |$)/.test(firstLine) ? "yaml" : "text";
 }
 
-/** Indents valid text. It keeps comments, the order of keys and the digits of numbers. */
-export function formatted(text: string, syntax: Syntax): string {
+/** YAML reads a placeholder such as `{{ name }}` as a mapping whose key is a mapping. */
+function hasPlaceholder(document: Document): boolean {
+  let isFound = false;
+  visit(document, { Pair: (_, { key }) => void (isFound ||= isMap(key)) });
+  return isFound;
+}
+
+/** Indents valid text, and keeps comments, key order and digits. Null for a template. */
+export function formatted(text: string, syntax: Syntax): string | null {
   if (syntax === "json") return indentJson(text);
-  return (
-    yamlDocuments(text)
-      .map((each) => each.toString({ lineWidth: 0 }))
-      .join("") || text
-  );
+  const documents = yamlDocuments(text);
+  if (documents.some(hasPlaceholder)) return null;
+  return documents.map((each) => each.toString({ lineWidth: 0 })).join("") || text;
 }

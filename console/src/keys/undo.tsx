@@ -90,6 +90,14 @@ function Preview({ plan, listed }: { plan: UndoPlan; listed: readonly Change[] }
         ))}
       </div>
       <ListLimit count={plan.writes + plan.counts.leaseGone} />
+      {plan.leased > 0 && (
+        <Notice
+          tone="warn"
+          title={t("This takes {leased|key|keys} from a live lease.", { leased: plan.leased })}
+        >
+          {t("A lock could get a second holder, and a service could lose its registration.")}
+        </Notice>
+      )}
       {!plan.isAtomic && <Notice tone="warn" title={t(NOT_ATOMIC)} />}
     </>
   );

@@ -76,7 +76,7 @@ export function Locks() {
       kind={WAITERS}
       empty={
         <Empty icon="locks" title={t("No locks or elections")}>
-          {t("Take a lock with: skeinctl lock NAME")}
+          {t("Only keys that end in their lease ID are recognized, as from: skeinctl lock NAME")}
         </Empty>
       }
       cards={(found) =>

@@ -43,6 +43,8 @@ export interface UndoPlan extends UndoOptions {
   readonly counts: Readonly<Record<Change["kind"], number>>;
   /** The number of keys to write. */
   readonly writes: number;
+  /** The number of keys that the writes take from a live lease, such as locks that are held. */
+  readonly leased: number;
   /** False if the writes are too many or too large for one transaction. */
   readonly isAtomic: boolean;
   /** A number of operations that the server accepts in one transaction. */
@@ -113,11 +115,14 @@ export async function planUndo(
   const concurrent = new ConcurrentWrites(store, keys, revision, signal);
   const counts = { create: 0, update: 0, delete: 0, leaseGone: 0 };
   let kept: Change[] | null = [];
-  let [keptBytes, txnBytes] = [0, 0];
+  let [keptBytes, txnBytes, leased] = [0, 0, 0];
   for await (const change of changesAt(options, revision)) {
     preview(change);
     counts[change.kind]++;
-    if (change.kind !== "leaseGone") txnBytes += txnBytesOf(change);
+    if (change.kind !== "leaseGone") {
+      txnBytes += txnBytesOf(change);
+      if (change.current?.lease && change.current.lease !== change.past?.lease) leased++;
+    }
     keptBytes += txnBytesOf(change) + (change.current?.value.length ?? 0) + CHANGE_BYTES;
     if (keptBytes > KEPT_BYTES_MAX) kept = null;
     kept?.push(change);
@@ -126,5 +131,5 @@ export async function planUndo(
   const txnOps = await acceptedOps(options, Math.min(writes, TXN_OPS_MAX));
   const isAtomic = writes <= 1 || (writes <= txnOps && txnBytes <= TXN_BYTES_MAX);
   const changes = () => kept ?? changesAt(options, revision);
-  return { ...options, revision, counts, writes, isAtomic, txnOps, concurrent, changes };
+  return { ...options, revision, counts, writes, leased, isAtomic, txnOps, concurrent, changes };
 }

@@ -55,6 +55,13 @@ test("nothing is written without consent, or with a wrong goal", async (t) => {
   assert.deepEqual(await keys(), []);
 });
 
+test("the preview warns of keys with a live lease, and of a forgotten --prefix", async (t) => {
+  const { client, expect } = await afterMistake(t);
+  for (const key of ["p/b", "p/lock/7"]) await client.kv.put(key, "", { lease: 7n });
+  await expect(`${UNDO} --dry-run`, 0, /takes 1 key from a live lease/);
+  await expect("undo p/ --to-revision 3", 0, /Nothing to undo.*add --prefix/);
+});
+
 test("an undo that was previewed as atomic is split only after a second question", async (t) => {
   const { expect, keys } = await afterMistake(t, "v".repeat(900), { "max-request-bytes": 1500 });
   const answers = ["y", "n"];
@@ -113,6 +120,7 @@ test("a backup is read by age, and one of another history only if it is named", 
   const from = `--from ${rig.location} --temp-dir ${rig.dir} --yes`;
   await source.expect(`undo p/c --to-time 10m ${from}`, 1, /no backup is that old/);
   await source.expect(`undo p/c --to-time 10 ${from}`, 128, /such as 10m/);
+  await source.expect(`undo p/c --to-time 0s ${from} --dry-run`, 0, /delete\.\n.*undone too/);
   await source.expect(`undo p/c --to-time 0s ${from}`, 0, /Using revision 5 [^]*Put back 1 key/);
   await other.expect(`${UNDO} ${from}`, 1, /of another history.* add --backup/);
   const stranger = await afterMistake(t, "mine", { "initial-cluster-token": "other" });
@@ -146,4 +154,8 @@ test("get -w yaml decodes objects, and no command shows a Secret unasked", async
   ]);
   assert.doesNotMatch(text + (await expect(`${UNDO} --dry-run`, 0, /Secret/)), /hunter|aHVudGVy/);
   await expect("get p/3 -w yaml --show-secrets", 0, /password: aHVudGVy/);
+  for (const value of ["\x7f", "  \n"]) {
+    await client.kv.put("q", value);
+    await expect("get q -w yaml", 0, /value: !!binary/);
+  }
 });

@@ -7,9 +7,13 @@ import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
 import { byteText } from "./simple.ts";
 
-/** A line such as `key: text`. Bytes that are not UTF-8 get YAML's tag for base64. */
+/** The library fails to escape these characters, and loses the spaces of an all-blank text. */
+const UNWRITABLE = /[\x7f-\x9f\u2028\u2029\ufffe\uffff]|^(?=\s*$)(?=\s*\n)\s* /;
+
+/** A line such as `key: text`. Bytes that YAML text cannot keep get YAML's tag for base64. */
 function entry(name: string, bytes: Uint8Array): string {
-  if (isUtf8(bytes)) return yamlText({ [name]: Buffer.from(bytes).toString() });
+  const text = Buffer.from(bytes).toString();
+  if (isUtf8(bytes) && !UNWRITABLE.test(text)) return yamlText({ [name]: text });
   return `${name}: !!binary ${Buffer.from(bytes).toString("base64")}\n`;
 }
 

@@ -6,6 +6,7 @@ import type { Kv } from "../../../programs/keyspace/store.ts";
 import type { UndoOptions } from "../../../programs/keyspace/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { openBackupKeys } from "../../utl/backup/read-keys.ts";
+import { timeText } from "../../utl/backup/source.ts";
 import type { Invocation } from "../io.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { kvOf, wireRange } from "./client-store.ts";
@@ -37,13 +38,14 @@ async function hasOtherHistory(undo: UndoOptions, revision: number, newest: numb
 }
 
 /**
- * Opens the backup until `target.signal` aborts.
+ * Opens the backup until `target.signal` aborts. `warn` gets what the user must know to decide.
  * @throws ToolError, also for a backup of another cluster or history that `--backup` does not name.
  */
 export async function fromBackup(
   invocation: Invocation,
   client: Client,
   target: Omit<UndoOptions, "past">,
+  warn: (text: string) => void,
 ): Promise<UndoOptions> {
   const { flags, io } = invocation;
   const { key, rangeEnd } = wireRange(target.keys);
@@ -52,7 +54,13 @@ export async function fromBackup(
   const { clusterId } = (await client.kv.range(key, how)).header;
   const opened = await asUtl(invocation, (utl) => openBackupKeys(utl, target.signal));
   target.signal.addEventListener("abort", () => opened.close());
-  const { backup, revision } = opened;
+  const { backup, revision, endMs } = opened;
+  if (endMs !== undefined) {
+    warn(
+      `the backup is complete only up to ${timeText(endMs)}. ` +
+        "Changes between then and --to-time may be missing from it, and are then undone too.",
+    );
+  }
   function* past(): Generator<Kv> {
     target.signal.throwIfAborted();
     for (const kv of opened.read(key, rangeEnd)) {
@@ -71,6 +79,6 @@ export async function fromBackup(
   if (flags.text("backup") === "") {
     throw new ToolError(Exit.error, `${finding}. To use it anyway, add --backup ${backup.id}`);
   }
-  io.err(`Warning: ${finding}. Its leases count as gone.\n`);
+  warn(`${finding}. Its leases count as gone.`);
   return { ...undo, isForeign: true };
 }

@@ -70,13 +70,22 @@ export function changeLine({ kind, key, current, past }: Change, isHex: boolean)
 }
 
 /** The end of the preview. */
-export function planText({ counts, writes, isAtomic }: UndoPlan): string {
+export function planText({ keys, counts, writes, leased, isAtomic }: UndoPlan): string {
   const lost =
     counts.leaseGone === 0 ? "" : ` Skipping ${keysText(counts.leaseGone)} whose lease is gone.`;
-  if (writes === 0) return `Nothing to undo.${lost}\n`;
+  if (writes === 0) {
+    const isOneKey = keys.end === `${keys.start}\0`;
+    const hint = isOneKey ? " For all keys that begin with this one, add --prefix." : "";
+    return `Nothing to undo.${lost || hint}\n`;
+  }
+  const warning =
+    leased === 0
+      ? ""
+      : `Warning: this takes ${keysText(leased)} from a live lease. ` +
+        "A lock could get a second holder, and a service could lose its registration.\n";
   const { create, update, delete: remove } = counts;
   const totals = `${create} to create, ${update} to update, ${remove} to delete`;
-  return `${keysText(writes)}: ${totals}.${lost}\n${isAtomic ? "" : NOT_ATOMIC}`;
+  return `${keysText(writes)}: ${totals}.${lost}\n${warning}${isAtomic ? "" : NOT_ATOMIC}`;
 }
 
 /** What was written, and what was not. */

@@ -93,8 +93,10 @@ async function preview(
   const client = await session.client();
   const store = clientStore(client, session.timeoutMs);
   const target = { store, keys, signal };
+  let warnings = "";
+  const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
   const undo: UndoOptions = flags.changed("from")
-    ? await (await import("./from-backup.ts")).fromBackup(invocation, client, target)
+    ? await (await import("./from-backup.ts")).fromBackup(invocation, client, target, warn)
     : { ...target, past: () => store.scan(keys, boundedFlag(flags, "to-revision", 1)) };
   const progress = new ProgressBar(io);
   const planning = planUndo(undo, (change) => {
@@ -103,6 +105,8 @@ async function preview(
   });
   const plan = await progress.during("comparing keys", planning);
   io.out(texts.planText(plan));
+  // Above a long preview, nobody would see them.
+  io.err(warnings);
   return plan;
 }
 

@@ -22,6 +22,8 @@ import { withScratchKey } from "./verify.ts";
 export interface BackupKeys {
   readonly backup: Backup;
   readonly revision: number;
+  /** Set if the keys are older than `--to-time`: the time up to which they have every change. */
+  readonly endMs?: number;
   /** Yields a range in ascending order. The bytes of each key are valid until the next one. */
   read(key: Uint8Array, rangeEnd: Uint8Array): Generator<KeyValue>;
   close(): void;
@@ -87,10 +89,11 @@ export async function openBackupKeys(
   signal.addEventListener("abort", remove);
   try {
     const rebuilt = await rebuild({ world, progress, repository, backup, goal, path });
-    progress.end();
-    world.err(gapWarning(goal, rebuilt));
     const revision = goal.revision === Infinity ? rebuilt.revision : goal.revision;
-    return keysOf(new Replay(world, path), backup, revision);
+    const keys = keysOf(new Replay(world, path), backup, revision);
+    const endsEarly = goal.timeMs !== Infinity && backup.end.completeMs < goal.timeMs;
+    const hasGap = endsEarly || gapWarning(goal, rebuilt) !== "";
+    return hasGap ? { ...keys, endMs: rebuilt.completeMs } : keys;
   } finally {
     progress.end();
     remove();
