@@ -3,8 +3,9 @@ import { utf8 } from "../../base/testing/bytes.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
-import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { type MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { RangeReader } from "../../state/kv/range/range-reader.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createCompare,
@@ -31,6 +32,7 @@ interface Rig {
   readonly clock: BusyClock;
   readonly backend: Backend;
   readonly txns: ReadTxns;
+  readonly memory: MemoryAccount;
   readonly replies: Map<number, TxnResponse>;
   readonly failures: Map<number, string>;
   put(key: string, value: string): void;
@@ -88,7 +90,7 @@ function newRig(): Rig {
     store.compact(revision);
     while (store.compactStep(1000) === "working");
   };
-  return { clock, backend, txns, replies, failures, put, compact };
+  return { clock, backend, memory, txns, replies, failures, put, compact };
 }
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
@@ -233,4 +235,15 @@ test("errors that depend on the store's state are reported", () => {
   while (clock.runIteration());
   assert.match(failures.get(1) ?? "", /future revision/);
   assert.match(failures.get(2) ?? "", /compacted/);
+});
+
+test("what a transaction has read is counted before the next transaction runs", () => {
+  const { clock, memory, txns } = newRig();
+  const request = rangesOf(ALL);
+  for (let callId = 1; callId <= 200; callId++) txns.start(callId, request, 100, () => request);
+  const { usedBytes } = memory;
+  const reads = mock.method(RangeReader.prototype, "writeInSteps");
+  while (reads.mock.callCount() < 100) clock.runIteration();
+  reads.mock.restore();
+  assert.ok(memory.usedBytes - usedBytes > 100 * 4096, `${memory.usedBytes - usedBytes} bytes`);
 });

@@ -254,7 +254,9 @@ class ReadTxn implements Task {
     this.view?.touch(this.#options.clock.monotonicMs());
     if (!this.#takeMemory()) return this.#finish("tooManyRequests");
     const step = this.#steps.next();
-    return step.done === true && this.#finish(step.value);
+    if (step.done === true) return this.#finish(step.value);
+    // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
+    return !this.#takeMemory() && this.#finish("tooManyRequests");
   }
 
   /** Stops the work of a cancelled call. */

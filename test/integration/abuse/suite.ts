@@ -134,9 +134,9 @@ async function withstands(
   attacker.close();
   over.abort();
   await pulses;
-  const peak = Math.max(...[...new Set([fixture.member.pid, program.pid])].map(peakMib));
-  if (peak >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
-  const figures = `${peak} MiB, new clients served in ${servedMs} ms`;
+  const peaks = [...new Set([fixture.member.pid, program.pid])].map(peakMib);
+  if (Math.max(...peaks) >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
+  const figures = `${peaks.join(" and ")} MiB, new clients served in ${servedMs} ms`;
   console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
   for (const problem of problems) console.log(`     ${String(problem).split("\n")[0]}`);
   if (problems.every(isTimeOut)) noteFailure(problems[0]);
