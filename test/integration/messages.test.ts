@@ -45,6 +45,8 @@ test("a member has a name, and says why it finds no cluster after a restore with
       /expecting ID in Hex or the name of a member: c\n/,
     );
     await skeinctl(`snapshot save ${dir}/db`);
+    await skeinctl("member add e --peer-urls=http://127.0.0.1:1");
+    assert.match(await skeinctl("put a b --command-timeout=3s"), /may have no quorum/);
     first.kill("SIGKILL");
 
     for (const name of [".cache", "lost+found"])

@@ -40,6 +40,10 @@ export function isUnknownMethod({ grpcCode, message }: EtcdError): boolean {
   return grpcCode === GrpcCode.unimplemented && !message.startsWith("skein: ");
 }
 
+const NO_ANSWER_REMEDY =
+  "The cluster may have no quorum: run skeinctl endpoint status. If it is only slow, raise " +
+  "--command-timeout. A write may still take effect.";
+
 /** The text of a client's error as etcdctl prints it. */
 export function errorText(error: unknown): string {
   if (!(error instanceof EtcdError)) return toByteString(String(error));
@@ -136,6 +140,12 @@ export async function withSession(
   try {
     exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
+  } catch (error) {
+    const isLate = String(error).includes("context deadline exceeded");
+    if (isLate && opened.every((each) => each.connectionErrors() === "")) {
+      log(io, "warn", "connected, but no answer came in time", { remedy: NO_ANSWER_REMEDY });
+    }
+    throw error;
   } finally {
     for (const stop of stops) stop();
     for (const each of opened) {
