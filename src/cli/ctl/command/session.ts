@@ -70,6 +70,21 @@ export function logConnectionErrors(client: Client, io: Io): void {
   if (error !== "") log(io, "warn", "cannot connect", { error });
 }
 
+/** Explains a time-out that no connection error explains. */
+function logNoAnswer(error: unknown, clients: readonly Client[], io: Io): void {
+  if (!String(error).includes("context deadline exceeded")) return;
+  if (clients.some((client) => client.connectionErrors() !== "")) return;
+  log(io, "warn", "no answer came in time", { remedy: NO_ANSWER_REMEDY });
+}
+
+function keepaliveOf(flags: Invocation["flags"]) {
+  return {
+    timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
+    timeoutMs: flags.durationMs("keepalive-timeout"),
+    withoutStream: false,
+  };
+}
+
 function warnOfRetry(io: Io, notice: RetryNotice): void {
   const { method, attempt, error } = notice;
   log(io, "warn", "attempt failed, trying again", { method, attempt, error: error.message });
@@ -112,11 +127,7 @@ export async function withSession(
     // As in etcdctl, a command without a time limit waits for the cluster.
     timeoutMs: Infinity,
     connectTimeoutMs: flags.durationMs("dial-timeout"),
-    keepalive: {
-      timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
-      timeoutMs: flags.durationMs("keepalive-timeout"),
-      withoutStream: false,
-    },
+    keepalive: keepaliveOf(flags),
   };
   const opened: Client[] = [];
   const stops: (() => void)[] = [];
@@ -141,10 +152,7 @@ export async function withSession(
     exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
   } catch (error) {
-    const isLate = String(error).includes("context deadline exceeded");
-    if (isLate && opened.every((each) => each.connectionErrors() === "")) {
-      log(io, "warn", "connected, but no answer came in time", { remedy: NO_ANSWER_REMEDY });
-    }
+    logNoAnswer(error, opened, io);
     throw error;
   } finally {
     for (const stop of stops) stop();
