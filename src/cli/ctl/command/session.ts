@@ -70,10 +70,9 @@ export function logConnectionErrors(client: Client, io: Io): void {
   if (error !== "") log(io, "warn", "cannot connect", { error });
 }
 
-/** Explains a time-out that no connection error explains. */
-function logNoAnswer(error: unknown, clients: readonly Client[], io: Io): void {
+/** Explains a time-out at a member that accepted the connection. */
+function logNoAnswer(error: unknown, io: Io): void {
   if (!String(error).includes("context deadline exceeded")) return;
-  if (clients.some((client) => client.connectionErrors() !== "")) return;
   log(io, "warn", "no answer came in time", { remedy: NO_ANSWER_REMEDY });
 }
 
@@ -130,6 +129,7 @@ export async function withSession(
     keepalive: keepaliveOf(flags),
   };
   const opened: Client[] = [];
+  let hasConnected = false;
   const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
@@ -138,6 +138,7 @@ export async function withSession(
       onRetry: (notice) => warnOfRetry(io, notice),
     });
     opened.push(made);
+    made.on("connected", () => (hasConnected = true));
     if (how.logsInNow) stops.push(logOutages(made, (...line) => log(io, ...line)));
     try {
       if (how.logsInNow) await made.login();
@@ -152,7 +153,7 @@ export async function withSession(
     exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
     return exitCode;
   } catch (error) {
-    logNoAnswer(error, opened, io);
+    if (hasConnected) logNoAnswer(error, io);
     throw error;
   } finally {
     for (const stop of stops) stop();
