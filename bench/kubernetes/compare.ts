@@ -46,7 +46,7 @@ export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large 
 function about({ pods, seconds, rates }: Size): string {
   const reduced =
     `\n\n**All rates are multiplied by ${rates}**, ` +
-    "because the full load saturates this machine.";
+    "because the full load nearly saturates this machine.";
   return `Three members with mutual TLS run on one machine with the load generator, first Skein
 and then etcd. The generator uses etcd's Go client. It stores ${pods} pods of 4 KiB, and then plays
 these parts for ${seconds} s:
