@@ -30,6 +30,7 @@ export function recordHeadline(
   writeFileSync(HEADLINE_FILE, `${JSON.stringify(runs, undefined, 2)}\n`);
   const sections = BENCHMARKS.flatMap((each) => {
     const run = runs[each];
+    if (run.rows.length === 0) return [`## ${TITLES[each]}`, "No complete run is recorded yet."];
     const [headings, ...lines] = tableOf(run.rows);
     return [`## ${TITLES[each]}`, run.origin, markdownTable(headings!, lines), run.about];
   });

@@ -32,6 +32,7 @@ const FIGURES = {
   watchWorst: { label: "Write to watch event, worst", unit: "ms" },
   list: { label: "Paged list of all pods", unit: "s" },
   restart: { label: "Restart of an API server", unit: "s" },
+  failures: { label: "Failed and repeated", unit: "writes" },
 } as const;
 type Values = Record<keyof typeof FIGURES, number>;
 type Size = Record<"pods" | "seconds" | "rates", string>;

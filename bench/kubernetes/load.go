@@ -1,6 +1,6 @@
 // Plays the nodes and API servers of a large Kubernetes cluster with etcd's own client.
 // It prints "loaded" when the measured run begins, and its figures as JSON at the end.
-// It exits with an error if a request fails, or if a watch misses an event.
+// It exits with an error if a request keeps failing, or if a watch misses an event.
 package main
 
 import (
@@ -32,6 +32,8 @@ const (
 	eventTTLSeconds = 90
 	// The page sizes of kubectl, and of an API server that fills its watch cache.
 	kubectlPage, cachePage = 500, 10_000
+	// Enough to outlast an election or a stalled disk.
+	retriesMax = 10
 )
 
 var (
@@ -49,6 +51,7 @@ var (
 	filler         = make([]byte, 1<<20)
 	writes, delays samples
 	written        atomic.Int64
+	failures       atomic.Int64
 	lastRevision   atomic.Int64
 )
 
@@ -57,6 +60,18 @@ func must[T any](value T, err error) T {
 		log.Fatal(err)
 	}
 	return value
+}
+
+// Repeats a write that has failed, and counts the failure. The client repeats reads by itself.
+func retry[T any](write func() (T, error)) T {
+	for range retriesMax {
+		if value, err := write(); err == nil {
+			return value
+		}
+		failures.Add(1)
+		time.Sleep(time.Second)
+	}
+	return must(write())
 }
 
 type samples struct {
@@ -100,12 +115,18 @@ func (o *object) write(c *clientv3.Client, kind, number int, due time.Time, opti
 	value := binary.LittleEndian.AppendUint64(nil, uint64(due.Sub(began)))
 	value = append(value, filler[rand.Intn(len(filler)-size):][:size-len(value)]...)
 	key := fmt.Sprintf("%snamespace-%d/object-%08x", prefixOf(kind), number%50, uint32(number)*2654435761)
-	response := must(c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", o.revision)).
-		Then(clientv3.OpPut(key, string(value), options...)).Else(clientv3.OpGet(key)).Commit())
-	if !response.Succeeded {
+	response := retry(func() (*clientv3.TxnResponse, error) {
+		return c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", o.revision)).
+			Then(clientv3.OpPut(key, string(value), options...)).Else(clientv3.OpGet(key)).Commit()
+	})
+	if response.Succeeded {
+		o.revision = response.Header.Revision
+	} else if kvs := response.Responses[0].GetResponseRange().Kvs; len(kvs) == 1 && slices.Equal(kvs[0].Value, value) {
+		// An attempt that timed out was applied all the same.
+		o.revision = kvs[0].ModRevision
+	} else {
 		log.Fatalf("%s is not at revision %d", key, o.revision)
 	}
-	o.revision = response.Header.Revision
 	lastRevision.Store(o.revision)
 }
 
@@ -253,7 +274,9 @@ func (r *run) startSteadyLoad(allPods, leases []object) {
 	var eventLeases sync.Map
 	r.every(20, func(s *apiServer, n int, due time.Time) {
 		grant, _ := eventLeases.LoadOrStore(due.Sub(r.start)/time.Minute, sync.OnceValue(func() clientv3.LeaseID {
-			return must(s.clients[events].Grant(ctx, eventTTLSeconds)).ID
+			return retry(func() (*clientv3.LeaseGrantResponse, error) {
+				return s.clients[events].Grant(ctx, eventTTLSeconds)
+			}).ID
 		}))
 		write(s, &object{}, events, n, due, clientv3.WithLease(grant.(func() clientv3.LeaseID)()))
 	})
@@ -304,6 +327,6 @@ func main() {
 	json.NewEncoder(os.Stdout).Encode(map[string]float64{
 		"writeP50": writes.quantile(0.5), "writeP99": writes.quantile(0.99), "writeWorst": writes.quantile(1),
 		"watchP99": delays.quantile(0.99), "watchWorst": delays.quantile(1),
-		"list": *list, "restart": *restart,
+		"list": *list, "restart": *restart, "failures": float64(failures.Load()),
 	})
 }

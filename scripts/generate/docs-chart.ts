@@ -84,6 +84,7 @@ export function chart(): string {
   let y = TOP;
   for (const [benchmark, title] of Object.entries(TITLES)) {
     const rows = keyRatios(readRuns()[benchmark as Benchmark]);
+    if (rows.length === 0) continue;
     body.push(text(MARGIN, y + 18, title, 'font-weight="bold"'));
     y += 28;
     for (const { label, oneMember, threeMembers } of rows) {
