@@ -15,6 +15,7 @@ import { Tag } from "../../../src/x509/der.ts";
 import { pemText } from "../../../src/x509/pem.ts";
 import { element, field, integer, oid, sequence } from "../../compat/readers/asn1.ts";
 import { KEYS } from "../../compat/readers/keys.ts";
+import { RawTlsClient, record, withLength } from "./raw-tls.ts";
 
 const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
 after(() => rmSync(dir, { recursive: true }));
@@ -46,12 +47,6 @@ function certificate(values: Buffer[], version = 3, keyInfo = KEYS[0]!.keyInfo):
   return sequence(signed, algorithm, element(Tag.bitString, "\0a"));
 }
 
-function withLength(lengthBytes: number, content: Buffer, ...before: number[]): Buffer {
-  const length = Buffer.alloc(lengthBytes);
-  length.writeUIntBE(content.length, 0, lengthBytes);
-  return Buffer.concat([Buffer.from(before), length, content]);
-}
-const record = (content: Buffer, type = 22): Buffer => withLength(2, content, type, 3, 3);
 const message = (der: Buffer, type = 11): Buffer =>
   withLength(3, withLength(3, withLength(3, der)), type);
 
@@ -132,5 +127,42 @@ test("no certificate may come with the hello", async (t) => {
       .resume()
       .write(bytes);
     assert.match(await rig.nextWarning(), reason);
+  }
+});
+
+// After a hello that announces early data, OpenSSL skips the records that it cannot decrypt. If the
+// filter read such a record, it would accept a decoy and miss the real Certificate message.
+test("no record makes the filter read other certificates than OpenSSL does", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  const plaintextOf = (der: Buffer): Buffer => {
+    const entry = Buffer.concat([withLength(3, der), Buffer.of(0, 0)]);
+    return Buffer.concat([withLength(3, withLength(3, entry, 0), 11), Buffer.of(22, 0, 0)]);
+  };
+  const outcome = async (records: (client: RawTlsClient) => Buffer[]): Promise<string> => {
+    const client = await RawTlsClient.connect(rig.port);
+    client.socket.end(Buffer.concat(records(client)));
+    await new Promise((resolve) => client.socket.on("close", resolve));
+    // The log suppresses a warning that is repeated sooner.
+    rig.advance(10_000);
+    return rig.warnings.splice(0).join();
+  };
+  // OpenSSL's error for a certificate with a trailing byte proves that it was parsed.
+  const marked = (value: Buffer) =>
+    plaintextOf(Buffer.concat([certificate([value]), Buffer.of(0)]));
+  const parsed = /cert length mismatch/u;
+  assert.match(await outcome((client) => [client.seal(0, marked(FULL))]), parsed);
+  const decoy = plaintextOf(certificate([FULL]));
+  const contents = [[], [0], [1], [22], [23], [1, 20], [1, 23], [1, 90], [1, 90, 21]];
+  for (const content of contents.map((bytes) => Buffer.from(bytes))) {
+    for (const type of ["sealed", 20, 21, 22, 23, 24] as const) {
+      for (const decoyAt of [0, 1]) {
+        const warning = await outcome((client) => [
+          type === "sealed" ? client.seal(0, content) : record(content, type),
+          client.seal(decoyAt, decoy),
+          client.seal(1 - decoyAt, marked(RELATIVE)),
+        ]);
+        assert.doesNotMatch(warning, parsed, `record ${type} with [${content.join()}]`);
+      }
+    }
   }
 });

@@ -70,6 +70,8 @@ export class CertificateFilter {
     if (this.#decrypt === null) throw new Error("unexpected record");
     const padded = this.#decrypt(head, body);
     const typeAt = padded.findLastIndex((byte) => byte !== 0);
+    // OpenSSL can skip an empty record as early data, and would then decrypt other records than we.
+    if (typeAt < 0) throw new Error("record without a content type");
     if (padded[typeAt] === RecordType.handshake) this.#readMessages(padded.subarray(0, typeAt));
   }
 
