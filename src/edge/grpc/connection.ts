@@ -230,7 +230,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     const calls = this.#callHoldings();
     const callBytes = calls.reduce((sum, { amount }) => sum + amount, 0);
     const bytes = this.refusedBytes() + this.memoryUsedBytes - this.unreadBytes;
-    return bytes > 2 * callBytes ? [this.asHolding(bytes)] : calls;
+    if (bytes > 2 * callBytes) return [this.asHolding(bytes)];
+    // The calls also count for the rest, because memory without a holder cannot be reclaimed.
+    return calls.map((call) => ({ ...call, amount: Math.ceil((call.amount * bytes) / callBytes) }));
   }
 
   /** Memory that only closing the connection frees. */

@@ -91,6 +91,39 @@ test("a client that reads is not cut off for what the server itself has not sent
   assert.equal(rig.server.core.unreadBytes, 0);
 });
 
+/** Fills the account with streams, until some are refused. Returns their call ids. */
+function fillWithStreams(rig: ServerRig): CallId[] {
+  for (const client of [rig.client(noWindow), rig.client(noWindow)]) {
+    for (let i = 0; i < 600; i++) client.send(headers(id(i), grpcBlock(PATHS.watch), false));
+  }
+  rig.settle();
+  assert.ok(rig.server.calls < 1200);
+  return [...rig.service.callIds];
+}
+
+for (const [age, waitMs] of [
+  ["an old", 0],
+  ["a new", 500],
+] as const) {
+  test(`a light client is served at any amount of unread output, with ${age} ranking`, () => {
+    for (let eventBytes = 0; eventBytes <= 1200; eventBytes += 50) {
+      const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
+      for (const callId of fillWithStreams(rig)) rig.service.send(callId, "x".repeat(eventBytes));
+      rig.run(waitMs);
+      rig.service.onRequest = (_method, callId) => rig.service.reply(callId, "done");
+      const light = rig.connect("light:1");
+      light.hello();
+      const request = grpcMessage("q".repeat(100_000));
+      light.send(headers(1, grpcBlock(PATHS.range), false));
+      for (let at = 0; at < request.length; at += 16_000) {
+        light.send(data(1, request.subarray(at, at + 16_000), at + 16_000 >= request.length));
+      }
+      rig.settle();
+      assert.equal(light.outcome(1), "[done] 0", `events of ${eventBytes} bytes`);
+    }
+  });
+}
+
 /** A client that was sent 400 KB, too few to fill its socket, and has then read them. */
 function lateReader(): { rig: ServerRig; client: RawClient; slabsOut: Set<Uint8Array> } {
   const rig = new ServerRig();

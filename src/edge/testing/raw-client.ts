@@ -48,8 +48,8 @@ export class RawClient {
   readonly #decoder = new HpackDecoder(1 << 20);
   #rest: Uint8Array = new Uint8Array(0);
 
-  constructor(clock: Clock) {
-    [this.socket, this.server] = socketPair(clock);
+  constructor(clock: Clock, address?: string) {
+    [this.socket, this.server] = socketPair(clock, address);
     this.socket.attach({
       onData: (chunk) => this.#take(chunk),
       onDrain: () => {},

@@ -56,8 +56,8 @@ export class ServerRig {
   }
 
   /** A client whose connection was accepted, and that has not sent anything. */
-  connect(): RawClient {
-    const client = new RawClient(this.clock);
+  connect(address?: string): RawClient {
+    const client = new RawClient(this.clock, address);
     this.#accept(client.server);
     return client;
   }

@@ -12,6 +12,8 @@ const IMBALANCE_FACTOR = 2;
 const RANKING_MS = 100;
 /** A large ranking is used for this many times as long as it took to build. */
 const RANKING_FACTOR = 10;
+/** A ranking is out of date when this part of the use has come without it, as replies do. */
+const UNRANKED_FRACTION = 1 / 4;
 
 /** A client, as far as it is known. */
 export interface Party {
@@ -121,6 +123,8 @@ export class FairShare {
   #timer: TimerHandle = 0;
   /** Evictions after which the ranking is out of date, however young it is. */
   #evictionsLeft = 0;
+  /** The part of the use that the ranking did not have when it was built. */
+  #unrankedAmount = 0;
   /** Holdings that are evicted at the end of this event-loop iteration, and their sum. */
   readonly #losers: Holding[] = [];
   #losersAmount = 0;
@@ -137,7 +141,7 @@ export class FairShare {
    * claimant may exceed the limit, because enough will be evicted. Nothing is evicted in this call.
    */
   reclaim(claimant: Party, amount: number, excess: number): boolean {
-    const all = (this.#ranking ??= this.#rank());
+    const all = this.#currentRanking();
     const path = all.pathOf(claimant);
     while (this.#losersAmount < excess + amount) {
       const rival = rivalOf(all, path, amount);
@@ -153,7 +157,18 @@ export class FairShare {
 
   /** True if a new client would find something to evict. */
   canReclaim(): boolean {
-    return (this.#ranking ??= this.#rank()).amount > 0;
+    return this.#currentRanking().amount > 0;
+  }
+
+  #currentRanking(): Group {
+    const used = this.#used();
+    if (this.#ranking !== null) {
+      const growth = used - this.#ranking.amount - this.#losersAmount - this.#unrankedAmount;
+      if (used === 0 || growth <= used * UNRANKED_FRACTION) return this.#ranking;
+    }
+    this.#ranking = this.#rank();
+    this.#unrankedAmount = used - this.#ranking.amount;
+    return this.#ranking;
   }
 
   #rank(): Group {
