@@ -9,7 +9,6 @@ import { Pool } from "../../client/transport/pool.ts";
 import { ClientPort } from "../../edge/client-port.ts";
 import { grpcLimits } from "../../edge/grpc/limits.ts";
 import { GrpcServer } from "../../edge/grpc/server.ts";
-import { Http1Server } from "../../edge/http/http1-server.ts";
 import { NodeGzip } from "../../platform/node/gzip.ts";
 import type { TlsEndpoint, TlsVersion } from "../../platform/tls.ts";
 import { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -37,6 +36,7 @@ import {
   listen,
   listenerTls,
   metricsReply,
+  openHttpServer,
   parseAddress,
   serveHttp,
   warnOfIdleTls,
@@ -193,8 +193,7 @@ async function serve(
   });
   const grpc = new GrpcServer({ ...platform, dispatcher, plain, limits, gzip: new NodeGzip() });
   grpc.counters.register(platform.metrics);
-  const http = new Http1Server(platform);
-  drainOnStop(context, http);
+  const http = openHttpServer(context);
   drainOnStop(context, {
     shutdown(drained) {
       grpc.shutdown(drained);

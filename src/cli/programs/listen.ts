@@ -151,6 +151,13 @@ export function drainOnStop(
   });
 }
 
+/** An HTTP/1.1 server that shares its memory fairly with the others, and is drained at shutdown. */
+export function openHttpServer(context: ProgramContext): Http1Server {
+  const server = new Http1Server(context.platform, context.httpConnections);
+  drainOnStop(context, server);
+  return server;
+}
+
 /** The response for a web page that may not use the tool; null for all other requests. */
 function pageRefusal({ pages }: ProgramContext, request: HttpRequest): HttpReply | null {
   // A tool does not know whether the cluster has authentication, so it assumes none.
@@ -197,8 +204,7 @@ function listenHttp(
   guarded: HttpHandler,
   tls?: TlsEndpoint,
 ): Promise<string> {
-  const server = new Http1Server(context.platform);
-  drainOnStop(context, server);
+  const server = openHttpServer(context);
   const port = new ClientPort({
     memory: context.platform.memory,
     clock: context.platform.clock,

@@ -13,6 +13,7 @@ import type { PagePolicy } from "../../edge/http/origin.ts";
 import { parseSize } from "../common/size.ts";
 import { startCollections } from "../server/garbage-collection.ts";
 import { Exchanges } from "../../edge/http/exchange.ts";
+import type { Http1Connection } from "../../edge/http/http1-connection.ts";
 
 /** After a signal, the process ends within this time: less than Kubernetes' default of 30 s. */
 const STOP_TIMEOUT_MS = 20_000;
@@ -42,6 +43,8 @@ export interface ProgramContext {
   readonly pages: PagePolicy;
   /** Runs the HTTP requests of all listeners. */
   readonly exchanges: Exchanges;
+  /** The HTTP/1.1 connections of all listeners; see `openHttpServer`. */
+  readonly httpConnections: Set<Http1Connection>;
   /** Aborted by SIGINT or SIGTERM, and when the tool's function has ended. */
   readonly signal: AbortSignal;
   /** Registers a step of the shutdown. Steps run one at a time, the last registered first. */
@@ -91,6 +94,7 @@ export async function runUntilSignal(
     const code = await main({
       platform,
       exchanges: new Exchanges(platform),
+      httpConnections: new Set(),
       pages: { origins: list("cors"), hosts: list("host-whitelist") },
       signal: stopping.signal,
       onStop: (step) => void steps.unshift(step),

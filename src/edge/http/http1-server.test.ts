@@ -3,6 +3,7 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { socketPair } from "../../platform/memory-socket.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
+import type { Http1Connection } from "./http1-connection.ts";
 import { HTTP_IDLE_MS, Http1Server } from "./http1-server.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
@@ -166,4 +167,22 @@ test("a client that closes its side when it has asked gets all its answers", (t)
     assert.equal(text.split("HTTP/1.1 200 OK").length - 1, count, path);
     assert.equal(isEnded, true, "the server closes its side when it has answered");
   }
+});
+
+test("the heaviest connection loses its memory, also if another server needs that", () => {
+  const clock = new VirtualClock();
+  const memory = new MemoryBudget(Infinity, { http: 10_000 });
+  const resources = { clock, memory, scheduler: new Scheduler(clock) };
+  const all = new Set<Http1Connection>();
+  const servers = [8000, 3000].map((headBytes) => {
+    const server = new Http1Server(resources, all);
+    const connection = server.accept(socketPair(clock)[1], () => null)!;
+    connection.onData(Buffer.from("GET / HTTP/1.1\r\nX: ".padEnd(headBytes, "x")));
+    clock.runFor(0);
+    return server;
+  });
+  assert.deepEqual(
+    servers.map(({ connections }) => connections),
+    [0, 1],
+  );
 });

@@ -28,10 +28,16 @@ export class Http1Server implements Http1Owner {
   readonly date = new HttpDate();
   isStopping = false;
   readonly #connections = new Set<Http1Connection>();
+  readonly #allConnections: Set<Http1Connection>;
   #timer: TimerHandle | null = null;
   #drained: (() => void) | null = null;
 
-  constructor({ clock, scheduler, memory }: Resources & { readonly clock: Clock }) {
+  /** The servers of a process have one account, so they must also share `allConnections`. */
+  constructor(
+    { clock, scheduler, memory }: Resources & { readonly clock: Clock },
+    allConnections = new Set<Http1Connection>(),
+  ) {
+    this.#allConnections = allConnections;
     this.clock = clock;
     this.scheduler = scheduler;
     this.memory = memory.account("http");
@@ -48,6 +54,7 @@ export class Http1Server implements Http1Owner {
     if (this.isStopping) return null;
     const connection = new Http1Connection(this, socket, handler);
     this.#connections.add(connection);
+    this.#allConnections.add(connection);
     this.#timer ??= this.clock.startTimer(SWEEP_MS, this.#sweep);
     return connection;
   }
@@ -68,6 +75,7 @@ export class Http1Server implements Http1Owner {
 
   forget(connection: Http1Connection): void {
     this.#connections.delete(connection);
+    this.#allConnections.delete(connection);
     if (this.#connections.size > 0) return;
     if (this.#timer !== null) this.clock.cancelTimer(this.#timer);
     this.#timer = null;
@@ -82,7 +90,7 @@ export class Http1Server implements Http1Owner {
   readonly #shedTask = {
     step: (): true => {
       const { memory } = this;
-      const connections = [...this.#connections];
+      const connections = [...this.#allConnections];
       for (const connection of connections) connection.charge();
       if (memory.usedBytes <= memory.capBytes) return true;
       const holdings = connections.map((connection) => ({

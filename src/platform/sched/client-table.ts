@@ -70,9 +70,10 @@ export class ClientTable {
     const byAge = [...this.#connections].sort((a, b) => a.lastInput - b.lastInput);
     const unused = byAge.slice(0, byAge.length / 2).filter(({ inputs }) => inputs < IN_USE_INPUTS);
     unused.sort((a, b) => a.inputs - b.inputs);
-    return [...new Set([...unused, ...byAge])].map((connection) => ({
+    return [...new Set([...unused, ...byAge])].map((connection, at) => ({
       user: connection.user,
-      address: connection.remoteAddress,
+      // Connections to different listeners can have the same port, and must not add up.
+      address: `${hostOf(connection.remoteAddress)}:${at}`,
       amount: 1,
       evict: () => connection.evict(),
     }));

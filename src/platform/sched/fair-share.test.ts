@@ -80,6 +80,19 @@ test("a flood of connections spares users, other hosts and busy clients", () => 
   assert.deepEqual(evicted, flood.slice(0, 500));
 });
 
+test("connections with one address, to two listeners or a unix socket, are evicted by age", () => {
+  for (const addresses of [["a:1", "a:2", "a:3", "a:3", "a:4"], Array<string>(5).fill("@")]) {
+    const [clock, table] = [new VirtualClock(), new ClientTable(4)];
+    const evicted: number[] = [];
+    for (const [at, remoteAddress] of addresses.entries()) {
+      const evict = (): void => void evicted.push(at);
+      assert.ok(table.add({ remoteAddress, user: null, inputs: 1, lastInput: at, evict }, clock));
+    }
+    clock.runFor(0);
+    assert.deepEqual(evicted, [0]);
+  }
+});
+
 test("a queue serves light clients first, and drops the oldest entry of the heaviest", () => {
   const queue = new FairQueue<number, number>();
   const clients = ["a 1", "a 1", "a 1", "a 2", "b 1"];
