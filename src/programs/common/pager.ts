@@ -5,11 +5,12 @@ const PAGE_BYTES = 1024 * 1024;
 
 /** Reads the pages of a range, with as many keys as make a page small, whatever their values. */
 export class Pager {
-  readonly #keysMax: number;
-  #keys: number;
+  /** The most keys in a page. It may be changed between pages. */
+  keysMax: number;
+  #fittingKeys = Infinity;
 
   constructor(keysMax: number) {
-    this.#keysMax = this.#keys = keysMax;
+    this.keysMax = keysMax;
   }
 
   /** Calls `range` with `options` and a limit; again with a lower one if the page is too large. */
@@ -18,11 +19,10 @@ export class Pager {
     range: (options: RangeOptions & CallOptions) => Promise<RangeResult>,
   ): Promise<RangeResult> {
     for (;;) {
-      const limit = this.#keys;
+      const limit = Math.min(this.#fittingKeys, this.keysMax);
       let isTooLarge = false;
       const admitsResponse = (bytes: number): boolean => {
-        const fitting = Math.floor((limit * PAGE_BYTES) / bytes);
-        this.#keys = Math.min(Math.max(fitting, 1), this.#keysMax);
+        this.#fittingKeys = Math.max(Math.floor((limit * PAGE_BYTES) / bytes), 1);
         isTooLarge = limit > 1 && bytes > 2 * PAGE_BYTES;
         return !isTooLarge && (options.admitsResponse?.(bytes) ?? true);
       };

@@ -13,6 +13,8 @@ import { Pager } from "../common/pager.ts";
 
 /** The most keys in a page. Few, because a listing may skip most of them. */
 const PAGE_KEYS = 256;
+/** The same after a page without skipped keys. On a busy member, each page takes some 100 ms. */
+const DENSE_PAGE_KEYS = 2048;
 
 /** The rights and limits under which one request uses the cluster. */
 export interface Access {
@@ -113,8 +115,12 @@ export class Snapshot {
     const options = { ...this.#access.options, rangeEnd };
     for (let key = first; ;) {
       const { kvs, more } = await pager.read(options, (page) => this.#range(key, page));
+      pager.keysMax = DENSE_PAGE_KEYS;
       for (const kv of kvs) {
-        if (Buffer.compare(kv.key, key) < 0) continue;
+        if (Buffer.compare(kv.key, key) < 0) {
+          pager.keysMax = PAGE_KEYS;
+          continue;
+        }
         const node = decodeNode(kv);
         if (node !== null) yield node;
         const isSkipped = node !== null && !enters(node);

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { type Client, EtcdError } from "../../../src/client/index.ts";
 import { NodeClock } from "../../../src/platform/node/clock.ts";
 import { Expirer } from "../../../src/programs/v2/expirer.ts";
-import { ROOT_NODE } from "../../../src/programs/v2/snapshot.ts";
+import { encodeNode, keyOf } from "../../../src/programs/v2/layout.ts";
+import { ROOT_NODE, Snapshot } from "../../../src/programs/v2/snapshot.ts";
 import { send, until } from "../../compat/v2/servers.ts";
 import { spawnServer, withTempDir } from "../program.ts";
 import { freePorts } from "../server-process.ts";
@@ -86,3 +87,28 @@ test(
     await promise;
   },
 );
+
+test("a listing needs few round trips, and reads little of the subtrees that it skips", async () => {
+  const paths = ["/a", "/b"].flatMap((dir) => [
+    dir,
+    ...Array.from({ length: 5000 }, (_, at) => `${dir}/${1000 + at}`),
+  ]);
+  const stored = paths.map((path) => ({ key: keyOf(path), value: encodeNode(ROOT_NODE) }));
+  const list = async (isRecursive: boolean) => {
+    const limits: number[] = [];
+    const range = async (from: Uint8Array, { limit }: { limit: number }) => {
+      const rest = stored.filter(({ key }) => Buffer.compare(key, from) >= 0);
+      limits.push(limit);
+      return { header: { revision: 1 }, kvs: rest.slice(0, limit), more: rest.length > limit };
+    };
+    const snapshot = new Snapshot(
+      { client: { kv: { range } } as unknown as Client, options: {} },
+      0,
+    );
+    const listed: string[] = [];
+    for await (const { path } of snapshot.descendants("", () => isRecursive)) listed.push(path);
+    return { limits, paths: listed };
+  };
+  assert.deepEqual(await list(false), { limits: [256, 256, 256], paths: ["/a", "/b"] });
+  assert.deepEqual(await list(true), { limits: [256, 2048, 2048, 2048, 2048, 2048], paths });
+});
