@@ -26,6 +26,8 @@ export interface ConsoleSettings {
   readonly client: ClientOptions;
   readonly listenAddress: string;
   readonly isReadOnly: boolean;
+  /** The text of `--memory-limit`. */
+  readonly memoryLimit: string;
   /** Writes to standard output. The address must not reach a log. */
   print(text: string): void;
 }
@@ -35,6 +37,7 @@ export function serveConsole(settings: ConsoleSettings): Promise<number> {
   const flags = new FlagSet(PROCESS_FLAGS);
   flags.set("log-level", "warn");
   flags.set("log-format", "console");
+  flags.set("memory-limit", settings.memoryLimit);
   return runUntilSignal(flags, (context) => start(context, settings));
 }
 

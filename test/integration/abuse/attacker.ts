@@ -21,9 +21,12 @@ export class Attacker {
   readonly port: number;
   /** Empty for a caller without a login. */
   readonly token: string;
+  /** What it knows of `Running.secretPath`. */
+  readonly #secretPath: string;
   readonly #open: { close(): void }[] = [];
 
-  constructor(port: number, token: string) {
+  constructor(port: number, token: string, secretPath = "") {
+    this.#secretPath = secretPath;
     this.port = port;
     this.token = token;
   }
@@ -81,7 +84,8 @@ export class Attacker {
   post(path: string, body: string, missingBytes = 0): Buffer {
     const login = this.token === "" ? "" : `Authorization: ${this.token}\r\n`;
     const length = `Content-Length: ${Buffer.byteLength(body) + missingBytes}\r\n`;
-    return Buffer.from(`POST ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n${login}${length}\r\n${body}`);
+    const line = `POST ${this.#secretPath}${path} HTTP/1.1\r\n`;
+    return Buffer.from(`${line}Host: 127.0.0.1\r\n${login}${length}\r\n${body}`);
   }
 
   close(): void {

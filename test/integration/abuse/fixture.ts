@@ -105,7 +105,12 @@ export class Fixture {
   /** Serves root on new connections, over gRPC and the JSON gateway. */
   async serveNewClients(): Promise<void> {
     await serveNewClient(this.member.port);
-    const response = await fetch(`http://${this.member.endpoint}/v3/kv/put`, {
+    await this.putJson(`http://${this.member.endpoint}`);
+  }
+
+  /** Root puts a large value through the JSON gateway below `baseUrl`, on a new connection. */
+  async putJson(baseUrl: string): Promise<void> {
+    const response = await fetch(`${baseUrl}/v3/kv/put`, {
       method: "POST",
       headers: { authorization: this.tokens.root, connection: "close" },
       body: JSON.stringify({ key: btoa("large"), value: VALUE.repeat(100) }),

@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { until } from "../../compat/v2/servers.ts";
+import { startConsole } from "../../console/skeinctl.ts";
+import type { Program } from "../program.ts";
 import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient } from "./fixture.ts";
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
 import { startTool } from "./tools.ts";
@@ -10,6 +12,8 @@ import { startTool } from "./tools.ts";
 /** A program that runs beside the fixture's member, or that member itself. */
 export interface Running {
   readonly pid: number;
+  /** The program serves only below this path. Of the attackers, only the reader knows it. */
+  readonly secretPath?: string;
   /** Uses the program as a legitimate client does. Rejects if the client is not served. */
   probe?(): Promise<void>;
   stop?(): Promise<void>;
@@ -23,6 +27,19 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
     return { pid: fixture.member.pid, probe: () => probeV2(fixture.member.port) };
   },
   ...Object.fromEntries(SUBCOMMANDS.map(({ name }) => [name, runTool.bind(null, name)])),
+  async console(fixture) {
+    const endpoints = `--endpoints=${fixture.member.endpoint}`;
+    const { program, base } = await startConsole(
+      endpoints,
+      `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
+    );
+    return {
+      pid: program.child.pid!,
+      secretPath: new URL(base).pathname,
+      probe: () => fixture.putJson(base),
+      stop: () => stop(program),
+    };
+  },
 };
 
 /** The legitimate clients of the subcommands that serve more than their metrics. */
@@ -48,11 +65,6 @@ async function runTool(name: string, fixture: Fixture): Promise<Running> {
     `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
   ]);
   const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port);
-  const stop = async (): Promise<void> => {
-    program.kill("SIGKILL");
-    await program.exited;
-    assert.doesNotMatch(program.stderr, /"level":"fatal"|failed to handle a request/);
-  };
   // metad answers 503 until it has loaded its data.
   if (name === "metad")
     await until(() =>
@@ -61,7 +73,13 @@ async function runTool(name: string, fixture: Fixture): Promise<Running> {
         () => false,
       ),
     );
-  return { pid: program.child.pid!, probe, stop };
+  return { pid: program.child.pid!, probe, stop: () => stop(program) };
+}
+
+async function stop(program: Program): Promise<void> {
+  program.kill("SIGKILL");
+  await program.exited;
+  assert.doesNotMatch(program.stderr, /"level":"fatal"|failed to handle a request/);
 }
 
 const TCP_LISTEN = "0A";

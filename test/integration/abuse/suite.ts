@@ -79,20 +79,25 @@ async function scenariosOf(
   programName: string,
   attacks: readonly Attack[],
   { tokens }: Fixture,
-  { pid }: Running,
+  { pid, secretPath = "" }: Running,
 ): Promise<Scenario[]> {
   const scenarios: Scenario[] = [];
   const ports = listeningPorts(pid);
   assert.ok(ports.length > 0, `${programName} has no listener`);
   for (const [at, port] of ports.entries()) {
     for (const [needs, group] of Map.groupBy(attacks, (attack) => attack.needs)) {
-      if (needs !== undefined && !(await serves(port, needs))) continue;
+      if (needs !== undefined && !(await serves(port, secretPath, needs))) continue;
       for (const attack of group) {
         for (const caller of ["nobody", "reader"] as const) {
           // The attacks for all listeners send no token.
           if (needs === undefined && caller === "reader") continue;
           const name = `${programName}, listener ${at}, ${caller}: ${attack.name}`;
-          scenarios.push({ name, attack, attacker: new Attacker(port, tokens[caller]) });
+          const attacker = new Attacker(
+            port,
+            tokens[caller],
+            caller === "reader" ? secretPath : "",
+          );
+          scenarios.push({ name, attack, attacker });
         }
       }
     }
@@ -100,10 +105,17 @@ async function scenariosOf(
   return scenarios;
 }
 
-async function serves(port: number, needs: NonNullable<Attack["needs"]>): Promise<boolean> {
+async function serves(
+  port: number,
+  secretPath: string,
+  needs: NonNullable<Attack["needs"]>,
+): Promise<boolean> {
   try {
     if (needs === "gRPC") (await new Attacker(port, "").wire()).close();
-    return needs === "gRPC" || (await fetch(`http://127.0.0.1:${port}${needs}`)).status !== 404;
+    return (
+      needs === "gRPC" ||
+      (await fetch(`http://127.0.0.1:${port}${secretPath}${needs}`)).status !== 404
+    );
   } catch {
     return false;
   }

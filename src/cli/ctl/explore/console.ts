@@ -22,6 +22,7 @@ async function runConsole(invocation: Invocation): Promise<number> {
       client: session.clientOptions,
       listenAddress: fromByteString(flags.text("listen-addr")),
       isReadOnly: flags.flag("read-only"),
+      memoryLimit: flags.text("memory-limit"),
       print: (text) => io.out(toByteString(text)),
     });
   });
@@ -44,6 +45,12 @@ export const CONSOLE: Command = {
       type: "string",
       fallback: "127.0.0.1:0",
       usage: "host:port for the browser; port 0 is any free port",
+    },
+    {
+      name: "memory-limit",
+      type: "string",
+      fallback: "0",
+      usage: "memory to stay within, as 512MiB; 0: what the system allows",
     },
     { name: "read-only", type: "bool", fallback: "false", usage: "refuse every change" },
   ],
