@@ -76,7 +76,11 @@ export class ClusterAccess {
     });
     const handlers = [...this.proxy.handlers];
     for (const path of PER_MEMBER) handlers[methodIdOf(path)] = this.#perMemberHandler(path);
-    this.dispatcher.attach({ handlers, admit: ({ id }) => this.#connectionError(id) });
+    this.dispatcher.attach({
+      handlers,
+      userOf: (token) => this.proxy.userOf(token),
+      admit: (call) => this.#connectionError(call.id) ?? this.proxy.admit(call),
+    });
     this.dispatcher.intercept({
       ended: (_call, _code, message) => {
         if (message === WIRE_ERRORS.learnerUnsupported.message) this.pool.current = null;

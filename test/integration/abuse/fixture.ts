@@ -44,6 +44,25 @@ export async function serveNewClient(port: number): Promise<void> {
   }
 }
 
+async function post(url: string, token: string, request: object): Promise<string> {
+  const headers = { authorization: token, connection: "close" };
+  const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(request) });
+  const text = await response.text();
+  assert.equal(response.status, 200, text);
+  return text;
+}
+
+async function putJson(baseUrl: string, token: string): Promise<void> {
+  await post(`${baseUrl}/v3/kv/put`, token, { key: btoa("large"), value: VALUE.repeat(100) });
+}
+
+/** Logs in as root through the JSON gateway, as the console's page does, and puts a large value. */
+export async function serveNewPage(baseUrl: string): Promise<void> {
+  const login = { name: "root", password: PASSWORD };
+  const reply = await post(`${baseUrl}/v3/auth/authenticate`, "", login);
+  await putJson(baseUrl, (JSON.parse(reply) as { token: string }).token);
+}
+
 /** The member that every program of the suite uses. */
 export class Fixture {
   readonly dir: string;
@@ -105,17 +124,7 @@ export class Fixture {
   /** Serves root on new connections, over gRPC and the JSON gateway. */
   async serveNewClients(): Promise<void> {
     await serveNewClient(this.member.port);
-    await this.putJson(`http://${this.member.endpoint}`);
-  }
-
-  /** Root puts a large value through the JSON gateway below `baseUrl`, on a new connection. */
-  async putJson(baseUrl: string): Promise<void> {
-    const response = await fetch(`${baseUrl}/v3/kv/put`, {
-      method: "POST",
-      headers: { authorization: this.tokens.root, connection: "close" },
-      body: JSON.stringify({ key: btoa("large"), value: VALUE.repeat(100) }),
-    });
-    assert.equal(response.status, 200, await response.text());
+    await putJson(`http://${this.member.endpoint}`, this.tokens.root);
   }
 
   /** The size of all audit records without a user. */

@@ -5,7 +5,7 @@ import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { startConsole } from "../../console/skeinctl.ts";
 import type { Program } from "../program.ts";
-import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient } from "./fixture.ts";
+import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient, serveNewPage } from "./fixture.ts";
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
 import { startTool } from "./tools.ts";
 
@@ -36,7 +36,7 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
     return {
       pid: program.child.pid!,
       secretPath: new URL(base).pathname,
-      probe: () => fixture.putJson(base),
+      probe: () => serveNewPage(base),
       stop: () => stop(program),
     };
   },
