@@ -18,3 +18,30 @@ test("of the small claims of the heaviest host, the oldest lose and not the larg
     assert.ok(take(`heavy:${port}`, port === 12 ? 40_000 : 10_000));
   assert.deepEqual(evicted, ["heavy:0", "heavy:1", "heavy:2"]);
 });
+
+test("a claim without progress gives way to other connections, but not to a heavier user", () => {
+  for (const [user, isEvicted] of [
+    ["light", true],
+    ["new", true],
+    ["heavy", false],
+  ] as const) {
+    const clock = new VirtualClock();
+    const claims = new Claims(new MemoryBudget(Infinity, { v2: 1_000_000 }).account("v2"), clock);
+    let hasLost = false;
+    claims.take(
+      claims.open({ user: "light", address: "a:1" }, () => (hasLost = true)),
+      100_000,
+    );
+    clock.runFor(3000);
+    claims.take(
+      claims.open({ user: "heavy", address: "a:2" }, () => {}),
+      900_000,
+    );
+    claims.take(
+      claims.open({ user, address: "a:3" }, () => {}),
+      100_000,
+    );
+    clock.runFor(0);
+    assert.equal(hasLost, isEvicted, user);
+  }
+});

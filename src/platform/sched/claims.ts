@@ -2,12 +2,12 @@
 
 import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../clock.ts";
-import { FairShare, heaviestFirst, type Holding, type Party } from "./fair-share.ts";
+import { clientOf, FairShare, heaviestFirst, type Holding, type Party } from "./fair-share.ts";
 import type { MemoryAccount } from "./memory-budget.ts";
 
 /** A claim up to this size is never refused, so that a new caller can always log in and write. */
 const SMALL_CLAIM_BYTES = 64 * 1024;
-/** A larger claim that has made no progress for this long gives way to any other connection. */
+/** A larger claim without progress for this long gives way, but not to a heavier client. */
 const STALLED_MS = 2000;
 /** Forced eviction frees this part of the account more than it must, so that it runs rarely. */
 const SLACK_FRACTION = 1 / 16;
@@ -68,14 +68,27 @@ export class Claims {
 
   #reclaim(claim: Claim, bytes: number): boolean {
     if (claim.bytes + bytes > this.memory.limitBytes) return false;
+    let held: Map<string, number> | undefined;
     for (const each of this.#open) {
       const isStalled =
         each.bytes > SMALL_CLAIM_BYTES && claim.activeMs - each.activeMs > STALLED_MS;
       if (!isStalled || each.party.address === claim.party.address) continue;
+      // The claim may only be waiting for a cluster that the heavier client keeps busy.
+      held ??= this.#bytesByClient();
+      if (held.get(clientOf(each.party))! < held.get(clientOf(claim.party))!) continue;
       this.#evict(each);
       if (this.#excessBytes + bytes <= 0) return true;
     }
     return this.#share.reclaim(claim.party, bytes, this.#excessBytes);
+  }
+
+  #bytesByClient(): Map<string, number> {
+    const sums = new Map<string, number>();
+    for (const { party, bytes } of this.#open) {
+      const client = clientOf(party);
+      sums.set(client, (sums.get(client) ?? 0) + bytes);
+    }
+    return sums;
   }
 
   #evictHeaviest(spared: Claim, bytes: number): void {

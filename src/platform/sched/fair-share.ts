@@ -23,6 +23,11 @@ export interface Party {
   readonly address: string;
 }
 
+/** Names a client by its user, or by its host if it has no user. */
+export function clientOf({ user, address }: Party): string {
+  return user === null ? `host ${hostOf(address)}` : `user ${user}`;
+}
+
 /** A part of a shared limit that can be taken away, such as the memory of one call. */
 export interface Holding extends Party {
   readonly amount: number;

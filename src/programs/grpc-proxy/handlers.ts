@@ -17,7 +17,7 @@ import {
   type Responder,
   type Upstream,
 } from "./upstream.ts";
-import { clientOf } from "./pacing.ts";
+import { clientOf } from "../../platform/sched/fair-share.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import type { ResponseMemory } from "./response-memory.ts";
 

@@ -3,7 +3,7 @@
 
 import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Party } from "../../platform/sched/fair-share.ts";
+import { clientOf, type Party } from "../../platform/sched/fair-share.ts";
 import { RoundRobin } from "../../platform/sched/round-robin.ts";
 
 /** Enough for 50,000 calls per second that take 10 ms each. */
@@ -26,11 +26,6 @@ export interface PacedCall {
   begin(): void;
   /** Resets the stream. */
   abandon(): void;
-}
-
-/** Names a client by its user, or by its host if it has no user. */
-export function clientOf({ user, address }: Party): string {
-  return user === null ? `host ${hostOf(address)}` : `user ${user}`;
 }
 
 function namesOf({ caller }: PacedCall): string[] {
