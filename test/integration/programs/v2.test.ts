@@ -88,7 +88,7 @@ test(
   },
 );
 
-test("a listing needs few round trips, and reads little of the subtrees that it skips", async () => {
+test("a listing needs few round trips, and reads little of skipped subtrees", async () => {
   const paths = ["/a", "/b"].flatMap((dir) => [
     dir,
     ...Array.from({ length: 5000 }, (_, at) => `${dir}/${1000 + at}`),
