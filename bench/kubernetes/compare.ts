@@ -1,6 +1,6 @@
 /** `npm run bench -- kubernetes`: three members under the load of a large Kubernetes cluster. */
 import { execFileSync, spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
@@ -11,7 +11,12 @@ import { type Measured, tableOf, isMet } from "../headline/table.ts";
 import { buildPackage } from "../package.ts";
 import { cpuSeconds, memoryOf } from "../proc.ts";
 import { aligned } from "../report.ts";
-import { createCertificates, type StartOptions } from "../servers.ts";
+import {
+  createCertificates,
+  SERVER_NAMES,
+  type ServerName,
+  type StartOptions,
+} from "../servers.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const MEMBERS = 3;
@@ -32,7 +37,8 @@ const FIGURES = {
   watchWorst: { label: "Write to watch event, worst", unit: "ms" },
   list: { label: "Paged list of all pods", unit: "s" },
   restart: { label: "Restart of an API server", unit: "s" },
-  failures: { label: "Failed and repeated", unit: "writes" },
+  failures: { label: "Failed and repeated", unit: "requests" },
+  wrongEvents: { label: "Missing or duplicated", unit: "watch events", target: 0 },
 } as const;
 type Values = Record<keyof typeof FIGURES, number>;
 type Size = Record<"pods" | "seconds" | "rates", string>;
@@ -42,6 +48,7 @@ export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large 
   --pods N --seconds S   pods (100000); length of the measured run (300)
   --rates F          multiplies all rates, for a machine that the full load saturates (1)
   --alone            leave etcd out, for a profile
+  --resume           after a failure, reuse the figures of each server that finished at this size
   --dir D --record   as above`;
 
 function about({ pods, seconds, rates }: Size): string {
@@ -64,7 +71,7 @@ mapped database file. Delays count from the time at which a write
 was due.${rates === "1" ? "" : reduced}`;
 }
 
-/** @throws Error if a request fails or a watch misses an event. */
+/** @throws Error if a request keeps failing or an answer is wrong. */
 async function measure(server: StartOptions, generator: string, size: Size): Promise<Values> {
   const cluster = await startCluster(server, MEMBERS);
   const { pids } = cluster;
@@ -77,16 +84,20 @@ async function measure(server: StartOptions, generator: string, size: Size): Pro
   try {
     const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
     const cpuMs = (): number => 1000 * pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
-    await lines.next();
+    const nextLine = async (): Promise<string> => {
+      const line = await lines.next();
+      if (line.done !== true && cluster.alive()) return line.value;
+      throw new Error(`the load on ${server.name} has failed; add --resume to continue from here`);
+    };
+    await nextLine();
     console.log(`${server.name} is loaded; processes ${pids.join(" ")}`);
     const [before, startMs, samples] = [cpuMs(), performance.now(), pids.map(memoryOf)];
     using _timer = setInterval(() => samples.push(...pids.map(memoryOf)), RSS_INTERVAL_MS);
-    const last = await lines.next();
-    if (last.done === true) throw new Error(`the load on ${server.name} has failed`);
+    const last = await nextLine();
     const mean = (field: "rssMib" | "anonMib"): number =>
       samples.reduce((sum, each) => sum + each[field], 0) / samples.length;
     return {
-      ...(JSON.parse(last.value) as Values),
+      ...(JSON.parse(last) as Values),
       cpu: (1000 * (cpuMs() - before)) / (performance.now() - startMs),
       rss: mean("rssMib"),
       anonymous: mean("anonMib"),
@@ -100,7 +111,7 @@ async function measure(server: StartOptions, generator: string, size: Size): Pro
 
 /** Returns the exit code: 1 when a target was missed. */
 export async function runKubernetes(argv: readonly string[]): Promise<number> {
-  const { dir, record, alone, ...size } = parseArgs({
+  const { dir, record, alone, resume, ...size } = parseArgs({
     args: argv.slice(1),
     options: {
       pods: { type: "string", default: "100000" },
@@ -108,6 +119,7 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
       rates: { type: "string", default: "1" },
       dir: { type: "string", default: chooseDir() },
       alone: { type: "boolean", default: false },
+      resume: { type: "boolean", default: false },
       record: { type: "boolean", default: false },
     },
   }).values;
@@ -120,8 +132,20 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
       cwd: path.join(ROOT, "test/compat/clients/go"),
     });
     const [tls, packageDir] = [await createCertificates(baseDir), await buildPackage()];
-    const skein = await measure({ name: "skein", baseDir, tls, packageDir }, generator, size);
-    const etcd = alone ? null : await measure({ name: "etcd-3.7", baseDir, tls }, generator, size);
+    const savedFile = (name: ServerName): string =>
+      path.join(ROOT, ".cache", `kubernetes-${name}-${size.pods}-${size.seconds}-${size.rates}`);
+    if (!resume) for (const name of SERVER_NAMES) rmSync(savedFile(name), { force: true });
+    const figuresOf = async (server: StartOptions): Promise<Values> => {
+      const file = savedFile(server.name);
+      if (!existsSync(file)) {
+        writeFileSync(file, JSON.stringify(await measure(server, generator, size)));
+      }
+      const saved = readFileSync(file, "utf8");
+      console.log(`${server.name}: ${saved}`);
+      return JSON.parse(saved) as Values;
+    };
+    const skein = await figuresOf({ name: "skein", baseDir, tls, packageDir });
+    const etcd = alone ? null : await figuresOf({ name: "etcd-3.7", baseDir, tls });
     const rows = (Object.keys(FIGURES) as (keyof Values)[]).map((id): Measured => ({
       ...FIGURES[id],
       members: "3",

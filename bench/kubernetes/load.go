@@ -1,6 +1,6 @@
 // Plays the nodes and API servers of a large Kubernetes cluster with etcd's own client.
 // It prints "loaded" when the measured run begins, and its figures as JSON at the end.
-// It exits with an error if a request keeps failing, or if a watch misses an event.
+// It exits with an error if a request keeps failing, or if an answer is wrong.
 package main
 
 import (
@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"math"
 	"math/rand"
 	"os"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -29,11 +31,14 @@ const (
 	// The kinds that change. The other kinds have a few objects each.
 	pods, nodeLeases, events = 0, 1, 2
 	// Kubernetes keeps events for an hour. With this TTL they also expire during a run.
-	eventTTLSeconds = 90
+	// A lease is used for a minute, and has to outlast the writes that a stalled cluster delays.
+	eventTTLSeconds = 150
 	// The page sizes of kubectl, and of an API server that fills its watch cache.
 	kubectlPage, cachePage = 500, 10_000
 	// Enough to outlast an election or a stalled disk.
-	retriesMax = 10
+	retriesMax = 30
+	// How long the watches may lag behind the last write before their events count as missing.
+	catchUpMax = time.Minute
 )
 
 var (
@@ -62,16 +67,19 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// Repeats a write that has failed, and counts the failure. The client repeats reads by itself.
-func retry[T any](write func() (T, error)) T {
+// Repeats a request that has failed, and counts the failure.
+func retry[T any](request func() (T, error)) T {
 	for range retriesMax {
-		if value, err := write(); err == nil {
+		value, err := request()
+		if err == nil {
 			return value
 		}
-		failures.Add(1)
+		if failures.Add(1) == 1 {
+			log.Print("the first failed request is repeated: ", err)
+		}
 		time.Sleep(time.Second)
 	}
-	return must(write())
+	return must(request())
 }
 
 type samples struct {
@@ -168,12 +176,33 @@ func (s *apiServer) watch(kind int, after int64) {
 	}
 }
 
+func (s *apiServer) get(kind int, key string, options ...clientv3.OpOption) *clientv3.GetResponse {
+	return retry(func() (*clientv3.GetResponse, error) { return s.clients[kind].Get(ctx, key, options...) })
+}
+
+func (s *apiServer) compact(revision int64) {
+	retry(func() (any, error) {
+		// The revision is already compacted if an attempt that timed out was applied.
+		if _, err := s.clients[pods].Compact(ctx, revision); err != rpctypes.ErrCompacted {
+			return nil, err
+		}
+		return nil, nil
+	})
+}
+
+// Waits for the events of all writes, and returns how many are missing or were delivered twice.
+func (s *apiServer) wrongEvents() float64 {
+	for start := time.Now(); s.received.Load() < written.Load() && time.Since(start) < catchUpMax; {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return math.Abs(float64(written.Load() - s.received.Load()))
+}
+
 // Reads all objects of a kind at one revision, and returns that revision.
 func (s *apiServer) list(kind int, page int64) (revision int64) {
 	from, end, count := prefixOf(kind), clientv3.GetPrefixRangeEnd(prefixOf(kind)), 0
 	for {
-		response := must(s.clients[kind].Get(ctx, from, clientv3.WithRange(end),
-			clientv3.WithLimit(page), clientv3.WithRev(revision)))
+		response := s.get(kind, from, clientv3.WithRange(end), clientv3.WithLimit(page), clientv3.WithRev(revision))
 		if revision == 0 {
 			revision = response.Header.Revision
 		}
@@ -273,7 +302,7 @@ func (r *run) startSteadyLoad(allPods, leases []object) {
 	// The events of a minute share a lease.
 	var eventLeases sync.Map
 	r.every(20, func(s *apiServer, n int, due time.Time) {
-		grant, _ := eventLeases.LoadOrStore(due.Sub(r.start)/time.Minute, sync.OnceValue(func() clientv3.LeaseID {
+		grant, _ := eventLeases.LoadOrStore(time.Since(r.start)/time.Minute, sync.OnceValue(func() clientv3.LeaseID {
 			return retry(func() (*clientv3.LeaseGrantResponse, error) {
 				return s.clients[events].Grant(ctx, eventTTLSeconds)
 			}).ID
@@ -283,12 +312,12 @@ func (r *run) startSteadyLoad(allPods, leases []object) {
 	// A consistent list from the watch cache reads the revision, and asks the watch to reach it.
 	r.every(10*apiServers, func(s *apiServer, n int, _ time.Time) {
 		kind := n / apiServers % kinds
-		must(s.clients[kind].Get(ctx, prefixOf(kind)))
-		must(0, s.clients[kind].RequestProgress(ctx))
+		s.get(kind, prefixOf(kind))
+		retry(func() (any, error) { return nil, s.clients[kind].RequestProgress(ctx) })
 	})
 	r.every(apiServers*kinds/60, func(s *apiServer, n int, _ time.Time) {
 		kind := n / apiServers % kinds
-		must(s.clients[kind].Get(ctx, prefixOf(kind), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		s.get(kind, prefixOf(kind), clientv3.WithPrefix(), clientv3.WithCountOnly())
 	})
 }
 
@@ -314,19 +343,14 @@ func main() {
 
 	r.start = time.Now()
 	r.startSteadyLoad(allPods, leases)
-	r.at(0.3, func() { must(first.clients[pods].Compact(ctx, (loaded+lastRevision.Load())/2)) })
+	r.at(0.3, func() { first.compact((loaded + lastRevision.Load()) / 2) })
 	list := r.at(0.5, func() { first.list(pods, kubectlPage) })
 	restart := r.at(0.7, r.restartLastServer)
 	r.Wait()
-	for tries := 0; first.received.Load() != written.Load() || second.received.Load() != written.Load(); tries++ {
-		if tries == 3000 {
-			log.Fatalf("%d and %d events for %d writes", first.received.Load(), second.received.Load(), written.Load())
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	wrongEvents := first.wrongEvents() + second.wrongEvents()
 	json.NewEncoder(os.Stdout).Encode(map[string]float64{
 		"writeP50": writes.quantile(0.5), "writeP99": writes.quantile(0.99), "writeWorst": writes.quantile(1),
 		"watchP99": delays.quantile(0.99), "watchWorst": delays.quantile(1),
-		"list": *list, "restart": *restart, "failures": float64(failures.Load()),
+		"list": *list, "restart": *restart, "failures": float64(failures.Load()), "wrongEvents": wrongEvents,
 	})
 }
