@@ -19,25 +19,33 @@ interface FileSystem {
   readonly reserveBytes: number;
 }
 
-/** Tracks the free space on a member's file systems. Refreshed once per tick. */
+/** Tracks the free space on a member's file systems. Its figures expire with each tick. */
 export class DiskReserve {
   readonly #disk: Disk;
+  readonly #onChange: (() => void) | undefined;
   readonly #systems: readonly FileSystem[];
   #freeBytes = Number.POSITIVE_INFINITY;
   #isShort = false;
+  #isExpired = true;
 
-  /** `dirs`: the directories that the member writes to. */
-  constructor(disk: Disk, dirs: readonly string[]) {
+  /** `dirs`: the directories that the member writes to. `onChange`: `isShort` has changed. */
+  constructor(disk: Disk, dirs: readonly string[], onChange?: () => void) {
+    this.#onChange = onChange;
     this.#disk = disk;
     this.#systems = dirs.map((dir) => {
       const part = disk.capacityBytesSync(dir) / DISK_RESERVE_PART;
       return { dir, reserveBytes: Math.min(DISK_RESERVE_BYTES, part) };
     });
-    this.refresh();
   }
 
-  /** Queries the operating system, which takes a few microseconds. */
-  refresh(): void {
+  /** Makes the next reader query the operating system. An idle member has few readers. */
+  expire(): void {
+    this.#isExpired = true;
+  }
+
+  #refresh(): void {
+    const wasShort = this.#isShort;
+    this.#isExpired = false;
     this.#freeBytes = Number.POSITIVE_INFINITY;
     this.#isShort = false;
     for (const { dir, reserveBytes } of this.#systems) {
@@ -45,14 +53,17 @@ export class DiskReserve {
       this.#freeBytes = Math.min(this.#freeBytes, freeBytes);
       this.#isShort ||= freeBytes < reserveBytes;
     }
+    if (this.#isShort !== wasShort) this.#onChange?.();
   }
 
   /** The lowest free space of all file systems at the last check, in bytes. */
   get freeBytes(): number {
+    if (this.#isExpired) this.#refresh();
     return this.#freeBytes;
   }
 
   get isShort(): boolean {
+    if (this.#isExpired) this.#refresh();
     return this.#isShort;
   }
 
@@ -62,7 +73,7 @@ export class DiskReserve {
    * because it may contain the deletions that free space.
    */
   get availableBytes(): number {
-    const freeBytes = this.#freeBytes;
+    const { freeBytes } = this;
     return freeBytes - Math.min(DISK_RESERVE_BYTES, freeBytes / DISK_RESERVE_PART);
   }
 }

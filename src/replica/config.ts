@@ -172,6 +172,7 @@ export interface MemberConfig {
   readonly quotaBackendBytes: number;
   /** The memory that the process may use; 0 is the limit of its cgroup or machine. */
   readonly memoryLimitBytes: number;
+  /** 0 is the default; see `CommitLimits`. */
   readonly backendBatchIntervalMs: number;
   readonly backendBatchLimitOps: number;
   readonly bootstrapDefragThresholdBytes: number;
@@ -345,7 +346,7 @@ const DEFAULT_BEHAVIOUR = {
     localTime: false,
   },
   quotaBackendBytes: DEFAULT_QUOTA_BACKEND_BYTES,
-  backendBatchIntervalMs: 100,
+  backendBatchIntervalMs: 0,
   backendBatchLimitOps: 10_000,
   bootstrapDefragThresholdBytes: 0,
   autoCompaction: { mode: "off" },

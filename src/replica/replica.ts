@@ -271,7 +271,7 @@ export class Replica implements Stores {
     if (group.isLeader && !storage.wal.isFull()) {
       this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
-    this.storage.measureFreeSpace();
+    this.storage.expireFreeSpace();
     this.#peers.tick();
     this.service.tick();
     this.#startAutoCompaction();

@@ -7,8 +7,8 @@ import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
 
 /** Interval of the idle check, in ms. */
 const IDLE_CHECK_MS = 1000;
-/** The server counts as idle while event-loop utilization is below this fraction. */
-const IDLE_UTILIZATION = 0.01;
+/** The server is idle below this event-loop utilization. Heartbeats alone can take half of it. */
+const IDLE_UTILIZATION = 0.03;
 /** Consecutive idle checks before a collection. */
 const IDLE_CHECKS = 5;
 /** Garbage is collected only if there may be at least this many bytes of it. */
@@ -33,6 +33,9 @@ const NEAR_LIMIT_CHECK_MS = 20;
 
 /** Growth that is worth a trim, which takes about a millisecond. */
 const TRIM_GROWTH_BYTES = 4 * 1024 * 1024;
+
+/** From this event-loop utilization on, a larger young generation saves CPU time that matters. */
+const GROWTH_UTILIZATION = 1 / 2;
 
 /** The process statistics and controls that `IdleCollection` needs. */
 export interface ProcessMemory {
@@ -151,6 +154,27 @@ export class MallocTrim {
 }
 
 /**
+ * Lets V8's young generation grow only under load. V8 doubles it whenever as many bytes as it holds
+ * have survived, however long that took. So light load, too, would end up with 32 MiB.
+ */
+export class YoungGrowth {
+  readonly #setFactor: (factor: number) => void;
+  #factor = 1;
+
+  constructor(setFactor: (factor: number) => void) {
+    this.#setFactor = setFactor;
+    setFactor(this.#factor);
+  }
+
+  /** Call with the event-loop utilization since the previous call, from 0 to 1. */
+  check(utilization: number): void {
+    const factor = utilization < GROWTH_UTILIZATION ? 1 : 2;
+    if (factor !== this.#factor) this.#setFactor(factor);
+    this.#factor = factor;
+  }
+}
+
+/**
  * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once
  * a second, when a timer of `clock` has woken it anyway.
  */
@@ -164,6 +188,11 @@ export function startCollections(
   const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
   const limit = new LimitCollection(limitBytes, memory, trimMalloc);
   const malloc = new MallocTrim(trimMalloc);
+  // V8 does not accept a factor of 1 on the command line.
+  const young = new YoungGrowth((factor) =>
+    v8.setFlagsFromString(`--semi-space-growth-factor=${factor}`),
+  );
+  let checkedMs = performance.now();
   let resident = residentBytes();
   let idleCheckMs = 0;
   let checkedBusyMs = busyMs();
@@ -173,6 +202,8 @@ export function startCollections(
     flood.check(callBytes());
     resident = residentBytes();
     limit.check(resident);
+    young.check((busyMs() - checkedBusyMs) / (performance.now() - checkedMs));
+    checkedMs = performance.now();
     isWatching = busyMs() - checkedBusyMs >= intervalMs * (LOAD_BUSY_MS / FLOOD_CHECK_MS);
     intervalMs = resident < limitBytes * NEAR_LIMIT_FRACTION ? FLOOD_CHECK_MS : NEAR_LIMIT_CHECK_MS;
     checkedBusyMs = busyMs();

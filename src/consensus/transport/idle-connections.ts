@@ -28,11 +28,14 @@ export class ReusableConnection {
  */
 export class IdleConnections {
   readonly #clock: Clock;
+  readonly #timeoutMs: number;
   readonly #idle = new Map<ReusableConnection, TimerHandle>();
   #url = "";
 
-  constructor(clock: Clock) {
+  /** A connection is closed after it was idle for `timeoutMs`. */
+  constructor(clock: Clock, timeoutMs = IDLE_TIMEOUT_MS) {
     this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
   }
 
   /** An idle connection to `url`, if there is one. Those to another URL are closed. */
@@ -49,7 +52,7 @@ export class IdleConnections {
     const close = (): void => this.#close(connection);
     connection.onData = connection.onEnd = close;
     if (url === this.#url)
-      this.#idle.set(connection, this.#clock.startTimer(IDLE_TIMEOUT_MS, close));
+      this.#idle.set(connection, this.#clock.startTimer(this.#timeoutMs, close));
     else close();
   }
 

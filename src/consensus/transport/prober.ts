@@ -4,10 +4,16 @@ import type { LogFields, Logger } from "../../platform/logger.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Network } from "../../platform/network.ts";
 import { type PeerResponse, sendRequest } from "./http-client.ts";
+import { IdleConnections } from "./idle-connections.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 
 /** Pause between two probes (etcd's). */
 const PAUSE_MS = 4000;
+/**
+ * The next probe reuses the connection within this time, as in etcd, because a TLS handshake costs
+ * as much as a second of an idle member. etcd closes a connection after 5 s.
+ */
+const REUSE_MS = 4500;
 /** The timeout is that of the pipeline. A valid response has about 60 bytes. */
 const PROBE = { path: "/raft/probing", timeoutMs: 5000, responseBytesMax: 1024 };
 /** Clocks may differ by this much without a warning (etcd's). */
@@ -37,11 +43,14 @@ export class Prober {
   /** The logged reason why the peer is still unhealthy, or empty. */
   #reported = "";
   #smoothedMs: number | null = null;
+  readonly #pool: IdleConnections;
+  #endedMs = 0;
   #timer: TimerHandle;
   #cancel = (): void => {};
 
   constructor(options: ProberOptions) {
     this.#options = options;
+    this.#pool = new IdleConnections(options.clock, REUSE_MS);
     this.#timer = options.clock.startTimer(PAUSE_MS, this.#probe);
   }
 
@@ -49,11 +58,14 @@ export class Prober {
   stop(): void {
     this.#options.clock.cancelTimer(this.#timer);
     this.#cancel();
+    this.#pool.clear();
   }
 
   readonly #probe = (): void => {
     const { clock, urls } = this.#options;
     const url = urls.current;
+    // After a stall of this process, the probe runs before the timer of the pool.
+    if (clock.monotonicMs() - this.#endedMs > REUSE_MS) this.#pool.clear();
     let sentMs = 0;
     const onSent = (): void => {
       sentMs = clock.monotonicMs();
@@ -62,8 +74,9 @@ export class Prober {
     const onFailure = (cause: string): void => void (failure = cause);
     this.#cancel = sendRequest(
       this.#options,
-      { ...PROBE, method: "GET", url, onSent, onFailure },
+      { ...PROBE, method: "GET", url, pool: this.#pool, onSent, onFailure },
       (answer) => {
+        this.#endedMs = clock.monotonicMs();
         this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
         const time = answer === null ? failure : timeOf(answer);
         if (typeof time !== "string") this.#answered(time, clock.monotonicMs() - sentMs);

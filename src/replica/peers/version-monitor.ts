@@ -3,6 +3,7 @@ import { sendRequest } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   compareVersions,
+  isLowerVersion,
   isPreviousMinor,
   OLDEST_VERSION,
   OWN_VERSION,
@@ -65,6 +66,7 @@ export class VersionMonitor {
     // A single member gives its cluster the first version as it starts.
     if (members.length < 2 && membership.clusterVersion === null) return;
     this.#polledMs = nowMs;
+    if (this.#isFinal()) return;
     const known: (Version | null)[] = [];
     for (const { id, peerUrls } of members) {
       const found = (version: Version | null): void => {
@@ -73,6 +75,13 @@ export class VersionMonitor {
       if (id === this.#options.memberId) found(parseVersion(this.#options.ownVersion));
       else this.#sendRequest(peerUrls, found);
     }
+  }
+
+  /** True if no answer could change the cluster's version, which never exceeds this member's. */
+  #isFinal(): boolean {
+    const { clusterVersion, downgradeTarget } = this.#options.membership;
+    if (clusterVersion === null || downgradeTarget !== null) return false;
+    return !isLowerVersion(clusterVersion, this.#options.ownVersion);
   }
 
   /** Requests a member's version, trying each of its URLs. */

@@ -80,7 +80,6 @@ export class ReplicaStorage {
   readonly #index: KeyIndex;
   readonly #indexFile: IndexFile;
   readonly #oldSegments: Sliced<void>;
-  #wasDiskShort = false;
   #isReplaced = false;
   #isCleaningOver = false;
   #cleaningStepsLeft = 0;
@@ -103,7 +102,9 @@ export class ReplicaStorage {
     this.#index = restored.index;
     this.#indexFile = new IndexFile(platform, config.dataDir);
     this.#oldSegments = checkingOldSegments(platform, config.walDir, start.unread ?? []);
-    this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
+    this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir], () =>
+      this.#logFreeSpace(),
+    );
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);
     this.#version = new StorageVersionMark(backend, membership, logger);
@@ -186,11 +187,12 @@ export class ReplicaStorage {
   }
 
   /** Call once per tick, before anything that writes. */
-  measureFreeSpace(): void {
-    this.#reserve.refresh();
+  expireFreeSpace(): void {
+    this.#reserve.expire();
+  }
+
+  #logFreeSpace(): void {
     const { isShort, freeBytes } = this.#reserve;
-    if (isShort === this.#wasDiskShort) return;
-    this.#wasDiskShort = isShort;
     const { logger } = this.#platform;
     const fields = { "free-bytes": freeBytes };
     if (isShort) {

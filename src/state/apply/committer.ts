@@ -18,14 +18,17 @@ const NOTHING_APPLIED: ConsistentIndex = { index: 0, term: 0 };
 
 /** Thresholds for committing a batch, set by the operator. COMMIT_BYTES_MAX applies as well. */
 export interface CommitLimits {
-  /** Age of the oldest change in the batch, ms. */
+  /**
+   * Age of the oldest change in the batch, ms. With 0 it is COMMIT_INTERVAL_MS, and the batch is
+   * also committed as soon as nothing was written between two ticks.
+   */
   readonly intervalMs: number;
   readonly ops: number;
   /** Apply pauses when the open batch reaches this size during a commit. Default: no limit. */
   readonly openBytesMax?: number;
 }
 
-const LIMITS_DEFAULT: CommitLimits = { intervalMs: COMMIT_INTERVAL_MS, ops: COMMIT_OPS_MAX };
+const LIMITS_DEFAULT: CommitLimits = { intervalMs: 0, ops: COMMIT_OPS_MAX };
 
 /**
  * Decides when to commit the backend's batch, and writes the consistent index into it. While one
@@ -42,7 +45,11 @@ export class Committer {
   readonly #commitBytes: number;
   #index: number;
   #term: number;
+  /** No change in the open batch is older than this. */
   #openedMs = 0;
+  #tickedMs = 0;
+  /** The operations that the open batch had at the last tick. */
+  #tickedOps = 0;
   /**
    * True after a fault. An entry may have changed the state without advancing the consistent index,
    * so no further commit is allowed.
@@ -105,13 +112,18 @@ export class Committer {
     if (isDue && this.isFree) this.commit();
   }
 
-  /** Commits the batch if it is old enough. Call it periodically, between entries. */
+  /** Commits the batch if it is due. Call it periodically, between entries. */
   tick(nowMs: number): void {
     // No-op entries write nothing, but the log must be kept until a commit covers their index.
     const uncovered = this.#index - this.#closed.index;
-    const isNothing = this.#backend.pendingOps === 0 && uncovered < this.#limits.ops;
-    if (isNothing) this.#openedMs = nowMs;
-    else if (nowMs - this.#openedMs >= this.#limits.intervalMs && this.isFree) this.commit();
+    const { pendingOps } = this.#backend;
+    const { intervalMs, ops } = this.#limits;
+    const hasPaused = intervalMs === 0 && pendingOps === this.#tickedOps;
+    const isOld = nowMs - this.#openedMs >= (intervalMs || COMMIT_INTERVAL_MS);
+    this.#tickedMs = nowMs;
+    this.#tickedOps = pendingOps;
+    if (pendingOps === 0 && uncovered < ops) this.#openedMs = nowMs;
+    else if ((isOld || hasPaused) && this.isFree) this.commit();
   }
 
   /** Runs one step of backend maintenance, between entries. Returns true if work remains. */
@@ -134,6 +146,8 @@ export class Committer {
     assert(!this.hasPartialEntry, "apply: commit in the middle of an entry");
     if (this.isFree) this.#durable = this.#closed;
     this.#closed = { index: this.#index, term: this.#term };
+    this.#openedMs = this.#tickedMs;
+    this.#tickedOps = 0;
     this.beforeCommit?.();
     writeConsistentIndex(this.#backend, this.#closed);
     this.#batch = this.#backend.commit();

@@ -19,8 +19,11 @@ export const PLAIN_BUCKETS = [
 /** The name of one of these buckets. */
 export type PlainBucket = (typeof PLAIN_BUCKETS)[number];
 
-/** The open batch is committed when it is this old (etcd: backend-batch-interval). */
-export const COMMIT_INTERVAL_MS = 100;
+/**
+ * The open batch is committed when it is this old (etcd: backend-batch-interval, 100 ms). The WAL
+ * has its changes already, and has to wait during the three syncs of each commit.
+ */
+export const COMMIT_INTERVAL_MS = 1000;
 /** The open batch is committed at this many operations (etcd: backend-batch-limit). */
 export const COMMIT_OPS_MAX = 10_000;
 /** The open batch is committed at this size, as a commit needs about five times as much memory. */

@@ -86,7 +86,12 @@ export const MEMBER_FLAGS = section("Member", [
     "Selects a data structure inside bbolt; Skein tracks free pages in its own way.",
     IGNORED,
   ],
-  ["backend-batch-interval", "duration", "0s", "Maximum delay of a commit; 0 is 100ms."],
+  [
+    "backend-batch-interval",
+    "duration",
+    "0s",
+    "Maximum delay of a commit; 0 is 1s, or less if writes pause.",
+  ],
   ["backend-batch-limit", "int", "0", "Maximum operations per commit; 0 is 10000."],
   ["max-txn-ops", "uint", "128", "Operations in one branch of a transaction."],
   ["max-request-bytes", "uint", "1572864", "Largest request that is accepted."],

@@ -254,7 +254,7 @@ function raftSettings(settings: Settings) {
 
 function storageSettings(settings: Settings) {
   return {
-    backendBatchIntervalMs: settings.number("backend-batch-interval") || 100,
+    backendBatchIntervalMs: settings.number("backend-batch-interval"),
     backendBatchLimitOps: settings.number("backend-batch-limit") || 10_000,
     bootstrapDefragThresholdBytes:
       settings.number("bootstrap-defrag-threshold-megabytes") * BYTES_PER_MEGABYTE,

@@ -4,6 +4,7 @@ import { DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import { LeafIndex } from "../cache/leaf-index.ts";
+import { LeafLengths } from "../cache/leaf-lengths.ts";
 import { PageCache } from "../cache/page-cache.ts";
 import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
 import { PartialReads } from "../cache/partial-reads.ts";
@@ -22,7 +23,7 @@ import {
 import { META_PAGE_BYTES, readMark, readMeta } from "./meta.ts";
 import type { Meta, MetaProblem } from "./meta.ts";
 import { pageProblem } from "./page.ts";
-import type { PageSource } from "./page.ts";
+import type { PageSource, ScanBuffer } from "./page.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
 
@@ -95,10 +96,12 @@ export class PageFile implements PageSource {
   /** Pools for leaves with overflow pages, by ascending frame size. */
   readonly #longFrames: readonly PageFrames[];
   readonly #leafIndex = new LeafIndex();
+  readonly #leafLengths = new LeafLengths();
   readonly #parts: PartialReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
   #checksums: PageChecksums | null = null;
+  #longLoads = 0;
   #runWords: Int32Array | null = null;
   /** Receives prefetch results, so that V8 does not optimize the reads away. */
   touched = 0;
@@ -140,7 +143,7 @@ export class PageFile implements PageSource {
   }
 
   get loads(): number {
-    return this.#frames.loads;
+    return this.#frames.loads + this.#longLoads;
   }
 
   /** Writes the newest meta page again, unchanged. */
@@ -161,6 +164,16 @@ export class PageFile implements PageSource {
     return bytes;
   }
 
+  pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
+    const length = this.#leafLengths.get(id) * this.pageBytes;
+    if (length === 0 || this.#cache.has(id) || this.#walked.has(id)) return this.page(id);
+    if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
+    const bytes = buffer.bytes.subarray(0, length);
+    this.#read(bytes, id);
+    this.#check(bytes, id);
+    return bytes;
+  }
+
   borrow(id: number, out: ByteSpan): void {
     if (this.#frames.find(id, out)) return;
     const cached = this.#cache.get(id);
@@ -174,6 +187,8 @@ export class PageFile implements PageSource {
       return;
     }
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
+    const pages = this.#leafLengths.get(id);
+    if (pages > 0) return this.#borrowLong(id, pages, out);
     this.#frames.load(id, out);
     try {
       this.#readAt(out, id * this.pageBytes);
@@ -186,18 +201,18 @@ export class PageFile implements PageSource {
       throw error;
     }
     this.#frames.delete(id);
-    this.#borrowLong(id, out);
+    this.#borrowLong(id, 1 + pageOverflow(out.bytes, out.start), out);
   }
 
   /**
-   * Continues `borrow` for a page with overflow pages, whose first page is in `out`.
+   * Continues `borrow` for a page that takes several `pages`.
    * Invariant: `loads` advances with each load of a pool, so no frame expires before `loads` says.
    */
-  #borrowLong(id: number, out: ByteSpan): void {
+  #borrowLong(id: number, pages: number, out: ByteSpan): void {
     const { pageBytes } = this;
-    const pages = 1 + pageOverflow(out.bytes, out.start);
     const pool = this.#poolFor(pages * pageBytes);
     if (pool === undefined || id + pages > this.endPage) return spanAll(this.page(id), out);
+    this.#longLoads += 1;
     pool.load(id, out);
     out.end = out.start + pages * pageBytes;
     try {
@@ -296,6 +311,7 @@ export class PageFile implements PageSource {
    * `pageChecksum` and before the page is read from disk.
    */
   note(id: number, bytes: Uint8Array): void {
+    this.#leafLengths.set(id, isLeafOfChanges(bytes) ? bytes.length / this.pageBytes : 0);
     if (bytes.length === this.pageBytes) this.#leafIndex.note(id, bytes, 0, this.pageBytes);
     else this.#leafIndex.forget(id);
   }

@@ -18,7 +18,7 @@ import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
 import { writeMark, writeMeta } from "./meta.ts";
 import type { PageFile } from "./page-file.ts";
 import type { TreePages } from "./page-builder.ts";
-import type { PageSource } from "./page.ts";
+import type { PageSource, ScanBuffer } from "./page.ts";
 
 /** A staging buffer larger than this, as needed after the disk was slow, is released after use. */
 const STAGING_KEPT_BYTES = 16 * 1024 * 1024;
@@ -151,6 +151,10 @@ export class PageStore implements TreePages, PageSource {
     if (page === undefined) return this.#file.page(id);
     // Copy a page that lives in an arena, because the arena is reused after the commit.
     return page.length < page.buffer.byteLength ? copyOf(page) : page;
+  }
+
+  pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
+    return this.#unwritten.has(id) ? this.page(id) : this.#file.pageForScan(id, buffer);
   }
 
   borrow(id: number, out: ByteSpan): void {

@@ -21,6 +21,11 @@ import {
   readU32,
 } from "./format.ts";
 
+/** Memory that a cursor reuses for the leaves that it passes. It is replaced when too small. */
+export interface ScanBuffer {
+  bytes: Uint8Array;
+}
+
 /** Reads the pages of a database. */
 export interface PageSource {
   readonly pageBytes: number;
@@ -30,6 +35,11 @@ export interface PageSource {
    * @throws BoltError when it is damaged.
    */
   page(id: number): Uint8Array;
+  /**
+   * As `page`, but a leaf of the `key` bucket may be read into `buffer`, and is then valid until the
+   * next call with that buffer. A compaction would otherwise turn the whole file into garbage.
+   */
+  pageForScan(id: number, buffer: ScanBuffer): Uint8Array;
   /**
    * Points `out` at the page without copying it. The bytes are valid until `loads` has grown by
    * FRAME_LOADS_MIN.

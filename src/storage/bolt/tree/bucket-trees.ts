@@ -105,7 +105,8 @@ export class BucketTrees implements BackendReader {
   }
 
   changes(): RevisionCursor {
-    return new RevisionCursor(this.tree(KEY_BUCKET), this.#source);
+    const root = this.#trees.get(KEY_BUCKET) ?? NO_TREE;
+    return new RevisionCursor(new TreeCursor(this.#source, root, newSpan()), this.#source);
   }
 
   /**

@@ -16,7 +16,7 @@ import {
   pageId,
   readU32,
 } from "../pages/format.ts";
-import type { PageSource } from "../pages/page.ts";
+import type { PageSource, ScanBuffer } from "../pages/page.ts";
 
 /** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
@@ -48,9 +48,12 @@ export class TreeCursor {
   readonly #source: PageSource;
   readonly #root: TreeRoot;
   readonly #levels: Level[] = [];
+  readonly #buffer: ScanBuffer | null;
   #depth = 0;
 
-  constructor(source: PageSource, root: TreeRoot) {
+  /** With `buffer`, `key` and `value` are valid only until the cursor moves. */
+  constructor(source: PageSource, root: TreeRoot, buffer: ScanBuffer | null = null) {
+    this.#buffer = buffer;
     this.#source = source;
     this.#root = root;
   }
@@ -130,7 +133,7 @@ export class TreeCursor {
       if (level.index + 1 >= level.count) continue;
       level.index += 1;
       this.#depth = up + 1;
-      this.#pushChild(level);
+      this.#pushChild(level, this.#buffer);
       while (pageFlags(this.#top().bytes, 0) === PageFlag.branch) this.#pushChild(this.#top());
       if (this.#top().count > 0) return true;
       up = this.#depth - 1;
@@ -138,10 +141,10 @@ export class TreeCursor {
     return false;
   }
 
-  #pushChild(level: Level): void {
+  #pushChild(level: Level, buffer: ScanBuffer | null = null): void {
     const id = branchChild(level.bytes, elementAt(level.start, level.index));
     if (this.#depth === DEPTH_MAX) throw this.#source.damaged(id, ENDLESS);
-    this.#push(this.#source.page(id), 0);
+    this.#push(buffer === null ? this.#source.page(id) : this.#source.pageForScan(id, buffer), 0);
   }
 
   #push(bytes: Uint8Array, start: number): void {
