@@ -231,6 +231,8 @@ export function givenConfig(options: SimMemberOptions): MemberConfig {
   const { quotaBackendBytes, snapshotCount, autoCompaction } = options;
   return memberConfig({
     dataDir: "data",
+    // More often than by default, so that more faults hit a commit.
+    backendBatchIntervalMs: 100,
     ...options.config,
     ...(quotaBackendBytes === undefined ? {} : { quotaBackendBytes }),
     ...(snapshotCount === undefined ? {} : { snapshotCount }),

@@ -5,6 +5,7 @@ import {
   LimitCollection,
   IdleCollection,
   MallocTrim,
+  YoungGrowth,
 } from "./garbage-collection.ts";
 
 const MIB = 1024 * 1024;
@@ -93,4 +94,11 @@ test("malloc is trimmed while the process grows, and once more afterwards", () =
     return trims;
   });
   assert.deepEqual(counts, [0, 0, 1, 2, 3, 3, 3, 4]);
+});
+
+test("the young generation may grow only under load, and V8 hears only of changes", () => {
+  const factors: number[] = [];
+  const young = new YoungGrowth((factor) => factors.push(factor));
+  for (const utilization of [0.01, 0.3, 0.9, 1, 0.1]) young.check(utilization);
+  assert.deepEqual(factors, [1, 2, 1]);
 });

@@ -8,7 +8,7 @@ import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
 /** Interval of the idle check, in ms. */
 const IDLE_CHECK_MS = 1000;
 /** The server is idle below this event-loop utilization. Heartbeats alone can take half of it. */
-const IDLE_UTILIZATION = 0.03;
+const IDLE_UTILIZATION = 0.02;
 /** Consecutive idle checks before a collection. */
 const IDLE_CHECKS = 5;
 /** Garbage is collected only if there may be at least this many bytes of it. */

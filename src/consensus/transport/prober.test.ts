@@ -116,6 +116,20 @@ test("no timer or socket outlives the peer, before a probe or during one", () =>
   }
 });
 
+test("probes share a connection, which is replaced when it breaks and closed with the peer", () => {
+  const { clock, transport, metrics, warnings, open } = probing(healthy);
+  clock.runFor(5000);
+  const [first] = open;
+  clock.runFor(8000);
+  assert.ok(open.size === 1 && open.has(first!));
+  first!.destroy();
+  clock.runFor(4000);
+  assert.match(metrics.expose(), /seconds_count\{To="2"\} 4/u);
+  transport.setMembers([]);
+  clock.runFor(100);
+  assert.deepEqual([clock.waiting, open.size, warnings], [0, 0, []]);
+});
+
 test("one slow probe moves the reported round trip by an eighth, as in etcd", () => {
   const { clock, net, metrics } = probing(healthy);
   clock.runFor(5000);

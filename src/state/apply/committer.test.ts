@@ -4,10 +4,10 @@ import { newSpan } from "../../base/span.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { Committer } from "./committer.ts";
 
-function newWorld() {
+function newWorld(intervalMs = 500) {
   const backend = openMemoryBackend();
   const before = { index: 0, term: 0 };
-  const committer = new Committer(backend, before, { intervalMs: 500, ops: 20 });
+  const committer = new Committer(backend, before, { intervalMs, ops: 20 });
   const write = (main: number): void => {
     const change = { main, sub: 0, isTombstone: false };
     backend.appendChange(change, 10, newSpan());
@@ -25,6 +25,32 @@ test("a batch is closed when its oldest change is as old as configured", () => {
   committer.tick(1500);
   assert.equal(backend.durableBatch, 1);
   assert.deepEqual(committer.durable, { index: 1, term: 1 });
+});
+
+test("under steady writes, batches are an interval apart", () => {
+  for (const [intervalMs, batches] of [
+    [100, 30],
+    [500, 6],
+    [0, 3],
+  ]) {
+    const { backend, committer, write } = newWorld(intervalMs);
+    for (let tick = 1; tick <= 30; tick += 1) {
+      write(tick);
+      committer.tick(100 * tick);
+    }
+    assert.equal(backend.durableBatch, batches);
+  }
+});
+
+test("by default, a batch is closed as soon as writes pause", () => {
+  const { committer, write } = newWorld(0);
+  for (const index of [1, 2]) {
+    write(index);
+    committer.tick(200 * index);
+    assert.equal(committer.durable.index, index - 1);
+    committer.tick(200 * index + 100);
+    assert.equal(committer.durable.index, index);
+  }
 });
 
 test("a batch is closed with as many operations as configured", () => {

@@ -1,3 +1,4 @@
+import type { BandwidthPings } from "./bandwidth-pings.ts";
 import { ControlFrames } from "./control-frames.ts";
 import { H2Core, KEEPALIVE_PING, OWN_PING_MARK, SHUTDOWN_PING } from "./core.ts";
 import { CLIENT_PREFACE, STREAM_ID_MAX } from "./frames.ts";
@@ -37,6 +38,7 @@ const NO_FIELDS: readonly FieldInput[] = [];
 export class H2Connection {
   readonly #core: H2Core;
   readonly #inbound: Inbound;
+  readonly #bandwidthPings: BandwidthPings;
   readonly #keepalive: KeepaliveClock | undefined;
   /** The argument of `sendData`, used again for each call. */
   readonly #parts: MessageParts = { prefix: NOTHING, bytes: NOTHING, start: 0, end: 0 };
@@ -48,6 +50,7 @@ export class H2Connection {
     const blocks = new HeaderBlocks(core);
     const control = new ControlFrames(core, blocks.decoder, options.pingRule);
     this.#inbound = new Inbound(core, control, blocks);
+    this.#bandwidthPings = control.bandwidthPings;
     const { keepalive } = options;
     if (keepalive !== undefined) {
       this.#keepalive = new KeepaliveClock(keepalive, core.config.nowMs());
@@ -77,8 +80,10 @@ export class H2Connection {
    * `untilMs`, as much as there is time for until `nowMs` says so: from one frame to 256 KiB.
    */
   takeOutput(untilMs = 0): Uint8Array | null {
-    this.#core.sender.pump(untilMs);
-    return this.#core.sender.out.take();
+    const { sender, failed } = this.#core;
+    sender.pump(untilMs);
+    if (!failed) this.#bandwidthPings.sending(sender.out.pending);
+    return sender.out.take();
   }
 
   /** Optional: says that the caller no longer needs any buffer that `takeOutput` has returned. */
@@ -292,10 +297,11 @@ export class H2Connection {
     core.sender.out.ping(OWN_PING_MARK, SHUTDOWN_PING);
   }
 
-  /** To be called about once a second when `keepalive` or `shutdown` is used. */
+  /** To be called about once a second by a server, and by a client that uses `keepalive`. */
   tick(): void {
     const core = this.#core;
     if (core.failed) return;
+    this.#bandwidthPings.answer();
     const now = core.config.nowMs();
     if (this.#shutdownMs >= 0 && now - this.#shutdownMs >= SHUTDOWN_PING_WAIT_MS) {
       core.sendFinalGoaway();

@@ -1,3 +1,4 @@
+import { BandwidthPings } from "./bandwidth-pings.ts";
 import { type H2Core, KEEPALIVE_PING, OWN_PING_MARK, SHUTDOWN_PING } from "./core.ts";
 import type { Frame } from "./frame-parser.ts";
 import {
@@ -20,6 +21,7 @@ const SETTING_BYTES = 6;
 
 /** Handles the frames that are not part of a message: RFC 9113 §6.3 to §6.9. */
 export class ControlFrames {
+  readonly bandwidthPings: BandwidthPings;
   readonly #core: H2Core;
   readonly #decoder: HpackDecoder;
   readonly #police: PingEnforcer | undefined;
@@ -27,6 +29,7 @@ export class ControlFrames {
 
   constructor(core: H2Core, decoder: HpackDecoder, pingRule: PingRule | undefined) {
     this.#core = core;
+    this.bandwidthPings = new BandwidthPings(core.sender.out);
     this.#decoder = decoder;
     this.#police = pingRule === undefined ? undefined : new PingEnforcer(pingRule);
   }
@@ -188,7 +191,8 @@ export class ControlFrames {
     }
     if ((frame.flags & Flag.ack) !== 0) return this.#pingAck(frame);
     if (!this.affords(1)) return;
-    core.sender.out.pingAck(frame.bytes, frame.start);
+    const isTaken = core.isServer && this.bandwidthPings.accept(frame.bytes, frame.start);
+    if (!isTaken) core.sender.out.pingAck(frame.bytes, frame.start);
     if (this.#police === undefined) return;
     if (core.sender.trafficSent) this.#police.trafficSent = true;
     core.sender.trafficSent = false;

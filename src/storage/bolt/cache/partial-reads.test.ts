@@ -282,6 +282,45 @@ test("a batch does not look in the file for leaves that are still to be written"
   assert.deepEqual(reads, { parts: 0, pages: 0 });
 });
 
+test("a leaf of a few pages takes one read, and a cursor verifies it in a reused buffer", () => {
+  const { clock, disk, reads, open } = newWorld();
+  const backend = open(8192);
+  const out = newSpan();
+  const count = 60;
+  let mains: number[] = [];
+  // Leaves of other lengths take the places of earlier ones.
+  for (const [round, bytes] of [9000, 5000, 3000, 14_000, 7000].entries()) {
+    for (const main of mains) backend.deleteChange(main, 0);
+    mains = Array.from({ length: count }, (_, at) => 2 + round * count + at);
+    for (const main of mains) {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, bytes, out);
+      out.bytes.set(valueOf(main, 0, bytes), out.start);
+    }
+    backend.commit();
+    clock.runUntil(() => backend.isIdle, 10_000);
+    const cursor = backend.changes();
+    const buffers = new Set<ArrayBufferLike>();
+    for (const main of mains) {
+      assert.ok(cursor.next());
+      assert.deepEqual(copyOfSpan(cursor.value), valueOf(main, 0, bytes));
+      buffers.add(cursor.value.bytes.buffer);
+    }
+    if (bytes > PAGE_BYTES) assert.equal(buffers.size, 2);
+    reads.pages = 0;
+    for (const main of mains) assert.ok(backend.getChange(main, 0, out));
+    assert.ok(reads.pages <= count, `${reads.pages} reads`);
+  }
+
+  const file = disk.openSync(PATH, { write: true });
+  const content = Buffer.alloc(disk.sizeSync(file));
+  disk.readSync(file, content, 0);
+  const at = content.indexOf(valueOf(mains[1]!, 0, 7000).subarray(6900));
+  disk.writeSync(file, new Uint8Array(4), at);
+  const cursor = backend.changes();
+  assert.ok(cursor.next());
+  assert.throws(() => cursor.next(), BoltError);
+});
+
 test("leaves of a few pages are read into reused frames, and never from a stale one", () => {
   const { clock, disk, open } = newWorld();
   const backend = open(8192);
