@@ -73,6 +73,8 @@ function heapOptions() {
     ...(parseInt(process.versions.v8, 10) >= 14
       ? ["--external-memory-max-growing-factor=1.15"]
       : []),
+    // While the young generation is small, V8 would take requests in flight for long-lived objects.
+    "--no-allocation-site-pretenuring",
     // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
     "--no-memory-reducer",
     // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.

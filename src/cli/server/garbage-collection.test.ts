@@ -34,7 +34,7 @@ test("garbage is collected after five idle seconds", () => {
   assert.equal(world.collections, 0, "under load");
   world.busy = 0.001;
   check(4);
-  world.busy = 0.01;
+  world.busy = 0.02;
   check(1);
   world.busy = 0.001;
   check(4);
