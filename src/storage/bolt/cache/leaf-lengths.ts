@@ -13,7 +13,7 @@ export class LeafLengths {
     return id < this.#pages.length ? this.#pages[id]! : 0;
   }
 
-  /** Call whenever page `id` is written or verified. `pages` is 0 unless it is a leaf of changes. */
+  /** Call when page `id` is written or verified. `pages` is 0 unless it is a leaf of changes. */
   set(id: number, pages: number): void {
     const kept = pages > 1 && pages <= PAGES_MAX ? pages : 0;
     if (kept === this.get(id)) return;

@@ -36,7 +36,7 @@ export interface PageSource {
    */
   page(id: number): Uint8Array;
   /**
-   * As `page`, but a leaf of the `key` bucket may be read into `buffer`, and is then valid until the
+   * As `page`, but a leaf of the `key` bucket may be read into `buffer`, and is valid until the
    * next call with that buffer. A compaction would otherwise turn the whole file into garbage.
    */
   pageForScan(id: number, buffer: ScanBuffer): Uint8Array;
