@@ -58,11 +58,12 @@ function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
   return { auth: { username: user.slice(0, colon), password: user.slice(colon + 1) } };
 }
 
-function readPassword(file: string): string {
+/** The password in `file`, which the flag `name` has given. @throws ToolError */
+export function readPassword(file: string, name = "--password-file"): string {
   try {
     return readFileSync(file, "utf8").replace(/\r?\n$/, "");
   } catch (error) {
-    throw new ToolError(Exit.error, `cannot read --password-file: ${(error as Error).message}`);
+    throw new ToolError(Exit.error, `cannot read ${name}: ${(error as Error).message}`);
   }
 }
 

@@ -23,6 +23,11 @@ export const SUBCOMMANDS: readonly Subcommand[] = [
     load: () => import("../programs/confd.ts"),
   },
   {
+    name: "consul",
+    summary: "Serve Consul's HTTP API and DNS, with health checks.",
+    load: () => import("../programs/consul.ts"),
+  },
+  {
     name: "gateway",
     summary: "Forward TCP connections to the members of a cluster.",
     load: () => import("../programs/gateway.ts"),

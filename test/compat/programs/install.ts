@@ -17,6 +17,8 @@ export const PACKAGES = {
   vault: { conda: ["vault=2.0.1"] },
   coredns: { conda: ["coredns=1.8.4"] },
   prometheus: { conda: ["prometheus=2.34.0"] },
+  consul: { conda: ["consul=1.7.3"] },
+  traefik: { conda: ["traefik=3.7.1"] },
   python: {
     conda: ["python=3.12", "pip", "postgresql=18.6"],
     pip: ["patroni[etcd3]==4.1.5", "psycopg2-binary==2.9.13", "tooz==9.1.0", "etcd3gw==2.7.0"],

@@ -9,6 +9,11 @@ import { freePort } from "../server-process.ts";
 const TOOLS: Readonly<Record<string, readonly [listen: string, args: string, ready: RegExp]>> = {
   backup: ["metrics-addr", "--to=DIR/backup --user=root:pw", /serving metrics/],
   confd: ["metrics-addr", "--backend=etcdv3 --confdir=DIR --user=root:pw", /serving metrics/],
+  consul: [
+    "http-addr",
+    "--dns-addr=ANY --metrics-addr=ANY --user=root:pw --dns-user=root:pw",
+    /serving the Consul API/,
+  ],
   gateway: ["listen-addr", "start --metrics-addr=ANY", /ready to proxy/],
   "grpc-proxy": ["listen-addr", "start --metrics-addr=ANY", /started gRPC proxy/],
   metad: [

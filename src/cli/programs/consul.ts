@@ -1,0 +1,176 @@
+// `skein consul`: Consul's HTTP API and DNS in front of any cluster that has the v3 API.
+
+import { hostname, networkInterfaces } from "node:os";
+import { splitHostPort } from "../../base/go-url.ts";
+import { toByteString } from "../../base/go/go-text.ts";
+import type { ExchangeHandler } from "../../edge/http/exchange.ts";
+import { ConsulAgent } from "../../programs/consul/consul.ts";
+import type { DnsResponder, DnsSettings } from "../../programs/consul/dns/responder.ts";
+import { serveUdp, tcpAcceptor } from "../../programs/consul/dns/server.ts";
+import { isDnsName } from "../../programs/consul/dns/zone.ts";
+import { REGISTRY_NODE } from "../../programs/consul/model/registry.ts";
+import type { AgentRecord } from "../../programs/consul/store/records.ts";
+import type { Prefixes } from "../../programs/consul/store/tables.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { type FlagSet, UsageError } from "../common/flags.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { flag, type ProgramCommand } from "./command.ts";
+import { clientOptions, connect, readPassword } from "./connect.ts";
+import {
+  CORS_FLAG,
+  getRoutes,
+  healthReply,
+  listen,
+  LISTENER_TLS_FLAGS,
+  listenerTls,
+} from "./listen.ts";
+import { METRICS_FLAG, metricsReply, serveHttp, serveMetrics } from "./listen.ts";
+import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+
+const HTTP_PORT = "8500";
+/** The state is confirmed once a second, so a lower limit would fail the queries of a sound agent. */
+const DNS_STALE_MS_MIN = 2000;
+
+/** The subcommand. */
+export const COMMAND: ProgramCommand = {
+  name: "consul",
+  summary: "Serves Consul's HTTP API and DNS, and stores keys and services in a cluster.",
+  flags: [
+    flag("http-addr", "string", `127.0.0.1:${HTTP_PORT}`, "address of the HTTP API"),
+    flag("dns-addr", "string", "127.0.0.1:8600", "address of DNS, UDP and TCP; empty: no DNS"),
+    flag("node", "string", "", "unique node name; default: host name, and the port unless 8500"),
+    flag("node-meta", "strings", "", "metadata of the node, as key:value"),
+    flag("advertise-addr", "string", "", "IP address of the node; default: that of --http-addr"),
+    flag("datacenter", "string", "dc1", "name of the only data centre"),
+    flag("prefix", "string", "consul/", "prefix of all keys in the cluster"),
+    flag("registry-prefix", "string", "services/", "the client library's registry; empty: none"),
+    flag("domain", "string", "consul", "DNS domain"),
+    flag("dns-user", "string", "", "name[:password] of the user whose permissions DNS has"),
+    flag("dns-password-file", "string", "", "file with the password of --dns-user"),
+    flag("dns-max-stale", "duration", "10s", "how long DNS answers without reaching the cluster"),
+    CORS_FLAG,
+    ...CLIENT_FLAGS,
+    ...LISTENER_TLS_FLAGS,
+    METRICS_FLAG,
+    ...PROCESS_FLAGS,
+  ],
+  argCount: 0,
+  run: ({ flags }) => runUntilSignal(flags, (context) => serveConsul(context, flags)),
+};
+
+async function serveConsul(context: ProgramContext, flags: FlagSet): Promise<void> {
+  const { platform } = context;
+  const [prefixes, dns] = [prefixesOf(flags), dnsSettingsOf(flags)];
+  const datacenter = flags.text("datacenter").toLowerCase();
+  if (!/^[\w-]{1,63}$/.test(datacenter))
+    throw new UsageError("--datacenter may have letters, digits, - and _");
+  const { auth, ...connection } = clientOptions(flags);
+  const client = connect(context, auth === undefined ? connection : { ...connection, auth });
+  const callers = connect(context, connection);
+  // The agent needs the bound address, so the first requests wait for it.
+  const started = Promise.withResolvers<ConsulAgent>();
+  const check = () => started.promise.then((each) => each.problem() ?? each.dns?.problem ?? null);
+  const others = getRoutes({
+    "/health": () => healthReply(check),
+    "/metrics": () => metricsReply(context),
+  });
+  const handler: ExchangeHandler = async (exchange) =>
+    exchange.request.target.startsWith("/v1/")
+      ? (await started.promise).api.handle(exchange)
+      : others(exchange);
+  // The steps run in reverse order, so the agent leaves after its last request.
+  let leave = async (): Promise<void> => {};
+  context.onStop(() => leave());
+  const address = await serveHttp(
+    context,
+    flags.text("http-addr"),
+    handler,
+    await listenerTls(context, flags),
+  );
+  const self = selfOf(flags, address);
+  const agent = new ConsulAgent({
+    platform,
+    client,
+    callers,
+    prefixes,
+    datacenter,
+    self,
+    nodeMeta: Object.fromEntries(
+      flags.list("node-meta").map((each) => /^([^:]*):?(.*)$/s.exec(each)!.slice(1)),
+    ),
+    dns,
+    nowMs: () => platform.clock.monotonicMs(),
+    stopping: context.signal,
+  });
+  leave = () => agent.leave();
+  const dnsAddress = agent.dns ? await serveDns(context, flags.text("dns-addr"), agent.dns) : "";
+  await serveMetrics(context, flags, check);
+  await agent.start();
+  started.resolve(agent);
+  platform.logger.log("info", "serving the Consul API", {
+    address,
+    dns: dnsAddress,
+    node: self.Node,
+  });
+  await context.serve();
+}
+
+function prefixesOf(flags: FlagSet): Prefixes {
+  const [own, registry] = ["prefix", "registry-prefix"].map((name) =>
+    toByteString(flags.text(name)).replace(/[^/]$/, "$&/"),
+  );
+  if (own === "") throw new UsageError("--prefix must not be empty");
+  if (registry !== "" && (own.startsWith(registry) || registry.startsWith(own))) {
+    throw new UsageError("--prefix and --registry-prefix must not contain each other");
+  }
+  return { own, registry };
+}
+
+function dnsSettingsOf(flags: FlagSet): DnsSettings | null {
+  if (flags.text("dns-addr") === "") return null;
+  const domain = flags.text("domain").toLowerCase().replace(/\.$/, "");
+  const [user, file] = [flags.text("dns-user"), flags.text("dns-password-file")];
+  const staleMsMax = flags.durationMs("dns-max-stale");
+  if (!isDnsName(domain)) throw new UsageError("--domain must be a DNS name");
+  if (staleMsMax < DNS_STALE_MS_MIN) throw new UsageError("--dns-max-stale must be at least 2s");
+  const login = file === "" ? user : `${user}:${readPassword(file, "--dns-password-file")}`;
+  if (login !== "" && !/^[^:]+:/.test(login)) {
+    throw new UsageError("--dns-user must be name:password, or a name with --dns-password-file");
+  }
+  return { domain, login: login || undefined, staleMsMax };
+}
+
+/** `bound` is the address of the HTTP listener, or the path of its unix socket. */
+function selfOf(flags: FlagSet, bound: string): AgentRecord {
+  const [host, port] = splitHostPort(bound) ?? ["127.0.0.1", HTTP_PORT];
+  const external = (): string | undefined =>
+    Object.values(networkInterfaces())
+      .flat()
+      .find((each) => !each!.internal && each!.family === "IPv4")?.address;
+  const Address =
+    flags.text("advertise-addr") ||
+    (["", "0.0.0.0", "::"].includes(host) ? (external() ?? "127.0.0.1") : host);
+  const Node = flags.text("node") || (port === HTTP_PORT ? hostname() : `${hostname()}-${port}`);
+  if (Node.toLowerCase() === REGISTRY_NODE)
+    throw new UsageError(`--node: ${REGISTRY_NODE} is reserved`);
+  return { Node, Address, Port: Number(port), Process: `${bound} on ${hostname()} (${Address})` };
+}
+
+/** Returns the bound address, which is the same for TCP and UDP. */
+async function serveDns(
+  context: ProgramContext,
+  address: string,
+  dns: DnsResponder,
+): Promise<string> {
+  const respond = dns.respond.bind(dns);
+  const bound = await listen(context, address, tcpAcceptor(context.platform, respond));
+  const [host, port] = splitHostPort(bound) ?? [];
+  if (host === undefined) throw new UsageError("--dns-addr must be host:port");
+  const socket = await serveUdp(context.platform, host, Number(port), respond).catch(
+    (error: Error) => {
+      throw new ToolError(Exit.error, `cannot listen on ${address} for UDP: ${error.message}`);
+    },
+  );
+  context.onStop(() => void socket.close());
+  return bound;
+}

@@ -1,0 +1,157 @@
+// Reads a DNS query, and fills a response up to the size that its client accepts.
+
+import * as dns from "dns-packet";
+import { type DnsTarget, encodeRecord, HEADER_BYTES } from "./zone.ts";
+
+/** RFC 1035 §4.1.1. `BADVERS` is from RFC 6891 §9, and has its upper bits in the OPT record. */
+export const RCODES = {
+  NOERROR: 0,
+  FORMERR: 1,
+  SERVFAIL: 2,
+  NXDOMAIN: 3,
+  NOTIMP: 4,
+  REFUSED: 5,
+  BADVERS: 16,
+} as const;
+export type Rcode = keyof typeof RCODES;
+
+/** Has room for the longest name, with a cookie and padding. */
+export const QUERY_BYTES_MAX = 1024;
+/** The largest response by UDP without EDNS, with EDNS (RFC 6891 §6.2.5), and by TCP. */
+const PLAIN_BYTES_MAX = 512;
+const EDNS_BYTES_MAX = 4096;
+const TCP_BYTES_MAX = 0xffff;
+const RESPONSE = 0x8000;
+const OPCODE = 0x7800;
+const LABEL_BYTES_MAX = 63;
+
+const [OPT, BADVERS_OPT] = [0, 1].map((extendedRcode) =>
+  encodeRecord({
+    name: ".",
+    type: "OPT",
+    udpPayloadSize: EDNS_BYTES_MAX,
+    extendedRcode,
+  } as dns.OptAnswer),
+);
+
+/** False for a message that must get no answer. Answering a response could start a loop. */
+export function isQuery(bytes: Buffer): boolean {
+  return bytes.length >= HEADER_BYTES && (bytes.readUInt16BE(2) & RESPONSE) === 0;
+}
+
+/** The end of the question; 0 if its name is compressed, which a response could not repeat. */
+function questionEnd(bytes: Buffer): number {
+  let at = HEADER_BYTES;
+  while (bytes[at] > 0 && bytes[at] <= LABEL_BYTES_MAX) at += bytes[at] + 1;
+  return bytes[at] === 0 ? at + 5 : 0;
+}
+
+/** Null unless the message has one question, and at most an OPT record and a signature. */
+function decode(bytes: Buffer): dns.Packet | null {
+  const isSimple =
+    bytes.readUInt16BE(4) === 1 && bytes.readUInt32BE(6) === 0 && bytes.readUInt16BE(10) <= 2;
+  if (!isSimple || bytes.length > QUERY_BYTES_MAX || questionEnd(bytes) === 0) return null;
+  try {
+    return dns.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+/** A query and its growing response. */
+export class DnsMessage {
+  /** Why the query cannot be answered; null if it can. */
+  readonly fault: Rcode | null = null;
+  /** The question. The name is in lower case. */
+  readonly name: string = "";
+  readonly type: string = "";
+  readonly answers: Buffer[] = [];
+  readonly authorities: Buffer[] = [];
+  readonly #additionals: Buffer[] = [];
+  /** The header of the query and, if it is valid, its question. */
+  readonly #head: Buffer;
+  readonly #hasEdns: boolean = false;
+  readonly #isTcp: boolean;
+  #freeBytes = 0;
+  #isTruncated = false;
+
+  /** `bytes` must pass `isQuery`. */
+  constructor(bytes: Buffer, isTcp: boolean) {
+    const isStandard = (bytes.readUInt16BE(2) & OPCODE) === 0;
+    const packet = isStandard ? decode(bytes) : null;
+    this.#isTcp = isTcp;
+    this.#head = bytes.subarray(0, packet ? questionEnd(bytes) : HEADER_BYTES);
+    if (packet === null) {
+      this.fault = isStandard ? "FORMERR" : "NOTIMP";
+      return;
+    }
+    const [question] = packet.questions!;
+    const opt = packet.additionals!.find((record) => record.type === "OPT");
+    const udpBytes = Math.min(Math.max(opt?.udpPayloadSize ?? 0, PLAIN_BYTES_MAX), EDNS_BYTES_MAX);
+    this.name = question.name.toLowerCase();
+    this.type = question.type;
+    this.#hasEdns = opt !== undefined;
+    this.#freeBytes =
+      (isTcp ? TCP_BYTES_MAX : udpBytes) - this.#head.length - (opt ? OPT.length : 0);
+    if (opt && opt.ednsVersion !== 0) this.fault = "BADVERS";
+    else if (question.class !== "IN" && question.class !== "ANY") this.fault = "REFUSED";
+  }
+
+  /** Adds a record to a section. Returns false if it does not fit. */
+  add(section: Buffer[], record: Buffer): boolean {
+    if (record.length > this.#freeBytes) return false;
+    this.#freeBytes -= record.length;
+    section.push(record);
+    return true;
+  }
+
+  /** Adds the records of the question's type. It begins at `first`, to spread the load. */
+  addTargets(targets: readonly DnsTarget[], first: number): void {
+    const { type } = this;
+    const added = new Map<string, DnsTarget>();
+    for (let at = 0; at < targets.length && !this.#isTruncated; at++) {
+      const target = targets[(first + at) % targets.length];
+      const isAddress = type === target.type || (type === "ANY" && target.type !== "CNAME");
+      const record = type === "SRV" ? target.srv : isAddress ? target.record : undefined;
+      const id = type === "SRV" ? `${target.address} ${target.service?.Port}` : target.address;
+      if (record === undefined || added.has(id)) continue;
+      if (this.add(this.answers, record)) added.set(id, target);
+      else this.#isTruncated = true;
+    }
+    if (type === "SRV") {
+      const glue = new Map(
+        Array.from(added.values(), (each) => [each.glue?.toString("latin1"), each.glue]),
+      );
+      for (const record of glue.values()) if (record) this.add(this.#additionals, record);
+    } else if (
+      added.size === 0 &&
+      targets.length > 0 &&
+      targets.every((each) => each.type === "CNAME")
+    ) {
+      // A name with an alias may have no other records (RFC 1034 §3.6.2).
+      this.#isTruncated = !this.add(this.answers, targets[first].record);
+    }
+  }
+
+  /** The response. It never offers recursion. */
+  encode(rcode: Rcode): Buffer {
+    if (this.#hasEdns) this.#additionals.push(rcode === "BADVERS" ? BADVERS_OPT : OPT);
+    const bytes = Buffer.concat([
+      this.#head,
+      ...this.answers,
+      ...this.authorities,
+      ...this.#additionals,
+    ]);
+    let flags =
+      RESPONSE | (bytes.readUInt16BE(2) & (OPCODE | dns.RECURSION_DESIRED)) | (RCODES[rcode] & 0xf);
+    if (rcode === "NOERROR" || rcode === "NXDOMAIN") flags |= dns.AUTHORITATIVE_ANSWER;
+    // After TCP, a client has nothing else to try.
+    if (this.#isTruncated && !this.#isTcp) flags |= dns.TRUNCATED_RESPONSE;
+    bytes.writeUInt16BE(flags, 2);
+    bytes.writeUInt16BE(this.#head.length > HEADER_BYTES ? 1 : 0, 4);
+    bytes.writeUInt16BE(this.answers.length, 6);
+    bytes.writeUInt16BE(this.authorities.length, 8);
+    bytes.writeUInt16BE(this.#additionals.length, 10);
+    return bytes;
+  }
+}

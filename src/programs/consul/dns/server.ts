@@ -1,0 +1,152 @@
+// DNS over UDP and TCP. Queries are answered in the scheduler's time slices, by address in turn.
+
+import dgram from "node:dgram";
+import { once } from "node:events";
+import { isIPv6 } from "node:net";
+import { hostOf } from "../../../base/address.ts";
+import type { ByteSocket, SocketHandler } from "../../../platform/network.ts";
+import { type ClientConnection, ClientTable } from "../../../platform/sched/client-table.ts";
+import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
+import { QUERY_BYTES_MAX } from "./message.ts";
+
+/** Each holds at most one read of input and two large responses, so all hold about 48 MiB. */
+const CONNECTIONS_MAX = 256;
+/** A connection is closed after this time without a complete query (RFC 7766 §6.2.3). */
+const IDLE_MS = 10_000;
+/** Datagrams that wait for a time slice or for the network. More are dropped, and sent again. */
+const DATAGRAMS_MAX = 2048;
+const DATAGRAMS_PER_HOST_MAX = 256;
+const LENGTH_BYTES = 2;
+
+type Respond = (query: Buffer, isTcp: boolean) => Buffer | null;
+type World = Pick<ProcessPlatform, "clock" | "scheduler">;
+
+/** Serves UDP at an IP address, until the socket is closed. @throws Error if it cannot bind. */
+export async function serveUdp(
+  { scheduler }: World,
+  host: string,
+  port: number,
+  respond: Respond,
+): Promise<dgram.Socket> {
+  const socket = dgram.createSocket(isIPv6(host) ? "udp6" : "udp4");
+  const waiting = new Map<string, number>();
+  let waitingCount = 0;
+  const count = (address: string, change: number): void => {
+    waitingCount += change;
+    waiting.set(address, (waiting.get(address) ?? 0) + change);
+    if (waiting.get(address) === 0) waiting.delete(address);
+  };
+  const answer = (query: Buffer, from: dgram.RemoteInfo): void => {
+    try {
+      const response = socket.getSendQueueCount() < DATAGRAMS_MAX ? respond(query, false) : null;
+      if (response !== null) socket.send(response, from.port, from.address);
+    } catch {
+      // The socket has been closed, or the sender has forged the port 0.
+    }
+  };
+  socket.on("message", (query, from) => {
+    if (query.length > QUERY_BYTES_MAX) return;
+    if (scheduler.hasTime("request") && !waiting.has(from.address)) return answer(query, from);
+    if (waitingCount >= DATAGRAMS_MAX || waiting.get(from.address) === DATAGRAMS_PER_HOST_MAX)
+      return;
+    count(from.address, 1);
+    const step = (): true => {
+      count(from.address, -1);
+      answer(query, from);
+      return true;
+    };
+    scheduler.add({ step }, "request", from.address);
+  });
+  await once(socket.bind(port, host), "listening");
+  return socket.on("error", () => {});
+}
+
+/** Returns the function that serves an accepted TCP connection. */
+export function tcpAcceptor(world: World, respond: Respond): (socket: ByteSocket) => void {
+  const table = new ClientTable(CONNECTIONS_MAX);
+  return (socket) => {
+    const connection = new DnsConnection(world, table, socket, respond);
+    socket.attach(connection);
+    if (!table.add(connection, world.clock)) connection.evict();
+  };
+}
+
+/** Invariant: the socket is not read while a complete query waits for its answer. */
+class DnsConnection implements SocketHandler, ClientConnection {
+  readonly remoteAddress: string;
+  user = null;
+  lastInput: number;
+  inputs = 0;
+  readonly #world: World;
+  readonly #table: ClientTable;
+  readonly #socket: ByteSocket;
+  readonly #respond: Respond;
+  #input = Buffer.of();
+  #hasEnded = false;
+  #timer = 0;
+
+  constructor(world: World, table: ClientTable, socket: ByteSocket, respond: Respond) {
+    this.remoteAddress = socket.remoteAddress;
+    this.lastInput = ++table.inputs;
+    this.#world = world;
+    this.#table = table;
+    this.#socket = socket;
+    this.#respond = respond;
+    this.#restartTimer();
+  }
+
+  onData(chunk: Uint8Array): void {
+    this.lastInput = ++this.#table.inputs;
+    this.inputs += 1;
+    this.#input = Buffer.concat([this.#input, chunk]);
+    this.#socket.pause();
+    this.onDrain();
+  }
+
+  onDrain(): void {
+    this.#world.scheduler.add(this, "request", hostOf(this.remoteAddress));
+  }
+
+  onEnd(): void {
+    this.#hasEnded = true;
+    this.onDrain();
+  }
+
+  onClose(): void {
+    this.#input = Buffer.of();
+    this.#table.remove(this);
+    this.#world.clock.cancelTimer(this.#timer);
+  }
+
+  evict(): void {
+    this.onClose();
+    this.#socket.destroy();
+  }
+
+  /** Answers one query. Returns true if the connection has to wait for its socket. */
+  step(): boolean {
+    const input = this.#input;
+    const end = LENGTH_BYTES + (input.length < LENGTH_BYTES ? 0 : input.readUInt16BE(0));
+    if (input.length < end && end <= QUERY_BYTES_MAX) {
+      if (this.#hasEnded) this.#socket.end();
+      else this.#socket.resume();
+      return true;
+    }
+    const response =
+      end > QUERY_BYTES_MAX ? null : this.#respond(input.subarray(LENGTH_BYTES, end), true);
+    if (response === null) {
+      this.evict();
+      return true;
+    }
+    this.#input = input.subarray(end);
+    this.#restartTimer();
+    return !this.#socket.write(
+      Buffer.concat([Buffer.of(response.length >> 8, response.length & 0xff), response]),
+    );
+  }
+
+  #restartTimer(): void {
+    this.#world.clock.cancelTimer(this.#timer);
+    this.#timer = this.#world.clock.startTimer(IDLE_MS, () => this.evict());
+  }
+}

@@ -1,0 +1,207 @@
+// `/v1/kv` and `/v1/txn`.
+
+import { parseUint64 } from "../../../base/go/go-number.ts";
+import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { HttpError } from "../../../edge/http/exchange.ts";
+import { applyKeyOp, type KeyOp, needOf, type Pair, pairOf, refusalOf } from "../model/keys.ts";
+import { PENDING, type WritePlan } from "../store/plan.ts";
+import { decodeJson, integer, listOf, nullable, struct, text, uint64 } from "../store/schema.ts";
+import { TOPICS } from "../store/state.ts";
+import { KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
+import { ROW_BYTES, serveQuery } from "./query.ts";
+import { items, json, NOT_FOUND, plain, type Reply, streamed } from "./replies.ts";
+import { type ConsulRequest, type Endpoints, notSupported } from "./request.ts";
+
+/** Consul's limits. */
+const BODY_BYTES_MAX = 512 * 1024;
+const TXN_OPS_MAX = 64;
+/** The end of a session names dozens of keys five times each, and must fit into one request. */
+const KEY_BYTES_MAX = 2048;
+/** A transaction is planned in one step, which takes some 20 ms for this many keys. */
+const TXN_RESULTS_MAX = 10_000;
+const TXN = listOf(
+  struct({
+    KV: nullable(
+      struct({ Verb: text, Key: text, Value: text, Flags: uint64, Index: integer, Session: text }),
+    ),
+  }),
+);
+/** Flags have 64 bits, which a number cannot hold. TypeScript's library lacks this function. */
+const { rawJSON } = JSON as unknown as { rawJSON: (json: string) => unknown };
+
+/** Ends a plan without a write. */
+class RolledBack extends Error {
+  readonly errors: { OpIndex: number; What: string }[];
+
+  constructor(errors: RolledBack["errors"]) {
+    super(errors[0].What);
+    this.errors = errors;
+  }
+}
+
+/** `revision` is that of the transaction that has written the key. */
+function pairView(pair: Pair, revision = 0) {
+  return {
+    LockIndex: pair.LockIndex,
+    Key: fromByteString(pair.Key),
+    Flags: rawJSON(pair.Flags),
+    Value: btoa(pair.Value) || null,
+    Session: pair.Holder?.ID,
+    CreateIndex: pair.CreateIndex === PENDING ? revision : pair.CreateIndex,
+    ModifyIndex: pair.ModifyIndex === PENDING ? revision : pair.ModifyIndex,
+  };
+}
+
+function getKeys(request: ConsulRequest): Promise<Reply> {
+  const { params, nameBytes } = request;
+  const prefix = params.has("keys") || params.has("recurse");
+  if (!prefix) request.required("key name");
+  const key = keyIn(VALUES, nameBytes);
+  const scope = [{ action: "get", key, prefix }] as const;
+  const separator = toByteString(params.get("separator") ?? params.get("seperator") ?? "");
+  const shortened = (name: string): string => {
+    const at = separator === "" ? -1 : name.indexOf(separator, nameBytes.length);
+    return at < 0 ? name : name.slice(0, at + separator.length);
+  };
+  return serveQuery(request, {
+    scope,
+    topics: [prefix ? key : TOPICS.key(key)],
+    index: (state) => (prefix ? undefined : state.get(key)?.modRevision),
+    rows: (state) =>
+      (prefix ? state.under(key) : state.only(key)).map((value) => ({
+        value,
+        pair: pairOf(value, state.get(keyIn(KEY_METAS, value.key.slice(VALUES.dir.length)))),
+      })),
+    entryOf: ({ value }) => value,
+    view: ({ pair }) => ({ Key: fromByteString(pair.Key) }),
+    reply(rows, mayRead) {
+      if (!prefix && !mayRead(key)) throw request.parts.permissions.denial(scope);
+      if (params.has("keys") && (rows.length > 0 || nameBytes === "")) {
+        return streamed(
+          items(new Set(rows.map(({ pair }) => shortened(pair.Key))), fromByteString),
+        );
+      }
+      if (rows.length === 0) return NOT_FOUND;
+      if (!prefix && params.has("raw"))
+        return plain(200, Buffer.from(rows[0].pair.Value, "latin1"));
+      return streamed(items(rows, ({ pair }) => pairView(pair)));
+    },
+  });
+}
+
+/** Runs all operations or none. Returns the keys for the answer. @throws RolledBack */
+function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
+  if (ops.some(({ Key }) => Key.length > KEY_BYTES_MAX)) {
+    throw new HttpError(413, `A key is longer than ${KEY_BYTES_MAX} bytes`);
+  }
+  const rollBackFor = (outcomes: readonly unknown[]): void => {
+    const errors = outcomes.flatMap((What, OpIndex) =>
+      typeof What === "string" ? { OpIndex, What } : [],
+    );
+    if (errors.length > 0) throw new RolledBack(errors);
+  };
+  const planner = (plan: WritePlan): Pair[] => {
+    let count = 0;
+    for (const { Verb, Key } of ops) {
+      if (Verb === "get-tree") count += plan.state.under(keyIn(VALUES, Key)).length;
+      if (count > TXN_RESULTS_MAX) {
+        throw new HttpError(413, `A transaction may read ${TXN_RESULTS_MAX} keys; use ?recurse`);
+      }
+    }
+    rollBackFor(ops.map((op) => refusalOf(plan, op)));
+    const outcomes = ops.map((op) => applyKeyOp(plan, op));
+    rollBackFor(outcomes);
+    return (outcomes as Pair[][]).flatMap((pairs, at) =>
+      ops[at].Verb.startsWith("get") ? pairs : pairs.map((pair) => ({ ...pair, Value: "" })),
+    );
+  };
+  return request.write(planner, ops.map(needOf));
+}
+
+function numberParam({ params }: ConsulRequest, name: string): bigint {
+  const given = params.get(name) ?? "0";
+  const parsed = parseUint64(given, 10, JSON.stringify(given));
+  if ("error" in parsed) throw new HttpError(500, parsed.error);
+  return parsed.value;
+}
+
+/** `verbs` has the verb for each parameter that replaces `plainVerb`. */
+async function writeKey(
+  request: ConsulRequest,
+  plainVerb: string,
+  verbs: Readonly<Record<string, string>>,
+): Promise<Reply> {
+  const { params } = request;
+  const chosen = Object.keys(verbs).filter((name) => params.has(name));
+  params.delete("token");
+  params.sort();
+  if (chosen.length > 1) throw new HttpError(400, `Conflicting flags: ${params.toString()}`);
+  if (chosen[0] !== "recurse") request.required("key name");
+  const op: KeyOp = {
+    Verb: verbs[chosen[0]] ?? plainVerb,
+    Key: request.nameBytes,
+    Flags: String(numberParam(request, "flags")),
+    Index: Number(numberParam(request, "cas")),
+    Session: params.get("acquire") ?? params.get("release") ?? "",
+    Value: (await request.body(BODY_BYTES_MAX)).toString("latin1"),
+  };
+  try {
+    await runOps(request, [op]);
+    return json(true);
+  } catch (error) {
+    if (!(error instanceof RolledBack)) throw error;
+    // A condition that does not hold is an answer, but a wrong session is an error.
+    return error.message.startsWith("failed to") ? json(false) : plain(500, error.message);
+  }
+}
+
+function parseTxn(body: Buffer): KeyOp[] {
+  const given = decodeJson(TXN, body.toString().replace(/("flags"\s*:\s*)(\d+)/gi, '$1"$2"'));
+  if (given.length > TXN_OPS_MAX) {
+    throw new HttpError(
+      413,
+      `Transaction contains too many operations (${given.length} > ${TXN_OPS_MAX})`,
+    );
+  }
+  return given.map(({ KV }) => {
+    if (KV === null) throw notSupported("Transactions on nodes, services, checks and sessions");
+    if (KV.Index < 0 || KV.Value.length % 4 !== 0 || !/^[A-Za-z\d+/]*={0,2}$/.test(KV.Value)) {
+      throw new HttpError(
+        400,
+        "Failed to parse body: Value must be base64, and Index not negative",
+      );
+    }
+    return { ...KV, Key: toByteString(KV.Key), Value: atob(KV.Value) };
+  });
+}
+
+async function transact(request: ConsulRequest): Promise<Reply> {
+  const body = await request.body(BODY_BYTES_MAX);
+  const ops = await request.step(() => parseTxn(body));
+  const isRead = ops.every((op) => needOf(op).action === "get");
+  const meta = isRead ? { Index: 0, LastContact: 0, KnownLeader: true, ConsistencyLevel: "" } : {};
+  const headers = [
+    ["Content-Type", "application/json"],
+    ["X-Consul-Knownleader", "true"],
+    ["X-Consul-Lastcontact", "0"],
+  ] as const;
+  try {
+    const { result, revision } = await runOps(request, ops);
+    request.exchange.charge(result.reduce((sum, { Value }) => sum + ROW_BYTES + Value.length, 0));
+    const results = items(result, (pair) => ({ KV: pairView(pair, revision) }));
+    const rest = JSON.stringify({ Errors: null, ...meta }).slice(1);
+    return { ...streamed('{"Results":', results, ",", rest), headers };
+  } catch (error) {
+    if (!(error instanceof RolledBack)) throw error;
+    return { ...json({ Results: null, Errors: error.errors, ...meta }, 409), headers };
+  }
+}
+
+export const KV_ENDPOINTS: Endpoints = {
+  "GET kv/": getKeys,
+  "PUT kv/": (request) =>
+    writeKey(request, "set", { cas: "cas", acquire: "lock", release: "unlock" }),
+  "DELETE kv/": (request) =>
+    writeKey(request, "delete", { cas: "delete-cas", recurse: "delete-tree" }),
+  "PUT txn": transact,
+};

@@ -1,0 +1,151 @@
+// One request of the HTTP API: its parameters, its caller, and its way to write.
+
+import { fromByteString } from "../../../base/go/go-text.ts";
+import type { ClientPlatform } from "../../../client/index.ts";
+import {
+  type Answer,
+  type Exchange,
+  HttpError,
+  SMALL_BODY_BYTES,
+} from "../../../edge/http/exchange.ts";
+import type { CheckRunner } from "../agent/checks.ts";
+import type { AgentMembership } from "../agent/membership.ts";
+import type { Committed, ConsulWriter, Planner, Requester } from "../model/writer.ts";
+import type { ConsulCaller, ConsulPermissions, Grant } from "../permissions.ts";
+import type { ConsulMirror } from "../store/mirror.ts";
+import type { Need } from "../store/plan.ts";
+import { decodeJson, type Decoder } from "../store/schema.ts";
+import { RECORD_BYTES_MAX } from "../store/state.ts";
+
+/** Leaves room in each record for the output of a check, even if all of that needs escapes. */
+const JSON_BYTES_MAX = RECORD_BYTES_MAX / 2;
+
+/** What the endpoints use. */
+export interface ApiParts {
+  readonly mirror: ConsulMirror;
+  readonly writer: ConsulWriter;
+  readonly permissions: ConsulPermissions;
+  readonly membership: AgentMembership;
+  readonly checks: CheckRunner;
+  readonly datacenter: string;
+  readonly timers: ClientPlatform;
+  readonly stopping: AbortSignal;
+  /** The blocking queries that wait now. */
+  readonly waiting: Set<Exchange>;
+}
+
+/** By method and path below `/v1/`. A path that ends with a slash is followed by a name. */
+export type Endpoints = Readonly<
+  Record<`${"GET" | "PUT" | "DELETE"} ${string}`, (request: ConsulRequest) => Promise<Answer>>
+>;
+
+/** The error for a feature of Consul that this program does not have. */
+export function notSupported(feature: string, status = 501): HttpError {
+  return new HttpError(status, `${feature}: not supported by skein consul`);
+}
+
+export class ConsulRequest implements ConsulCaller, Requester {
+  readonly parts: ApiParts;
+  readonly exchange: Exchange;
+  readonly params: URLSearchParams;
+  /** The rest of the path as a byte string, and as text. */
+  readonly nameBytes: string;
+  readonly name: string;
+  readonly login: string | undefined;
+  readonly address: string;
+  /** The result of the last `grant`: null without authentication, undefined before the first. */
+  user: string | null | undefined;
+  readonly #authorized = new Set<string>();
+
+  constructor(parts: ApiParts, exchange: Exchange, rest: string, query: string) {
+    const { headers, remoteAddress } = exchange.request;
+    this.parts = parts;
+    this.exchange = exchange;
+    this.params = new URLSearchParams(query);
+    this.nameBytes = rest.replace(/%([\da-f]{2})/gi, (_, hex: string) =>
+      String.fromCharCode(parseInt(hex, 16)),
+    );
+    this.name = fromByteString(this.nameBytes);
+    this.address = remoteAddress;
+    const header =
+      headers.get("x-consul-token") ||
+      /^Bearer (.*)$/i.exec(headers.get("authorization") ?? "")?.[1];
+    this.login = this.params.get("token") || fromByteString(header ?? "") || undefined;
+  }
+
+  /** The name of this agent's node. */
+  get node(): string {
+    return this.parts.membership.node.Node;
+  }
+
+  /** `name`. @throws HttpError 400 if it is empty. */
+  required(what: string): string {
+    if (this.name === "") throw new HttpError(400, `Missing ${what}`);
+    return this.name;
+  }
+
+  /** A boolean parameter. Without a value it is true. @throws HttpError 400 */
+  flag(name: string): boolean {
+    const value = this.params.get(name) ?? "false";
+    if (!/^(|1|t|true|0|f|false)$/i.test(value))
+      throw new HttpError(400, `Invalid value for ?${name}`);
+    return !/^[0f]/i.test(value);
+  }
+
+  /** @throws HttpError unless `name` is empty or this data centre. */
+  checkDatacenter(name: string | null): void {
+    if (name && name !== this.parts.datacenter)
+      throw notSupported("No path to datacenter. Several data centres", 500);
+  }
+
+  /** See `ConsulPermissions.grant`. */
+  async grant(scope: readonly Need[], isStale = false): Promise<Grant> {
+    const { mirror, permissions } = this.parts;
+    // This fails sooner than a call to the cluster, and says why.
+    if (!isStale && mirror.problem !== null) await mirror.sync();
+    const grant = await permissions.grant(this, scope, isStale);
+    this.user = grant.user;
+    if (grant.user !== null) this.exchange.identify(grant.user);
+    return grant;
+  }
+
+  /** Reads the body and then checks the login. A large body is read only for a known caller. */
+  async body(bytesMax: number): Promise<Buffer> {
+    let body = await this.exchange.body(SMALL_BODY_BYTES);
+    if (body === null) {
+      await this.grant([]);
+      body = await this.exchange.body(bytesMax);
+    }
+    if (body === null)
+      throw new HttpError(413, `Request body too large, max size: ${bytesMax} bytes`);
+    await this.grant([]);
+    return body;
+  }
+
+  /** The body as JSON. */
+  async json<T>(decode: Decoder<T>): Promise<T> {
+    const body = await this.body(JSON_BYTES_MAX);
+    return this.step(() => decodeJson(decode, body.toString()));
+  }
+
+  async authorize(needs: readonly Need[]): Promise<void> {
+    if (this.user === undefined) await this.grant([]);
+    if (this.user === null) return;
+    const open = new Map(
+      needs.map((need) => [`${need.action} ${need.prefix === true} ${need.key}`, need]),
+    );
+    for (const id of this.#authorized) open.delete(id);
+    await this.parts.permissions.require(this, [...open.values()]);
+    for (const id of open.keys()) this.#authorized.add(id);
+  }
+
+  step<T>(work: () => T): Promise<T> {
+    return this.exchange.step(work);
+  }
+
+  /** Writes with the permissions of the caller. `needs` are checked before any work is done. */
+  async write<T>(planner: Planner<T>, needs: readonly Need[] = []): Promise<Committed<T>> {
+    await this.authorize(needs);
+    return this.parts.writer.write(planner, this);
+  }
+}

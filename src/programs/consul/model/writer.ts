@@ -1,0 +1,131 @@
+// The only path by which records change: plan, check the permissions, commit, repeat on a conflict.
+
+import { HttpError } from "../../../edge/http/exchange.ts";
+import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
+import type { ConsulMirror } from "../store/mirror.ts";
+import { type Need, WritePlan } from "../store/plan.ts";
+import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
+import { cascade, repairSome } from "./repair.ts";
+
+/** The parts of the state's memory that callers may fill. Keys leave room for the catalog. */
+const KEYS_FRACTION = 0.4;
+const RECORDS_FRACTION = 0.6;
+/** A check of this size is updated even in a full store, so that its state stays true. */
+const SMALL_CHECK_BYTES = 1024;
+
+/** The caller of a write. */
+export interface Requester {
+  /** Its `host:port`, for the audit log. */
+  readonly address: string;
+  /** @throws HttpError 403 */
+  authorize(needs: readonly Need[]): Promise<void>;
+  /** Runs `work` in the caller's share of time. */
+  step<T>(work: () => T): Promise<T>;
+}
+
+/** Fills a plan. It may be called several times, and must have no other effect. */
+export type Planner<T> = (plan: WritePlan) => T;
+
+/** The planner's result, and the revision of its transaction; 0 if it has changed nothing. */
+export interface Committed<T> {
+  readonly result: T;
+  readonly revision: number;
+}
+
+/** `rest` has the repairs that did not fit. `conflict` is a key that a failed plan has written. */
+type Attempt<T> = (Committed<T> & { readonly rest: string[] }) | { readonly conflict: string };
+
+/** Invariant: a transaction whose outcome is unknown is never repeated. Its caller gets an error. */
+export class ConsulWriter {
+  readonly #options: FollowOptions;
+  readonly #mirror: ConsulMirror;
+  /** By key, the last write that waits for its turn after a conflict. */
+  readonly #queues = new Map<string, Promise<unknown>>();
+
+  constructor(options: FollowOptions, mirror: ConsulMirror) {
+    this.#options = options;
+    this.#mirror = mirror;
+  }
+
+  newPlan(): WritePlan {
+    return new WritePlan(this.#mirror.state, this.#options.nowMs(), this.#mirror.reachableSinceMs);
+  }
+
+  /** A linearizable write; the program's own without `requester`. @throws HttpError, EtcdError */
+  async write<T>(planner: Planner<T>, requester?: Requester): Promise<Committed<T>> {
+    const { platform } = this.#options.client;
+    const deadlineMs = platform.monotonicMs() + CALL_TIMEOUT_MS;
+    const retry = async () => {
+      while (platform.monotonicMs() < deadlineMs) {
+        await this.#mirror.sync();
+        const attempt = await this.attempt(planner, requester);
+        if ("result" in attempt) return attempt;
+      }
+      throw new HttpError(429, "Too many concurrent writes to the same record; retry later");
+    };
+    await this.#mirror.sync();
+    const first = await this.attempt(planner, requester);
+    const done = "result" in first ? first : await this.#inTurn(first.conflict, retry);
+    await this.#mirror.expect(done.revision);
+    if (done.rest.length > 0) await this.#finish(done.rest);
+    return done;
+  }
+
+  /** One try, on the state as it is now. @throws HttpError, EtcdError */
+  async attempt<T>(planner: Planner<T>, requester?: Requester): Promise<Attempt<T>> {
+    const { client, prefixes } = this.#options;
+    const prepare = () => {
+      const plan = this.newPlan();
+      const result = planner(plan);
+      // The consequences of a permitted write need no permission.
+      const needs = [...plan.needs];
+      if (requester) this.#checkSpace(plan);
+      const rest = cascade(plan);
+      const [conflict = ""] = plan.writes.keys();
+      return { result, needs, rest, conflict, txn: plan.toTxn(prefixes) };
+    };
+    const { result, needs, rest, conflict, txn } = await (requester?.step(prepare) ?? prepare());
+    await requester?.authorize(needs);
+    if (txn === null) return { result, revision: 0, rest };
+    const options = {
+      timeoutMs: CALL_TIMEOUT_MS,
+      ...(requester && { forwardedFor: requester.address }),
+    };
+    const { succeeded, header } = await client.kv.runTxn(txn, options);
+    return succeeded ? { result, revision: header.revision, rest } : { conflict };
+  }
+
+  /** Makes the remaining repairs of a write. If that fails, the janitor makes them. */
+  async #finish(keys: readonly string[]): Promise<void> {
+    try {
+      while (keys.length > 0) keys = (await this.write((plan) => repairSome(plan, keys))).result;
+    } catch {
+      // The write itself has succeeded.
+    }
+  }
+
+  /** Without turns, n concurrent writes of one key would take n² attempts. */
+  async #inTurn<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const turn = (this.#queues.get(key) ?? Promise.resolve()).then(work, work);
+    this.#queues.set(key, turn);
+    return turn.finally(() => this.#queues.get(key) === turn && this.#queues.delete(key));
+  }
+
+  #checkSpace({ state, writes }: WritePlan): void {
+    const sizeOf = (record: unknown): number =>
+      (typeof record === "string" ? record : JSON.stringify(record)).length;
+    for (const [key, entry] of writes) {
+      const table = tableOf(key);
+      const fraction = table === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
+      if (!entry || table === RENEWALS || state.bytes < fraction * this.#options.bytesMax) continue;
+      const before = state.get(key)?.record;
+      const freeBytes = table === CHECKS ? SMALL_CHECK_BYTES : 0;
+      if (before !== undefined && sizeOf(entry.record) <= Math.max(sizeOf(before), freeBytes))
+        continue;
+      throw new HttpError(
+        507,
+        "No memory for more data; delete keys or services, or raise --memory-limit",
+      );
+    }
+  }
+}

@@ -1,0 +1,186 @@
+// Asks the cluster what a caller may do. No decision is kept, so none can be out of date.
+//
+// The question is a transaction with the caller's token, whose operations are in the branch that
+// does not run. The cluster checks the permissions of both branches.
+
+import { compareBytes } from "../../base/text.ts";
+import {
+  type CallOptions,
+  type Client,
+  EtcdError,
+  ops,
+  type Permission,
+} from "../../client/index.ts";
+import { HttpError } from "../../edge/http/exchange.ts";
+import { CallerTokens, credentialsOf, isRefused, NO_LOGIN } from "../common/tokens.ts";
+import { CALL_TIMEOUT_MS } from "./store/follower.ts";
+import type { ConsulMirror } from "./store/mirror.ts";
+import type { Need } from "./store/plan.ts";
+import { clusterKey, type Prefixes } from "./store/tables.ts";
+
+/** Without authentication, a stale read waits this long for a cluster that may be down. */
+const STALE_TIMEOUT_MS = 1000;
+/** A question for which only the validity of the token matters. */
+const ANY_READ: readonly Need[] = [{ action: "get", key: "kv/" }];
+
+/** The sender of a request. `login` is its Consul token, `user:password`. */
+export interface ConsulCaller {
+  readonly login: string | undefined;
+  readonly address: string;
+}
+
+/** What a caller may read. */
+export interface Grant {
+  /** Null while authentication is disabled. */
+  readonly user: string | null;
+  /** The grant is not valid for data that was written after this revision. */
+  readonly revision: number;
+  /** Takes a relative key within the scope that was asked for. */
+  readonly mayRead: (key: string) => boolean;
+}
+
+function isDenied(error: unknown): boolean {
+  return error instanceof EtcdError && error.code === "PermissionDenied";
+}
+
+function allowsRead({ type, key, rangeEnd }: Permission, target: Uint8Array): boolean {
+  if (type === "write") return false;
+  if (rangeEnd.length === 0) return compareBytes(key, target) === 0;
+  const isEndless = rangeEnd.length === 1 && rangeEnd[0] === 0;
+  return compareBytes(key, target) <= 0 && (isEndless || compareBytes(target, rangeEnd) < 0);
+}
+
+/** Every method throws HttpError 403 for a missing or wrong login, or EtcdError. */
+export class ConsulPermissions {
+  readonly #client: Client;
+  readonly #prefixes: Prefixes;
+  readonly #mirror: ConsulMirror;
+  readonly #tokens: CallerTokens;
+  /** True if the cluster's last answer has shown that authentication is disabled. */
+  #isOpen = false;
+  /** By `isStale`: a question without a login that is not sent yet, which callers can share. */
+  readonly #unsent = new Map<boolean, Promise<number>>();
+
+  /** `client` must have no credentials of its own. */
+  constructor(client: Client, prefixes: Prefixes, mirror: ConsulMirror) {
+    this.#client = client;
+    this.#prefixes = prefixes;
+    this.#mirror = mirror;
+    this.#tokens = new CallerTokens(client);
+  }
+
+  /**
+   * Checks the login, and finds out which keys in `scope` the caller may read. With `isStale`, a
+   * member without a quorum may decide, if it knows at least as much as the mirror.
+   */
+  async grant(caller: ConsulCaller, scope: readonly Need[], isStale: boolean): Promise<Grant> {
+    const { revision } = this.#mirror.state;
+    const grant =
+      (await this.#openGrant(isStale)) ?? (await this.#userGrant(caller, scope, isStale));
+    return isStale && grant.revision < revision ? this.grant(caller, scope, false) : grant;
+  }
+
+  /** @throws HttpError 403 unless the caller has all `needs`. */
+  async require(caller: ConsulCaller, needs: readonly Need[]): Promise<void> {
+    // One transaction may not name a key in both a put and a deletion.
+    for (const group of Map.groupBy(needs, ({ action }) => action).values()) {
+      await this.#as(caller, async (options) => {
+        await this.#ask(group, options, false).catch((error: unknown) => {
+          throw isDenied(error) ? this.denial(group) : error;
+        });
+      });
+    }
+  }
+
+  /** The refusal of `needs`, which all have the same action. */
+  denial(needs: readonly Need[]): HttpError {
+    const verb = { get: "read", put: "write", delete: "delete" }[needs[0].action];
+    const keys = needs.map(({ key }) => clusterKey(this.#prefixes, key).toString()).join(", ");
+    return new HttpError(403, `Permission denied: the user needs a role that may ${verb} ${keys}`);
+  }
+
+  /** The grant for everyone; null if authentication may be enabled. */
+  async #openGrant(isStale: boolean): Promise<Grant | null> {
+    if (!this.#isOpen) return null;
+    const { state, problem } = this.#mirror;
+    let { revision } = state;
+    try {
+      if (!isStale || problem === null) revision = await this.#askWithoutLogin(isStale);
+    } catch (error) {
+      if (isRefused(error)) this.#isOpen = false;
+      else if (!isStale) throw error;
+    }
+    return this.#isOpen ? { user: null, revision, mayRead: () => true } : null;
+  }
+
+  #askWithoutLogin(isStale: boolean): Promise<number> {
+    const ask = async (): Promise<number> => {
+      await new Promise<void>((resolve) => this.#client.platform.defer(resolve));
+      this.#unsent.delete(isStale);
+      const timeoutMs = isStale ? STALE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+      return this.#ask(ANY_READ, { token: NO_LOGIN, timeoutMs }, isStale);
+    };
+    if (!this.#unsent.has(isStale)) this.#unsent.set(isStale, ask());
+    return this.#unsent.get(isStale)!;
+  }
+
+  #userGrant(caller: ConsulCaller, scope: readonly Need[], isStale: boolean): Promise<Grant> {
+    return this.#as(caller, async (options) => {
+      const user = options.token === NO_LOGIN ? null : credentialsOf(caller.login!)[0];
+      const known = this.#mirror.state.revision;
+      try {
+        const revision = await this.#ask(scope.length > 0 ? scope : ANY_READ, options, isStale);
+        if (user === null) this.#isOpen = true;
+        return { user, revision, mayRead: () => scope.length > 0 };
+      } catch (error) {
+        if (!isDenied(error) || user === null) throw error;
+      }
+      // The user may read only a part of a list, and the roles say which part.
+      const all = scope.some(({ prefix }) => prefix)
+        ? await this.#permissionsOf(user, options)
+        : [];
+      const mayRead = (key: string): boolean => {
+        const target = clusterKey(this.#prefixes, key);
+        return all.some((permission) => allowsRead(permission, target));
+      };
+      return { user, revision: known, mayRead };
+    });
+  }
+
+  async #permissionsOf(user: string, options: CallOptions): Promise<Permission[]> {
+    const { auth } = this.#client;
+    const { roles } = await auth.userGet(user, options);
+    const results = await Promise.all(roles.map((role) => auth.roleGet(role, options)));
+    return results.flatMap(({ permissions }) => permissions);
+  }
+
+  /** Returns the revision at which the cluster has allowed `needs`. */
+  async #ask(needs: readonly Need[], options: CallOptions, serializable: boolean): Promise<number> {
+    const failure = needs.map(({ action, key, prefix = false }) => {
+      const target = clusterKey(this.#prefixes, key);
+      if (action === "put") return ops.put(target, "");
+      return action === "get"
+        ? ops.get(target, { prefix, serializable })
+        : ops.delete(target, { prefix });
+    });
+    return (await this.#client.kv.runTxn({ failure }, options)).header.revision;
+  }
+
+  async #as<T>(
+    { login, address }: ConsulCaller,
+    work: (options: CallOptions) => Promise<T>,
+  ): Promise<T> {
+    try {
+      return await this.#tokens.run(login, address, (token) =>
+        work({ token, forwardedFor: address, timeoutMs: CALL_TIMEOUT_MS }),
+      );
+    } catch (error) {
+      if (!isRefused(error)) throw error;
+      const verdict = login === undefined ? "Permission denied" : "ACL not found";
+      throw new HttpError(
+        403,
+        `${verdict}: the token must be user:password of a user of the cluster`,
+      );
+    }
+  }
+}

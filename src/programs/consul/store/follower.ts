@@ -1,0 +1,164 @@
+// Reads all records once, and then applies the events of a watch to them.
+
+import { randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import { type Client, prefixEnd, type WatchEvent } from "../../../client/index.ts";
+import { Pager } from "../../common/pager.ts";
+import { SortedMap } from "./sorted-map.ts";
+import { ConsulState, decodeEntry, type Stored } from "./state.ts";
+import { clusterKey, EPOCH, type Prefixes, relativeKey } from "./tables.ts";
+
+/** The time limit of a call to the cluster. It is etcd's, and also Consul's wait for a leader. */
+export const CALL_TIMEOUT_MS = 7000;
+/** A page of this many records is decoded in some ten milliseconds. */
+const PAGE_KEYS = 1000;
+
+export interface FollowOptions {
+  /** May read and write both prefixes. */
+  readonly client: Client;
+  readonly prefixes: Prefixes;
+  /** The monotonic clock of sessions, lock delays and checks. */
+  readonly nowMs: () => number;
+  /** The memory for the state. */
+  readonly bytesMax: number;
+}
+
+/** The effect of one batch of events. */
+export interface StateChange {
+  /** The entries that were removed, replaced or written. */
+  readonly entries: readonly Stored[];
+  /** Null if every index may have changed. */
+  readonly topics: SortedMap<true> | null;
+}
+
+/** The watch of one prefix. */
+interface Feed {
+  readonly prefix: Buffer;
+  revision: number;
+  attempt: AbortController;
+}
+
+/** Starts a new epoch, and returns its revision; see `ConsulState.indexOf`. */
+export async function startEpoch({ client, prefixes }: FollowOptions): Promise<number> {
+  const [key, value] = [clusterKey(prefixes, EPOCH.dir), JSON.stringify(randomUUID())];
+  return (await client.kv.put(key, value, { timeoutMs: CALL_TIMEOUT_MS })).header.revision;
+}
+
+/** Follows one unbroken history of the cluster. After any gap, a new follower replaces it. */
+export class StateFollower {
+  readonly state = new ConsulState();
+  readonly #options: FollowOptions;
+  readonly #end = new AbortController();
+  /** The program's own prefix, which serves all queries, and then that of the registry. */
+  readonly #feeds: Feed[];
+
+  constructor(options: FollowOptions) {
+    this.#options = options;
+    const { own, registry } = options.prefixes;
+    this.#feeds = [own, registry].filter(Boolean).map((prefix) => ({
+      prefix: Buffer.from(prefix, "latin1"),
+      revision: 0,
+      attempt: new AbortController(),
+    }));
+  }
+
+  /** Aborts with the reason why the follower has stopped. */
+  get signal(): AbortSignal {
+    return this.#end.signal;
+  }
+
+  /** The revision that both watches have reached. */
+  get commonRevision(): number {
+    return Math.min(...this.#feeds.map(({ revision }) => revision));
+  }
+
+  stop(reason: unknown): void {
+    this.#end.abort(reason);
+    this.reopen(Infinity);
+  }
+
+  /** Moves each watch that has not reached `revision` to the next member. */
+  reopen(revision: number): void {
+    for (const feed of this.#feeds) if (feed.revision < revision) feed.attempt.abort();
+  }
+
+  /** Reads all records. Shares unchanged entries with `previous`. @throws Error */
+  async load(previous: ConsulState): Promise<void> {
+    const { client, prefixes, nowMs } = this.#options;
+    const pager = new Pager(PAGE_KEYS);
+    for (const feed of this.#feeds) {
+      const rangeEnd = prefixEnd(feed.prefix);
+      for (let from: Buffer | null = feed.prefix; from !== null;) {
+        const start: Buffer = from;
+        const { header, kvs, more } = await pager.read(
+          { rangeEnd, revision: feed.revision, signal: this.signal, timeoutMs: CALL_TIMEOUT_MS },
+          (page) => client.kv.range(start, page),
+        );
+        feed.revision ||= header.revision;
+        for (const kv of kvs) {
+          const key = relativeKey(prefixes, kv.key);
+          if (key === null) continue;
+          const [known, entry] = [previous.get(key), decodeEntry(key, kv, nowMs())];
+          const isSame = isDeepStrictEqual(known, { ...entry, seenMs: known?.seenMs });
+          this.#set(key, isSame ? known : entry);
+        }
+        from = more ? Buffer.concat([kvs.at(-1)!.key, Buffer.of(0)]) : null;
+      }
+    }
+  }
+
+  /** Watches in the background until `signal` aborts. Also reports batches without events. */
+  watch(onBatch: (change: StateChange) => void): void {
+    for (const feed of this.#feeds) void this.#watch(feed, onBatch);
+  }
+
+  async #watch(feed: Feed, onBatch: (change: StateChange) => void): Promise<void> {
+    const { client, bytesMax: maxBatchBytes } = this.#options;
+    while (!this.signal.aborted && !client.closed.aborted) {
+      const { signal } = (feed.attempt = new AbortController());
+      const options = { prefix: true, startRevision: feed.revision + 1, maxBatchBytes, signal };
+      try {
+        for await (const { events, revision } of client.watch(feed.prefix, options)) {
+          signal.throwIfAborted();
+          const change = this.#apply(events);
+          feed.revision = Math.max(feed.revision, revision);
+          this.state.revision = this.#feeds[0].revision;
+          onBatch(change);
+        }
+      } catch (error) {
+        if (!signal.aborted) this.stop(error);
+      }
+    }
+  }
+
+  /** Applies all events or none, so that the state never shows a part of a transaction. */
+  #apply(events: readonly WatchEvent[]): StateChange {
+    const { state } = this;
+    const { prefixes, nowMs } = this.#options;
+    const keys = events.map(({ kv }) => relativeKey(prefixes, kv.key));
+    if (events.some(({ type }, at) => type === "delete" && keys[at] === EPOCH.dir)) {
+      throw new Error("the epoch record was deleted");
+    }
+    const entries: Stored[] = [];
+    const topics = new SortedMap<true>();
+    for (const [at, { type, kv }] of events.entries()) {
+      const key = keys[at];
+      if (key === null) continue;
+      const before = state.get(key);
+      this.#set(key, type === "put" ? decodeEntry(key, kv, nowMs()) : undefined);
+      for (const entry of [before, state.get(key)]) {
+        if (entry === undefined) continue;
+        entries.push(entry);
+        for (const topic of state.touch(entry, kv.modRevision)) topics.set(topic, true);
+      }
+    }
+    return { entries, topics: keys.includes(EPOCH.dir) ? null : topics };
+  }
+
+  #set(key: string, entry: Stored | undefined): void {
+    this.state.set(key, entry);
+    if (this.state.bytes <= this.#options.bytesMax || this.signal.aborted) return;
+    const remedy = "raise --memory-limit, or delete keys with skeinctl";
+    this.stop(new Error(`the keys and services do not fit into memory; ${remedy}`));
+  }
+}

@@ -1,0 +1,131 @@
+// The records in the cluster. The folder's README lists their keys. Fields have Consul's names.
+
+import { anything, boolean, type Decoder, duration, integer, listOf, mapOf } from "./schema.ts";
+import { nullable, struct, text, uint64 } from "./schema.ts";
+
+/** The check that says whether the agent of a node runs. */
+export const AGENT_CHECK = "serfHealth";
+
+/** The Consul properties of a key. A key for which all are zero has no such record. */
+export const KEY_META = struct({
+  Flags: uint64,
+  LockIndex: integer,
+  /** Has a copy of the session's settings, because the lock may be released after its end. */
+  Holder: nullable(struct({ ID: text, Behavior: text, LockDelay: duration })),
+  /** Set if one transaction deleted and created the key, which the cluster sees as an update. */
+  CreateIndex: integer,
+});
+export type KeyMeta = ReturnType<typeof KEY_META>;
+
+export const SERVICE_CHECKS = nullable(listOf(struct({ ID: text, Namespace: text })));
+
+export const SESSION = struct({
+  ID: text,
+  Name: text,
+  Node: text,
+  LockDelay: duration,
+  Behavior: text,
+  TTL: text,
+  Checks: listOf(text),
+  NodeChecks: nullable(listOf(text)),
+  ServiceChecks: SERVICE_CHECKS,
+  /** The user that created the session; empty without authentication. */
+  Owner: text,
+  /** The session ends after this long without a renewal; 0 for never. */
+  LifetimeMs: integer,
+});
+export type SessionRecord = ReturnType<typeof SESSION>;
+
+export const NODE = struct({
+  ID: text,
+  Node: text,
+  Address: text,
+  TaggedAddresses: mapOf(text),
+  Meta: mapOf(text),
+});
+export type NodeRecord = ReturnType<typeof NODE>;
+
+/** A running `skein consul`. `Process` names its host and its listener. */
+export const AGENT = struct({ Node: text, Address: text, Port: integer, Process: text });
+export type AgentRecord = ReturnType<typeof AGENT>;
+
+/** One instance of a service. */
+export const SERVICE = struct({
+  Node: text,
+  ID: text,
+  Service: text,
+  Tags: listOf(text),
+  Address: text,
+  TaggedAddresses: mapOf(struct({ Address: text, Port: integer })),
+  Meta: mapOf(text),
+  Port: integer,
+  Weights: nullable(struct({ Passing: integer, Warning: integer })),
+  EnableTagOverride: boolean,
+  /** True if it was registered with the agent of its node, and not through the catalog. */
+  IsLocal: boolean,
+});
+export type ServiceRecord = ReturnType<typeof SERVICE>;
+
+/** How a check is run. */
+export const DEFINITION = struct({
+  TTL: duration,
+  HTTP: text,
+  Method: text,
+  Header: mapOf(listOf(text)),
+  Body: text,
+  DisableRedirects: boolean,
+  TCP: text,
+  GRPC: text,
+  GRPCUseTLS: boolean,
+  TLSServerName: text,
+  TLSSkipVerify: boolean,
+  Interval: duration,
+  Timeout: duration,
+  SuccessBeforePassing: integer,
+  FailuresBeforeCritical: integer,
+  DeregisterCriticalServiceAfter: duration,
+});
+export type Definition = ReturnType<typeof DEFINITION>;
+
+export const CHECK = struct({
+  Node: text,
+  CheckID: text,
+  Name: text,
+  Status: text,
+  Notes: text,
+  Output: text,
+  /** Empty for a check of the whole node. */
+  ServiceID: text,
+  ServiceName: text,
+  ServiceTags: listOf(text),
+  Type: text,
+  Definition: nullable(DEFINITION),
+  /** True if the agent of its node maintains it. No other check is ever run. */
+  IsLocal: boolean,
+});
+export type CheckRecord = ReturnType<typeof CHECK>;
+
+/** The ids of all checks on which a session depends. */
+export function checksOfSession(session: SessionRecord): string[] {
+  const { Checks, NodeChecks, ServiceChecks } = session;
+  return [...Checks, ...(NodeChecks ?? []), ...(ServiceChecks ?? []).map(({ ID }) => ID)];
+}
+
+/** Keeps what Consul can show of the client library's metadata: plain values, and `tags`. */
+const metadata: Decoder<Readonly<Record<string, string | string[]>>> = (value, name) => {
+  const fields = typeof value === "object" && !Array.isArray(value) ? value : null;
+  const kept: [string, string | string[]][] = [];
+  for (const [key, each] of Object.entries(mapOf(anything)(fields, name) ?? {})) {
+    if (typeof each !== "object") {
+      kept.push([key, typeof each === "string" ? each : JSON.stringify(each)]);
+    } else if (key === "tags" && Array.isArray(each)) {
+      kept.push([key, each.filter((tag) => typeof tag === "string")]);
+    }
+  }
+  return Object.fromEntries(kept);
+};
+
+/** A healthy instance in the client library's registry. `Consul` marks a copy from the catalog. */
+export const LISTED = struct({ Op: integer, Addr: text, Metadata: metadata, Consul: boolean });
+/** An instance in that registry whose check fails. */
+export const FAILING = struct({ address: text, error: text, Consul: boolean });

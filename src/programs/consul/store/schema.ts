@@ -1,0 +1,99 @@
+// Decoders for JSON from callers and from the cluster. They follow Go's rules, on which Consul's
+// clients rely: names of fields ignore case, and a missing or null field has its zero value.
+
+import { parseDurationMs } from "../../../base/go/go-number.ts";
+import { HttpError } from "../../../edge/http/exchange.ts";
+
+/** Checks the JSON value of the field `name`. @throws HttpError 400 */
+export type Decoder<T> = (value: unknown, name: string) => T;
+
+export const NS_PER_MS = 1e6;
+/** Items of a list or map. Traefik's configuration, the largest known use, takes dozens of tags. */
+const ITEMS_MAX = 512;
+
+function refuse(name: string, expected: string): never {
+  throw new HttpError(400, `Request decode failed: ${name} must be ${expected}`);
+}
+
+function entriesOf(value: unknown, name: string): [string, unknown][] {
+  const given = value ?? {};
+  if (typeof given !== "object" || Array.isArray(given)) refuse(name, "an object");
+  if (Object.keys(given).length > ITEMS_MAX) refuse(name, `at most ${ITEMS_MAX} fields long`);
+  return Object.entries(given);
+}
+
+export const anything: Decoder<unknown> = (value) => value ?? null;
+
+export const text: Decoder<string> = (value, name) => {
+  const given = value ?? "";
+  return typeof given === "string" ? given.toWellFormed() : refuse(name, "a string");
+};
+
+export const integer: Decoder<number> = (value, name) =>
+  Number.isInteger(value ?? 0) ? Number(value ?? 0) : refuse(name, "an integer");
+
+export const boolean: Decoder<boolean> = (value, name) =>
+  typeof (value ?? false) === "boolean" ? value === true : refuse(name, "true or false");
+
+/** An unsigned 64-bit integer, as a string of digits. */
+export const uint64: Decoder<string> = (value, name) => {
+  const digits = text(value ?? "0", name);
+  const isValid = /^\d{1,20}$/.test(digits) && BigInt(digits) < 2n ** 64n;
+  return isValid ? String(BigInt(digits)) : refuse(name, "an unsigned 64-bit integer");
+};
+
+/** A duration such as `10s`, or a number of nanoseconds. The result is in nanoseconds. */
+export const duration: Decoder<number> = (value, name) => {
+  if (typeof value !== "string") return integer(value, name);
+  const parsed = parseDurationMs(value || "0", "");
+  if ("error" in parsed) refuse(name, 'a duration such as "10s"');
+  return Math.round(parsed.value * NS_PER_MS);
+};
+
+/** Keeps a missing value apart from an empty one. */
+export function nullable<T>(decode: Decoder<T>): Decoder<T | null> {
+  return (value, name) => (value === undefined || value === null ? null : decode(value, name));
+}
+
+/** An array of `item`. */
+export function listOf<T>(item: Decoder<T>): Decoder<readonly T[]> {
+  return (value, name) => {
+    const given = value ?? [];
+    if (!Array.isArray(given) || given.length > ITEMS_MAX) {
+      refuse(name, `an array of at most ${ITEMS_MAX} items`);
+    }
+    return given.map((each) => item(each, name));
+  };
+}
+
+/** An object with any names, or null. The names are sorted, so equal maps have equal JSON. */
+export function mapOf<T>(item: Decoder<T>): Decoder<Readonly<Record<string, T>> | null> {
+  return nullable((value, name) => {
+    const entries = entriesOf(value, name).sort(([a], [b]) => (a < b ? -1 : 1));
+    return Object.fromEntries(entries.map(([key, each]) => [key, item(each, name)]));
+  });
+}
+
+/** An object with these fields, which may also be written in snake case. Ignores other fields. */
+export function struct<T>(fields: { [Name in keyof T]: Decoder<T[Name]> }): Decoder<Readonly<T>> {
+  const decoders = Object.entries<Decoder<unknown>>(fields);
+  return (value, name) => {
+    const given = new Map<string, unknown>();
+    for (const [key, each] of entriesOf(value, name)) {
+      given.set(key.toLowerCase().replaceAll("_", ""), each);
+    }
+    return Object.fromEntries(
+      decoders.map(([key, decode]) => [key, decode(given.get(key.toLowerCase()), key)]),
+    ) as T;
+  };
+}
+
+/** Parses and checks a JSON text. An empty text counts as null. @throws HttpError 400 */
+export function decodeJson<T>(decode: Decoder<T>, json: string): T {
+  try {
+    return decode(JSON.parse(json || "null"), "the body");
+  } catch (error) {
+    if (error instanceof SyntaxError) refuse("the body", "JSON");
+    throw error;
+  }
+}
