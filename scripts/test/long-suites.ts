@@ -251,6 +251,26 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "Kubernetes, Patroni and others through a leader kill; --only, --etcd, --shards N",
     inCi: false,
   },
+  "consul-differential": {
+    module: "test/compat/consul/differential.ts",
+    what: "random programs on skein consul and on Consul 1.7.3; --etcd, --shards N",
+    inCi: false,
+  },
+  "consul-go": {
+    module: "test/compat/consul/go-client.ts",
+    what: "the tests of Consul's Go client against skein consul; --only REGEX, --consul",
+    inCi: false,
+  },
+  "consul-programs": {
+    module: "test/compat/consul/programs.ts",
+    what: "Spring Cloud, Prometheus, Traefik and others on skein consul; --only REGEX",
+    inCi: false,
+  },
+  "consul-faults": {
+    module: "test/compat/consul/faults.ts",
+    what: "locks, blocking queries and DNS while members and agents are killed and frozen",
+    inCi: false,
+  },
   v2: {
     module: "test/compat/v2/suite.ts",
     what: "the v2 API beside etcd 3.4: random programs, etcdctl, python-etcd, flannel's requests",

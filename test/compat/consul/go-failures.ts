@@ -1,0 +1,1 @@
+export const NEEDS_NEWER_SERVER: string[] = []; export const EXPECTED_FAILURES: Record<string,string[]> = {};

@@ -1,0 +1,99 @@
+// Every endpoint, for callers with no or few permissions.
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { Client } from "../../../src/client/index.ts";
+import { testMember } from "../../../src/embed/testing.ts";
+import { ROUTES } from "../../../src/programs/consul/http/api.ts";
+import { until } from "../../compat/v2/servers.ts";
+import { startAgent } from "./rig.ts";
+
+const ROLES = {
+  root: [],
+  agent: ["consul/", "services/"],
+  keys: ["consul/kv/own/"],
+  app: ["consul/kv/own/", "consul/services/own/", "consul/sessions/app/"],
+};
+
+/** Authentication is enabled while the agent runs. Root's data contains the word "secret". */
+async function setUp(t: TestContext) {
+  const { endpoints, client } = await testMember(t);
+  for (const [name, keys] of Object.entries(ROLES)) {
+    await client.auth.userAdd(name, "pw");
+    await client.auth.roleAdd(name);
+    await client.auth.userGrantRole(name, name);
+    for (const key of keys) await client.auth.roleGrantPermission(name, { type: "readwrite", key, prefix: true });
+  }
+  const a = await startAgent(t, endpoints, { auth: { username: "agent", password: "pw" }, dnsLogin: "app:pw" });
+  await a.http.ok("PUT kv/x", "secret");
+  await client.auth.enable();
+  assert.equal((await a.http.send("GET kv/x?stale")).status, 403);
+  const admin = new Client({ endpoints, auth: { username: "root", password: "pw" } });
+  t.after(() => admin.close());
+  const root = a.http.as("root:pw");
+  const Check = { CheckID: "x", TTL: "1h", Notes: "secret", Status: "passing" };
+  await root.ok("PUT agent/service/register", { Name: "x", Tags: ["secret"], Check });
+  await root.ok("PUT catalog/register", { Node: "x", Address: "secret" });
+  await root.ok("PUT kv/x/secret");
+  const session = await root.session({ Name: "secret", TTL: "1h" });
+  await a.advance(0);
+  return { a, admin, root, session, app: a.http.as("app:pw") };
+}
+
+test("no endpoint shows or changes the data of others", async (t) => {
+  const { a, admin, session } = await setUp(t);
+  const probe = { TCP: "127.0.0.1:1", Interval: "1s" };
+  const verbs = ["get", "get-tree", "set", "delete", "delete-tree"];
+  const bodies: Record<string, unknown[]> = {
+    txn: [...verbs.map((Verb) => [{ KV: { Verb, Key: "x" } }]), [{ KV: { Verb: "lock", Key: "own/k", Session: session } }]],
+    "agent/service/register": [{ Name: "new", Check: probe }, { Name: "own", ID: "x" }, { Name: "own", Check: { ...probe, CheckID: "x" } }],
+    "agent/check/register": [{ ...probe, Name: "c" }, { ...probe, Name: "c", ServiceID: "x", ServiceName: "own" }],
+    "catalog/register": [{ Node: "x", Address: "b", Service: { Service: "own" } }, { Node: "a", SkipNodeUpdate: true, Check: { Name: "c", ServiceName: "own" } }],
+    "catalog/deregister": [{ Node: "x" }, { Node: "a", ServiceID: "x" }, { Node: "a", CheckID: "x" }],
+    "agent/check/update/": [{ Status: "critical" }],
+  };
+  const revision = async () => (await admin.kv.range("k")).header.revision;
+  const before = await revision();
+  for (const token of ["", "root:wrong", "keys:pw", "app:pw"]) {
+    for (const { method, path } of ROUTES) {
+      const route = path.slice("/v1/".length);
+      const send = (rest: string, body?: unknown) => a.http.as(token).send(`${method} ${route}${rest}`, body);
+      const name = /session\/(info|renew|destroy)/.test(route) ? session : route.endsWith("/") ? "x" : "";
+      if (method === "GET") {
+        const rests = route === "kv/" ? ["x?raw", "?keys", "?recurse&stale"] : name ? [name, "a", "any"] : [""];
+        for (const { status, text } of await Promise.all(rests.map((rest) => send(rest)))) {
+          assert.doesNotMatch(text, /secret/, `${token} ${route}`);
+          if (!token.endsWith(":pw") && !/^status|datacenters/.test(route)) assert.equal(status, 403, route);
+        }
+      } else if (route !== "session/create" || token !== "app:pw") {
+        for (const body of bodies[route] ?? [undefined]) {
+          assert.equal((await send(`${name}?enable=true`, body)).status, 403, `${token} ${route} ${JSON.stringify(body)}`);
+        }
+      }
+    }
+  }
+  assert.equal(await revision(), before);
+});
+
+test("a user and DNS get their own part", async (t) => {
+  const { a, app } = await setUp(t);
+  await app.ok("PUT agent/service/register", { Name: "own" });
+  assert.equal(await app.ok(`PUT kv/own/k?acquire=${await app.session()}`), true);
+  assert.deepEqual(await app.ok("GET kv/?keys"), ["own/k"]);
+  assert.deepEqual(await app.ok("GET catalog/services"), { own: [] });
+  await until(async () => a.lookUp("x.service.consul") === "NXDOMAIN");
+  assert.deepEqual([a.lookUp("own.service.consul"), a.lookUp("a.node.consul")], ["127.0.0.1", "NXDOMAIN"]);
+});
+
+test("a waiting query loses its answer with the role or the password", async (t) => {
+  const { a, admin, root } = await setUp(t);
+  const { index } = await root.send("GET kv/own/k");
+  const answers = ["keys:pw", "app:pw"].flatMap((token) =>
+    ["", "stale"].map((mode) => a.http.as(token).send(`GET kv/own/k?index=${index}&${mode}`)),
+  );
+  await a.waitsFor(answers.length);
+  await admin.auth.userRevokeRole("keys", "keys");
+  await admin.auth.userChangePassword("app", "new");
+  await root.ok("PUT kv/own/k", "secret");
+  for (const answer of answers) assert.equal((await answer).status, 403);
+  await until(async () => a.lookUp("own.service.consul") === "REFUSED");
+});
