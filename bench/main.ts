@@ -71,6 +71,8 @@ npm run bench -- shards [options]: the cost of a member in sharded clusters of s
   --shards N --rate N   shards (128); puts a second (100)
   --seconds S --dir D --record as above
 
+npm run bench -- consul [--record]: memory and DNS of skein consul, beside Consul; needs micromamba
+
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
@@ -162,6 +164,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
+  if (argv[0] === "consul") return (await import("./consul.ts")).runConsul(argv.slice(1));
   if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
   if (argv[0] === "shards") return runShards(argv.slice(1));
   if (argv[0] === "security") return runSecurity(argv);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { Locator, Page } from "playwright-core";
 import { Election, Mutex, ReadWriteLock, Registry, Semaphore } from "../../src/client/index.ts";
+import { startConsul } from "../compat/consul/servers.ts";
 import { base64, eventually, go, type Scenario, see, VIEWS, type World } from "./world.ts";
 
 function card(page: Page, name: string): Locator {
@@ -58,6 +59,23 @@ async function recipes(world: World): Promise<void> {
   await see(page, "attached/later");
   assert.deepEqual(await idleCalls(page), []);
   await Promise.all(ids.map((ID) => world.call("lease/revoke", { ID })));
+}
+
+function consulInstances(world: World): Promise<void> {
+  return world.withOwnMember(async () => {
+    using agent = await startConsul([world.home.endpoint]);
+    await using client = world.connect();
+    await new Registry(client).register("shop", { address: "10.0.3.7:80" });
+    const register = (fields: object) =>
+      agent.http.ok("PUT agent/service/register", { Name: "shop", ...fields });
+    await register({ ID: "up", Port: 80, Tags: ["v1"] });
+    await register({ ID: "down", Port: 1, Check: { TCP: "127.0.0.1:1", Interval: "1s" } });
+    const page = await world.open("services", { user: null });
+    const states = ["Registered", "Failing", "Consul", "Registered", "Consul"];
+    await seeBadges(page, "services/shop", "1 failing", "3 instances", ...states);
+    await page.getByText("ECONNREFUSED").waitFor();
+    await world.look(page, "services-consul");
+  });
 }
 
 async function failingInstance(world: World): Promise<void> {
@@ -122,6 +140,7 @@ export const TRUTH_SCENARIOS: readonly Scenario[] = [
     isPortable: true,
     run: recipes,
   },
+  { name: "instances of skein consul", run: consulInstances },
   { name: "a failing instance says why", isPortable: true, run: failingInstance },
   { name: "an error is never an empty list", run: errors },
 ];

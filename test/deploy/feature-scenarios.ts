@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 import path from "node:path";
 import { text } from "node:stream/consumers";
+import { sendHttp } from "../../src/programs/common/http-client.ts";
 import { restoreCompose } from "./compose.ts";
 import { Pods, type Release } from "./pods.ts";
 import { helmRelease, SECRETS } from "./releases.ts";
@@ -109,6 +110,30 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     await as("app", "put app/key 1");
     await assert.rejects(as("app", "get other"), /permission denied/);
     assert.equal(await pods.exec(0, "skeinctl user list"), "app\nmanual\nroot");
+  },
+
+  async "skein consul serves HTTPS, and lends no caller the rights of its certificate"() {
+    const permissions = [{ prefix: "consul/kv/", access: "readwrite" }];
+    const auth = {
+      enabled: true,
+      users: [{ name: "app", permissions, passwordSecret: "app-password" }],
+    };
+    const release = helmRelease({ ...BASE, auth, consul: { enabled: true, dnsUser: "app" } });
+    const pods = new Pods(release);
+    pods.create(0);
+    await pods.logged(0, /the users are up to date/);
+    const agent = pods.run(release.consul!);
+    await pods.until("the agent", () => agent.log().includes("serving the Consul API"));
+    await pods.until("its health", async () => (await fetch("http://127.0.0.1:2383/health")).ok);
+    const tls = { ca: release.member.files["tls/client/ca.crt"]!, serverName: "skein-consul" };
+    const put = async (token: string) =>
+      (
+        await sendHttp(new URL(`https://127.0.0.1:8500/v1/kv/k?token=${token}`), {
+          method: "PUT",
+          tls,
+        })
+      ).status;
+    assert.deepEqual([await put(""), await put("app:app secret")], [403, 200]);
   },
 
   async "the record prevents an empty cluster until the operator asks for one"() {

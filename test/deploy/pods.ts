@@ -27,6 +27,7 @@ export interface Container {
 export interface Release {
   readonly member: Container;
   readonly hook: Container;
+  readonly consul?: Container | undefined;
   readonly backup?: Container | undefined;
 }
 

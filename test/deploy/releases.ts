@@ -71,12 +71,16 @@ export function plainRelease(values: Values): Release {
 export function helmRelease(values: Values): Release {
   const args = ["template", "skein", CHART, "--namespace=default", "--values=-"];
   const text = execFileSync("helm", args, { encoding: "utf8", input: JSON.stringify(values) });
-  const manifests = parseAllDocuments(text).map((document) => document.toJS() as Manifest);
-  const [member, hook, backup] = ["StatefulSet", "Job", "Deployment"].map((kind) => {
-    const pod = manifests.find((each) => each.kind === kind)?.spec.template.spec;
+  const manifests = parseAllDocuments(text).flatMap(
+    (document) => (document.toJS() as Manifest | null) ?? [],
+  );
+  const wanted = [/^StatefulSet skein$/, /^Job/, /^Deployment/, /^StatefulSet skein-consul$/];
+  const [member, hook, backup, consul] = wanted.map((pattern) => {
+    const pod = manifests.find(({ kind, metadata }) => pattern.test(`${kind} ${metadata.name}`))
+      ?.spec.template.spec;
     return pod && containerOf(pod, manifests);
   });
-  return { member: member!, hook: hook!, backup };
+  return { member: member!, hook: hook!, backup, consul };
 }
 
 function containerOf(pod: PodSpec, manifests: readonly Manifest[]): Container {

@@ -32,6 +32,7 @@ const REFUSED = [
   "auth.users[0].name=app",
   "auth.enabled=true,auth.users[0].name=root",
   "auth.enabled=true,tls.enabled=false",
+  "consul.dnsUser=unknown",
   "backup.to=/not-mounted",
   "extraArgs={--data-dir=/tmp}",
   "extraEnv[0].name=ETCD_WAL_DIR",
@@ -51,7 +52,7 @@ function misspelt(values: object, prefix = ""): string[] {
 function lint(): void {
   const template = (values: string) =>
     spawnSync("helm", ["template", CHART, `--set=${values}`], { encoding: "utf8" });
-  const managed = `${FEATURES},serviceMonitor.enabled=true,tls.certManager.enabled=true`;
+  const managed = `${FEATURES},consul.enabled=true,serviceMonitor.enabled=true,tls.certManager.enabled=true`;
   const withoutKeys = [OWN_SECRETS, managed, `${managed},tls.certManager.issuerRef.name=own`];
   for (const values of ["replicas=1,tls.enabled=false", "replicas=12,shards=8", ...withoutKeys]) {
     execFileSync("helm", ["lint", "--strict", CHART, `--set=${values}`]);

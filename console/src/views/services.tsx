@@ -18,6 +18,8 @@ interface Instance {
   readonly service: Bytes;
   readonly address: string;
   readonly isFailing: boolean;
+  /** True for a copy from the catalog of `skein consul`. */
+  readonly isConsul: boolean;
   /** The metadata, or why the check fails. */
   readonly details: string;
 }
@@ -33,7 +35,14 @@ function instanceOf(kv: Kv): Instance | null {
   const details = typeof about === "string" ? about : JSON.stringify(about);
   // The id is the address by default, and a URL has slashes of its own.
   const end = key.endsWith(`/${address}`) ? -address.length - 1 : key.lastIndexOf("/");
-  return { kv, service: key.slice(0, end), address, isFailing, details };
+  return {
+    kv,
+    service: key.slice(0, end),
+    address,
+    isFailing,
+    isConsul: json!["Consul"] === true,
+    details,
+  };
 }
 
 export function isInstance(kv: Kv): boolean {
@@ -74,7 +83,7 @@ function Service({ name, instances }: { name: Bytes; instances: readonly Instanc
                 </a>
               </td>
               <td>
-                <State {...each} />
+                <State {...each} /> {each.isConsul && <Badge>Consul</Badge>}
               </td>
               <td class={each.isFailing ? "mono" : "mono clip"}>{each.details}</td>
               <td>
@@ -104,7 +113,7 @@ export function Services() {
       kind={INSTANCES}
       empty={
         <Empty icon="services" title={t("No services")}>
-          {t("Register an instance with the client library.")}
+          {t("Register an instance with the client library, or with skein consul.")}
         </Empty>
       }
       cards={cards}

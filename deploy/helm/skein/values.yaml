@@ -76,6 +76,22 @@ backup:
     limits:
       memory: 512Mi
 
+consul:
+  # Serves Consul's HTTP API (port 8500) and DNS (port 53) at the Service RELEASE-consul.
+  enabled: false
+  # With several agents, an application that reaches another one has to register again.
+  replicas: 1
+  # With auth.enabled, DNS has the permissions of this user of auth.users. Without a user, it is off.
+  dnsUser: ""
+  # More flags of `skein consul`, such as --domain=internal.
+  extraArgs: []
+  resources:
+    requests:
+      cpu: 50m
+      memory: 256Mi
+    limits:
+      memory: 512Mi
+
 restore:
   # When the volumes of all pods are empty, creates the cluster from this backup target or snapshot
   # file. Clear it afterwards, or the next loss is restored without a question.

@@ -51,6 +51,7 @@ export class ConsulAgent {
   readonly mirror: ConsulMirror;
   readonly #options: ConsulOptions;
   readonly #follow: FollowOptions;
+  readonly #permissions: ConsulPermissions;
   readonly #membership: AgentMembership;
   readonly #checks: CheckRunner;
   readonly #janitor: Janitor;
@@ -63,7 +64,11 @@ export class ConsulAgent {
     this.#follow = { client, prefixes, nowMs, bytesMax: memory.totalBytes };
     const mirror = (this.mirror = new ConsulMirror(this.#follow));
     const writer = new ConsulWriter(this.#follow, mirror);
-    const permissions = new ConsulPermissions(options.callers, prefixes, mirror);
+    const permissions = (this.#permissions = new ConsulPermissions(
+      options.callers,
+      prefixes,
+      mirror,
+    ));
     const warn = this.#warn.bind(this);
     const parts: AgentParts = { client, mirror, writer, self, nowMs, warn };
     const membership = (this.#membership = new AgentMembership(parts, options.nodeMeta));
@@ -99,6 +104,8 @@ export class ConsulAgent {
   async start(): Promise<void> {
     void this.mirror.run((reason) => this.#warn("follow the cluster", reason));
     await this.mirror.sync().catch(() => {});
+    // A stale read in an outage needs to know that authentication was disabled.
+    this.#permissions.grant({ login: undefined, address: "" }, [], false).catch(() => {});
     await Promise.all([this.#membership.tick(), this.dns?.tick()]);
     void this.#tickUntilStopped();
   }

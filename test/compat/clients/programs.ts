@@ -13,7 +13,8 @@ const PYTHON_PACKAGES = [
   ...["grpcio==1.85.1", PYTHON_CLIENT],
   ...["pytest==9.2.0", "hypothesis==6.177.1", "mock==5.2.0", "tenacity==9.2.1"],
 ] as const;
-const MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+export const MAVEN_COPY =
+  "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
 /** How to run a client's test program. The server's endpoint is added to its arguments. */
 export interface ClientProgram {
@@ -26,17 +27,20 @@ export interface ClientProgram {
 type Step = readonly [command: string, ...args: string[]];
 
 /**
- * Builds the client in `folder`, next to this file, and returns the path of the result. It is
+ * Builds the client in `folder`, relative to this file, and returns the path of the result. It is
  * cached and built again only when its files, or `also`, have changed. @throws Error when a tool is
  * missing or the build fails.
  */
-function build(folder: string, steps: readonly Step[], also = ""): string {
+export function build(folder: string, steps: readonly Step[], also = ""): string {
   const source = path.join(import.meta.dirname, folder);
   const hash = createHash("sha256").update(also);
   for (const name of globSync("*", { cwd: source }).sort()) {
     hash.update(name).update(readFileSync(path.join(source, name)));
   }
-  const target = path.join(oracleCacheDir(), `client-${folder}-${hash.digest("hex").slice(0, 16)}`);
+  const target = path.join(
+    oracleCacheDir(),
+    `client-${path.basename(folder)}-${hash.digest("hex").slice(0, 16)}`,
+  );
   if (existsSync(target)) return target;
   const partial = `${target}.partial-${process.pid}`;
   mkdirSync(oracleCacheDir(), { recursive: true });

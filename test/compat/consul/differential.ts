@@ -4,13 +4,20 @@ import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import type { ConsulAnswer, Json } from "../../integration/consul/http.ts";
-import { RandomClient, type RandomRequest, randomWrite, READS } from "../../integration/consul/random-requests.ts";
+import {
+  RandomClient,
+  type RandomRequest,
+  randomWrite,
+  READS,
+} from "../../integration/consul/random-requests.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
 import { startConsul, startOracle } from "./servers.ts";
 
 const WRITES = 200;
 const READS_PER_WRITE = 5;
-const AGENT_READS = ["services", "checks", "health/service/name/web?format=text"].map((each) => `GET agent/${each}`);
+const AGENT_READS = ["services", "checks", "health/service/name/web?format=text"].map(
+  (each) => `GET agent/${each}`,
+);
 const UUID = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/g;
 
 /** An answer without what differs by chance, and the indexes that were taken out of it. */
@@ -21,21 +28,27 @@ function normalise(line: string, answer: ConsulAnswer, { sessions }: RandomClien
     .replace(/("Flags": ?)(\d+)/g, '$1"$2"');
   const body: Json = typeof answer.body === "string" ? text : JSON.parse(text);
   // Consul sorts sessions by their random ids, and does not sort these tags.
-  if (line.startsWith("GET session")) body.sort((a: Json, b: Json) => a.CreateIndex - b.CreateIndex);
-  if (line.startsWith("GET catalog/services")) for (const tags of Object.values<string[]>(body)) tags.sort();
+  if (line.startsWith("GET session"))
+    body.sort((a: Json, b: Json) => a.CreateIndex - b.CreateIndex);
+  if (line.startsWith("GET catalog/services"))
+    for (const tags of Object.values<string[]>(body)) tags.sort();
   const indexes: number[] = [];
   const visit = (value: Json): void => {
     if (typeof value !== "object" || value === null) return;
     // For a write without effect, Consul 1.7.3 reports a new index that it does not store.
     if (line === "PUT txn" && "ModifyIndex" in value) value.ModifyIndex = value.CreateIndex;
     // Consul registers its own node in two steps.
-    if ("ModifyIndex" in value && !(value.Node === "a" && "Address" in value)) indexes.push(value.CreateIndex, value.ModifyIndex);
+    if ("ModifyIndex" in value && !(value.Node === "a" && "Address" in value))
+      indexes.push(value.CreateIndex, value.ModifyIndex);
     delete value.CreateIndex;
     delete value.ModifyIndex;
     for (const key of Object.keys(value).sort()) visit(value[key]);
   };
   visit(body);
-  return { shape: { status: answer.status, body, hasIndex: answer.index > 0 || line.includes("agent/") }, indexes };
+  return {
+    shape: { status: answer.status, body, hasIndex: answer.index > 0 || line.includes("agent/") },
+    indexes,
+  };
 }
 
 /**
@@ -51,24 +64,33 @@ async function compare(seed: number, endpoints: string[], hasAgent: boolean): Pr
   const known = new Map<number, number>();
   const history: string[] = [];
   const send = async (request: RandomRequest): Promise<void> => {
-    const [expected, actual] = await Promise.all(clients.map(async (each) => normalise(request[0], await each.send(request), each)));
+    const [expected, actual] = await Promise.all(
+      clients.map(async (each) => normalise(request[0], await each.send(request), each)),
+    );
     if (!request[0].startsWith("GET")) history.push(JSON.stringify(request));
     try {
       assert.deepEqual(actual.shape, expected.shape);
       for (const [at, index] of hasAgent ? [] : expected.indexes.entries()) {
         const own = actual.indexes[at];
         const isInOrder = [...known].every(([a, b]) => Math.sign(index - a) === Math.sign(own - b));
-        assert.ok(isInOrder, `index ${at} is out of order: ${JSON.stringify([expected, actual.indexes])}`);
+        assert.ok(
+          isInOrder,
+          `index ${at} is out of order: ${JSON.stringify([expected, actual.indexes])}`,
+        );
         known.set(index, own);
       }
     } catch (error) {
-      throw new Error([...history.slice(-6), request[0], (error as Error).message].join("\n"), { cause: error });
+      throw new Error([...history.slice(-6), request[0], (error as Error).message].join("\n"), {
+        cause: error,
+      });
     }
   };
   for (let step = 0; step < WRITES; step++) {
     await send(randomWrite(random, hasAgent));
-    for (const line of hasAgent ? AGENT_READS : ["GET kv/?recurse", "GET health/state/any"]) await send([line]);
-    for (let read = 0; read < READS_PER_WRITE; read++) await send([READS[random.below(READS.length)]]);
+    for (const line of hasAgent ? AGENT_READS : ["GET kv/?recurse", "GET health/state/any"])
+      await send([line]);
+    for (let read = 0; read < READS_PER_WRITE; read++)
+      await send([READS[random.below(READS.length)]]);
   }
 }
 
@@ -76,7 +98,9 @@ async function compare(seed: number, endpoints: string[], hasAgent: boolean): Pr
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const options = { etcd: { type: "boolean" }, shards: { type: "string" } } as const;
   const { etcd, shards } = parseArgs({ args: [...args], options }).values;
-  const cluster = await ProcessCluster.start([etcd ? "etcd" : "skein"], { flags: shards ? [`--shards=${shards}`] : [] });
+  const cluster = await ProcessCluster.start([etcd ? "etcd" : "skein"], {
+    flags: shards ? [`--shards=${shards}`] : [],
+  });
   const result = { passed: 0, failed: 0 };
   for (let each = seed; each < seed + (size === "ci" ? 4 : 20); each++) {
     try {

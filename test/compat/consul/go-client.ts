@@ -24,7 +24,12 @@ exec "${process.execPath}" "${import.meta.dirname}/go-shim.ts" "$@"
 function build(): string {
   const dir = path.join(oracleCacheDir(), `consul-api-${VERSION}`);
   if (existsSync(path.join(dir, "api.test"))) return dir;
-  const module = execFileSync("go", ["mod", "download", "-json", `github.com/hashicorp/consul/api@${VERSION}`]);
+  const module = execFileSync("go", [
+    "mod",
+    "download",
+    "-json",
+    `github.com/hashicorp/consul/api@${VERSION}`,
+  ]);
   rmSync(dir, { recursive: true, force: true });
   cpSync(JSON.parse(module.toString()).Dir, dir, { recursive: true });
   execFileSync("chmod", ["-R", "u+w", dir]);
@@ -47,8 +52,12 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const options = { only: { type: "string", default: "" }, consul: { type: "boolean" } } as const;
   const { only, consul } = parseArgs({ args: [...args], options }).values;
   const dir = build();
-  const all = FILES.flatMap((file) => readFileSync(path.join(dir, `${file}_test.go`), "utf8").match(/(?<=^func Test)\w+/gm)!);
-  const names = (consul ? NEEDS_NEWER_SERVER : all).filter((name) => new RegExp(only).test(name)).values();
+  const all = FILES.flatMap((file) =>
+    readFileSync(path.join(dir, `${file}_test.go`), "utf8").match(/(?<=^func Test)\w+/gm)!,
+  );
+  const names = (consul ? NEEDS_NEWER_SERVER : all)
+    .filter((name) => new RegExp(only).test(name))
+    .values();
   const listed = [...NEEDS_NEWER_SERVER, ...Object.values(EXPECTED_FAILURES).flat()];
   const result = { passed: 0, failed: 0, uncounted: 0 };
   await using member = await testMember();
@@ -62,13 +71,18 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
     });
     const work = async (): Promise<void> => {
       for (const name of names) {
-        const test = new Program(["./api.test", `-test.run=^Test${name}$`, "-test.timeout=90s"], env, dir);
+        const test = new Program(
+          ["./api.test", `-test.run=^Test${name}$`, "-test.timeout=90s"],
+          env,
+          dir,
+        );
         const hasPassed = (await test.exited).code === 0;
         test.kill("SIGKILL");
         const isExpected = hasPassed !== listed.includes(name);
         result[!isExpected ? "failed" : hasPassed || consul ? "passed" : "uncounted"] += 1;
         const output = test.stdout.replace(/^.*(server\.go:|"level"|\[INFO\]).*\n/gm, "");
-        if (!isExpected) console.log(`FAIL ${name}: ${hasPassed ? "passes, but is listed" : output}`);
+        if (!isExpected)
+          console.log(`FAIL ${name}: ${hasPassed ? "passes, but is listed" : output}`);
       }
     };
     await Promise.all(Array.from({ length: JOBS }, work));

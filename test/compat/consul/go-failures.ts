@@ -1,1 +1,2 @@
-export const NEEDS_NEWER_SERVER: string[] = []; export const EXPECTED_FAILURES: Record<string,string[]> = {};
+export const NEEDS_NEWER_SERVER: string[] = [];
+export const EXPECTED_FAILURES: Record<string, string[]> = {};

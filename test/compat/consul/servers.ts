@@ -16,7 +16,12 @@ export interface ConsulServer extends Disposable {
 }
 
 function serverOf(program: Program, port: number, dnsPort: number): ConsulServer {
-  return { program, http: new ConsulHttp(`127.0.0.1:${port}`), dnsPort, [Symbol.dispose]: () => program.kill("SIGKILL") };
+  return {
+    program,
+    http: new ConsulHttp(`127.0.0.1:${port}`),
+    dnsPort,
+    [Symbol.dispose]: () => program.kill("SIGKILL"),
+  };
 }
 
 /** A port for both TCP and UDP. `freePorts` reserves its ports by binding them for UDP. */
@@ -34,7 +39,7 @@ export function consulPath(): string {
 /** Starts a Consul server in memory, with the node name `a`. */
 export async function startOracle(): Promise<ConsulServer> {
   const [http, server] = await freePorts(2);
- const [dns, serf] = [await unreservedPort(), await unreservedPort()];
+  const [dns, serf] = [await unreservedPort(), await unreservedPort()];
   const config = [
     `ports{http=${http},dns=${dns},server=${server},serf_lan=${serf},serf_wan=-1,grpc=-1}`,
     'connect{enabled=false} limits{http_max_conns_per_client=0} check_update_interval="0s"',
@@ -47,10 +52,19 @@ export async function startOracle(): Promise<ConsulServer> {
 }
 
 /** Starts `skein consul`. The default node name is `a`. */
-export async function startConsul(endpoints: readonly string[], ...flags: string[]): Promise<ConsulServer> {
+export async function startConsul(
+  endpoints: readonly string[],
+  ...flags: string[]
+): Promise<ConsulServer> {
   const [[http], dns] = [await freePorts(1), await unreservedPort()];
   const addresses = [`--http-addr=127.0.0.1:${http}`, `--dns-addr=127.0.0.1:${dns}`];
-  const program = spawnServer(["consul", `--endpoints=${endpoints.join()}`, "--node=a", ...addresses, ...flags]);
+  const program = spawnServer([
+    "consul",
+    `--endpoints=${endpoints.join()}`,
+    "--node=a",
+    ...addresses,
+    ...flags,
+  ]);
   await program.saw(/serving the Consul API/);
   return serverOf(program, http, dns);
 }

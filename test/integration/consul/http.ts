@@ -33,13 +33,21 @@ export class ConsulHttp {
   async send(line: string, body?: unknown): Promise<ConsulAnswer> {
     const [method, path] = line.split(" ");
     const options = { method, headers: { "x-consul-token": this.#token } };
-    const request = http.request(`http://${this.address}/v1/${path}`, options).on("error", () => {});
+    const request = http
+      .request(`http://${this.address}/v1/${path}`, options)
+      .on("error", () => {});
     request.end(typeof body === "string" ? body : JSON.stringify(body));
     const [response] = (await once(request, "response")) as [http.IncomingMessage];
     const [{ headers }, text] = [response, await readText(response)];
     const isJson = headers["content-type"] === "application/json";
     const index = Number(headers["x-consul-index"] ?? 0);
-    return { status: response.statusCode!, index, headers, text, body: isJson ? JSON.parse(text) : text };
+    return {
+      status: response.statusCode!,
+      index,
+      headers,
+      text,
+      body: isJson ? JSON.parse(text) : text,
+    };
   }
 
   /** The body of an answer that must have the status 200. */

@@ -16,7 +16,11 @@ async function twoAgents(t: TestContext) {
 const holderOf = async ({ http }: Rig, key = "k") => (await http.ok(`GET kv/${key}`))[0].Session;
 
 /** Holds back the agent's transactions from the next one on, until `meanwhile` is done. */
-function beforeNextTxn(t: TestContext, { client: { kv } }: Rig, meanwhile: () => Promise<unknown>): void {
+function beforeNextTxn(
+  t: TestContext,
+  { client: { kv } }: Rig,
+  meanwhile: () => Promise<unknown>,
+): void {
   const original = kv.runTxn.bind(kv);
   let done: Promise<unknown> | undefined;
   t.mock.method(kv, "runTxn", async (...args: Parameters<typeof original>) => {
@@ -39,7 +43,8 @@ test("a session ends twice its TTL after the last renewal, and then delays its l
   assert.equal((await b.http.send(`PUT session/renew/${first}`)).status, 404);
   await a.advance(14_999);
   const late = await startAgent(t, member.endpoints, { node: "c" });
-  for (const { http } of [a, b, late]) assert.equal(await http.ok(`PUT kv/k?acquire=${second}`), false);
+  for (const { http } of [a, b, late])
+    assert.equal(await http.ok(`PUT kv/k?acquire=${second}`), false);
   await a.advance(1);
   assert.equal(await late.http.ok(`PUT kv/k?acquire=${second}`), true);
 });
@@ -61,7 +66,8 @@ test("a slow acquisition loses against whatever has happened meanwhile", async (
   ] as const) {
     const [own, other] = [await b.http.session(), await a.http.session({ Behavior: "delete" })];
     beforeNextTxn(t, b, async () => {
-      for (const path of events) await a.http.ok(`PUT ${path.replace("OWN", own).replace("OTHER", other)}`);
+      for (const path of events)
+        await a.http.ok(`PUT ${path.replace("OWN", own).replace("OTHER", other)}`);
     });
     assert.match((await b.http.send(`PUT kv/${key}?acquire=${own}`)).text, expected, key);
   }
@@ -90,7 +96,10 @@ test("the end of a session releases more locks than one transaction holds", asyn
   const { b } = await twoAgents(t);
   const Session = await b.http.session();
   for (const group of ["x", "y", "z"]) {
-    await b.http.ok("PUT txn", Array.from({ length: 64 }, (_, at) => ({ KV: { Verb: "lock", Key: group + at, Session } })));
+    await b.http.ok(
+      "PUT txn",
+      Array.from({ length: 64 }, (_, at) => ({ KV: { Verb: "lock", Key: group + at, Session } })),
+    );
   }
   await b.http.ok(`PUT session/destroy/${Session}`);
   const { body, text } = await b.http.send("GET kv/?recurse");

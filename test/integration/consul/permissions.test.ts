@@ -21,9 +21,13 @@ async function setUp(t: TestContext) {
     await client.auth.userAdd(name, "pw");
     await client.auth.roleAdd(name);
     await client.auth.userGrantRole(name, name);
-    for (const key of keys) await client.auth.roleGrantPermission(name, { type: "readwrite", key, prefix: true });
+    for (const key of keys)
+      await client.auth.roleGrantPermission(name, { type: "readwrite", key, prefix: true });
   }
-  const a = await startAgent(t, endpoints, { auth: { username: "agent", password: "pw" }, dnsLogin: "app:pw" });
+  const a = await startAgent(t, endpoints, {
+    auth: { username: "agent", password: "pw" },
+    dnsLogin: "app:pw",
+  });
   await a.http.ok("PUT kv/x", "secret");
   await client.auth.enable();
   assert.equal((await a.http.send("GET kv/x?stale")).status, 403);
@@ -44,11 +48,28 @@ test("no endpoint shows or changes the data of others", async (t) => {
   const probe = { TCP: "127.0.0.1:1", Interval: "1s" };
   const verbs = ["get", "get-tree", "set", "delete", "delete-tree"];
   const bodies: Record<string, unknown[]> = {
-    txn: [...verbs.map((Verb) => [{ KV: { Verb, Key: "x" } }]), [{ KV: { Verb: "lock", Key: "own/k", Session: session } }]],
-    "agent/service/register": [{ Name: "new", Check: probe }, { Name: "own", ID: "x" }, { Name: "own", Check: { ...probe, CheckID: "x" } }],
-    "agent/check/register": [{ ...probe, Name: "c" }, { ...probe, Name: "c", ServiceID: "x", ServiceName: "own" }],
-    "catalog/register": [{ Node: "x", Address: "b", Service: { Service: "own" } }, { Node: "a", SkipNodeUpdate: true, Check: { Name: "c", ServiceName: "own" } }],
-    "catalog/deregister": [{ Node: "x" }, { Node: "a", ServiceID: "x" }, { Node: "a", CheckID: "x" }],
+    txn: [
+      ...verbs.map((Verb) => [{ KV: { Verb, Key: "x" } }]),
+      [{ KV: { Verb: "lock", Key: "own/k", Session: session } }],
+    ],
+    "agent/service/register": [
+      { Name: "new", Check: probe },
+      { Name: "own", ID: "x" },
+      { Name: "own", Check: { ...probe, CheckID: "x" } },
+    ],
+    "agent/check/register": [
+      { ...probe, Name: "c" },
+      { ...probe, Name: "c", ServiceID: "x", ServiceName: "own" },
+    ],
+    "catalog/register": [
+      { Node: "x", Address: "b", Service: { Service: "own" } },
+      { Node: "a", SkipNodeUpdate: true, Check: { Name: "c", ServiceName: "own" } },
+    ],
+    "catalog/deregister": [
+      { Node: "x" },
+      { Node: "a", ServiceID: "x" },
+      { Node: "a", CheckID: "x" },
+    ],
     "agent/check/update/": [{ Status: "critical" }],
   };
   const revision = async () => (await admin.kv.range("k")).header.revision;
@@ -56,17 +77,28 @@ test("no endpoint shows or changes the data of others", async (t) => {
   for (const token of ["", "root:wrong", "keys:pw", "app:pw"]) {
     for (const { method, path } of ROUTES) {
       const route = path.slice("/v1/".length);
-      const send = (rest: string, body?: unknown) => a.http.as(token).send(`${method} ${route}${rest}`, body);
-      const name = /session\/(info|renew|destroy)/.test(route) ? session : route.endsWith("/") ? "x" : "";
+      const send = (rest: string, body?: unknown) =>
+        a.http.as(token).send(`${method} ${route}${rest}`, body);
+      const name = /session\/(info|renew|destroy)/.test(route)
+        ? session
+        : route.endsWith("/")
+          ? "x"
+          : "";
       if (method === "GET") {
-        const rests = route === "kv/" ? ["x?raw", "?keys", "?recurse&stale"] : name ? [name, "a", "any"] : [""];
+        const rests =
+          route === "kv/" ? ["x?raw", "?keys", "?recurse&stale"] : name ? [name, "a", "any"] : [""];
         for (const { status, text } of await Promise.all(rests.map((rest) => send(rest)))) {
           assert.doesNotMatch(text, /secret/, `${token} ${route}`);
-          if (!token.endsWith(":pw") && !/^status|datacenters/.test(route)) assert.equal(status, 403, route);
+          if (!token.endsWith(":pw") && !/^status|datacenters/.test(route))
+            assert.equal(status, 403, route);
         }
       } else if (route !== "session/create" || token !== "app:pw") {
         for (const body of bodies[route] ?? [undefined]) {
-          assert.equal((await send(`${name}?enable=true`, body)).status, 403, `${token} ${route} ${JSON.stringify(body)}`);
+          assert.equal(
+            (await send(`${name}?enable=true`, body)).status,
+            403,
+            `${token} ${route} ${JSON.stringify(body)}`,
+          );
         }
       }
     }
@@ -81,7 +113,10 @@ test("a user and DNS get their own part", async (t) => {
   assert.deepEqual(await app.ok("GET kv/?keys"), ["own/k"]);
   assert.deepEqual(await app.ok("GET catalog/services"), { own: [] });
   await until(async () => a.lookUp("x.service.consul") === "NXDOMAIN");
-  assert.deepEqual([a.lookUp("own.service.consul"), a.lookUp("a.node.consul")], ["127.0.0.1", "NXDOMAIN"]);
+  assert.deepEqual(
+    [a.lookUp("own.service.consul"), a.lookUp("a.node.consul")],
+    ["127.0.0.1", "NXDOMAIN"],
+  );
 });
 
 test("a waiting query loses its answer with the role or the password", async (t) => {

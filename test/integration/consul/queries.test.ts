@@ -23,7 +23,8 @@ test("a client that only makes blocking queries sees every change", async (t) =>
   const [a, b] = [await startAgent(t, endpoints), await startAgent(t, endpoints, { node: "b" })];
   const [random, writer] = [new Prng(1), new RandomClient(a.http)];
   const reads = READS.filter((line) => !/raw|keys|tag|db|n2|kv\/(ab|é|a\/b\/c)/.test(line));
-  const block = (line: string, index: number) => b.http.send(`${line}${line.includes("?") ? "&" : "?"}index=${index}`).catch(() => null);
+  const block = (line: string, index: number) =>
+    b.http.send(`${line}${line.includes("?") ? "&" : "?"}index=${index}`).catch(() => null);
   const views = await Promise.all(
     reads.map(async (line) => {
       const last = await b.http.send(line);
@@ -39,7 +40,11 @@ test("a client that only makes blocking queries sees every change", async (t) =>
         view.last = (await view.next)!;
         view.next = block(view.line, view.last.index);
       }
-      assert.deepEqual([view.last.index, view.last.text], [now.index, now.text], `${view.line} after ${JSON.stringify(request)}`);
+      assert.deepEqual(
+        [view.last.index, view.last.text],
+        [now.index, now.text],
+        `${view.line} after ${JSON.stringify(request)}`,
+      );
     };
     await Promise.all(views.map(check));
   }
@@ -70,7 +75,9 @@ test("an agent that is behind gives only stale answers, and catches up after a c
   const { index, text } = await a.http.send("GET kv/k?raw&stale");
   assert.equal(text, "old");
   const blocked = a.http.send(`GET kv/k?stale&index=${index}`);
-  for (const answer of await Promise.all(["", "consistent", "max_stale=1ns"].map((mode) => a.http.send(`GET kv/k?${mode}`)))) {
+  for (const answer of await Promise.all(
+    ["", "consistent", "max_stale=1ns"].map((mode) => a.http.send(`GET kv/k?${mode}`)),
+  )) {
     assert.match(`${answer.status} ${answer.text}`, /^500 No cluster leader/);
   }
   assert.equal((await a.http.send("GET kv/k?stale")).headers["x-consul-knownleader"], "false");
@@ -82,9 +89,27 @@ test("an agent that is behind gives only stale answers, and catches up after a c
 test("malformed records count as absent, and can be replaced", async (t) => {
   const { endpoints, client } = await testMember(t);
   const a = await startAgent(t, endpoints);
-  const dirs = ["keys", "delays", "sessions", "renewals", "nodes", "agents", "services/a", "checks/a"];
-  const keys = [...dirs.map((dir) => `consul/state/${dir}/x`), "services/x/x", "services/.failing/x/x"];
-  for (const value of ["{", "null", "[]", '{"Node":"a","ID":"y","CheckID":1,"Flags":"-","Addr":7}']) {
+  const dirs = [
+    "keys",
+    "delays",
+    "sessions",
+    "renewals",
+    "nodes",
+    "agents",
+    "services/a",
+    "checks/a",
+  ];
+  const keys = [
+    ...dirs.map((dir) => `consul/state/${dir}/x`),
+    "services/x/x",
+    "services/.failing/x/x",
+  ];
+  for (const value of [
+    "{",
+    "null",
+    "[]",
+    '{"Node":"a","ID":"y","CheckID":1,"Flags":"-","Addr":7}',
+  ]) {
     for (const key of keys) await client.kv.put(key, value);
     await a.advance(0);
     assert.deepEqual(await a.http.ok("GET catalog/services"), { consul: [] });
@@ -97,7 +122,8 @@ test("malformed records count as absent, and can be replaced", async (t) => {
 test("keys cannot take the memory that the catalog needs", async (t) => {
   const { http } = await startAgent(t, (await testMember(t)).endpoints, { memoryBytes: 1 });
   const statuses = new Set<number>();
-  for (let at = 0; at < 16; at++) statuses.add((await http.send(`PUT kv/${at}`, "x".repeat(500_000))).status);
+  for (let at = 0; at < 16; at++)
+    statuses.add((await http.send(`PUT kv/${at}`, "x".repeat(500_000))).status);
   assert.deepEqual([...statuses], [200, 507]);
   await http.ok("PUT agent/service/register", { Name: "web" });
   await http.ok("DELETE kv/?recurse");

@@ -10,7 +10,8 @@ const IDS = ["i1", "i2", "i3"];
 const CHECKS = ["c1", "c2", "c3"];
 const SLOTS = ["$S0", "$S1", "$S2"];
 const STATES = ["passing", "passing", "warning", "critical"];
-const VERBS = "set set set cas lock lock unlock get get-tree check-index check-session check-not-exists delete delete-tree delete-cas";
+const VERBS =
+  "set set set cas lock lock unlock get get-tree check-index check-session check-not-exists delete delete-tree delete-cas";
 const UNKNOWN_SESSION = "11111111-1111-1111-1111-111111111111";
 
 /** A line for `ConsulHttp.send`, a body, and the name for the session that the request creates. */
@@ -18,11 +19,21 @@ export type RandomRequest = readonly [line: string, body?: unknown, slot?: strin
 
 /** Every read that the writes below can affect. */
 export const READS = [
-  ...KEYS.flatMap((key) => ["", "?raw", "?recurse", "?keys", "?keys&separator=/"].map((each) => `kv/${key}${each}`)),
-  ...NAMES.flatMap((name) => ["", "?tag=x", "?node-meta=k:1"].map((each) => `catalog/service/${name}${each}`)),
-  ...NAMES.flatMap((name) => ["", "?passing", "?tag=x&tag=y"].map((each) => `health/service/${name}${each}`)),
+  ...KEYS.flatMap((key) =>
+    ["", "?raw", "?recurse", "?keys", "?keys&separator=/"].map((each) => `kv/${key}${each}`),
+  ),
+  ...NAMES.flatMap((name) =>
+    ["", "?tag=x", "?node-meta=k:1"].map((each) => `catalog/service/${name}${each}`),
+  ),
+  ...NAMES.flatMap((name) =>
+    ["", "?passing", "?tag=x&tag=y"].map((each) => `health/service/${name}${each}`),
+  ),
   ...NAMES.map((name) => `health/checks/${name}`),
-  ...NODES.flatMap((node) => ["catalog/node", "catalog/node-services", "health/node", "session/node"].map((each) => `${each}/${node}`)),
+  ...NODES.flatMap((node) =>
+    ["catalog/node", "catalog/node-services", "health/node", "session/node"].map(
+      (each) => `${each}/${node}`,
+    ),
+  ),
   "kv/?recurse",
   "kv/?keys&separator=/",
   "session/list",
@@ -41,24 +52,63 @@ export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
   const index = (name: string) => pick("0", "1", `$I:${name};`, `$I:${name};`);
   const flags = pick("", "", "flags=7&", "flags=18446744073709551615&");
   const op = (Key = pick(...KEYS)) => ({
-    KV: { Verb: pick(...VERBS.split(" ")), Key, Value: btoa(value()), Flags: pick(0, 7), Index: `#${index(Key)}`, Session: slot },
+    KV: {
+      Verb: pick(...VERBS.split(" ")),
+      Key,
+      Value: btoa(value()),
+      Flags: pick(0, 7),
+      Index: `#${index(Key)}`,
+      Session: slot,
+    },
   });
   const name = NAMES[IDS.indexOf(ID) % NAMES.length];
-  const service = { ID, Tags: pick(undefined, ["x"], ["X", "y"]), Port: pick(0, 80), Address: pick("", "10.0.0.9"), Meta: pick(undefined, { v: "1" }) };
-  const Check = { CheckID: pick(...CHECKS), Name: "c", Status: pick(...STATES), ServiceID: pick("", ID), Output: value() };
-  const node = { Node, Address: pick("10.0.0.1", "10.0.0.1", "10.0.0.2"), NodeMeta: pick(undefined, { k: "1" }), SkipNodeUpdate: random.chance(0.3) };
-  const session = { Name: slot, LockDelay: "0s", Behavior: pick("", "release", "delete"), TTL: pick("", "1h") };
-  const checks = pick({ Checks: [] }, { NodeChecks: [] }, { NodeChecks: [Check.CheckID] }, { Checks: [Check.CheckID] });
+  const service = {
+    ID,
+    Tags: pick(undefined, ["x"], ["X", "y"]),
+    Port: pick(0, 80),
+    Address: pick("", "10.0.0.9"),
+    Meta: pick(undefined, { v: "1" }),
+  };
+  const Check = {
+    CheckID: pick(...CHECKS),
+    Name: "c",
+    Status: pick(...STATES),
+    ServiceID: pick("", ID),
+    Output: value(),
+  };
+  const node = {
+    Node,
+    Address: pick("10.0.0.1", "10.0.0.1", "10.0.0.2"),
+    NodeMeta: pick(undefined, { k: "1" }),
+    SkipNodeUpdate: random.chance(0.3),
+  };
+  const session = {
+    Name: slot,
+    LockDelay: "0s",
+    Behavior: pick("", "release", "delete"),
+    TTL: pick("", "1h"),
+  };
+  const checks = pick(
+    { Checks: [] },
+    { NodeChecks: [] },
+    { NodeChecks: [Check.CheckID] },
+    { Checks: [Check.CheckID] },
+  );
   const ttl = { TTL: "1h", Status: pick("", ...STATES) };
   if (hasAgent && random.chance(0.5)) {
     return pick<RandomRequest>(
       ["PUT agent/service/register", { ...service, Name: name, Check: pick(undefined, ttl) }],
-      ["PUT agent/service/register?replace-existing-checks=true", { ...service, Name: name, Checks: pick([ttl], [ttl, ttl]) }],
+      [
+        "PUT agent/service/register?replace-existing-checks=true",
+        { ...service, Name: name, Checks: pick([ttl], [ttl, ttl]) },
+      ],
       [`PUT agent/service/deregister/${ID}`],
       [`PUT agent/service/maintenance/${ID}?enable=${pick(true, false)}&reason=${value()}`],
       [`PUT agent/maintenance?enable=${pick(true, false, false)}`],
       ["PUT agent/check/register", { ...ttl, Name: Check.CheckID, ServiceID: Check.ServiceID }],
-      [`PUT agent/check/${pick("pass", "warn", "fail", "deregister")}/${pick(Check.CheckID, `service:${ID}`)}?note=${value()}`],
+      [
+        `PUT agent/check/${pick("pass", "warn", "fail", "deregister")}/${pick(Check.CheckID, `service:${ID}`)}?note=${value()}`,
+      ],
     );
   }
   return pick<RandomRequest>(
@@ -72,9 +122,15 @@ export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
     ["PUT session/create", session, slot],
     ["PUT session/create", { ...session, ...checks, Node }, slot],
     [`PUT session/${pick("destroy", "renew")}/${slot}`],
-    ["PUT catalog/register", { ...node, Service: { ...service, Service: name }, Check: pick(undefined, Check) }],
+    [
+      "PUT catalog/register",
+      { ...node, Service: { ...service, Service: name }, Check: pick(undefined, Check) },
+    ],
     ["PUT catalog/register", { ...node, Check: pick(undefined, Check, Check) }],
-    ["PUT catalog/deregister", { Node, ...pick({}, { ServiceID: ID }, { CheckID: Check.CheckID }) }],
+    [
+      "PUT catalog/deregister",
+      { Node, ...pick({}, { ServiceID: ID }, { CheckID: Check.CheckID }) },
+    ],
   );
 }
 
@@ -103,6 +159,8 @@ export class RandomClient {
     for (const [mark, key] of text.matchAll(/\$I:(.*?);/g)) {
       text = text.replace(mark, (await this.#http.send(`GET kv/${key}`)).body[0]?.ModifyIndex ?? 0);
     }
-    return text.replace(/"#(\d+)"/g, "$1").replace(/\$S\d/g, (slot) => this.#slots.get(slot) ?? UNKNOWN_SESSION);
+    return text
+      .replace(/"#(\d+)"/g, "$1")
+      .replace(/\$S\d/g, (slot) => this.#slots.get(slot) ?? UNKNOWN_SESSION);
   }
 }

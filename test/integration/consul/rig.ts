@@ -1,10 +1,11 @@
 // Agents in the test's own process, with real sockets, and a clock that only the test moves.
 import assert from "node:assert/strict";
 import * as dns from "dns-packet";
-import { serveHttp } from "../../../src/cli/programs/listen.ts";
-import type { ProgramContext } from "../../../src/cli/programs/run-program.ts";
 import { Client, type ClientOptions } from "../../../src/client/index.ts";
 import { Exchanges } from "../../../src/edge/http/exchange.ts";
+import { Http1Server } from "../../../src/edge/http/http1-server.ts";
+import type { HttpHandler } from "../../../src/platform/http.ts";
+import type { Listener } from "../../../src/platform/network.ts";
 import { memoryDisk } from "../../../src/embed/memory-disk.ts";
 import { createNodeLogger } from "../../../src/platform/node/logger.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
@@ -26,11 +27,18 @@ export interface RigOptions {
 export type Rig = Awaited<ReturnType<typeof startAgent>>;
 
 /** Starts an agent, which ends with the test. */
-export async function startAgent(t: { after(step: () => Promise<void>): void }, endpoints: readonly string[], options: RigOptions = {}) {
+export async function startAgent(
+  t: { after(step: () => Promise<void>): void },
+  endpoints: readonly string[],
+  options: RigOptions = {},
+) {
   const { node = "a", clock = { nowMs: 0 }, auth, dnsLogin, memoryBytes } = options;
   const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "console" });
   const platform = withResources(nodePlatform(logger, memoryDisk()), memoryBytes);
-  const [client, callers] = [new Client({ endpoints, ...(auth && { auth }) }), new Client({ endpoints })];
+  const [client, callers] = [
+    new Client({ endpoints, ...(auth && { auth }) }),
+    new Client({ endpoints }),
+  ];
   const stopping = new AbortController();
   const agent = new ConsulAgent({
     platform,
@@ -44,24 +52,27 @@ export async function startAgent(t: { after(step: () => Promise<void>): void }, 
     nowMs: () => clock.nowMs,
     stopping: stopping.signal,
   });
-  const steps: (() => unknown)[] = [];
-  const context: ProgramContext = {
-    platform,
-    exchanges: new Exchanges(platform),
-    pages: { origins: [], hosts: [] },
-    signal: stopping.signal,
-    onStop: (step) => void steps.unshift(step),
-    serve: async () => {},
-  };
+  const [server, exchanges] = [new Http1Server(platform), new Exchanges(platform)];
+  const handler: HttpHandler = (request, response) =>
+    exchanges.serve((each) => agent.api.handle(each), request, response);
+  const listener = (await new Promise((resolve) => {
+    const address = { kind: "tcp", host: "127.0.0.1", port: 0 } as const;
+    platform.network.listen(
+      address,
+      (socket) => socket.attach(server.accept(socket, handler)!),
+      resolve,
+    );
+  })) as Listener & { address: { port: number } };
   /** Ends the agent without telling the cluster. */
   const crash = async (): Promise<void> => {
     client.close();
     callers.close();
     stopping.abort();
-    for (const step of steps.splice(0)) await step();
+    listener.close();
+    server.close();
   };
   t.after(crash);
-  const http = new ConsulHttp(await serveHttp(context, "127.0.0.1:0", (each) => agent.api.handle(each)));
+  const http = new ConsulHttp(`127.0.0.1:${listener.address.port}`);
   await agent.start();
   /** Moves the clock, and waits for the work that has become due. */
   const advance = async (ms: number): Promise<void> => {
@@ -71,12 +82,20 @@ export async function startAgent(t: { after(step: () => Promise<void>): void }, 
     await agent.mirror.sync();
   };
   const waitsFor = (count: number) =>
-    until(async () => String(platform.metrics.expose()).includes(`skein_consul_blocking_queries ${count}\n`));
+    until(async () =>
+      String(platform.metrics.expose()).includes(`skein_consul_blocking_queries ${count}\n`),
+    );
   /** The sorted data of the answers, or the response code if there is none. */
   const lookUp = (name: string, type: dns.RecordType = "A") => {
-    const packet = dns.decode(agent.dns!.respond(dns.encode({ questions: [{ name, type }] }), true)!);
+    const packet = dns.decode(
+      agent.dns!.respond(dns.encode({ questions: [{ name, type }] }), true)!,
+    );
     assert.equal(packet.flag_ra, false);
-    const data = packet.answers!.map((each) => (each.type === "SRV" ? `${each.data.target}:${each.data.port}` : (each as dns.StringAnswer).data));
+    const data = packet.answers!.map((each) =>
+      each.type === "SRV"
+        ? `${each.data.target}:${each.data.port}`
+        : (each as dns.StringAnswer).data,
+    );
     return data.sort().join(" ") || (packet as { rcode?: string }).rcode;
   };
   return { agent, client, http, clock, crash, advance, waitsFor, lookUp };

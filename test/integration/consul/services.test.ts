@@ -25,7 +25,10 @@ test("a TTL check expires, and an instance that stays critical is removed", asyn
   await advance(119_999);
   assert.equal((await http.ok("GET health/checks/web"))[0].Output, "TTL expired");
   await advance(1);
-  assert.deepEqual([await http.ok("GET agent/services"), await http.ok("GET agent/checks")], [{}, {}]);
+  assert.deepEqual(
+    [await http.ok("GET agent/services"), await http.ok("GET agent/checks")],
+    [{}, {}],
+  );
 });
 
 test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) => {
@@ -34,10 +37,15 @@ test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) =>
   const server = createServer(({ url, headers }, response) => {
     paths.push(url!);
     if (url === "/hang") return;
-    response.writeHead(Number(url!.slice(1)), { location: "/200" }).end(String(headers["x-a"]).repeat(url === "/201" ? 1e5 : 1));
+    response
+      .writeHead(Number(url!.slice(1)), { location: "/200" })
+      .end(String(headers["x-a"]).repeat(url === "/201" ? 1e5 : 1));
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  const [host, member] = [`127.0.0.1:${(server.address() as AddressInfo).port}`, new URL(endpoints[0]).host];
+  const [host, member] = [
+    `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    new URL(endpoints[0]).host,
+  ];
   const cases = [
     [{ HTTP: `http://${host}/302`, Header: { "X-A": ["b"] } }, /^passing .*200 OK Output: b$/],
     [{ HTTP: `http://${host}/201` }, /^passing/],
@@ -53,8 +61,15 @@ test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) =>
   ] as const;
   let a = await startAgent(t, endpoints);
   const Definition = { HTTP: `http://${host}/204`, Interval: "1s" };
-  await a.http.ok("PUT catalog/register", { Node: "a", SkipNodeUpdate: true, Check: { Name: "c", Definition, IsLocal: true } });
-  await a.http.ok("PUT agent/service/register", { Name: "s", Checks: cases.map(([each]) => ({ ...each, Interval: "5s" })) });
+  await a.http.ok("PUT catalog/register", {
+    Node: "a",
+    SkipNodeUpdate: true,
+    Check: { Name: "c", Definition, IsLocal: true },
+  });
+  await a.http.ok("PUT agent/service/register", {
+    Name: "s",
+    Checks: cases.map(([each]) => ({ ...each, Interval: "5s" })),
+  });
   const result = async (at: number): Promise<string> => {
     const { Status, Output } = (await a.http.ok("GET agent/checks"))[`service:s:${at + 1}`];
     return Output && `${Status} ${Output}`;
@@ -64,7 +79,11 @@ test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) =>
     assert.match(await result(at), expected);
   }
   assert.ok(!paths.includes("/204"), "a check in the catalog is never run");
-  const script = await a.http.send("PUT agent/check/register", { Name: "c", Args: ["true"], Interval: "1s" });
+  const script = await a.http.send("PUT agent/check/register", {
+    Name: "c",
+    Args: ["true"],
+    Interval: "1s",
+  });
   assert.match(script.text, /Script checks.*not supported/);
   await a.crash();
   server.close();
@@ -77,16 +96,23 @@ test("the client library and the catalog see each other's instances", async (t) 
   const { endpoints, client } = await testMember(t);
   const { http, advance, lookUp } = await startAgent(t, endpoints);
   const registry = new Registry(client);
-  const own = await registry.register("web", { address: "10.0.0.1:80", metadata: { tags: ["x"], v: 1 } });
+  const own = await registry.register("web", {
+    address: "10.0.0.1:80",
+    metadata: { tags: ["x"], v: 1 },
+  });
   await client.kv.put("services/.failing/web/f", '{"address":"https://[::1]/","error":"broken"}');
   await client.kv.put("services/db/db@a", "not ours");
   await http.ok("PUT agent/service/register", { Name: "db" });
   await http.ok("PUT agent/service/register", { Name: "web", ID: "w", Port: 81, Meta: { v: "2" } });
   await advance(0);
-  assert.deepEqual((await registry.list("web")).slice(1), [{ id: "w@a", address: "127.0.0.1:81", metadata: { v: "2" } }]);
+  assert.deepEqual((await registry.list("web")).slice(1), [
+    { id: "w@a", address: "127.0.0.1:81", metadata: { v: "2" } },
+  ]);
   assert.equal(lookUp("web.service.consul"), "10.0.0.1 127.0.0.1");
   assert.equal(lookUp("x.web.service.consul", "SRV"), "0a000001.addr.dc1.consul:80");
-  const [{ Service, Checks }] = await http.ok("GET health/service/web?filter=Checks.Status==critical");
+  const [{ Service, Checks }] = await http.ok(
+    "GET health/service/web?filter=Checks.Status==critical",
+  );
   assert.deepEqual([Service.Address, Service.Port, Checks[0].Output], ["::1", 443, "broken"]);
   await own.close();
   await http.ok("PUT agent/service/maintenance/w?enable=true&reason=upgrade");
@@ -98,8 +124,20 @@ test("the client library and the catalog see each other's instances", async (t) 
 
 test("DNS: names, sizes and malformed queries", async (t) => {
   const { http, lookUp, agent } = await startAgent(t, (await testMember(t)).endpoints);
-  const register = (Name: string, Address: string) => http.ok("PUT agent/service/register", { Name, ID: Name + Address, Address, Port: 1, Tags: ["v1.0"] });
-  await Promise.all([register("Web", ""), register("Web", "::2"), register("far", "example.com"), register("odd", "a b")]);
+  const register = (Name: string, Address: string) =>
+    http.ok("PUT agent/service/register", {
+      Name,
+      ID: Name + Address,
+      Address,
+      Port: 1,
+      Tags: ["v1.0"],
+    });
+  await Promise.all([
+    register("Web", ""),
+    register("Web", "::2"),
+    register("far", "example.com"),
+    register("odd", "a b"),
+  ]);
   const six = `${"2".padStart(32, "0")}.addr.dc1.consul`;
   for (const [name, type, expected] of [
     ["wEB.service.DC1.consul", "A", "127.0.0.1"],
@@ -120,9 +158,15 @@ test("DNS: names, sizes and malformed queries", async (t) => {
   const query = (udpPayloadSize: number): Buffer =>
     dns.encode({
       questions: [{ name: "many.service.consul", type: "A" }],
-      additionals: udpPayloadSize ? [{ name: ".", type: "OPT", udpPayloadSize } as dns.OptAnswer] : [],
+      additionals: udpPayloadSize
+        ? [{ name: ".", type: "OPT", udpPayloadSize } as dns.OptAnswer]
+        : [],
     });
-  for (const [size, count] of [[0, 29], [687, 39], [688, 40]]) {
+  for (const [size, count] of [
+    [0, 29],
+    [687, 39],
+    [688, 40],
+  ]) {
     const { answers, flag_tc } = dns.decode(agent.dns!.respond(query(size), false)!);
     assert.deepEqual([answers!.length, flag_tc], [count, count < 40]);
   }
@@ -131,6 +175,9 @@ test("DNS: names, sizes and malformed queries", async (t) => {
     const bytes = query(600).subarray(0, random.between(12, 80));
     bytes[random.below(bytes.length)] = random.below(256);
     const response = agent.dns!.respond(bytes, false);
-    assert.equal(response && dns.decode(response).id, bytes[2] & 0x80 ? null : bytes.readUInt16BE(0));
+    assert.equal(
+      response && dns.decode(response).id,
+      bytes[2] & 0x80 ? null : bytes.readUInt16BE(0),
+    );
   }
 });

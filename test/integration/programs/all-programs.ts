@@ -21,6 +21,8 @@ export const DATA_REQUESTS = [
   "GET /members",
   "GET /raft/probing",
   "GET /self",
+  "GET /v1/catalog/nodes",
+  "PUT /v1/kv/stolen 1",
   "GET /v1/data",
   "PUT /v1/data/stolen 1",
 ];

@@ -65,6 +65,10 @@ auth.enabled: {{ .Values.auth.enabled }}
 {{- $pods := printf "*.%s" (include "skein.domain" .) }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" }}
+{{- if .Values.consul.enabled }}
+  {{- $consul := printf "%s-consul.%s" $name .Release.Namespace }}
+  {{- $hosts = concat $hosts (list (print $name "-consul") $consul (print $consul ".svc") (print $consul ".svc." .Values.clusterDomain)) }}
+{{- end }}
 {{- $ips := list "127.0.0.1" }}
 {{- range .Values.tls.extraHosts }}
   {{- if regexMatch "^[0-9.]+$|:" . }}{{ $ips = append $ips . }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}

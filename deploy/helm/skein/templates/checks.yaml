@@ -53,6 +53,13 @@
     {{- end }}
     {{- $names = append $names .name }}
   {{- end }}
+  {{- $logins := list "" }}
+  {{- range .auth.users }}{{ if .passwordSecret }}{{ $logins = append $logins .name }}{{ end }}{{ end }}
+  {{- if not (has (.consul.dnsUser | default "") $logins) }}
+    {{- fail "consul.dnsUser must be one of auth.users, with a passwordSecret" }}
+  {{- else if and .consul.enabled (gt (len $name) 45) }}
+    {{- fail "with consul.enabled, the release's name may have at most 45 characters" }}
+  {{- end }}
 
   {{- $owned := "^--?(name|(data|wal)-dir|config-file|rejoin|force-new-cluster|shards|shard-replicas|initial-cluster[a-z-]*|initial-advertise-peer-urls)(=|$)" }}
   {{- range .extraArgs }}

@@ -5,6 +5,9 @@
 {{- if .Values.backup.to }}
 {{- $_ := set $jobs "backup" (print "backup/" (replace "skein" "Skein" $release)) }}
 {{- end }}
+{{- if .Values.consul.enabled }}
+{{- $_ := set $jobs "consul" (print "consul/" (replace "skein" "Skein" $release)) }}
+{{- end }}
 {{- range $component, $job := $jobs }}
 ---
 apiVersion: monitoring.coreos.com/v1

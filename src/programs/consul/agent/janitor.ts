@@ -13,6 +13,10 @@ import type { AgentParts } from "./parts.ts";
 const WORKERS_MAX = 32;
 /** Tasks that a worker starts before it lets requests run. Most tasks find nothing to do. */
 const TASKS_PER_TURN = 8;
+/** Bounds the load on a cluster that refuses all tasks, as for a missing permission. */
+const RETRIES_PER_TICK = 64;
+/** Of a key in the log. */
+const LOGGED_CHARACTERS_MAX = 200;
 
 /** A task is the key of a record to repair, or the registry key of an instance to copy. */
 export class Janitor {
@@ -39,8 +43,11 @@ export class Janitor {
     const isNew = this.#state !== mirror.state;
     this.#state = isOnDuty ? mirror.state : null;
     if (!isOnDuty) return this.#tasks.clear();
-    for (const task of [...this.#failed, ...dueKeys(writer.newPlan())]) this.#tasks.add(task);
-    this.#failed.clear();
+    for (const task of dueKeys(writer.newPlan())) this.#tasks.add(task);
+    for (const task of [...this.#failed].slice(0, RETRIES_PER_TICK)) {
+      this.#failed.delete(task);
+      this.#tasks.add(task);
+    }
     this.#review(isNew ? mirror.state.under("") : []);
     await Promise.all(this.#workers);
   }
@@ -83,7 +90,7 @@ export class Janitor {
     } catch (error) {
       // A record that is too large to copy stays so until it changes.
       if (!(error instanceof HttpError)) this.#failed.add(task);
-      warn(`update ${task}`, error);
+      warn(`update ${task.slice(0, LOGGED_CHARACTERS_MAX)}`, error);
     }
   }
 }

@@ -91,6 +91,7 @@ function showService(request: ConsulRequest): Promise<Reply> {
 function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Reply> {
   const { node, params } = request;
   const name = request.required("service");
+  const missing = field === "ID" ? `ServiceId ${name} not found` : `ServiceName ${name} Not Found`;
   const aggregate = (checks: CatalogInstance["checks"]): string =>
     checks.some(({ record }) => record.Type === "maintenance") ? "maintenance" : statusOf(checks);
   const view = ({ service, checks }: CatalogInstance) => ({
@@ -113,7 +114,7 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
       const status = rows.length > 0 ? (HTTP_STATUSES[state] ?? 503) : 404;
       const accept = request.exchange.request.headers.get("accept") ?? "";
       if (params.get("format") === "text" || accept.startsWith("text/plain"))
-        return plain(status, state);
+        return plain(status, rows.length > 0 ? state : missing);
       if (field === "Service") return { ...streamed(items(rows, view)), status };
       return json(
         rows.map(view)[0] ?? { AggregatedStatus: state, Service: null, Checks: null },

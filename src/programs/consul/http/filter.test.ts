@@ -2,7 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseFilter } from "./filter.ts";
 
-const ITEM = { Port: 80, Tags: ["a"], Meta: { "k.1": "v w" }, Checks: [{ S: "x" }, { S: "y" }], None: null };
+const ITEM = {
+  Port: 80,
+  Tags: ["a"],
+  Meta: { "k.1": "v w" },
+  Checks: [{ S: "x" }, { S: "y" }],
+  None: null,
+};
 
 test("operators, selectors and precedence", () => {
   for (const [holds, fails] of [
@@ -19,7 +25,15 @@ test("operators, selectors and precedence", () => {
 });
 
 test("a filter that is not understood is refused, and never ignored", () => {
-  for (const text of ["Port", "Port ==", "(a in Tags", "a in Tags)", 'a == "', "a matches b", "(".repeat(5000)]) {
+  for (const text of [
+    "Port",
+    "Port ==",
+    "(a in Tags",
+    "a in Tags)",
+    'a == "',
+    "a matches b",
+    "(".repeat(5000),
+  ]) {
     assert.throws(() => parseFilter(text), { status: 400 }, text);
   }
 });

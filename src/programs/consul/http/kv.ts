@@ -57,14 +57,14 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
   const prefix = params.has("keys") || params.has("recurse");
   if (!prefix) request.required("key name");
   const key = keyIn(VALUES, nameBytes);
-  const scope = [{ action: "get", key, prefix }] as const;
   const separator = toByteString(params.get("separator") ?? params.get("seperator") ?? "");
   const shortened = (name: string): string => {
     const at = separator === "" ? -1 : name.indexOf(separator, nameBytes.length);
     return at < 0 ? name : name.slice(0, at + separator.length);
   };
   return serveQuery(request, {
-    scope,
+    scope: [{ action: "get", key, prefix }],
+    isRefusable: !prefix,
     topics: [prefix ? key : TOPICS.key(key)],
     index: (state) => (prefix ? undefined : state.get(key)?.modRevision),
     rows: (state) =>
@@ -74,8 +74,7 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
       })),
     entryOf: ({ value }) => value,
     view: ({ pair }) => ({ Key: fromByteString(pair.Key) }),
-    reply(rows, mayRead) {
-      if (!prefix && !mayRead(key)) throw request.parts.permissions.denial(scope);
+    reply(rows) {
       if (params.has("keys") && (rows.length > 0 || nameBytes === "")) {
         return streamed(
           items(new Set(rows.map(({ pair }) => shortened(pair.Key))), fromByteString),

@@ -3,6 +3,7 @@
 import { parseDurationMs } from "../../../base/go/go-number.ts";
 import { inSteps } from "../../../base/sliced.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import type { Grant } from "../permissions.ts";
 import type { StateChange } from "../store/follower.ts";
 import type { Need } from "../store/plan.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
@@ -29,6 +30,8 @@ const ROWS_PER_STEP = 128;
 export interface Query<Row> {
   /** Contains the permissions for all rows. */
   readonly scope: readonly Need[];
+  /** Answers 403 instead of an empty result, if the only key of the scope may not be read. */
+  readonly isRefusable?: boolean;
   /** Invariant: the rows change only when one of these topics does. */
   readonly topics: readonly string[];
   /** Replaces the index of the topics, unless it returns undefined. */
@@ -76,16 +79,22 @@ function parseOptions(request: ConsulRequest) {
  */
 export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>): Promise<Reply> {
   const { exchange } = request;
-  const { mirror } = request.parts;
+  const { mirror, permissions } = request.parts;
   const { ageMsMax, seen, waitMs, filter } = parseOptions(request);
   const isStale = (): boolean => mirror.ageMs < ageMsMax;
   const indexNow = (): number => query.index?.(mirror.state) ?? mirror.state.indexOf(query.topics);
-  const refresh = async () =>
-    (await Promise.all([request.grant(query.scope, isStale()), isStale() || mirror.sync()]))[0];
+  const refresh = async (): Promise<Grant> => {
+    const { scope, isRefusable } = query;
+    const [fresh] = await Promise.all([
+      request.grant(scope, isStale()),
+      isStale() || mirror.sync(),
+    ]);
+    if (isRefusable && !fresh.mayRead(scope[0].key)) throw permissions.denial(scope);
+    return fresh;
+  };
   let grant = await refresh();
   const first = await exchange.step(indexNow);
-  const mayWait = query.scope.some(({ key, prefix }) => prefix === true || grant.mayRead(key));
-  if (mayWait && (query.isKnown?.(mirror.state) ?? first <= seen)) {
+  if (query.isKnown?.(mirror.state) ?? first <= seen) {
     const isKnown = (): boolean => query.isKnown?.(mirror.state) ?? indexNow() === first;
     const limitMs = first < seen ? Math.min(waitMs, UNKNOWN_INDEX_WAIT_MS) : waitMs;
     const isCutOff = (): boolean => !isStale() && mirror.problem !== null;
@@ -95,7 +104,7 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
   }
   const [index, all] = await exchange.step(() => [indexNow(), query.rows(mirror.state)] as const);
   exchange.charge(all.length * ROW_BYTES);
-  if (index > grant.revision) grant = await request.grant(query.scope, isStale());
+  if (index > grant.revision) grant = await refresh();
   const isShown = (row: Row): boolean => {
     const { key, record } = query.entryOf(row);
     return (

@@ -27,6 +27,7 @@ import {
 import { checkKey, LINKS, nodeKey, serviceKey } from "../store/tables.ts";
 import { json, type Reply } from "./replies.ts";
 import { type ConsulRequest, type Endpoints, notSupported } from "./request.ts";
+import { DEFAULT_WEIGHTS } from "./views.ts";
 
 /** Of one instance, or of a node itself. Replacing all of them fits into one transaction. */
 const CHECKS_MAX = 32;
@@ -58,7 +59,9 @@ export const SERVICE_BODY: Decoder<ServiceRecord> = (value, name) => {
   const { Kind, Connect } = MESH(value, name);
   if (Kind || Connect.Native || Connect.SidecarService) throw notSupported("Service mesh");
   const service = SERVICE(value, name);
-  const { Passing = 1, Warning = 1 } = service.Weights ?? {};
+  // The Go client sends two zeros if no weights are set.
+  const { Weights } = service;
+  const { Passing, Warning } = Weights?.Passing || Weights?.Warning ? Weights : DEFAULT_WEIGHTS;
   if ([service.Port, Passing - 1, Passing, Warning].some((each) => each < 0 || each > UINT16_MAX)) {
     throw new HttpError(
       400,

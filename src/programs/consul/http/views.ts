@@ -12,7 +12,7 @@ import type {
 import { NS_PER_MS } from "../store/schema.ts";
 import type { Stored } from "../store/state.ts";
 
-const DEFAULT_WEIGHTS = { Passing: 1, Warning: 1 };
+export const DEFAULT_WEIGHTS = { Passing: 1, Warning: 1 };
 const NO_PROXY = { MeshGateway: {}, Expose: {} };
 
 function indexesOf({ createRevision, modRevision }: Stored) {

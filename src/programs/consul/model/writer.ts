@@ -4,14 +4,15 @@ import { HttpError } from "../../../edge/http/exchange.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
 import type { ConsulMirror } from "../store/mirror.ts";
 import { type Need, WritePlan } from "../store/plan.ts";
+import { isIn, type Stored } from "../store/state.ts";
 import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
 import { cascade, repairSome } from "./repair.ts";
 
 /** The parts of the state's memory that callers may fill. Keys leave room for the catalog. */
 const KEYS_FRACTION = 0.4;
 const RECORDS_FRACTION = 0.6;
-/** A check of this size is updated even in a full store, so that its state stays true. */
-const SMALL_CHECK_BYTES = 1024;
+/** Enough for the address and the status of a probe. */
+const SHORT_OUTPUT_CHARACTERS = 128;
 
 /** The caller of a write. */
 export interface Requester {
@@ -79,7 +80,7 @@ export class ConsulWriter {
       const result = planner(plan);
       // The consequences of a permitted write need no permission.
       const needs = [...plan.needs];
-      if (requester) this.#checkSpace(plan);
+      this.#limitGrowth(plan, requester !== undefined);
       const rest = cascade(plan);
       const [conflict = ""] = plan.writes.keys();
       return { result, needs, rest, conflict, txn: plan.toTxn(prefixes) };
@@ -111,21 +112,27 @@ export class ConsulWriter {
     return turn.finally(() => this.#queues.get(key) === turn && this.#queues.delete(key));
   }
 
-  #checkSpace({ state, writes }: WritePlan): void {
-    const sizeOf = (record: unknown): number =>
-      (typeof record === "string" ? record : JSON.stringify(record)).length;
-    for (const [key, entry] of writes) {
-      const table = tableOf(key);
-      const fraction = table === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
-      if (!entry || table === RENEWALS || state.bytes < fraction * this.#options.bytesMax) continue;
-      const before = state.get(key)?.record;
-      const freeBytes = table === CHECKS ? SMALL_CHECK_BYTES : 0;
-      if (before !== undefined && sizeOf(entry.record) <= Math.max(sizeOf(before), freeBytes))
-        continue;
-      throw new HttpError(
-        507,
-        "No memory for more data; delete keys or services, or raise --memory-limit",
-      );
+  /** In a full store, shortens the outputs of checks, and refuses all other growth for callers. */
+  #limitGrowth(plan: WritePlan, mayRefuse: boolean): void {
+    const { state } = plan;
+    for (const entry of plan.writes.values()) {
+      if (entry === undefined || tableOf(entry.key) === RENEWALS) continue;
+      const fraction = tableOf(entry.key) === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
+      if (state.bytes < fraction * this.#options.bytesMax) continue;
+      const before = state.get(entry.key);
+      if (mayRefuse && (before === undefined || sizeOf(entry) > sizeOf(before))) {
+        const remedy = "delete keys or services, or raise --memory-limit";
+        throw new HttpError(507, `No memory for more data; ${remedy}`);
+      }
+      if (!isIn(CHECKS, entry)) continue;
+      const Output = entry.record.Output.slice(0, SHORT_OUTPUT_CHARACTERS);
+      plan.write(entry.key, { ...entry.record, Output });
     }
   }
+}
+
+/** Leaves out the result of a check, which must stay true even in a full store. */
+function sizeOf(entry: Stored): number {
+  if (isIn(VALUES, entry)) return entry.record.length;
+  return JSON.stringify({ ...(entry.record as object), Status: "", Output: "" }).length;
 }

@@ -36,6 +36,7 @@ export class WritePlan {
   readonly #guards = new Set<string>();
   readonly #guardedTrees = new Set<string>();
   readonly #deletedTrees: string[] = [];
+  #hasPut = false;
 
   constructor(state: ConsulState, nowMs: number, reachableSinceMs: number) {
     this.state = state;
@@ -89,6 +90,7 @@ export class WritePlan {
     if (record !== undefined) {
       const createRevision = this.peek(key)?.createRevision ?? PENDING;
       const seenMs = this.nowMs;
+      this.#hasPut = true;
       this.writes.set(key, {
         key,
         record,
@@ -110,8 +112,9 @@ export class WritePlan {
   /** The transaction; null if the plan changes nothing. Call it before the state changes. */
   toTxn(prefixes: Prefixes): TxnParts | null {
     const { state } = this;
-    if (this.writes.size === 0 && !this.#deletedTrees.some((tree) => state.hasUnder(tree)))
-      return null;
+    const isEmpty =
+      this.writes.size === 0 && !this.#deletedTrees.some((tree) => state.hasUnder(tree));
+    if (isEmpty && !this.#hasPut) return null;
     const full = (key: string): Buffer => clusterKey(prefixes, key);
     // Revisions mean nothing in another history, which has another epoch.
     const epoch = JSON.stringify(state.get(EPOCH.dir)?.record ?? null);
@@ -124,6 +127,8 @@ export class WritePlan {
       conditions.push(compare.withRange(isOld, prefixEnd(full(tree))));
     }
     const success = Array.from(this.writes, ([key, entry]) => this.#opOf(full(key), entry));
+    // A key that the plan has created and deleted again still gets an index of its own.
+    if (isEmpty) success.push(ops.put(full("state/filler"), ""));
     // A transaction must not delete and put one key, so the deleted ranges leave those keys out.
     for (const tree of this.#deletedTrees) {
       let from = tree;
