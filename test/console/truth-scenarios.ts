@@ -70,7 +70,7 @@ function consulInstances(world: World): Promise<void> {
       agent.http.ok("PUT agent/service/register", { Name: "shop", ...fields });
     await register({ ID: "up", Port: 80, Tags: ["v1"] });
     await register({ ID: "down", Port: 1, Check: { TCP: "127.0.0.1:1", Interval: "1s" } });
-    const page = await world.open("services", { user: null });
+    const page = await world.open("services", null);
     const states = ["Registered", "Failing", "Consul", "Registered", "Consul"];
     await seeBadges(page, "services/shop", "1 failing", "3 instances", ...states);
     await page.getByText("ECONNREFUSED").waitFor();

@@ -55,7 +55,7 @@ export async function startAgent(
   const [server, exchanges] = [new Http1Server(platform), new Exchanges(platform)];
   const handler: HttpHandler = (request, response) =>
     exchanges.serve((each) => agent.api.handle(each), request, response);
-  const listener = (await new Promise((resolve) => {
+  const listener = (await new Promise<unknown>((resolve) => {
     const address = { kind: "tcp", host: "127.0.0.1", port: 0 } as const;
     platform.network.listen(
       address,

@@ -39,6 +39,7 @@ export function agentServiceView({ record }: Stored<ServiceRecord>) {
     Meta: record.Meta ?? {},
     Port: record.Port,
     Weights: record.Weights ?? DEFAULT_WEIGHTS,
+    Locality: record.Locality ?? undefined,
     EnableTagOverride: record.EnableTagOverride,
   };
 }
@@ -75,6 +76,7 @@ export function catalogServiceView(
     ServiceTaggedAddresses: view.TaggedAddresses,
     ServiceWeights: view.Weights,
     ServiceMeta: view.Meta,
+    ServiceLocality: view.Locality,
     ServicePort: view.Port,
     ServiceEnableTagOverride: view.EnableTagOverride,
     ServiceProxy: NO_PROXY,

@@ -60,6 +60,7 @@ export const SERVICE = struct({
   Meta: mapOf(text),
   Port: integer,
   Weights: nullable(struct({ Passing: integer, Warning: integer })),
+  Locality: nullable(struct({ Region: text, Zone: text })),
   EnableTagOverride: boolean,
   /** True if it was registered with the agent of its node, and not through the catalog. */
   IsLocal: boolean,

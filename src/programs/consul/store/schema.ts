@@ -45,8 +45,8 @@ export const uint64: Decoder<string> = (value, name) => {
 /** A duration such as `10s`, or a number of nanoseconds. The result is in nanoseconds. */
 export const duration: Decoder<number> = (value, name) => {
   if (typeof value !== "string") return integer(value, name);
-  const parsed = parseDurationMs(value || "0", "");
-  if ("error" in parsed) refuse(name, 'a duration such as "10s"');
+  const parsed = parseDurationMs(value || "0", JSON.stringify(value));
+  if ("error" in parsed) refuse(name, `a duration such as "10s": ${parsed.error}`);
   return Math.round(parsed.value * NS_PER_MS);
 };
 
