@@ -7,8 +7,8 @@ import { asJson, costlyRequest, field, largeRequests, repeat } from "./requests.
 
 export interface Attack {
   readonly name: string;
-  /** The attack is sent to the listeners that serve this: gRPC, or a path. Default: to all. */
-  readonly needs?: "gRPC" | `/${string}`;
+  /** The attack is sent to the listeners that serve this: gRPC, DNS or a path. Default: all. */
+  readonly needs?: "gRPC" | "DNS" | `/${string}`;
   /** It opens thousands of connections, which takes too long for CI. */
   readonly isSlow?: boolean;
   /** Resolves when the attack has been sent. What it holds stays held. */

@@ -41,8 +41,8 @@ export async function fillConsul(fixture: Fixture): Promise<void> {
   }
 }
 
-function resolverAt(port: number): Resolver {
-  const resolver = new Resolver();
+function resolverAt(port: number, options = {}): Resolver {
+  const resolver = new Resolver(options);
   resolver.setServers([`127.0.0.1:${port}`]);
   // DNS has no login, so only its address tells this client from the attacker.
   resolver.setLocalAddress("127.0.0.2");
@@ -51,9 +51,7 @@ function resolverAt(port: number): Resolver {
 
 /** True if `port` is the DNS port. */
 export async function servesDns(port: number): Promise<boolean> {
-  const resolver = new Resolver({ timeout: 1000, tries: 1 });
-  resolver.setServers([`127.0.0.1:${port}`]);
-  return (await resolver.resolve4("n.node.consul").catch(() => [])).length > 0;
+  return (await resolverAt(port, { timeout: 500, tries: 2 }).resolve4("n.node.consul").catch(() => [])).length > 0;
 }
 
 /** Root writes a large value and lists a service. A client resolves that by UDP and then TCP. */

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { until } from "../../compat/v2/servers.ts";
+import { fillConsul, probeConsul } from "./consul-attacks.ts";
 import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient } from "./fixture.ts";
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
 import { startTool } from "./tools.ts";
@@ -26,7 +27,8 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
 };
 
 /** The legitimate clients of the subcommands that serve more than their metrics. */
-const PROBES: Readonly<Record<string, (port: number) => Promise<void>>> = {
+const PROBES: Readonly<Record<string, (port: number, log: string) => Promise<void>>> = {
+  consul: probeConsul,
   gateway: serveNewClient,
   "grpc-proxy": serveNewClient,
   metad: probeMetad,
@@ -41,13 +43,14 @@ async function scrape(port: number): Promise<void> {
 }
 
 async function runTool(name: string, fixture: Fixture): Promise<Running> {
+  if (name === "consul") await fillConsul(fixture);
   if (name === "v2-proxy") await fillV2(fixture);
   if (name === "metad") await fillMetad(fixture);
   const cluster = { endpoint: fixture.member.endpoint, dir: fixture.dir };
   const { program, port } = await startTool(name, cluster, [
     `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
   ]);
-  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port);
+  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port, program.stderr);
   const stop = async (): Promise<void> => {
     program.kill("SIGKILL");
     await program.exited;

@@ -7,6 +7,7 @@ import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
 import { withTempDir } from "../program.ts";
 import { Attacker } from "./attacker.ts";
 import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";
+import { CONSUL_ATTACKS, servesDns } from "./consul-attacks.ts";
 import { Fixture, MEMORY_LIMIT_MIB } from "./fixture.ts";
 import { listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
 import { HTTP_ATTACKS } from "./http-attacks.ts";
@@ -37,7 +38,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   for (const name of option("--program")?.split(",") ?? [member!, ...sample(others, 1)]) {
     await withProgram(name, async (fixture, program) => {
       const auditBytes = fixture.anonymousAuditBytes();
-      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS]) {
+      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS, CONSUL_ATTACKS]) {
         const affordable = attacks.filter(({ isSlow }) => size === "full" || isSlow !== true);
         const all = await scenariosOf(name, affordable, fixture, program);
         const selected = all.filter((scenario) => only.test(scenario.name));
@@ -89,8 +90,8 @@ async function scenariosOf(
       if (needs !== undefined && !(await serves(port, needs))) continue;
       for (const attack of group) {
         for (const caller of ["nobody", "reader"] as const) {
-          // The attacks for all listeners send no token.
-          if (needs === undefined && caller === "reader") continue;
+          // The attacks for all listeners, and those on DNS, send no token.
+          if ((needs === undefined || needs === "DNS") && caller === "reader") continue;
           const name = `${programName}, listener ${at}, ${caller}: ${attack.name}`;
           scenarios.push({ name, attack, attacker: new Attacker(port, tokens[caller]) });
         }
@@ -102,6 +103,7 @@ async function scenariosOf(
 
 async function serves(port: number, needs: NonNullable<Attack["needs"]>): Promise<boolean> {
   try {
+    if (needs === "DNS") return await servesDns(port);
     if (needs === "gRPC") (await new Attacker(port, "").wire()).close();
     return needs === "gRPC" || (await fetch(`http://127.0.0.1:${port}${needs}`)).status !== 404;
   } catch {
