@@ -32,6 +32,9 @@ function normalise(line: string, answer: ConsulAnswer, { sessions }: RandomClien
     body.sort((a: Json, b: Json) => a.CreateIndex - b.CreateIndex);
   if (line.startsWith("GET catalog/services"))
     for (const tags of Object.values<string[]>(body)) tags.sort();
+  // Consul loses the order when it leaves out failing instances.
+  const idOf = ({ Node, Service }: Json): string => Node.Node + Service.ID;
+  if (line.endsWith("?passing")) body.sort((a: Json, b: Json) => idOf(a).localeCompare(idOf(b)));
   const indexes: number[] = [];
   const visit = (value: Json): void => {
     if (typeof value !== "object" || value === null) return;

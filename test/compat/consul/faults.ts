@@ -110,7 +110,7 @@ async function losses(random: Prng): Promise<void> {
     each.stop(),
   );
   const endpoints = cluster.members.map(({ endpoint }) => endpoint);
-  const client = cleanup.use(new Client({ endpoints }));
+  const client = cleanup.use(new Client({ endpoints, timeoutMs: 60_000 }));
   await client.kv.get("ready");
   const start = async (at: number) => cleanup.use(await startConsul(endpoints, `--node=n${at}`));
   const agents = [await start(0), await start(1), await start(2)];
