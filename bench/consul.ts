@@ -1,4 +1,4 @@
-/** `npm run bench -- consul`: the memory and the DNS cost of `skein consul`, beside Consul 1.7.3. */
+/** `npm run bench -- consul`: the memory and the DNS cost of `skein consul`, beside Consul. */
 import assert from "node:assert/strict";
 import dgram from "node:dgram";
 import { once } from "node:events";
@@ -111,10 +111,11 @@ export async function runConsul(argv: readonly string[]): Promise<number> {
   const machine = machineLine(tmpdir());
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}`);
   if (record) {
-    const about = `\`npm run bench -- consul\`, commit ${commitLine(ROOT)}: ${INSTANCES} instances of ${SERVICES} services,
-each with a stored check that is not run. One blocking query waits for each service. A DNS answer has ten
-records, by UDP. The figures of \`skein consul\` leave out its cluster, which DNS does not use. Those of Consul
-include its store, in development mode.
+    const about = `\`npm run bench -- consul\`, commit ${commitLine(ROOT)}:
+${INSTANCES} instances of ${SERVICES} services, each with a stored check that is not run. One
+blocking query waits for each service. A DNS answer has ten records, by UDP. The figures of
+\`skein consul\` leave out its cluster, which DNS does not use. Those of Consul include its store,
+in development mode.
 
 - Machine: ${machine}`;
     writeSection("Consul's API", `${about}\n\n${markdownTable(HEADINGS, rows)}`);

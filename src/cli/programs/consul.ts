@@ -28,7 +28,7 @@ import { METRICS_FLAG, metricsReply, serveHttp, serveMetrics } from "./listen.ts
 import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
 
 const HTTP_PORT = "8500";
-/** The state is confirmed once a second, so a lower limit would fail the queries of a sound agent. */
+/** The state is confirmed once a second, so a lower limit would make a healthy agent fail. */
 const DNS_STALE_MS_MIN = 2000;
 
 /** The subcommand. */

@@ -155,9 +155,8 @@ async function rollBack(dir: string): Promise<void> {
   await using cleanup = new AsyncDisposableStack();
   const [port, hidden] = await freePorts(2);
   const start = async (name: string, at: number) =>
-    cleanup.adopt(
-      await ServerProcess.start(`${dir}/${name}`, at, []),
-      async (each) => void (await each.end("SIGKILL")),
+    cleanup.adopt(await ServerProcess.start(`${dir}/${name}`, at, []), (each) =>
+      each.end("SIGKILL"),
     );
   let member = await start("data", port);
   using agent = await startConsul([member.endpoint], "--dns-max-stale=3s");

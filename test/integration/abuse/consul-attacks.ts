@@ -51,7 +51,13 @@ function resolverAt(port: number, options = {}): Resolver {
 
 /** True if `port` is the DNS port. */
 export async function servesDns(port: number): Promise<boolean> {
-  return (await resolverAt(port, { timeout: 500, tries: 2 }).resolve4("n.node.consul").catch(() => [])).length > 0;
+  return (
+    (
+      await resolverAt(port, { timeout: 500, tries: 2 })
+        .resolve4("n.node.consul")
+        .catch(() => [])
+    ).length > 0
+  );
 }
 
 /** Root writes a large value and lists a service. A client resolves that by UDP and then TCP. */

@@ -63,7 +63,7 @@ test("a deletion that an agent has not seen still raises the index, at every age
   assert.equal((await a.http.send("GET kv/d?keys")).index, answer.index);
 });
 
-test("an agent that is behind gives only stale answers, and catches up after a compaction", async (t) => {
+test("a lagging agent answers only stale reads, and survives a compaction", async (t) => {
   const { endpoints, client } = await testMember(t);
   const a = await startAgent(t, endpoints);
   await a.http.ok("PUT kv/k", "old");

@@ -11,7 +11,8 @@ const CHECKS = ["c1", "c2", "c3"];
 const SLOTS = ["$S0", "$S1", "$S2"];
 const STATES = ["passing", "passing", "warning", "critical"];
 const VERBS =
-  "set set set cas lock lock unlock get get-tree check-index check-session check-not-exists delete delete-tree delete-cas";
+  "set set set cas lock lock unlock get get-tree " +
+  "check-index check-session check-not-exists delete delete-tree delete-cas";
 const UNKNOWN_SESSION = "11111111-1111-1111-1111-111111111111";
 
 /** A line for `ConsulHttp.send`, a body, and the name for the session that the request creates. */
@@ -97,23 +98,7 @@ export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
     { NodeChecks: [Check.CheckID] },
     { Checks: [Check.CheckID] },
   );
-  const ttl = { TTL: "1h", Status: pick("", ...STATES) };
-  if (hasAgent && random.chance(0.5)) {
-    return pick<RandomRequest>(
-      ["PUT agent/service/register", { ...service, Name: name, Check: pick(undefined, ttl) }],
-      [
-        "PUT agent/service/register?replace-existing-checks=true",
-        { ...service, Name: name, Checks: pick([ttl], [ttl, ttl]) },
-      ],
-      [`PUT agent/service/deregister/${ID}`],
-      [`PUT agent/service/maintenance/${ID}?enable=${pick(true, false)}&reason=${value()}`],
-      [`PUT agent/maintenance?enable=${pick(true, false, false)}`],
-      ["PUT agent/check/register", { ...ttl, Name: Check.CheckID, ServiceID: Check.ServiceID }],
-      [
-        `PUT agent/check/${pick("pass", "warn", "fail", "deregister")}/${pick(Check.CheckID, `service:${ID}`)}?note=${value()}`,
-      ],
-    );
-  }
+  if (hasAgent && random.chance(0.5)) return agentWrite(random, service, name);
   return pick<RandomRequest>(
     [`PUT kv/${key}?${flags}`, value()],
     [`PUT kv/${key}?${flags}cas=${index(key)}`, value()],
@@ -134,6 +119,27 @@ export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
       "PUT catalog/deregister",
       { Node, ...pick({}, { ServiceID: ID }, { CheckID: Check.CheckID }) },
     ],
+  );
+}
+
+function agentWrite(random: Prng, service: { ID: string }, name: string): RandomRequest {
+  const pick = <T>(...choices: T[]): T => choices[random.below(choices.length)];
+  const { ID } = service;
+  const note = pick("", "1", "2");
+  const ttl = { TTL: "1h", Status: pick("", ...STATES) };
+  const verb = pick("pass", "warn", "fail", "deregister");
+  const checkId = pick(pick(...CHECKS), `service:${ID}`);
+  return pick<RandomRequest>(
+    ["PUT agent/service/register", { ...service, Name: name, Check: pick(undefined, ttl) }],
+    [
+      "PUT agent/service/register?replace-existing-checks=true",
+      { ...service, Name: name, Checks: pick([ttl], [ttl, ttl]) },
+    ],
+    [`PUT agent/service/deregister/${ID}`],
+    [`PUT agent/service/maintenance/${ID}?enable=${pick(true, false)}&reason=${note}`],
+    [`PUT agent/maintenance?enable=${pick(true, false, false)}`],
+    ["PUT agent/check/register", { ...ttl, Name: pick(...CHECKS), ServiceID: pick("", ID) }],
+    [`PUT agent/check/${verb}/${checkId}?note=${note}`],
   );
 }
 

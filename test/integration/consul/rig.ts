@@ -78,25 +78,22 @@ export async function startAgent(
   const advance = async (ms: number): Promise<void> => {
     await agent.mirror.sync();
     clock.nowMs += ms;
-    await agent.tick();
-    await agent.mirror.sync();
+    // A task of the janitor that meets a conflict waits for the next tick.
+    for (let round = 0; round < 3; round++) await agent.tick().then(() => agent.mirror.sync());
   };
   const waitsFor = (count: number) =>
     until(async () =>
       String(platform.metrics.expose()).includes(`skein_consul_blocking_queries ${count}\n`),
     );
-  /** The sorted data of the answers, or the response code if there is none. */
-  const lookUp = (name: string, type: dns.RecordType = "A") => {
-    const packet = dns.decode(
-      agent.dns!.respond(dns.encode({ questions: [{ name, type }] }), true)!,
-    );
-    assert.equal(packet.flag_ra, false);
-    const data = packet.answers!.map((each) =>
-      each.type === "SRV"
-        ? `${each.data.target}:${each.data.port}`
-        : (each as dns.StringAnswer).data,
-    );
-    return data.sort().join(" ") || (packet as { rcode?: string }).rcode;
-  };
-  return { agent, client, http, clock, crash, advance, waitsFor, lookUp };
+  return { agent, client, http, clock, crash, advance, waitsFor, lookUp: lookUp.bind(null, agent) };
+}
+
+/** The sorted data of the answers, or the response code if there is none. */
+function lookUp(agent: ConsulAgent, name: string, type: dns.RecordType = "A") {
+  const packet = dns.decode(agent.dns!.respond(dns.encode({ questions: [{ name, type }] }), true)!);
+  assert.equal(packet.flag_ra, false);
+  const data = packet.answers!.map((each) =>
+    each.type === "SRV" ? `${each.data.target}:${each.data.port}` : (each as dns.StringAnswer).data,
+  );
+  return data.sort().join(" ") || (packet as { rcode?: string }).rcode;
 }

@@ -52,7 +52,7 @@ export class AgentMembership {
     const agent = mirror.state.get(agentKey(self.Node));
     if (agent === undefined) return `the node "${self.Node}" is not registered yet`;
     if (agent.lease === this.#lease?.id) return null;
-    return `the node name "${self.Node}" is in use by ${agent.record.Process}; set another with --node`;
+    return `the name "${self.Node}" is in use by ${agent.record.Process}; set another --node`;
   }
 
   /** Registers the node, or restores its records. Never rejects. */

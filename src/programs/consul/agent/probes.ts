@@ -22,6 +22,7 @@ const REDIRECTS_MAX = 10;
 const REDIRECTS = [301, 302, 303, 307, 308];
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 
+/** The fields of a check that a probe sets. */
 export interface CheckResult {
   readonly Status: string;
   readonly Output: string;

@@ -13,6 +13,7 @@ export const RCODES = {
   REFUSED: 5,
   BADVERS: 16,
 } as const;
+/** The name of a response code. */
 export type Rcode = keyof typeof RCODES;
 
 /** Has room for the longest name, with a cookie and padding. */

@@ -16,6 +16,7 @@ const GRANT_INTERVAL_MS = 1000;
 /** The interval after a refusal. Each attempt costs the cluster a password hash and a log line. */
 const REFUSED_INTERVAL_MS = 5000;
 
+/** What the operator chooses about DNS. */
 export interface DnsSettings {
   /** In lower case, without a final dot. */
   readonly domain: string;

@@ -8,6 +8,7 @@ import type { ServiceRecord } from "../store/records.ts";
 import { TOPICS } from "../store/state.ts";
 import { nodeKey, RIGHTS } from "../store/tables.ts";
 
+/** The size of the header of a DNS message. */
 export const HEADER_BYTES = 12;
 /** Stands for the name in the question (RFC 1035 §4.1.4). */
 const QUESTION_POINTER = Buffer.of(0xc0, HEADER_BYTES);

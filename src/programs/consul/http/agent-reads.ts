@@ -31,6 +31,7 @@ import { agentCheckView, agentServiceView } from "./views.ts";
 const VERSION = "1.7.3";
 /** The states of a member in Consul's gossip protocol. */
 const [ALIVE, FAILED] = [1, 4];
+const WORST_FIRST = ["critical", "maintenance", "warning", "passing"];
 const HTTP_STATUSES: Readonly<Record<string, number>> = { passing: 200, warning: 429 };
 
 const isLocal = ({ record }: Stored<ServiceRecord>): boolean => record.IsLocal;
@@ -110,7 +111,8 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
     entryOf: ({ service }) => service,
     view,
     reply(rows) {
-      const state = rows.length > 0 ? aggregate(rows.flatMap(({ checks }) => checks)) : "critical";
+      const states = rows.map(({ checks }) => aggregate(checks));
+      const state = WORST_FIRST.find((each) => states.includes(each)) ?? "critical";
       const status = rows.length > 0 ? (HTTP_STATUSES[state] ?? 503) : 404;
       const accept = request.exchange.request.headers.get("accept") ?? "";
       if (params.get("format") === "text" || accept.startsWith("text/plain"))
@@ -124,6 +126,7 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
   });
 }
 
+/** They show the catalog's records of this node. The agent has no state of its own. */
 export const AGENT_READ_ENDPOINTS: Endpoints = {
   "GET agent/self": showSelf,
   "GET agent/service/": showService,

@@ -122,7 +122,8 @@ function setMaintenance(request: ConsulRequest, serviceId: string): Promise<Repl
     : ["_node_maintenance", "Node Maintenance Mode", "node"];
   const Notes =
     params.get("reason") ||
-    `Maintenance mode is enabled for this ${what}, but no reason was provided. This is a default message.`;
+    `Maintenance mode is enabled for this ${what}, but no reason was provided. ` +
+      "This is a default message.";
   const key = checkKey(Node, CheckID);
   return writeLocal(request, (plan) => {
     const service = serviceId ? plan.get(serviceKey(Node, serviceId)) : null;
@@ -142,6 +143,7 @@ function setMaintenance(request: ConsulRequest, serviceId: string): Promise<Repl
   });
 }
 
+/** Each answers with an empty body, once the catalog has the change. */
 export const AGENT_WRITE_ENDPOINTS: Endpoints = {
   "PUT agent/service/register": registerService,
   "PUT agent/service/deregister/": (request) =>

@@ -107,6 +107,7 @@ function listChecks(
   });
 }
 
+/** All but `datacenters` are blocking queries. */
 export const CATALOG_ENDPOINTS: Endpoints = {
   "GET catalog/datacenters": async ({ parts }) => json([parts.datacenter]),
   "GET catalog/services": listServices,

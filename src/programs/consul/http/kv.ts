@@ -196,6 +196,7 @@ async function transact(request: ConsulRequest): Promise<Reply> {
   }
 }
 
+/** A write of one key is a transaction with one operation. */
 export const KV_ENDPOINTS: Endpoints = {
   "GET kv/": getKeys,
   "PUT kv/": (request) =>

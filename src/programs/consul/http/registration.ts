@@ -201,6 +201,7 @@ async function deregister(request: ConsulRequest): Promise<Reply> {
   return json(true);
 }
 
+/** They write to any node. The checks that they store are never run. */
 export const REGISTRATION_ENDPOINTS: Endpoints = {
   "PUT catalog/register": register,
   "PUT catalog/deregister": deregister,

@@ -3,9 +3,12 @@
 import type { StreamedReply } from "../../../edge/http/exchange.ts";
 import type { HttpReply } from "../../../platform/http.ts";
 
+/** An answer to which headers can still be added. */
 export type Reply = HttpReply | StreamedReply;
 
+/** Success, without a body. */
 export const EMPTY: HttpReply = { status: 200, headers: [], body: "" };
+/** The answer for a missing key. */
 export const NOT_FOUND: HttpReply = { status: 404, headers: [], body: "" };
 
 /** A reply with the concatenation of `parts`, which is JSON. */

@@ -44,6 +44,7 @@ export function notSupported(feature: string, status = 501): HttpError {
   return new HttpError(status, `${feature}: not supported by skein consul`);
 }
 
+/** The argument of an endpoint. Its methods throw HttpError or EtcdError. */
 export class ConsulRequest implements ConsulCaller, Requester {
   readonly parts: ApiParts;
   readonly exchange: Exchange;

@@ -104,6 +104,7 @@ function list(
   return serveQuery(request, { scope, topics, rows, entryOf: (row) => row, view: sessionView });
 }
 
+/** Any agent serves any session. */
 export const SESSION_ENDPOINTS: Endpoints = {
   "PUT session/create": create,
   "PUT session/renew/": renew,

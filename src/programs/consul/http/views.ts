@@ -12,6 +12,7 @@ import type {
 import { NS_PER_MS } from "../store/schema.ts";
 import type { Stored } from "../store/state.ts";
 
+/** The weights in SRV records, unless an instance has its own. */
 export const DEFAULT_WEIGHTS = { Passing: 1, Warning: 1 };
 const NO_PROXY = { MeshGateway: {}, Expose: {} };
 
@@ -19,11 +20,13 @@ function indexesOf({ createRevision, modRevision }: Stored) {
   return { CreateIndex: createRevision, ModifyIndex: modRevision };
 }
 
+/** A session, without the fields that Consul does not have. */
 export function sessionView(entry: Stored<SessionRecord>) {
   const { Owner: _owner, LifetimeMs: _lifetime, Checks, ...fields } = entry.record;
   return { ...fields, Checks: Checks.length > 0 ? Checks : undefined, ...indexesOf(entry) };
 }
 
+/** A node in `/v1/catalog` and `/v1/health`. */
 export function nodeView(entry: Stored<NodeRecord>, Datacenter: string) {
   return { ...entry.record, Datacenter, ...indexesOf(entry) };
 }

@@ -1,4 +1,4 @@
-// Consul's operations on keys. `/v1/kv` and `/v1/txn` share them. Names and values are byte strings.
+// Consul's operations on keys, for `/v1/kv` and `/v1/txn`. Names and values are byte strings.
 
 import { isDeepStrictEqual } from "node:util";
 import { fromByteString, goQuote } from "../../../base/go/go-text.ts";
@@ -138,7 +138,10 @@ export function applyKeyOp(plan: WritePlan, op: KeyOp): KeyOutcome {
     case "check-index":
       if (!pair) return `failed to check index, key ${name} doesn't exist`;
       if (pair.ModifyIndex === Index) return [pair];
-      return `failed index check for key ${name}, current modify index ${pair.ModifyIndex} != ${Index}`;
+      return (
+        `failed index check for key ${name}, ` +
+        `current modify index ${pair.ModifyIndex} != ${Index}`
+      );
     case "check-session": {
       if (!pair) return `failed to check session, key ${name} doesn't exist`;
       // The locks of a session that has ended may not all be released yet.

@@ -36,7 +36,7 @@ export interface Committed<T> {
 /** `rest` has the repairs that did not fit. `conflict` is a key that a failed plan has written. */
 type Attempt<T> = (Committed<T> & { readonly rest: string[] }) | { readonly conflict: string };
 
-/** Invariant: a transaction whose outcome is unknown is never repeated. Its caller gets an error. */
+/** Invariant: a transaction with an unknown outcome is never repeated. Its caller gets an error. */
 export class ConsulWriter {
   readonly #options: FollowOptions;
   readonly #mirror: ConsulMirror;

@@ -15,10 +15,13 @@ export const KEY_META = struct({
   /** Set if one transaction deleted and created the key, which the cluster sees as an update. */
   CreateIndex: integer,
 });
+/** A decoded `KEY_META`. */
 export type KeyMeta = ReturnType<typeof KEY_META>;
 
+/** The checks of instances on which a session depends. */
 export const SERVICE_CHECKS = nullable(listOf(struct({ ID: text, Namespace: text })));
 
+/** A session. It never changes after it was created. */
 export const SESSION = struct({
   ID: text,
   Name: text,
@@ -34,8 +37,10 @@ export const SESSION = struct({
   /** The session ends after this long without a renewal; 0 for never. */
   LifetimeMs: integer,
 });
+/** A decoded `SESSION`. */
 export type SessionRecord = ReturnType<typeof SESSION>;
 
+/** A host in the catalog, with or without an agent. */
 export const NODE = struct({
   ID: text,
   Node: text,
@@ -43,10 +48,12 @@ export const NODE = struct({
   TaggedAddresses: mapOf(text),
   Meta: mapOf(text),
 });
+/** A decoded `NODE`. */
 export type NodeRecord = ReturnType<typeof NODE>;
 
 /** A running `skein consul`. `Process` names its host and its listener. */
 export const AGENT = struct({ Node: text, Address: text, Port: integer, Process: text });
+/** A decoded `AGENT`. */
 export type AgentRecord = ReturnType<typeof AGENT>;
 
 /** One instance of a service. */
@@ -65,6 +72,7 @@ export const SERVICE = struct({
   /** True if it was registered with the agent of its node, and not through the catalog. */
   IsLocal: boolean,
 });
+/** A decoded `SERVICE`. */
 export type ServiceRecord = ReturnType<typeof SERVICE>;
 
 /** How a check is run. */
@@ -86,8 +94,10 @@ export const DEFINITION = struct({
   FailuresBeforeCritical: integer,
   DeregisterCriticalServiceAfter: duration,
 });
+/** A decoded `DEFINITION`. Its durations are in nanoseconds. */
 export type Definition = ReturnType<typeof DEFINITION>;
 
+/** A health check with its last result. */
 export const CHECK = struct({
   Node: text,
   CheckID: text,
@@ -104,6 +114,7 @@ export const CHECK = struct({
   /** True if the agent of its node maintains it. No other check is ever run. */
   IsLocal: boolean,
 });
+/** A decoded `CHECK`. */
 export type CheckRecord = ReturnType<typeof CHECK>;
 
 /** The ids of all checks on which a session depends. */

@@ -7,6 +7,7 @@ import { HttpError } from "../../../edge/http/exchange.ts";
 /** Checks the JSON value of the field `name`. @throws HttpError 400 */
 export type Decoder<T> = (value: unknown, name: string) => T;
 
+/** Consul's durations are in nanoseconds. */
 export const NS_PER_MS = 1e6;
 /** Items of a list or map. Traefik's configuration, the largest known use, takes dozens of tags. */
 const ITEMS_MAX = 512;
@@ -22,16 +23,20 @@ function entriesOf(value: unknown, name: string): [string, unknown][] {
   return Object.entries(given);
 }
 
+/** Any value, or null. */
 export const anything: Decoder<unknown> = (value) => value ?? null;
 
+/** A string. A lone surrogate becomes U+FFFD, so that the string can be part of a key. */
 export const text: Decoder<string> = (value, name) => {
   const given = value ?? "";
   return typeof given === "string" ? given.toWellFormed() : refuse(name, "a string");
 };
 
+/** A whole number, which may be negative. */
 export const integer: Decoder<number> = (value, name) =>
   Number.isInteger(value ?? 0) ? Number(value ?? 0) : refuse(name, "an integer");
 
+/** True or false. */
 export const boolean: Decoder<boolean> = (value, name) =>
   typeof (value ?? false) === "boolean" ? value === true : refuse(name, "true or false");
 

@@ -33,7 +33,7 @@ export function isIn<T>(table: Table<T>, entry: Stored): entry is Stored<T> {
   return entry.key.startsWith(table.dir);
 }
 
-/** What a query can depend on. A query names topics by prefix; a key's topic begins with the key. */
+/** What a query can depend on. It names topics by prefix; a key's topic begins with the key. */
 export const TOPICS = {
   key: (key: string) => `${key}\0`,
   table: ({ dir }: Table) => `table ${dir}`,

@@ -60,6 +60,7 @@ export const LINKS = {
 /** The values of Consul's keys, as byte strings. All other tables hold JSON. */
 export const VALUES: Table<string> = { dir: "kv/", decode: text };
 
+/** The flags and locks, by key. */
 export const KEY_METAS: TableOf<typeof KEY_META> = {
   dir: "state/keys/",
   decode: KEY_META,
@@ -72,6 +73,7 @@ export const DELAYS: Table<{ readonly Ms: number; readonly Session: string }> = 
   decode: struct({ Ms: integer, Session: text }),
 };
 
+/** The sessions, by id. */
 export const SESSIONS: TableOf<typeof SESSION> = {
   dir: "state/sessions/",
   decode: SESSION,
@@ -86,6 +88,7 @@ export const SESSIONS: TableOf<typeof SESSION> = {
 /** By session: an empty text, which each renewal writes again. */
 export const RENEWALS: Table<string> = { dir: "state/renewals/", decode: text };
 
+/** The nodes, by name. */
 export const NODES: TableOf<typeof NODE> = {
   dir: "state/nodes/",
   decode: NODE,
@@ -100,6 +103,7 @@ export const AGENTS: TableOf<typeof AGENT> = {
   keyOf: ({ Node }) => agentKey(Node),
 };
 
+/** The instances, by node and id. */
 export const SERVICES: TableOf<typeof SERVICE> = {
   dir: "state/services/",
   decode: SERVICE,
@@ -108,6 +112,7 @@ export const SERVICES: TableOf<typeof SERVICE> = {
   rightOf: ({ Service }) => RIGHTS.service(Service),
 };
 
+/** The checks, by node and id. */
 export const CHECKS: TableOf<typeof CHECK> = {
   dir: "state/checks/",
   decode: CHECK,
@@ -122,6 +127,7 @@ export const EPOCH: Table<string> = { dir: "state/epoch", decode: text };
 
 /** The client library's registry. In the cluster, it has a prefix of its own. */
 export const REGISTRY: TableOf<typeof LISTED> = { dir: "registry/", decode: LISTED };
+/** The instances of that registry whose checks fail. */
 export const FAILURES: TableOf<typeof FAILING> = { dir: "registry/.failing/", decode: FAILING };
 
 const TABLES: readonly Table[] = [
@@ -144,8 +150,11 @@ export function tableOf(key: string): Table | undefined {
   return TABLES.find(({ dir }) => key.startsWith(dir));
 }
 
+/** The key of a session. */
 export const sessionKey = (id: string) => keyIn(SESSIONS, namePart(id));
+/** The key of a node. */
 export const nodeKey = (node: string) => keyIn(NODES, namePart(node));
+/** The key of a node's agent. */
 export const agentKey = (node: string) => keyIn(AGENTS, namePart(node));
 /** Without `id`, the prefix of all instances on the node. */
 export const serviceKey = (node: string, id = "") =>
