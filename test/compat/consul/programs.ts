@@ -92,7 +92,7 @@ async function template(scene: Scene): Promise<void> {
   const fail = await register(scene, "listed");
   harness.write(
     "in",
-    '{{keyOrDefault "t/a" "-"}} {{len (tree "t")}} {{range service "listed"}}{{.Address}}{{end}}',
+    '{{keyOrDefault "t/a" "-"}} {{len (tree "t/")}} {{range service "listed"}}{{.Address}}{{end}}',
   );
   harness.start("template", [
     program,

@@ -19,7 +19,7 @@ const UPDATE = struct({ Status: text, Output: text });
 /** Only the node's agent may write, because no other process would run the checks. */
 async function writeLocal(request: ConsulRequest, planner: Planner<void>): Promise<Reply> {
   const { node, parts } = request;
-  if (parts.membership.problem !== null && !parts.stopping.aborted) await parts.membership.tick();
+  await request.awaitNode();
   await request.write((plan) => {
     const problem = plan.get(nodeKey(node))
       ? parts.membership.problem

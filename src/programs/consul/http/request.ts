@@ -79,6 +79,14 @@ export class ConsulRequest implements ConsulCaller, Requester {
     return this.parts.membership.node.Node;
   }
 
+  /** If the cluster has just become reachable, waits for the registration of this agent's node. */
+  async awaitNode(): Promise<void> {
+    const { membership, mirror, stopping } = this.parts;
+    if (membership.problem === null) return;
+    await mirror.sync();
+    if (!stopping.aborted) await membership.tick();
+  }
+
   /** `name`. @throws HttpError 400 if it is empty. */
   required(what: string): string {
     if (this.name === "") throw new HttpError(400, `Missing ${what}`);

@@ -75,6 +75,7 @@ async function create(request: ConsulRequest): Promise<Reply> {
   if (checksOfSession(session).length > CHECKS_MAX) {
     throw new HttpError(400, `A session may have at most ${CHECKS_MAX} checks`);
   }
+  await request.awaitNode();
   await request.authorize([{ action: "put", key: RIGHTS.session(session.Owner) }]);
   await request.write((plan) => {
     const problem = sessionProblem(plan, session);
