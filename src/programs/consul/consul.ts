@@ -51,6 +51,7 @@ export class ConsulAgent {
   readonly mirror: ConsulMirror;
   readonly #options: ConsulOptions;
   readonly #follow: FollowOptions;
+  readonly #writer: ConsulWriter;
   readonly #permissions: ConsulPermissions;
   readonly #membership: AgentMembership;
   readonly #checks: CheckRunner;
@@ -63,7 +64,7 @@ export class ConsulAgent {
     this.#options = options;
     this.#follow = { client, prefixes, nowMs, bytesMax: memory.totalBytes };
     const mirror = (this.mirror = new ConsulMirror(this.#follow));
-    const writer = new ConsulWriter(this.#follow, mirror);
+    const writer = (this.#writer = new ConsulWriter(this.#follow, mirror));
     const permissions = (this.#permissions = new ConsulPermissions(
       options.callers,
       prefixes,
@@ -97,7 +98,7 @@ export class ConsulAgent {
 
   /** Why the agent cannot do its work; null if it can. */
   problem(): string | null {
-    return this.mirror.problem ?? this.#membership.problem;
+    return this.mirror.problem ?? this.#writer.problem ?? this.#membership.problem;
   }
 
   /** Starts the background work. Resolves after the first attempt to register the node. */
@@ -113,10 +114,11 @@ export class ConsulAgent {
   /** Does the work that is due by `nowMs`. Tests call it after they have moved that clock. */
   async tick(): Promise<void> {
     const { state } = this.mirror;
-    const isWorking = this.problem() === null;
+    const isWorking = this.mirror.problem === null && this.#membership.problem === null;
     const needsEpoch = isWorking && state.topicBytes > TOPICS_FRACTION * this.#follow.bytesMax;
     await Promise.all([
       this.#membership.tick(),
+      this.#permissions.tick(this.#options.nowMs()),
       this.#janitor.tick(isWorking && leaderOf(state)?.Node === this.#options.self.Node),
       isWorking ? this.#checks.tick() : null,
       needsEpoch ? startEpoch(this.#follow) : null,
@@ -159,7 +161,7 @@ export class ConsulAgent {
       );
     const critical = () =>
       mirror.state.under(CHECKS.dir).filter(({ record }) => record.Status === "critical");
-    gauge("up", "1 if the agent follows the cluster and has its node.", () =>
+    gauge("up", "1 if the agent follows the cluster, can write, and has its node.", () =>
       Number(this.problem() === null),
     );
     gauge("instances", "Instances in the catalog.", () => mirror.state.under(SERVICES.dir).length);

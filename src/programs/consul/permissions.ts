@@ -20,6 +20,8 @@ import { clusterKey, type Prefixes } from "./store/tables.ts";
 
 /** Without authentication, a stale read waits this long for a cluster that may be down. */
 const STALE_TIMEOUT_MS = 1000;
+/** Without authentication, the agent asks this often whether it is still disabled. */
+const OPEN_INTERVAL_MS = 1000;
 /** A question for which only the validity of the token matters. */
 const ANY_READ: readonly Need[] = [{ action: "get", key: "kv/" }];
 
@@ -58,6 +60,7 @@ export class ConsulPermissions {
   readonly #tokens: CallerTokens;
   /** True if the cluster's last answer has shown that authentication is disabled. */
   #isOpen = false;
+  #nextAskMs = -Infinity;
   /** By `isStale`: a question without a login that is not sent yet, which callers can share. */
   readonly #unsent = new Map<boolean, Promise<number>>();
 
@@ -78,6 +81,20 @@ export class ConsulPermissions {
     const grant =
       (await this.#openGrant(isStale)) ?? (await this.#userGrant(caller, scope, isStale));
     return isStale && grant.revision < revision ? this.grant(caller, scope, false) : grant;
+  }
+
+  /**
+   * Notices that authentication has been enabled, even if no request comes. A stale read relies on
+   * that when it cannot ask the cluster. Never rejects.
+   */
+  async tick(nowMs: number): Promise<void> {
+    if (!this.#isOpen || nowMs < this.#nextAskMs) return;
+    this.#nextAskMs = nowMs + OPEN_INTERVAL_MS;
+    try {
+      await this.#ask(ANY_READ, { token: NO_LOGIN, timeoutMs: CALL_TIMEOUT_MS }, true);
+    } catch (error) {
+      if (isRefused(error)) this.#isOpen = false;
+    }
   }
 
   /** @throws HttpError 403 unless the caller has all `needs`. */

@@ -132,3 +132,32 @@ test("a waiting query loses its answer with the role or the password", async (t)
   for (const answer of answers) assert.equal((await answer).status, 403);
   await until(async () => a.lookUp("own.service.consul") === "REFUSED");
 });
+
+test("an idle agent notices authentication, and shows nothing in a later outage", async (t) => {
+  const member = await testMember(t);
+  const { auth } = member.client;
+  await auth.userAdd("root", "pw");
+  await auth.userGrantRole("root", "root");
+  const a = await startAgent(t, member.endpoints, {
+    auth: { username: "root", password: "pw" },
+    dnsLogin: null,
+  });
+  await a.http.ok("PUT kv/x", "secret");
+  await auth.enable();
+  await a.advance(1000);
+  t.mock.getter(a.agent.mirror, "problem", () => "cut off");
+  assert.equal((await a.http.send("GET kv/x?stale")).status, 403);
+});
+
+test("an agent whose own writes are refused says so, and keeps trying", async (t) => {
+  const { a, admin } = await setUp(t);
+  const grant = (type: "read" | "readwrite") =>
+    admin.auth.roleGrantPermission("agent", { type, key: "consul/", prefix: true });
+  await grant("read");
+  await a.advance(3_600_000);
+  assert.match(String(a.agent.problem()), /out of date.*permission denied/);
+  await grant("readwrite");
+  await until(async () => !(await admin.kv.exists("services/x/x@a")));
+  await a.advance(30_000);
+  assert.equal(a.agent.problem(), null);
+});

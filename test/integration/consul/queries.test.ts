@@ -129,3 +129,37 @@ test("keys cannot take the memory that the catalog needs", async (t) => {
   await http.ok("DELETE kv/?recurse");
   await http.ok("PUT kv/k");
 });
+
+test("a burst of large registrations cannot fill the memory", async (t) => {
+  const { endpoints } = await testMember(t);
+  const { http } = await startAgent(t, endpoints, { memoryBytes: 1 });
+  // Each check repeats the tags, so an instance takes 2 MB.
+  const body = {
+    Tags: ["x".repeat(30_000)],
+    Checks: Array.from({ length: 32 }, () => ({ TTL: "1h" })),
+  };
+  await Promise.all(
+    Array.from({ length: 16 }, (_, at) =>
+      http.send("PUT agent/service/register", { ...body, Name: `s${at}` }),
+    ),
+  );
+  assert.notDeepEqual(await http.ok("GET agent/services"), {});
+});
+
+test("a mistaken request is refused, and changes nothing", async (t) => {
+  const { http } = await startAgent(t, (await testMember(t)).endpoints);
+  await http.ok("PUT kv/app/k");
+  for (const [line, body] of [
+    ["DELETE kv//?recurse"],
+    ["DELETE kv/app//?recurse"],
+    ["DELETE kv?recurse"],
+    ["PUT kv/http://host"],
+    ["PUT catalog/deregister", { Node: "a", Service: "web" }],
+    ["PUT agent/service/register", { Name: "web", Check: { URL: "http://host" } }],
+    ["PUT agent/service/register", { Name: "web", TaggedAddresses: { lan: { Port: 1e30 } } }],
+    ["PUT session/create", { LockDelay: 1e30 }],
+  ] as const) {
+    assert.equal((await http.send(line, body)).status, 400, line);
+  }
+  assert.deepEqual(await http.ok("GET kv//?keys"), ["app/k"]);
+});

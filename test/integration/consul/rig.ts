@@ -19,7 +19,8 @@ export interface RigOptions {
   /** Agents may share a clock. */
   readonly clock?: { nowMs: number };
   readonly auth?: ClientOptions["auth"];
-  readonly dnsLogin?: string;
+  /** Null turns DNS off. */
+  readonly dnsLogin?: string | null;
   readonly memoryBytes?: number;
 }
 
@@ -48,7 +49,7 @@ export async function startAgent(
     datacenter: "dc1",
     self: { Node: node, Address: "127.0.0.1", Port: 8500, Process: `process of ${node}` },
     nodeMeta: {},
-    dns: { domain: "consul", login: dnsLogin, staleMsMax: Infinity },
+    dns: dnsLogin === null ? null : { domain: "consul", login: dnsLogin, staleMsMax: Infinity },
     nowMs: () => clock.nowMs,
     stopping: stopping.signal,
   });

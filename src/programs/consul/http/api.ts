@@ -101,6 +101,10 @@ export class ConsulApi {
     const [, given, query] = /^([^?]*)\??(.*)$/s.exec(target)!;
     // Consul redirects to the path without repeated slashes.
     const path = given.replace(/\/{2,}/g, "/").replace(/^\/v1\/kv$/, "$&/");
+    // Clients do not repeat a write there. `DELETE kv/$UNSET/?recurse` must not delete all keys.
+    if (path !== given && method !== "GET") {
+      throw new HttpError(400, "Invalid URL path: a slash is repeated or missing");
+    }
     const found = ROUTES.find((each) =>
       each.path.endsWith("/") ? path.startsWith(each.path) : path === each.path,
     );

@@ -21,6 +21,7 @@ import {
   listOf,
   mapOf,
   nullable,
+  strictStruct,
   struct,
   text,
 } from "../store/schema.ts";
@@ -95,7 +96,8 @@ export const AGENT_CHECK_BODY: Decoder<CheckRecord | null> = (value, name) => {
     throw notSupported("Script checks, and all types but TTL, HTTP, TCP and gRPC", 400);
   }
   const [check, definition] = [CHECK(value, name), DEFINITION(value, name)];
-  if (check.Name === "" && !Object.values(definition).some(Boolean)) return null;
+  // A check with only unknown fields is refused, because its instance would always be passing.
+  if (Object.values(value ?? {}).every((each) => !each || typeof each === "object")) return null;
   const CheckID = check.CheckID || NAMES(value, name).ID;
   return {
     ...check,
@@ -186,7 +188,18 @@ async function register(request: ConsulRequest): Promise<Reply> {
   return json(true);
 }
 
-const DEREGISTRATION = struct({ Node: text, Datacenter: text, ServiceID: text, CheckID: text });
+/** Without an id, the whole node is removed. So a misspelt id must not be ignored. */
+const DEREGISTRATION = strictStruct({
+  Node: text,
+  Datacenter: text,
+  ServiceID: text,
+  CheckID: text,
+  Address: text,
+  Namespace: text,
+  Partition: text,
+  Token: text,
+  WriteRequest: anything,
+});
 
 async function deregister(request: ConsulRequest): Promise<Reply> {
   const body = await request.json(DEREGISTRATION);

@@ -1,8 +1,9 @@
 // The only path by which records change: plan, check the permissions, commit, repeat on a conflict.
 
+import { EtcdError } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
-import type { ConsulMirror } from "../store/mirror.ts";
+import { type ConsulMirror, RIGHTS_REMEDY } from "../store/mirror.ts";
 import { type Need, WritePlan } from "../store/plan.ts";
 import { isIn, type Stored } from "../store/state.ts";
 import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
@@ -11,6 +12,19 @@ import { cascade, repairSome } from "./repair.ts";
 /** The parts of the state's memory that callers may fill. Keys leave room for the catalog. */
 const KEYS_FRACTION = 0.4;
 const RECORDS_FRACTION = 0.6;
+/**
+ * The state does not count the writes that are in flight. While they exceed this part of its
+ * memory, large writes wait, so that a burst cannot pass the limits above by much.
+ */
+const IN_FLIGHT_FRACTION = 1 / 64;
+const SMALL_WRITE_BYTES = 4096;
+/** Refusals that last until an operator acts, with their remedies. */
+const REMEDIES: Readonly<Record<string, string>> = {
+  NoSpace: "compact and defragment the cluster, and disarm its alarm",
+  PermissionDenied: RIGHTS_REMEDY,
+};
+/** Such a refusal is reported for this long. Most checks try again sooner. */
+const REFUSAL_MS = 30_000;
 /** Enough for the address and the status of a probe. */
 const SHORT_OUTPUT_CHARACTERS = 128;
 
@@ -33,19 +47,26 @@ export interface Committed<T> {
   readonly revision: number;
 }
 
-/** `rest` has the repairs that did not fit. `conflict` is a key that a failed plan has written. */
+/** `rest` has the repairs that did not fit. `conflict` names the queue for the next attempt. */
 type Attempt<T> = (Committed<T> & { readonly rest: string[] }) | { readonly conflict: string };
 
 /** Invariant: a transaction with an unknown outcome is never repeated. Its caller gets an error. */
 export class ConsulWriter {
   readonly #options: FollowOptions;
   readonly #mirror: ConsulMirror;
-  /** By key, the last write that waits for its turn after a conflict. */
+  /** The last write that waits for its turn: by key after a conflict, and at "" for its size. */
   readonly #queues = new Map<string, Promise<unknown>>();
+  #inFlightBytes = 0;
+  #refusal = { reason: "", untilMs: -Infinity };
 
   constructor(options: FollowOptions, mirror: ConsulMirror) {
     this.#options = options;
     this.#mirror = mirror;
+  }
+
+  /** Why the agent's own writes, such as the results of checks, are refused; null if they work. */
+  get problem(): string | null {
+    return this.#options.nowMs() < this.#refusal.untilMs ? this.#refusal.reason : null;
   }
 
   newPlan(): WritePlan {
@@ -62,7 +83,7 @@ export class ConsulWriter {
         const attempt = await this.attempt(planner, requester);
         if ("result" in attempt) return attempt;
       }
-      throw new HttpError(429, "Too many concurrent writes to the same record; retry later");
+      throw new HttpError(429, "Too many concurrent writes; retry later");
     };
     await this.#mirror.sync();
     const first = await this.attempt(planner, requester);
@@ -74,26 +95,44 @@ export class ConsulWriter {
 
   /** One try, on the state as it is now. @throws HttpError, EtcdError */
   async attempt<T>(planner: Planner<T>, requester?: Requester): Promise<Attempt<T>> {
-    const { client, prefixes } = this.#options;
+    const { client, prefixes, bytesMax, nowMs } = this.#options;
     const prepare = () => {
       const plan = this.newPlan();
       const result = planner(plan);
       // The consequences of a permitted write need no permission.
       const needs = [...plan.needs];
       this.#limitGrowth(plan, requester !== undefined);
+      const bytes = [...plan.writes.values()].reduce(
+        (sum, each) => sum + (each ? sizeOf(each) : 0),
+        0,
+      );
       const rest = cascade(plan);
       const [conflict = ""] = plan.writes.keys();
-      return { result, needs, rest, conflict, txn: plan.toTxn(prefixes) };
+      return { result, needs, rest, conflict, bytes, txn: plan.toTxn(prefixes) };
     };
-    const { result, needs, rest, conflict, txn } = await (requester?.step(prepare) ?? prepare());
+    const { result, needs, rest, conflict, bytes, txn } = await (requester?.step(prepare) ??
+      prepare());
     await requester?.authorize(needs);
     if (txn === null) return { result, revision: 0, rest };
+    const isBusy = this.#inFlightBytes > IN_FLIGHT_FRACTION * bytesMax;
+    if (requester && isBusy && bytes > SMALL_WRITE_BYTES) return { conflict: "" };
     const options = {
       timeoutMs: CALL_TIMEOUT_MS,
       ...(requester && { forwardedFor: requester.address }),
     };
-    const { succeeded, header } = await client.kv.runTxn(txn, options);
-    return succeeded ? { result, revision: header.revision, rest } : { conflict };
+    this.#inFlightBytes += bytes;
+    try {
+      const { succeeded, header } = await client.kv.runTxn(txn, options);
+      return succeeded ? { result, revision: header.revision, rest } : { conflict };
+    } catch (error) {
+      if (!requester && error instanceof EtcdError && error.code in REMEDIES) {
+        const reason = `the catalog may be out of date: ${error.message}; ${REMEDIES[error.code]}`;
+        this.#refusal = { reason, untilMs: nowMs() + REFUSAL_MS };
+      }
+      throw error;
+    } finally {
+      this.#inFlightBytes -= bytes;
+    }
   }
 
   /** Makes the remaining repairs of a write. If that fails, the janitor makes them. */

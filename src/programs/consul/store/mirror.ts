@@ -19,8 +19,11 @@ const ATTEMPT_MS = 1500;
  * holder of a lock hears of it before the lease of this agent can expire.
  */
 const CUT_OFF_MS = 5000;
-const RIGHTS_REMEDY =
+/** What to do if the cluster refuses the agent's own user. */
+export const RIGHTS_REMEDY =
   "give skein consul a --user that may read and write --prefix and --registry-prefix";
+const NO_PROGRESS =
+  "the watch makes no progress; if --endpoints names etcd's gRPC proxy, name the members instead";
 const EVERYTHING: StateChange = { entries: [], topics: null };
 
 /** The newest known state. It stays readable while the cluster cannot be reached. */
@@ -146,7 +149,7 @@ export class ConsulMirror {
       await this.#until(isDone, waitMs);
       if (follower.commonRevision > before) continue;
       waitMs *= 2;
-      if (waitMs > 2 * CALL_TIMEOUT_MS) throw new Error("the watch makes no progress");
+      if (waitMs > 2 * CALL_TIMEOUT_MS) throw new Error(NO_PROGRESS);
       if (waitMs > ATTEMPT_MS / 2) follower.reopen(header.revision);
     }
     signal.throwIfAborted();

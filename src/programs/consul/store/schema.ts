@@ -23,6 +23,10 @@ function entriesOf(value: unknown, name: string): [string, unknown][] {
   return Object.entries(given);
 }
 
+function normalized(field: string): string {
+  return field.toLowerCase().replaceAll("_", "");
+}
+
 /** Any value, or null. */
 export const anything: Decoder<unknown> = (value) => value ?? null;
 
@@ -32,9 +36,11 @@ export const text: Decoder<string> = (value, name) => {
   return typeof given === "string" ? given.toWellFormed() : refuse(name, "a string");
 };
 
-/** A whole number, which may be negative. */
+/** A whole number, which may be negative. With more than 64 bits, Go's clients fail to read it. */
 export const integer: Decoder<number> = (value, name) =>
-  Number.isInteger(value ?? 0) ? Number(value ?? 0) : refuse(name, "an integer");
+  Number.isInteger(value ?? 0) && Math.abs(Number(value ?? 0)) < 2 ** 63
+    ? Number(value ?? 0)
+    : refuse(name, "an integer");
 
 /** True or false. */
 export const boolean: Decoder<boolean> = (value, name) =>
@@ -85,11 +91,23 @@ export function struct<T>(fields: { [Name in keyof T]: Decoder<T[Name]> }): Deco
   return (value, name) => {
     const given = new Map<string, unknown>();
     for (const [key, each] of entriesOf(value, name)) {
-      given.set(key.toLowerCase().replaceAll("_", ""), each);
+      given.set(normalized(key), each);
     }
     return Object.fromEntries(
       decoders.map(([key, decode]) => [key, decode(given.get(key.toLowerCase()), key)]),
     ) as T;
+  };
+}
+
+/** Like `struct`, but refuses another field that has a value. */
+export function strictStruct<T>(fields: Parameters<typeof struct<T>>[0]): Decoder<Readonly<T>> {
+  const [decode, known] = [struct<T>(fields), Object.keys(fields).map(normalized)];
+  return (value, name) => {
+    const other = entriesOf(value, name).find(
+      ([key, each]) => each && !known.includes(normalized(key)),
+    );
+    if (other) throw new HttpError(400, `Request decode failed: json: unknown field "${other[0]}"`);
+    return decode(value, name);
   };
 }
 
