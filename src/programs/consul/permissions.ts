@@ -117,7 +117,7 @@ export class ConsulPermissions {
     const ask = async (): Promise<number> => {
       await new Promise<void>((resolve) => this.#client.platform.defer(resolve));
       this.#unsent.delete(isStale);
-      const timeoutMs = isStale ? STALE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+      const timeoutMs = isStale && this.#isOpen ? STALE_TIMEOUT_MS : CALL_TIMEOUT_MS;
       return this.#ask(ANY_READ, { token: NO_LOGIN, timeoutMs }, isStale);
     };
     if (!this.#unsent.has(isStale)) this.#unsent.set(isStale, ask());
@@ -129,7 +129,9 @@ export class ConsulPermissions {
       const user = options.token === NO_LOGIN ? null : credentialsOf(caller.login!)[0];
       const known = this.#mirror.state.revision;
       try {
-        const revision = await this.#ask(scope.length > 0 ? scope : ANY_READ, options, isStale);
+        const revision = await (user === null
+          ? this.#askWithoutLogin(isStale)
+          : this.#ask(scope.length > 0 ? scope : ANY_READ, options, isStale));
         if (user === null) this.#isOpen = true;
         return { user, revision, mayRead: () => scope.length > 0 };
       } catch (error) {

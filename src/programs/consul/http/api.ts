@@ -91,7 +91,8 @@ export class ConsulApi {
   /** An `ExchangeHandler`. */
   async handle(exchange: Exchange): Promise<Answer> {
     const answer = await this.#route(exchange).catch(replyTo);
-    this.#requests.with(String(answer?.status)).add(1);
+    const hasClientLeft = exchange.signal.aborted && answer?.status === 400;
+    if (!hasClientLeft) this.#requests.with(String(answer?.status)).add(1);
     return answer;
   }
 

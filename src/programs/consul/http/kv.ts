@@ -8,7 +8,7 @@ import { PENDING, type WritePlan } from "../store/plan.ts";
 import { decodeJson, integer, listOf, nullable, struct, text, uint64 } from "../store/schema.ts";
 import { TOPICS } from "../store/state.ts";
 import { KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
-import { ROW_BYTES, serveQuery } from "./query.ts";
+import { replyBytes, ROW_BYTES, serveQuery } from "./query.ts";
 import { items, json, NOT_FOUND, plain, type Reply, streamed } from "./replies.ts";
 import { type ConsulRequest, type Endpoints, notSupported } from "./request.ts";
 
@@ -186,7 +186,7 @@ async function transact(request: ConsulRequest): Promise<Reply> {
   ] as const;
   try {
     const { result, revision } = await runOps(request, ops);
-    request.exchange.charge(result.reduce((sum, { Value }) => sum + ROW_BYTES + Value.length, 0));
+    request.exchange.charge(replyBytes(result.map(({ Value }) => ROW_BYTES + Value.length)));
     const results = items(result, (pair) => ({ KV: pairView(pair, revision) }));
     const rest = JSON.stringify({ Errors: null, ...meta }).slice(1);
     return { ...streamed('{"Results":', results, ",", rest), headers };

@@ -23,6 +23,8 @@ const JITTER_FRACTION = 1 / 16;
 const UNKNOWN_INDEX_WAIT_MS = 2000;
 /** The memory of a selected row, whose records it shares with the state. */
 export const ROW_BYTES = 128;
+/** A value is held as base64, as JSON and as output, each a third larger than the value. */
+const ENCODED_COPIES = 4;
 /** Rows that are checked in one step: a few milliseconds with the longest filter. */
 const ROWS_PER_STEP = 128;
 
@@ -49,6 +51,12 @@ export interface Query<Row> {
 /** The scope of all keys with these prefixes. */
 export function allUnder(...prefixes: string[]): Need[] {
   return prefixes.map((key) => ({ action: "get", key, prefix: true }));
+}
+
+/** The memory for a reply. A slow reader keeps all of its rows alive, and one in encoded form. */
+export function replyBytes(rowBytes: readonly number[]): number {
+  const largest = rowBytes.reduce((a, b) => Math.max(a, b), 0);
+  return rowBytes.reduce((a, b) => a + b, ENCODED_COPIES * largest);
 }
 
 function durationMs({ params }: ConsulRequest, name: string): number {
@@ -93,7 +101,7 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
     return fresh;
   };
   let grant = await refresh();
-  const first = await exchange.step(indexNow);
+  const first = await request.step(indexNow);
   if (query.isKnown?.(mirror.state) ?? first <= seen) {
     const isKnown = (): boolean => query.isKnown?.(mirror.state) ?? indexNow() === first;
     const limitMs = first < seen ? Math.min(waitMs, UNKNOWN_INDEX_WAIT_MS) : waitMs;
@@ -102,7 +110,7 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
     if (isCutOff()) throw mirror.unavailable();
     grant = await refresh();
   }
-  const [index, all] = await exchange.step(() => [indexNow(), query.rows(mirror.state)] as const);
+  const [index, all] = await request.step(() => [indexNow(), query.rows(mirror.state)] as const);
   exchange.charge(all.length * ROW_BYTES);
   if (index > grant.revision) grant = await refresh();
   const isShown = (row: Row): boolean => {
@@ -117,8 +125,7 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
       rows.push(...all.slice(from, to).filter(isShown)),
     ),
   );
-  // A slow reader keeps records alive that the state has replaced.
-  exchange.charge(rows.reduce((sum, row) => sum + query.entryOf(row).bytes, 0));
+  exchange.charge(replyBytes(rows.map((row) => query.entryOf(row).bytes)));
   const reply =
     query.reply?.(rows, grant.mayRead) ?? streamed(items(rows, (row) => query.view(row)));
   const headers = [

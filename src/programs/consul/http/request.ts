@@ -112,6 +112,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
     const { mirror, permissions } = this.parts;
     // This fails sooner than a call to the cluster, and says why.
     if (!isStale && mirror.problem !== null) await mirror.sync();
+    this.exchange.signal.throwIfAborted();
     const grant = await permissions.grant(this, scope, isStale);
     this.user = grant.user;
     if (grant.user !== null) this.exchange.identify(grant.user);
@@ -148,8 +149,12 @@ export class ConsulRequest implements ConsulCaller, Requester {
     for (const id of open.keys()) this.#authorized.add(id);
   }
 
+  /** Skips the work if the client has left, or the request has lost its memory. */
   step<T>(work: () => T): Promise<T> {
-    return this.exchange.step(work);
+    return this.exchange.step(() => {
+      this.exchange.signal.throwIfAborted();
+      return work();
+    });
   }
 
   /** Writes with the permissions of the caller. `needs` are checked before any work is done. */
