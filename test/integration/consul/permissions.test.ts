@@ -89,7 +89,8 @@ test("no endpoint shows or changes the data of others", async (t) => {
           route === "kv/" ? ["x?raw", "?keys", "?recurse&stale"] : name ? [name, "a", "any"] : [""];
         for (const { status, text } of await Promise.all(rests.map((rest) => send(rest)))) {
           assert.doesNotMatch(text, /secret/, `${token} ${route}`);
-          if (!token.endsWith(":pw") && !/^status|datacenters/.test(route))
+          if (token === "" && route === "catalog/services") assert.equal(text, "{}");
+          else if (!token.endsWith(":pw") && !/^status|datacenters/.test(route))
             assert.equal(status, 403, route);
         }
       } else if (route !== "session/create" || token !== "app:pw") {

@@ -1,5 +1,6 @@
 // The reads of `/v1/catalog` and `/v1/health`.
 
+import { HttpError } from "../../../edge/http/exchange.ts";
 import { type CatalogInstance, hasTag, instancesOf, statusOf } from "../model/catalog.ts";
 import type { Need } from "../store/plan.ts";
 import type { CheckRecord, NodeRecord } from "../store/records.ts";
@@ -110,7 +111,14 @@ function listChecks(
 /** All but `datacenters` are blocking queries. */
 export const CATALOG_ENDPOINTS: Endpoints = {
   "GET catalog/datacenters": async ({ parts }) => json([parts.datacenter]),
-  "GET catalog/services": listServices,
+  "GET catalog/services": (request) =>
+    listServices(request).catch((error: unknown) => {
+      // Spring's health indicator never sends its token. Consul shows such a caller no services.
+      const isProbe = request.login === undefined && !request.params.has("index");
+      if (!(isProbe && error instanceof HttpError && error.status === 403)) throw error;
+      const reply = json({});
+      return { ...reply, headers: [...reply.headers, ["X-Consul-Index", "1"]] };
+    }),
   "GET catalog/node/": (request) => showNode(request, false),
   "GET catalog/node-services/": (request) => showNode(request, true),
   "GET catalog/nodes": (request) =>
