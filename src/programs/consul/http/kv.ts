@@ -6,8 +6,9 @@ import { HttpError } from "../../../edge/http/exchange.ts";
 import { applyKeyOp, type KeyOp, needOf, type Pair, pairOf, refusalOf } from "../model/keys.ts";
 import { PENDING, type WritePlan } from "../store/plan.ts";
 import { decodeJson, integer, listOf, nullable, struct, text, uint64 } from "../store/schema.ts";
-import { TOPICS } from "../store/state.ts";
-import { KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
+import type { KeyMeta } from "../store/records.ts";
+import { type Stored, TOPICS } from "../store/state.ts";
+import { type Key, KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
 import { replyBytes, ROW_BYTES, serveQuery } from "./query.ts";
 import { items, json, NOT_FOUND, plain, type Reply, streamed } from "./replies.ts";
 import { type ConsulRequest, type Endpoints, notSupported } from "./request.ts";
@@ -62,28 +63,29 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
     const at = separator === "" ? -1 : name.indexOf(separator, nameBytes.length);
     return at < 0 ? name : name.slice(0, at + separator.length);
   };
+  const metas = new Map<string, Stored<KeyMeta>>();
+  const nameOf = (row: Stored): string => row.key.slice(VALUES.dir.length);
+  const view = (row: Stored<string>) =>
+    pairView(pairOf(row, metas.get(keyIn(KEY_METAS, nameOf(row)))));
   return serveQuery(request, {
     scope: [{ action: "get", key, prefix }],
     isRefusable: !prefix,
     topics: [prefix ? key : TOPICS.key(key)],
     index: (state) => (prefix ? undefined : state.get(key)?.modRevision),
-    rows: (state) =>
-      (prefix ? state.under(key) : state.only(key)).map((value) => ({
-        value,
-        pair: pairOf(value, state.get(keyIn(KEY_METAS, value.key.slice(VALUES.dir.length)))),
-      })),
-    entryOf: ({ value }) => value,
-    view: ({ pair }) => ({ Key: fromByteString(pair.Key) }),
+    rows(state) {
+      const select = <T>(at: Key<T>): Stored<T>[] => (prefix ? state.under(at) : state.only(at));
+      for (const meta of select(keyIn(KEY_METAS, nameBytes))) metas.set(meta.key, meta);
+      return select(key);
+    },
+    entryOf: (row) => row,
+    view: (row) => ({ Key: fromByteString(nameOf(row)) }),
     reply(rows) {
       if (params.has("keys") && (rows.length > 0 || nameBytes === "")) {
-        return streamed(
-          items(new Set(rows.map(({ pair }) => shortened(pair.Key))), fromByteString),
-        );
+        return streamed(items(new Set(rows.map((row) => shortened(nameOf(row)))), fromByteString));
       }
       if (rows.length === 0) return NOT_FOUND;
-      if (!prefix && params.has("raw"))
-        return plain(200, Buffer.from(rows[0].pair.Value, "latin1"));
-      return streamed(items(rows, ({ pair }) => pairView(pair)));
+      if (!prefix && params.has("raw")) return plain(200, Buffer.from(rows[0].record, "latin1"));
+      return streamed(items(rows, view));
     },
   });
 }

@@ -110,8 +110,15 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
     if (isCutOff()) throw mirror.unavailable();
     grant = await refresh();
   }
-  const [index, all] = await request.step(() => [indexNow(), query.rows(mirror.state)] as const);
-  exchange.charge(all.length * ROW_BYTES);
+  let all: readonly Row[] = [];
+  let rows: Row[] = [];
+  // A request that loses its memory may wait long for the step in which it ends.
+  exchange.signal.addEventListener("abort", () => (all = rows = []));
+  const index = await request.step(() => {
+    all = query.rows(mirror.state);
+    exchange.charge(all.length * ROW_BYTES);
+    return indexNow();
+  });
   if (index > grant.revision) grant = await refresh();
   const isShown = (row: Row): boolean => {
     const { key, record } = query.entryOf(row);
@@ -119,13 +126,13 @@ export async function serveQuery<Row>(request: ConsulRequest, query: Query<Row>)
       grant.mayRead(tableOf(key)!.rightOf?.(record) ?? key) && (filter?.(query.view(row)) ?? true)
     );
   };
-  const rows: Row[] = [];
   await exchange.run(
     inSteps(0, all.length, ROWS_PER_STEP, (from, to) =>
       rows.push(...all.slice(from, to).filter(isShown)),
     ),
   );
   exchange.charge(replyBytes(rows.map((row) => query.entryOf(row).bytes)));
+  exchange.signal.throwIfAborted();
   const reply =
     query.reply?.(rows, grant.mayRead) ?? streamed(items(rows, (row) => query.view(row)));
   const headers = [
