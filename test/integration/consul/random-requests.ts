@@ -92,12 +92,7 @@ export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
     Behavior: pick("", "release", "delete"),
     TTL: pick("", "1h"),
   };
-  const checks = pick(
-    { Checks: [] },
-    { NodeChecks: [] },
-    { NodeChecks: [Check.CheckID] },
-    { Checks: [Check.CheckID] },
-  );
+  const checks = { [pick("Checks", "NodeChecks")]: pick([], [Check.CheckID]) };
   if (hasAgent && random.chance(0.5)) return agentWrite(random, service, name);
   return pick<RandomRequest>(
     [`PUT kv/${key}?${flags}`, value()],

@@ -1,0 +1,40 @@
+// `skein consul` as a process: its sockets, its node name and its shutdown.
+import assert from "node:assert/strict";
+import { Resolver } from "node:dns/promises";
+import { test } from "node:test";
+import { testMember } from "../../../src/embed/testing.ts";
+import { startConsul } from "../../compat/consul/servers.ts";
+import { until } from "../../compat/v2/servers.ts";
+import { startAgent } from "./rig.ts";
+
+test("it serves DNS, keeps its node from a second agent, and stops gracefully", async (t) => {
+  const { endpoints } = await testMember(t);
+  using server = await startConsul(endpoints);
+  const { http, program, dnsPort } = server;
+  // These do not fit into a datagram, so the resolver asks again by TCP.
+  const ports = Array.from({ length: 120 }, (_, at) => at + 1);
+  await Promise.all(
+    ports.map((Port) =>
+      http.ok("PUT agent/service/register", { Name: "web", ID: `${Port}`, Port }),
+    ),
+  );
+  const resolver = new Resolver();
+  resolver.setServers([`127.0.0.1:${dnsPort}`]);
+  assert.equal((await resolver.resolveSrv("web.service.consul")).length, ports.length);
+  for (const path of ["acl/tokens", "query", "connect/intentions", "kv/k?dc=dc2"]) {
+    assert.match((await http.send(`GET ${path}`)).text, /not supported/);
+  }
+
+  const twin = await startAgent(t, endpoints);
+  assert.match((await twin.http.send("PUT agent/service/deregister/1")).text, /is in use by/);
+  await twin.crash();
+
+  const other = await startAgent(t, endpoints, { node: "b" });
+  const blocked = http.send(`GET kv/k?index=${(await http.send("GET kv/k")).index}`);
+  const metrics = async () => (await fetch(`http://${http.address}/metrics`)).text();
+  await until(async () => (await metrics()).includes("skein_consul_blocking_queries 1"));
+  program.kill("SIGTERM");
+  assert.equal((await blocked).status, 404);
+  await program.exited;
+  assert.deepEqual(await other.http.ok("GET health/service/web?passing"), []);
+});
