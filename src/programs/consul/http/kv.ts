@@ -20,6 +20,8 @@ const TXN_OPS_MAX = 64;
 const KEY_BYTES_MAX = 2048;
 /** A transaction is planned in one step, which takes some 20 ms for this many keys. */
 const TXN_RESULTS_MAX = 10_000;
+/** The memory for each key of `get-tree`, in the plan and in the result, without its value. */
+const TREE_KEY_BYTES = 1024;
 const TXN = listOf(
   struct({
     KV: nullable(
@@ -101,6 +103,7 @@ function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
     );
     if (errors.length > 0) throw new RolledBack(errors);
   };
+  let chargedCount = 0;
   const planner = (plan: WritePlan): Pair[] => {
     let count = 0;
     for (const { Verb, Key } of ops) {
@@ -109,6 +112,8 @@ function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
         throw new HttpError(413, `A transaction may read ${TXN_RESULTS_MAX} keys; use ?recurse`);
       }
     }
+    request.exchange.charge((count - chargedCount) * TREE_KEY_BYTES);
+    chargedCount = count;
     rollBackFor(ops.map((op) => refusalOf(plan, op)));
     const outcomes = ops.map((op) => applyKeyOp(plan, op));
     rollBackFor(outcomes);
