@@ -122,6 +122,8 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     const pods = new Pods(release);
     pods.create(0);
     await pods.logged(0, /the users are up to date/);
+    mkdirSync("dns");
+    writeFileSync("dns/password", release.consul!.files["dns/password"]!);
     const agent = pods.run(release.consul!);
     await pods.until("the agent", () => agent.log().includes("serving the Consul API"));
     await pods.until("its health", async () => (await fetch("http://127.0.0.1:2383/health")).ok);
