@@ -112,7 +112,7 @@ function listChecks(
 export const CATALOG_ENDPOINTS: Endpoints = {
   "GET catalog/datacenters": async ({ parts }) => json([parts.datacenter]),
   "GET catalog/services": (request) =>
-    listServices(request).catch((error: unknown) => {
+    listServices(request).catch((error: unknown): Reply => {
       // Spring's health indicator never sends its token. Consul shows such a caller no services.
       const isProbe = request.login === undefined && !request.params.has("index");
       if (!(isProbe && error instanceof HttpError && error.status === 403)) throw error;
