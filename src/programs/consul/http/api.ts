@@ -8,7 +8,7 @@ import { AGENT_WRITE_ENDPOINTS } from "./agent-writes.ts";
 import { CATALOG_ENDPOINTS } from "./catalog.ts";
 import { KV_ENDPOINTS } from "./kv.ts";
 import { REGISTRATION_ENDPOINTS } from "./registration.ts";
-import { plain } from "./replies.ts";
+import { plain, untilAborted } from "./replies.ts";
 import { type ApiParts, ConsulRequest, notSupported } from "./request.ts";
 import { SESSION_ENDPOINTS } from "./sessions.ts";
 
@@ -93,7 +93,8 @@ export class ConsulApi {
     const answer = await this.#route(exchange).catch(replyTo);
     const hasClientLeft = exchange.signal.aborted && answer?.status === 400;
     if (!hasClientLeft) this.#requests.with(String(answer?.status)).add(1);
-    return answer;
+    if (answer === null || !("pieces" in answer)) return answer;
+    return { ...answer, pieces: untilAborted(answer.pieces[Symbol.iterator](), exchange.signal) };
   }
 
   async #route(exchange: Exchange): Promise<Answer> {

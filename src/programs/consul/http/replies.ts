@@ -48,3 +48,17 @@ export function plain(status: number, body: string | Uint8Array): HttpReply {
   ] as const;
   return { status, headers, body };
 }
+
+/**
+ * Lets go of `source`, and so of its rows, as soon as `signal` aborts. A request that has lost its
+ * memory may wait long for the step in which it ends.
+ */
+export function untilAborted(source: Iterator<string>, signal: AbortSignal): Iterable<string> {
+  signal.throwIfAborted();
+  signal.addEventListener("abort", () => (source = [].values()));
+  const next = (): IteratorResult<string> => {
+    signal.throwIfAborted();
+    return source.next();
+  };
+  return { [Symbol.iterator]: () => ({ next }) };
+}
