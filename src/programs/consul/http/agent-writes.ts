@@ -6,6 +6,7 @@ import { addressTags } from "../agent/membership.ts";
 import { OUTPUT_CHARACTERS_MAX } from "../agent/probes.ts";
 import { checkFieldsOf, OWN_SERVICE, STATUSES } from "../model/catalog.ts";
 import type { Planner } from "../model/writer.ts";
+import type { WritePlan } from "../store/plan.ts";
 import { AGENT_CHECK, type CheckRecord } from "../store/records.ts";
 import { listOf, struct, text } from "../store/schema.ts";
 import { checkKey, LINKS, nodeKey, serviceKey } from "../store/tables.ts";
@@ -39,6 +40,12 @@ async function writeLocal(request: ConsulRequest, planner: Planner<void>): Promi
   return EMPTY;
 }
 
+/** A check that is registered again keeps its state. */
+function withState(plan: WritePlan, check: CheckRecord): CheckRecord {
+  const { Status, Output } = plan.get(checkKey(check.Node, check.CheckID))?.record ?? check;
+  return { ...check, Status, Output };
+}
+
 async function registerService(request: ConsulRequest): Promise<Reply> {
   const [given, own] = await request.json(
     (value, name) => [SERVICE_BODY(value, name), OWN_CHECKS(value, name)] as const,
@@ -68,12 +75,10 @@ async function registerService(request: ConsulRequest): Promise<Reply> {
       if (request.flag("replace-existing-checks")) plan.delete(key);
       else plan.put(key, { ...record, ...checkFieldsOf(service) });
     }
-    // A check that is registered again keeps its state.
-    const withState = (check: CheckRecord): CheckRecord => {
-      const { Status, Output } = plan.get(checkKey(Node, check.CheckID))?.record ?? check;
-      return { ...check, Status, Output };
-    };
-    putChecks(plan, checks.map(withState));
+    putChecks(
+      plan,
+      checks.map((check) => withState(plan, check)),
+    );
   });
   for (const { CheckID } of checks) await request.parts.checks.renew(checkKey(Node, CheckID));
   return EMPTY;
@@ -87,7 +92,7 @@ async function registerCheck(request: ConsulRequest): Promise<Reply> {
     if (check.ServiceID !== "" && !plan.get(serviceKey(check.Node, check.ServiceID))) {
       throw new HttpError(500, `ServiceID "${check.ServiceID}" does not exist`);
     }
-    putChecks(plan, [check]);
+    putChecks(plan, [withState(plan, check)]);
   });
   await request.parts.checks.renew(checkKey(check.Node, check.CheckID));
   return EMPTY;
