@@ -15,7 +15,8 @@ import { startConsul, startOracle } from "./servers.ts";
 
 const WRITES = 200;
 const READS_PER_WRITE = 5;
-const AGENT_READS = ["services", "checks", "health/service/name/web?format=text"].map(
+/** Not by name: for a critical instance and one in maintenance, Consul reports either state. */
+const AGENT_READS = ["services", "checks", "health/service/id/i1?format=text"].map(
   (each) => `GET agent/${each}`,
 );
 const UUID = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}/g;
@@ -43,6 +44,8 @@ function normalise(line: string, answer: ConsulAnswer, { sessions }: RandomClien
     // Consul registers its own node in two steps.
     if ("ModifyIndex" in value && !(value.Node === "a" && "Address" in value))
       indexes.push(value.CreateIndex, value.ModifyIndex);
+    // After a change of tags, Consul's agent and its catalog disagree about those of older checks.
+    if (value.Node === "a" && "CheckID" in value) delete value.ServiceTags;
     delete value.CreateIndex;
     delete value.ModifyIndex;
     for (const key of Object.keys(value).sort()) visit(value[key]);

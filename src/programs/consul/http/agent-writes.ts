@@ -73,8 +73,7 @@ async function registerService(request: ConsulRequest): Promise<Reply> {
     for (const { key, record } of plan.state.linked(LINKS.checks(Node, ID))) {
       if (checks.some(({ CheckID }) => CheckID === record.CheckID)) continue;
       if (request.flag("replace-existing-checks")) plan.delete(key);
-      // The name decides who may change the check. Its tags stay as they were, as in Consul.
-      else plan.put(key, { ...record, ServiceName: Service });
+      else plan.put(key, { ...record, ...checkFieldsOf(service) });
     }
     putChecks(
       plan,
