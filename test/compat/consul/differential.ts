@@ -27,7 +27,7 @@ function normalise(line: string, answer: ConsulAnswer, { sessions }: RandomClien
     .replace(UUID, (id) => `id ${sessions.indexOf(id)}`)
     .replace(/modify index -?\d+ != \d+/g, "modify index")
     .replace(/("Flags": ?)(\d+)/g, '$1"$2"');
-  const body: Json = typeof answer.body === "string" ? text : JSON.parse(text);
+  const body: Json = answer.body === answer.text ? text : JSON.parse(text);
   // Consul sorts sessions by their random ids, and does not sort these tags.
   if (line.startsWith("GET session"))
     body.sort((a: Json, b: Json) => a.CreateIndex - b.CreateIndex);

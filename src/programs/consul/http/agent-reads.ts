@@ -92,7 +92,10 @@ function showService(request: ConsulRequest): Promise<Reply> {
 function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Reply> {
   const { node, params } = request;
   const name = request.required("service");
-  const missing = field === "ID" ? `ServiceId ${name} not found` : `ServiceName ${name} Not Found`;
+  const missing =
+    field === "ID"
+      ? json(`ServiceId ${name} not found`, 404)
+      : plain(404, `ServiceName ${name} Not Found`);
   const aggregate = (checks: CatalogInstance["checks"]): string =>
     checks.some(({ record }) => record.Type === "maintenance") ? "maintenance" : statusOf(checks);
   const view = ({ service, checks }: CatalogInstance) => ({
@@ -116,7 +119,7 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
       const status = rows.length > 0 ? (HTTP_STATUSES[state] ?? 503) : 404;
       const accept = request.exchange.request.headers.get("accept") ?? "";
       if (params.get("format") === "text" || accept.startsWith("text/plain"))
-        return plain(status, rows.length > 0 ? state : missing);
+        return rows.length > 0 ? plain(status, state) : missing;
       if (field === "Service") return { ...streamed(items(rows, view)), status };
       return json(
         rows.map(view)[0] ?? { AggregatedStatus: state, Service: null, Checks: null },
