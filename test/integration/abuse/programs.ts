@@ -5,6 +5,7 @@ import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { startConsole } from "../../console/skeinctl.ts";
 import type { Program } from "../program.ts";
+import { fillConsul, probeConsul } from "./consul-attacks.ts";
 import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient, serveNewPage } from "./fixture.ts";
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
 import { startTool } from "./tools.ts";
@@ -43,7 +44,8 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
 };
 
 /** The legitimate clients of the subcommands that serve more than their metrics. */
-const PROBES: Readonly<Record<string, (port: number) => Promise<void>>> = {
+const PROBES: Readonly<Record<string, (port: number, log: string) => Promise<void>>> = {
+  consul: probeConsul,
   gateway: serveNewClient,
   "grpc-proxy": serveNewClient,
   metad: probeMetad,
@@ -58,13 +60,14 @@ async function scrape(port: number): Promise<void> {
 }
 
 async function runTool(name: string, fixture: Fixture): Promise<Running> {
+  if (name === "consul") await fillConsul(fixture);
   if (name === "v2-proxy") await fillV2(fixture);
   if (name === "metad") await fillMetad(fixture);
   const cluster = { endpoint: fixture.member.endpoint, dir: fixture.dir };
   const { program, port } = await startTool(name, cluster, [
     `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
   ]);
-  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port);
+  const probe = (): Promise<void> => (PROBES[name] ?? scrape)(port, program.stderr);
   // metad answers 503 until it has loaded its data.
   if (name === "metad")
     await until(() =>

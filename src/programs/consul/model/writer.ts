@@ -1,0 +1,177 @@
+// The only path by which records change: plan, check the permissions, commit, repeat on a conflict.
+
+import { EtcdError } from "../../../client/index.ts";
+import { HttpError } from "../../../edge/http/exchange.ts";
+import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
+import { type ConsulMirror, RIGHTS_REMEDY } from "../store/mirror.ts";
+import { type Need, WritePlan } from "../store/plan.ts";
+import { isIn, type Stored } from "../store/state.ts";
+import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
+import { cascade, repairSome } from "./repair.ts";
+
+/** The parts of the state's memory that callers may fill. Keys leave room for the catalog. */
+const KEYS_FRACTION = 0.4;
+const RECORDS_FRACTION = 0.6;
+/**
+ * The state does not count the writes that are in flight. While they exceed this part of its
+ * memory, large writes wait, so that a burst cannot pass the limits above by much.
+ */
+const IN_FLIGHT_FRACTION = 1 / 64;
+const SMALL_WRITE_BYTES = 4096;
+/** Refusals that last until an operator acts, with their remedies. */
+const REMEDIES: Readonly<Record<string, string>> = {
+  NoSpace: "compact and defragment the cluster, and disarm its alarm",
+  PermissionDenied: RIGHTS_REMEDY,
+};
+/** Such a refusal is reported for this long. Most checks try again sooner. */
+const REFUSAL_MS = 30_000;
+/** Enough for the address and the status of a probe. */
+const SHORT_OUTPUT_CHARACTERS = 128;
+
+/** The caller of a write. */
+export interface Requester {
+  /** Its `host:port`, for the audit log. */
+  readonly address: string;
+  /** @throws HttpError 403 */
+  authorize(needs: readonly Need[]): Promise<void>;
+  /** Runs `work` in the caller's share of time. */
+  step<T>(work: () => T): Promise<T>;
+}
+
+/** Fills a plan. It may be called several times, and must have no other effect. */
+export type Planner<T> = (plan: WritePlan) => T;
+
+/** The planner's result, and the revision of its transaction; 0 if it has changed nothing. */
+export interface Committed<T> {
+  readonly result: T;
+  readonly revision: number;
+}
+
+/** `rest` has the repairs that did not fit. `conflict` names the queue for the next attempt. */
+type Attempt<T> = (Committed<T> & { readonly rest: string[] }) | { readonly conflict: string };
+
+/** Invariant: a transaction with an unknown outcome is never repeated. Its caller gets an error. */
+export class ConsulWriter {
+  readonly #options: FollowOptions;
+  readonly #mirror: ConsulMirror;
+  /** The last write that waits for its turn: by key after a conflict, and at "" for its size. */
+  readonly #queues = new Map<string, Promise<unknown>>();
+  #inFlightBytes = 0;
+  #refusal = { reason: "", untilMs: -Infinity };
+
+  constructor(options: FollowOptions, mirror: ConsulMirror) {
+    this.#options = options;
+    this.#mirror = mirror;
+  }
+
+  /** Why the agent's own writes, such as the results of checks, are refused; null if they work. */
+  get problem(): string | null {
+    return this.#options.nowMs() < this.#refusal.untilMs ? this.#refusal.reason : null;
+  }
+
+  newPlan(): WritePlan {
+    return new WritePlan(this.#mirror.state, this.#options.nowMs(), this.#mirror.reachableSinceMs);
+  }
+
+  /** A linearizable write; the program's own without `requester`. @throws HttpError, EtcdError */
+  async write<T>(planner: Planner<T>, requester?: Requester): Promise<Committed<T>> {
+    const { platform } = this.#options.client;
+    const deadlineMs = platform.monotonicMs() + CALL_TIMEOUT_MS;
+    const retry = async () => {
+      while (platform.monotonicMs() < deadlineMs) {
+        await this.#mirror.sync();
+        const attempt = await this.attempt(planner, requester);
+        if ("result" in attempt) return attempt;
+      }
+      throw new HttpError(429, "Too many concurrent writes; retry later");
+    };
+    await this.#mirror.sync();
+    const first = await this.attempt(planner, requester);
+    const done = "result" in first ? first : await this.#inTurn(first.conflict, retry);
+    await this.#mirror.expect(done.revision);
+    if (done.rest.length > 0) await this.#finish(done.rest);
+    return done;
+  }
+
+  /** One try, on the state as it is now. @throws HttpError, EtcdError */
+  async attempt<T>(planner: Planner<T>, requester?: Requester): Promise<Attempt<T>> {
+    const { client, prefixes, bytesMax, nowMs } = this.#options;
+    const prepare = () => {
+      const plan = this.newPlan();
+      const result = planner(plan);
+      // The consequences of a permitted write need no permission.
+      const needs = [...plan.needs];
+      this.#limitGrowth(plan, requester !== undefined);
+      const bytes = [...plan.writes.values()].reduce(
+        (sum, each) => sum + (each ? sizeOf(each) : 0),
+        0,
+      );
+      const rest = cascade(plan);
+      const [conflict = ""] = plan.writes.keys();
+      return { result, needs, rest, conflict, bytes, txn: plan.toTxn(prefixes) };
+    };
+    const { result, needs, rest, conflict, bytes, txn } = await (requester?.step(prepare) ??
+      prepare());
+    await requester?.authorize(needs);
+    if (txn === null) return { result, revision: 0, rest };
+    const isBusy = this.#inFlightBytes > IN_FLIGHT_FRACTION * bytesMax;
+    if (requester && isBusy && bytes > SMALL_WRITE_BYTES) return { conflict: "" };
+    const options = {
+      timeoutMs: CALL_TIMEOUT_MS,
+      ...(requester && { forwardedFor: requester.address }),
+    };
+    this.#inFlightBytes += bytes;
+    try {
+      const { succeeded, header } = await client.kv.runTxn(txn, options);
+      return succeeded ? { result, revision: header.revision, rest } : { conflict };
+    } catch (error) {
+      if (!requester && error instanceof EtcdError && error.code in REMEDIES) {
+        const reason = `the catalog may be out of date: ${error.message}; ${REMEDIES[error.code]}`;
+        this.#refusal = { reason, untilMs: nowMs() + REFUSAL_MS };
+      }
+      throw error;
+    } finally {
+      this.#inFlightBytes -= bytes;
+    }
+  }
+
+  /** Makes the remaining repairs of a write. If that fails, the janitor makes them. */
+  async #finish(keys: readonly string[]): Promise<void> {
+    try {
+      while (keys.length > 0) keys = (await this.write((plan) => repairSome(plan, keys))).result;
+    } catch {
+      // The write itself has succeeded.
+    }
+  }
+
+  /** Without turns, n concurrent writes of one key would take n² attempts. */
+  async #inTurn<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const turn = (this.#queues.get(key) ?? Promise.resolve()).then(work, work);
+    this.#queues.set(key, turn);
+    return turn.finally(() => this.#queues.get(key) === turn && this.#queues.delete(key));
+  }
+
+  /** In a full store, shortens the outputs of checks, and refuses all other growth for callers. */
+  #limitGrowth(plan: WritePlan, mayRefuse: boolean): void {
+    const { state } = plan;
+    for (const entry of plan.writes.values()) {
+      if (entry === undefined || tableOf(entry.key) === RENEWALS) continue;
+      const fraction = tableOf(entry.key) === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
+      if (state.bytes < fraction * this.#options.bytesMax) continue;
+      const before = state.get(entry.key);
+      if (mayRefuse && (before === undefined || sizeOf(entry) > sizeOf(before))) {
+        const remedy = "delete keys or services, or raise --memory-limit";
+        throw new HttpError(507, `No memory for more data; ${remedy}`);
+      }
+      if (!isIn(CHECKS, entry)) continue;
+      const Output = entry.record.Output.slice(0, SHORT_OUTPUT_CHARACTERS);
+      plan.write(entry.key, { ...entry.record, Output });
+    }
+  }
+}
+
+/** Leaves out the result of a check, which must stay true even in a full store. */
+function sizeOf(entry: Stored): number {
+  if (isIn(VALUES, entry)) return entry.record.length;
+  return JSON.stringify({ ...(entry.record as object), Status: "", Output: "" }).length;
+}
