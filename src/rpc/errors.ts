@@ -67,7 +67,8 @@ export const WIRE_ERRORS = {
   ),
   shardReplyTooLarge: failure(
     Code.resourceExhausted,
-    "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",
+    "skein: the reply would be above this member's memory budget, so nothing was written; " +
+      "ask for fewer keys",
   ),
   tooMuchWork: failure(
     Code.invalidArgument,

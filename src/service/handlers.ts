@@ -52,6 +52,7 @@ export type ServiceHandlers = Record<Exclude<MethodPath, KeySpaceMethod>, Handle
 /** Returns the handlers by path. */
 export function bindHandlers(parts: HandlerParts): ServiceHandlers {
   const { kv, ranges, reads, maintenance, health, settings } = parts;
+  const { writes } = kv;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
   const { locks, elections, waiters } = parts.locks;
@@ -70,9 +71,9 @@ export function bindHandlers(parts: HandlerParts): ServiceHandlers {
       ...afterRead(kv.rangeStream.bind(kv), ranges),
       writable: ranges.writable.bind(ranges),
     },
-    "etcdserverpb.KV/Put": { request: kv.put.bind(kv) },
-    "etcdserverpb.KV/DeleteRange": { request: kv.deleteRange.bind(kv) },
-    "etcdserverpb.KV/Txn": { request: kv.txn.bind(kv), cancel: kv.cancelTxn.bind(kv) },
+    "etcdserverpb.KV/Put": { request: writes.put.bind(writes) },
+    "etcdserverpb.KV/DeleteRange": { request: writes.deleteRange.bind(writes) },
+    "etcdserverpb.KV/Txn": { request: writes.txn.bind(writes), cancel: kv.cancelTxn.bind(kv) },
     "etcdserverpb.KV/Compact": cancellable(kv.compact.bind(kv), parts.compactions),
     "etcdserverpb.Watch/Watch": parts.watch,
     "etcdserverpb.Lease/LeaseGrant": { request: lease.grant.bind(lease) },

@@ -18,7 +18,7 @@ import { type LogTuning, ShardNode } from "./node/shard-node.ts";
 import type { Layout } from "./protocol/layout.ts";
 import type { Ledger } from "./protocol/ledger.ts";
 import type { Placement } from "./protocol/placement.ts";
-import { openingShardDatabase, type ShardDatabase } from "./store/shard-database.ts";
+import { GroupFiles } from "./store/group-files.ts";
 
 export { adoptLayout, controlConfig } from "./node/directory.ts";
 
@@ -28,7 +28,7 @@ interface Files {
   readonly layout: Layout;
   /** See `MembershipRules.layout`. */
   readonly layoutLine: string;
-  readonly database: ShardDatabase;
+  readonly groups: GroupFiles;
 }
 
 /**
@@ -39,6 +39,8 @@ export class Sharding implements KeySpaceProvider {
   readonly #options: ProviderOptions;
   readonly #logTuning: LogTuning;
   readonly #platform: ProcessPlatform;
+  /** It reserves the page cache, so a repair that repeats `opening` uses it again. */
+  #groups: GroupFiles | null = null;
   #files: Files | null = null;
   #control: { host: KeySpaceHost; keySpace: ShardedKeySpace } | null = null;
   #node: ShardNode | null = null;
@@ -52,7 +54,7 @@ export class Sharding implements KeySpaceProvider {
     this.#platform = scopeResources(options.platform);
   }
 
-  /** This, `ledger`, `placement` and `database` exist from `opened` on. */
+  /** This, `ledger`, `placement` and `files` exist from `opened` on. */
   get node(): ShardNode {
     return this.#node!;
   }
@@ -65,11 +67,11 @@ export class Sharding implements KeySpaceProvider {
     return this.#control!.keySpace.sequencer.placement;
   }
 
-  get database(): ShardDatabase {
-    return this.#files!.database;
+  get files(): GroupFiles {
+    return this.#files!.groups;
   }
 
-  /** Opens the database. Takes the result of `controlConfig`. @throws StartError, BoltError */
+  /** Opens the databases. Takes the result of `controlConfig`. @throws StartError, BoltError */
   *opening(config: MemberConfig): Sliced<void> {
     if (this.#files !== null) return;
     const platform = this.#platform;
@@ -77,27 +79,22 @@ export class Sharding implements KeySpaceProvider {
     if (isNew && config.initialCluster.length === 0) throw new UnknownClusterError();
     const layout = openLayout(platform.disk, platform.crypto, config);
     claimFiles(platform.disk, config);
-    const path = `${sharedDirOf(config)}/db`;
+    const dir = `${sharedDirOf(config)}/groups`;
+    this.#groups ??= new GroupFiles({ platform, config, dir, onFailure: this.#options.onFatal });
     try {
-      const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
-      this.#files = { config, ...layout, database };
+      yield* this.#groups.openingAll();
     } catch (error) {
       throw shardDamage(config, error) ?? error;
     }
-    try {
-      yield* this.#files.database.indexingAll(this.#files.layout.all);
-    } catch (error) {
-      // `opened` meets the damage again. With the database open, only a restart can repair it.
-      if (this.damageOf(error) === null) throw error;
-    }
+    this.#files = { config, ...layout, groups: this.#groups };
   }
 
   newKeySpace(host: KeySpaceHost): KeySpace {
-    const { layout, layoutLine, database } = this.#files!;
+    const { layout, layoutLine, groups: files } = this.#files!;
     const keySpace = new ShardedKeySpace({
       host,
       layout,
-      database,
+      files,
       node: () => this.node,
       isReachable: this.#isReachable,
     });
@@ -142,7 +139,8 @@ export class Sharding implements KeySpaceProvider {
     this.#node = new ShardNode({
       config: this.#files!.config,
       layout: this.#files!.layout,
-      database: this.#files!.database,
+      files: this.files,
+      splitter: () => this.#control!.keySpace.splitter,
       platform: scopeResources(this.#platform),
       memberId,
       clusterId,
@@ -163,7 +161,7 @@ export class Sharding implements KeySpaceProvider {
 
   /** After a fatal fault: nothing more is committed, sent or applied. */
   fail(): void {
-    this.#files?.database.seal();
+    this.#files?.groups.seal();
     this.#stop();
   }
 
@@ -171,10 +169,10 @@ export class Sharding implements KeySpaceProvider {
   close(done: () => void): void {
     this.#stop();
     const closeFiles = (): void => {
-      const database = this.#files?.database;
+      const groups = this.#files?.groups;
       this.#files = null;
-      if (database === undefined) return done();
-      database.close(() => {
+      if (groups === undefined) return done();
+      groups.close(() => {
         releaseResources(this.#platform);
         done();
       });

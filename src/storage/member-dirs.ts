@@ -28,9 +28,37 @@ export function replicaDirsOf(disk: Disk, { dataDir, walDir }: MemberDirs): Memb
   return { dataDir: control, walDir: isUsual ? `${control}/member/wal` : walDir };
 }
 
-/** The checksum file: `member/db.sums` for `member/snap/db`, `shards/db.sums` for `shards/db`. */
+/**
+ * The checksum file: `member/db.sums` for `member/snap/db`, `3-1.db.sums` for a group's `3-1.db`.
+ */
 export function checksumsPathOf(database: string): string {
-  if (/(^|\/)shards\/db$/u.test(database)) return `${database}.sums`;
+  if (/(^|\/)groups\/\d+-\d+\.db$/u.test(database)) return `${database}.sums`;
   const dir = database.slice(0, database.lastIndexOf("/") + 1);
   return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
+}
+
+/** The database file of one replica of a sharded member. */
+export interface GroupFileName {
+  readonly group: number;
+  /** Rises when a Raft snapshot replaces the file. */
+  readonly generation: number;
+  readonly path: string;
+}
+
+/** The path of such a file in `dir`, which is the folder `shards/groups`. */
+export function groupFilePath(dir: string, group: number, generation: number): string {
+  return `${dir}/${group}-${generation}.db`;
+}
+
+/** The newest file of each group in that folder. @throws DiskError */
+export function listGroupFiles(disk: Pick<Disk, "listSync">, dir: string): GroupFileName[] {
+  const newest = new Map<number, GroupFileName>();
+  for (const name of disk.listSync(dir)) {
+    const match = /^(\d+)-(\d+)\.db$/u.exec(name);
+    if (match === null) continue;
+    const [group, generation] = [Number(match[1]), Number(match[2])];
+    if (generation < (newest.get(group)?.generation ?? 0)) continue;
+    newest.set(group, { group, generation, path: `${dir}/${name}` });
+  }
+  return [...newest.values()];
 }

@@ -189,7 +189,8 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
         await utl("decrypt", `--data-dir=${dir}/data/${at}`, `--encryption-key-file=${key}`),
         "",
       );
-      holders.push(fs.readFileSync(`${dir}/data/${at}/shards/db`).includes(MARKER.repeat(20_000)));
+      const files = fs.globSync(`${dir}/data/${at}/shards/groups/*.db`);
+      holders.push(files.some((file) => fs.readFileSync(file).includes(MARKER.repeat(20_000))));
     }
     assert.equal(holders.filter(Boolean).length, 2);
   }));
@@ -230,7 +231,11 @@ test("offline tools work on a sharded directory, or say what to do", () =>
     }
     const sharded = /belongs to a sharded cluster.*snapshot save/u;
     assert.match(await utl("migrate", dataFlag, "--target-version=3.6"), sharded);
-    for (const name of ["member/snap/db", "shards/db", "shards/control/member/snap/db"]) {
+    for (const name of [
+      "member/snap/db",
+      "shards/groups/0-1.db",
+      "shards/control/member/snap/db",
+    ]) {
       const path = `${dataDir}/${name}`;
       assert.match(await utl("hashkv", path), sharded);
       assert.match(await utl("snapshot", "status", path), sharded);

@@ -66,7 +66,9 @@ export async function lockFile(world: World, request: OpenRequest): Promise<File
  * @throws ToolError
  */
 export function refuseSharded({ disk }: World, path: string): void {
-  const match = /^(.*\/)?(?:shards\/db|shards\/control\/member\/snap\/db)$/u.exec(resolve(path));
+  const match = /^(.*\/)?shards\/(?:groups\/[\d-]+\.db|control\/member\/snap\/db)$/u.exec(
+    resolve(path),
+  );
   const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(resolve(path)) ?? [];
   if (dir === undefined || !disk.existsSync(`${dir}shards/layout`)) return;
   throw new ToolError(

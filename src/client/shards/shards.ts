@@ -50,7 +50,10 @@ export interface ShardInfo {
   readonly available: readonly bigint[];
   /** Its replicas are changing to `members`. */
   readonly moving: boolean;
-  readonly keys: number;
+  /** The Raft group that has the shard. The fields above are the same for all its shards. */
+  readonly group: number;
+  /** The keys of all shards of that group. */
+  readonly groupKeys: number;
 }
 
 /** The shards, as far as the answering member can reach the others. */

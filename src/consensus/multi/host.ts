@@ -299,7 +299,7 @@ export class Host implements ReplicaEvents {
     if (replica?.id === to) return replica.install(node, from, term, base);
     // Only a learner may begin without state. A voter without state has forgotten its votes.
     if (!this.#isNew(route) || !base.membership.conf.learners.includes(to)) return false;
-    this.#add(group, to, base);
+    if (this.context.dir.attempt(() => this.#add(group, to, base)) === undefined) return false;
     this.context.logger.log("info", "added a replica", { group, index: base.index });
     return true;
   }

@@ -12,7 +12,7 @@ import type { Logger } from "../../platform/logger.ts";
 import type { Random } from "../../platform/random.ts";
 import { FormatError, Reader, writeNodeId, written } from "./encoding.ts";
 import type { Incarnations } from "./incarnations.ts";
-import { type Body, type Packet, readPacket, type Route, writePacket } from "./packets.ts";
+import { type Body, Kind, type Packet, readPacket, type Route, writePacket } from "./packets.ts";
 import type { Transport } from "./types.ts";
 
 const WIRE_VERSION = 2;
@@ -57,6 +57,8 @@ class Link {
   /** The node's frames are ignored, so the link goes down. */
   isRefused = false;
   silentTicks = 0;
+  /** Ticks for which the node counts as a peer, after a message of the application. */
+  usedTicks = 0;
   theirSession = -1;
   theirSerial = 0;
 
@@ -85,15 +87,18 @@ export class NodeLinks {
   send(node: bigint, route: Route, body: Body): void {
     if (this.#isClosed) return;
     const link = this.#linkTo(node);
+    if (body.kind === Kind.application) this.#use(link);
     this.#beginFrame(node, link);
     this.#addIncarnations(node, link);
     writePacket(link.out, route, body);
     if (link.out.length >= FRAME_BYTES) this.#sendFrame(node, link);
   }
 
-  /** `peers` are the nodes that share a group with this one. Only they are pinged. */
-  tick(peers: ReadonlySet<bigint>): void {
+  /** Pings `sharing`, the nodes that share a group with this one, and those in recent use. */
+  tick(sharing: ReadonlySet<bigint>): void {
     const { electionTicks, transport, onChange } = this.#options;
+    const peers = new Set(sharing);
+    for (const [node, link] of this.#links) if (link.usedTicks-- > 0) peers.add(node);
     for (const node of peers) {
       const link = this.#linkTo(node);
       link.ticksSinceSend += 1;
@@ -126,6 +131,7 @@ export class NodeLinks {
     link.silentTicks = 0;
     link.theirSession = session;
     link.theirSerial = serial;
+    if (packets.some(({ body }) => body.kind === Kind.application)) this.#use(link);
     for (const packet of packets) if (!this.#isClosed) this.#options.onPacket(node, packet);
     // After the packets, so that a late request to sleep has no lasting effect.
     if (!isNext && !this.#isClosed) this.#options.onChange(node, true);
@@ -156,6 +162,12 @@ export class NodeLinks {
       this.#options.logger.log(level, "dropped a frame", { error: error.message });
       return null;
     }
+  }
+
+  /** Messages may go one way only. Without pings, their connection would be taken for dead. */
+  #use(link: Link): void {
+    if (link.usedTicks <= 0 && !link.isUp) link.silentTicks = 0;
+    link.usedTicks = RECONNECT_TIMEOUTS * this.#options.electionTicks;
   }
 
   #linkTo(node: bigint): Link {

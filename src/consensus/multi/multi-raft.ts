@@ -68,6 +68,12 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
     return this.#host.replicas.get(group)?.status();
   }
 
+  /** The term in which this node leads the group; 0 if it does not. It costs less than `status`. */
+  leadingTerm(group: number): number {
+    const replica = this.#host.replicas.get(group);
+    return replica?.isLeader === true ? replica.node.core.term : 0;
+  }
+
   /**
    * Creates this node's replica of a new group, which can be used at once. Call it on each of
    * `nodes`, with the same nodes. The first of them tries to become the leader. It does nothing on
@@ -80,7 +86,8 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
       if (group !== group >>> 0) return invalid("a group's id must be an integer below 2^32");
       const error = checkNodes(nodes);
       if (error !== undefined) return error;
-      this.#host.create(group, nodes);
+      this.#host.context.dir.attempt(() => this.#host.create(group, nodes));
+      if (this.#host.isStopped) return new MultiRaftError("stopped");
       return this.#whenDurable(group, end);
     });
   }

@@ -629,7 +629,8 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "members", jsonName: "members", number: 3, kind: "uint64", repeated: true, oneof: undefined, message: undefined, values: undefined },
     { name: "available", jsonName: "available", number: 4, kind: "uint64", repeated: true, oneof: undefined, message: undefined, values: undefined },
     { name: "moving", jsonName: "moving", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "keys", jsonName: "keys", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "group", jsonName: "group", number: 7, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "group_keys", jsonName: "groupKeys", number: 8, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },

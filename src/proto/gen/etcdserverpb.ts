@@ -8731,13 +8731,11 @@ export function putInternalRaftRequest(
 /** etcdserverpb.ShardEntry */
 export interface ShardEntry {
   record: Uint8Array;
-  revokedLease: bigint;
 }
 
 export function createShardEntry(): ShardEntry {
   return {
     record: EMPTY_BYTES,
-    revokedLease: 0n,
   };
 }
 
@@ -8759,9 +8757,6 @@ export function mergeShardEntry(m: ShardEntry, c: Cursor): void {
       case 10:
         m.record = readBytes(c);
         break;
-      case 16:
-        m.revokedLease = readInt64(c);
-        break;
       default:
         skipField(c, tag);
     }
@@ -8773,9 +8768,6 @@ export function sizeShardEntry(m: ShardEntry): number {
   if (m.record.length !== 0) {
     n += 1 + delimitedSize(m.record.length);
   }
-  if (m.revokedLease !== 0n) {
-    n += 1 + varint64Size(m.revokedLease);
-  }
   return n;
 }
 
@@ -8784,10 +8776,6 @@ export function encodeShardEntry(m: ShardEntry, into: Uint8Array, start: number)
   if (m.record.length !== 0) {
     into[at++] = 10;
     at = writeBytes(m.record, into, at);
-  }
-  if (m.revokedLease !== 0n) {
-    into[at++] = 16;
-    at = writeVarint64(m.revokedLease, into, at);
   }
   return finish(into, at);
 }

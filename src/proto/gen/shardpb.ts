@@ -63,6 +63,7 @@ export const AnswerStatus = {
   TOO_LARGE: 6,
   QUEUED: 7,
   DISK_FULL: 8,
+  TOO_MUCH_WORK: 9,
 } as const;
 
 export type RecordRecord =
@@ -321,18 +322,24 @@ export function encodeCutToBytes(m: Cut): Uint8Array {
 
 /** shardpb.Report */
 export interface Report {
-  shard: number;
+  group: number;
   slots: number;
   logged: number;
   policy: number;
+  barrier: number;
+  leader: bigint;
+  term: number;
 }
 
 export function createReport(): Report {
   return {
-    shard: 0,
+    group: 0,
     slots: 0,
     logged: 0,
     policy: 0,
+    barrier: 0,
+    leader: 0n,
+    term: 0,
   };
 }
 
@@ -352,7 +359,7 @@ export function mergeReport(m: Report, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.slots = readUint(c);
@@ -363,6 +370,15 @@ export function mergeReport(m: Report, c: Cursor): void {
       case 32:
         m.policy = readUint(c);
         break;
+      case 40:
+        m.barrier = readUint(c);
+        break;
+      case 48:
+        m.leader = readUint64(c);
+        break;
+      case 56:
+        m.term = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -371,8 +387,8 @@ export function mergeReport(m: Report, c: Cursor): void {
 
 export function sizeReport(m: Report): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.slots !== 0) {
     n += 1 + varintSize(m.slots);
@@ -383,14 +399,23 @@ export function sizeReport(m: Report): number {
   if (m.policy !== 0) {
     n += 1 + varintSize(m.policy);
   }
+  if (m.barrier !== 0) {
+    n += 1 + varintSize(m.barrier);
+  }
+  if (m.leader !== 0n) {
+    n += 1 + varint64Size(m.leader);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
   return n;
 }
 
 export function encodeReport(m: Report, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.slots !== 0) {
     into[at++] = 16;
@@ -404,6 +429,18 @@ export function encodeReport(m: Report, into: Uint8Array, start: number): number
     into[at++] = 32;
     at = writeVarint(m.policy, into, at);
   }
+  if (m.barrier !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.barrier, into, at);
+  }
+  if (m.leader !== 0n) {
+    into[at++] = 48;
+    at = writeVarint64(m.leader, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.term, into, at);
+  }
   return finish(into, at);
 }
 
@@ -415,13 +452,13 @@ export function encodeReportToBytes(m: Report): Uint8Array {
 
 /** shardpb.Registration */
 export interface Registration {
-  shard: number;
+  group: number;
   leases: bigint[];
 }
 
 export function createRegistration(): Registration {
   return {
-    shard: 0,
+    group: 0,
     leases: [],
   };
 }
@@ -442,7 +479,7 @@ export function mergeRegistration(m: Registration, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.leases.push(readInt64(c));
@@ -463,8 +500,8 @@ export function mergeRegistration(m: Registration, c: Cursor): void {
 
 export function sizeRegistration(m: Registration): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.leases.length !== 0) {
     let packed = 0;
@@ -476,9 +513,9 @@ export function sizeRegistration(m: Registration): number {
 
 export function encodeRegistration(m: Registration, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.leases.length !== 0) {
     into[at++] = 18;
@@ -501,9 +538,11 @@ export interface Commit {
   parts: Part[];
   takesRevision: boolean;
   compactRevision: number;
-  revocation: Revocation | undefined;
+  revocations: Revocation[];
   policy: number;
   rule: Rule | undefined;
+  absent: number[];
+  successors: Successor[];
 }
 
 export function createCommit(): Commit {
@@ -511,9 +550,11 @@ export function createCommit(): Commit {
     parts: [],
     takesRevision: false,
     compactRevision: 0,
-    revocation: undefined,
+    revocations: [],
     policy: 0,
     rule: undefined,
+    absent: [],
+    successors: [],
   };
 }
 
@@ -549,7 +590,8 @@ export function mergeCommit(m: Commit, c: Cursor): void {
         break;
       case 34: {
         const outer = enter(c, readUint(c));
-        const value = (m.revocation ??= createRevocation());
+        const value = createRevocation();
+        m.revocations.push(value);
         mergeRevocation(value, c);
         leave(c, outer);
         break;
@@ -561,6 +603,25 @@ export function mergeCommit(m: Commit, c: Cursor): void {
         const outer = enter(c, readUint(c));
         const value = (m.rule ??= createRule());
         mergeRule(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 56:
+        m.absent.push(readUint32(c));
+        break;
+      case 58: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.absent.push(readUint32(c));
+        c.end = outer;
+        break;
+      }
+      case 66: {
+        const outer = enter(c, readUint(c));
+        const value = createSuccessor();
+        m.successors.push(value);
+        mergeSuccessor(value, c);
         leave(c, outer);
         break;
       }
@@ -599,14 +660,22 @@ export function measureCommit(m: Commit, tape: SizeTape): number {
   if (m.compactRevision !== 0) {
     n += 1 + varintSize(m.compactRevision);
   }
-  if (m.revocation !== undefined) {
-    n += 1 + delimitedSize(sizeRevocation(m.revocation));
+  for (const v of m.revocations) {
+    n += 1 + delimitedSize(sizeRevocation(v));
   }
   if (m.policy !== 0) {
     n += 1 + varintSize(m.policy);
   }
   if (m.rule !== undefined) {
     n += 1 + delimitedSize(sizeRule(m.rule));
+  }
+  if (m.absent.length !== 0) {
+    let packed = 0;
+    for (const v of m.absent) packed += varintSize(v);
+    n += 1 + delimitedSize(packed);
+  }
+  for (const v of m.successors) {
+    n += 1 + delimitedSize(sizeSuccessor(v));
   }
   return n;
 }
@@ -631,10 +700,10 @@ export function putCommit(
     into[at++] = 24;
     at = writeVarint(m.compactRevision, into, at);
   }
-  if (m.revocation !== undefined) {
+  for (const v of m.revocations) {
     into[at++] = 34;
-    at = writeVarint(sizeRevocation(m.revocation), into, at);
-    at = encodeRevocation(m.revocation, into, at);
+    at = writeVarint(sizeRevocation(v), into, at);
+    at = encodeRevocation(v, into, at);
   }
   if (m.policy !== 0) {
     into[at++] = 40;
@@ -645,7 +714,176 @@ export function putCommit(
     at = writeVarint(sizeRule(m.rule), into, at);
     at = encodeRule(m.rule, into, at);
   }
+  if (m.absent.length !== 0) {
+    into[at++] = 58;
+    let packed = 0;
+    for (const v of m.absent) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.absent) at = writeVarint(v, into, at);
+  }
+  for (const v of m.successors) {
+    into[at++] = 66;
+    at = writeVarint(sizeSuccessor(v), into, at);
+    at = encodeSuccessor(v, into, at);
+  }
   return at;
+}
+
+/** shardpb.Successor */
+export interface Successor {
+  shards: ShardRange | undefined;
+  slots: number;
+}
+
+export function createSuccessor(): Successor {
+  return {
+    shards: undefined,
+    slots: 0,
+  };
+}
+
+export function decodeSuccessor(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Successor {
+  const m = createSuccessor();
+  const c = new Cursor(bytes, start, end);
+  mergeSuccessor(m, c);
+  return m;
+}
+
+export function mergeSuccessor(m: Successor, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.shards ??= createShardRange());
+        mergeShardRange(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.slots = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSuccessor(m: Successor): number {
+  let n = 0;
+  if (m.shards !== undefined) {
+    n += 1 + delimitedSize(sizeShardRange(m.shards));
+  }
+  if (m.slots !== 0) {
+    n += 1 + varintSize(m.slots);
+  }
+  return n;
+}
+
+export function encodeSuccessor(m: Successor, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.shards !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeShardRange(m.shards), into, at);
+    at = encodeShardRange(m.shards, into, at);
+  }
+  if (m.slots !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.slots, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSuccessorToBytes(m: Successor): Uint8Array {
+  const into = new Uint8Array(sizeSuccessor(m));
+  encodeSuccessor(m, into, 0);
+  return into;
+}
+
+/** shardpb.ShardRange */
+export interface ShardRange {
+  group: number;
+  first: number;
+  end: number;
+}
+
+export function createShardRange(): ShardRange {
+  return {
+    group: 0,
+    first: 0,
+    end: 0,
+  };
+}
+
+export function decodeShardRange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRange {
+  const m = createShardRange();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRange(m, c);
+  return m;
+}
+
+export function mergeShardRange(m: ShardRange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.group = readUint32(c);
+        break;
+      case 16:
+        m.first = readUint32(c);
+        break;
+      case 24:
+        m.end = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardRange(m: ShardRange): number {
+  let n = 0;
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  if (m.first !== 0) {
+    n += 1 + varintSize(m.first);
+  }
+  if (m.end !== 0) {
+    n += 1 + varintSize(m.end);
+  }
+  return n;
+}
+
+export function encodeShardRange(m: ShardRange, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.group !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.group, into, at);
+  }
+  if (m.first !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.first, into, at);
+  }
+  if (m.end !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.end, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardRangeToBytes(m: ShardRange): Uint8Array {
+  const into = new Uint8Array(sizeShardRange(m));
+  encodeShardRange(m, into, 0);
+  return into;
 }
 
 /** shardpb.Rule */
@@ -718,40 +956,42 @@ export function encodeRuleToBytes(m: Rule): Uint8Array {
   return into;
 }
 
-/** shardpb.Rules */
-export interface Rules {
-  list: Rule[];
+/** shardpb.RoutingTable */
+export interface RoutingTable {
+  rules: Rule[];
   changes: number;
   since: number;
+  ranges: ShardRange[];
 }
 
-export function createRules(): Rules {
+export function createRoutingTable(): RoutingTable {
   return {
-    list: [],
+    rules: [],
     changes: 0,
     since: 0,
+    ranges: [],
   };
 }
 
-export function decodeRules(
+export function decodeRoutingTable(
   bytes: Uint8Array,
   start: number,
   end: number,
-): Rules {
-  const m = createRules();
+): RoutingTable {
+  const m = createRoutingTable();
   const c = new Cursor(bytes, start, end);
-  mergeRules(m, c);
+  mergeRoutingTable(m, c);
   return m;
 }
 
-export function mergeRules(m: Rules, c: Cursor): void {
+export function mergeRoutingTable(m: RoutingTable, c: Cursor): void {
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {
       case 10: {
         const outer = enter(c, readUint(c));
         const value = createRule();
-        m.list.push(value);
+        m.rules.push(value);
         mergeRule(value, c);
         leave(c, outer);
         break;
@@ -762,15 +1002,23 @@ export function mergeRules(m: Rules, c: Cursor): void {
       case 24:
         m.since = readInt(c);
         break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createShardRange();
+        m.ranges.push(value);
+        mergeShardRange(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
   }
 }
 
-export function sizeRules(m: Rules): number {
+export function sizeRoutingTable(m: RoutingTable): number {
   let n = 0;
-  for (const v of m.list) {
+  for (const v of m.rules) {
     n += 1 + delimitedSize(sizeRule(v));
   }
   if (m.changes !== 0) {
@@ -779,12 +1027,15 @@ export function sizeRules(m: Rules): number {
   if (m.since !== 0) {
     n += 1 + varintSize(m.since);
   }
+  for (const v of m.ranges) {
+    n += 1 + delimitedSize(sizeShardRange(v));
+  }
   return n;
 }
 
-export function encodeRules(m: Rules, into: Uint8Array, start: number): number {
+export function encodeRoutingTable(m: RoutingTable, into: Uint8Array, start: number): number {
   let at = start;
-  for (const v of m.list) {
+  for (const v of m.rules) {
     into[at++] = 10;
     at = writeVarint(sizeRule(v), into, at);
     at = encodeRule(v, into, at);
@@ -797,25 +1048,30 @@ export function encodeRules(m: Rules, into: Uint8Array, start: number): number {
     into[at++] = 24;
     at = writeVarint(m.since, into, at);
   }
+  for (const v of m.ranges) {
+    into[at++] = 34;
+    at = writeVarint(sizeShardRange(v), into, at);
+    at = encodeShardRange(v, into, at);
+  }
   return finish(into, at);
 }
 
-export function encodeRulesToBytes(m: Rules): Uint8Array {
-  const into = new Uint8Array(sizeRules(m));
-  encodeRules(m, into, 0);
+export function encodeRoutingTableToBytes(m: RoutingTable): Uint8Array {
+  const into = new Uint8Array(sizeRoutingTable(m));
+  encodeRoutingTable(m, into, 0);
   return into;
 }
 
 /** shardpb.Part */
 export interface Part {
-  shard: number;
+  group: number;
   slot: number;
   steps: Step[];
 }
 
 export function createPart(): Part {
   return {
-    shard: 0,
+    group: 0,
     slot: 0,
     steps: [],
   };
@@ -838,7 +1094,7 @@ export function mergePart(m: Part, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.slot = readUint(c);
@@ -876,8 +1132,8 @@ export function encodePartToBytes(m: Part): Uint8Array {
 
 export function measurePart(m: Part, tape: SizeTape): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.slot !== 0) {
     n += 1 + varintSize(m.slot);
@@ -896,9 +1152,9 @@ export function putPart(
   tape: SizeTape,
 ): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.slot !== 0) {
     into[at++] = 16;
@@ -1010,6 +1266,9 @@ export interface Revocation {
   lease: bigint;
   since: number;
   term: number;
+  index: number;
+  hasKeys: boolean;
+  allowsAbsent: boolean;
 }
 
 export function createRevocation(): Revocation {
@@ -1017,6 +1276,9 @@ export function createRevocation(): Revocation {
     lease: 0n,
     since: 0,
     term: 0,
+    index: 0,
+    hasKeys: false,
+    allowsAbsent: false,
   };
 }
 
@@ -1044,6 +1306,15 @@ export function mergeRevocation(m: Revocation, c: Cursor): void {
       case 24:
         m.term = readUint(c);
         break;
+      case 32:
+        m.index = readUint(c);
+        break;
+      case 40:
+        m.hasKeys = readBool(c);
+        break;
+      case 48:
+        m.allowsAbsent = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -1061,6 +1332,15 @@ export function sizeRevocation(m: Revocation): number {
   if (m.term !== 0) {
     n += 1 + varintSize(m.term);
   }
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.hasKeys) {
+    n += 1 + 1;
+  }
+  if (m.allowsAbsent) {
+    n += 1 + 1;
+  }
   return n;
 }
 
@@ -1077,6 +1357,18 @@ export function encodeRevocation(m: Revocation, into: Uint8Array, start: number)
   if (m.term !== 0) {
     into[at++] = 24;
     at = writeVarint(m.term, into, at);
+  }
+  if (m.index !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.hasKeys) {
+    into[at++] = 40;
+    into[at++] = m.hasKeys ? 1 : 0;
+  }
+  if (m.allowsAbsent) {
+    into[at++] = 48;
+    into[at++] = m.allowsAbsent ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -1175,7 +1467,8 @@ export interface Resolution {
   slots: number;
   revision: number;
   steps: Step[];
-  revokedLease: bigint;
+  ended: EndedLease[];
+  isBarrier: boolean;
 }
 
 export function createResolution(): Resolution {
@@ -1184,7 +1477,8 @@ export function createResolution(): Resolution {
     slots: 0,
     revision: 0,
     steps: [],
-    revokedLease: 0n,
+    ended: [],
+    isBarrier: false,
   };
 }
 
@@ -1221,8 +1515,16 @@ export function mergeResolution(m: Resolution, c: Cursor): void {
         leave(c, outer);
         break;
       }
-      case 40:
-        m.revokedLease = readInt64(c);
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = createEndedLease();
+        m.ended.push(value);
+        mergeEndedLease(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 48:
+        m.isBarrier = readBool(c);
         break;
       default:
         skipField(c, tag);
@@ -1262,8 +1564,11 @@ export function measureResolution(m: Resolution, tape: SizeTape): number {
     const slot = tape.reserve();
     n += 1 + tape.set(slot, measureStep(v, tape));
   }
-  if (m.revokedLease !== 0n) {
-    n += 1 + varint64Size(m.revokedLease);
+  for (const v of m.ended) {
+    n += 1 + delimitedSize(sizeEndedLease(v));
+  }
+  if (m.isBarrier) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -1292,42 +1597,137 @@ export function putResolution(
     at = writeVarint(tape.take(), into, at);
     at = putStep(v, into, at, tape);
   }
-  if (m.revokedLease !== 0n) {
-    into[at++] = 40;
-    at = writeVarint64(m.revokedLease, into, at);
+  for (const v of m.ended) {
+    into[at++] = 42;
+    at = writeVarint(sizeEndedLease(v), into, at);
+    at = encodeEndedLease(v, into, at);
+  }
+  if (m.isBarrier) {
+    into[at++] = 48;
+    into[at++] = m.isBarrier ? 1 : 0;
   }
   return at;
 }
 
-/** shardpb.ShardCount */
-export interface ShardCount {
+/** shardpb.EndedLease */
+export interface EndedLease {
+  lease: bigint;
+  revision: number;
+  mayBeEmpty: boolean;
+}
+
+export function createEndedLease(): EndedLease {
+  return {
+    lease: 0n,
+    revision: 0,
+    mayBeEmpty: false,
+  };
+}
+
+export function decodeEndedLease(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): EndedLease {
+  const m = createEndedLease();
+  const c = new Cursor(bytes, start, end);
+  mergeEndedLease(m, c);
+  return m;
+}
+
+export function mergeEndedLease(m: EndedLease, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.lease = readInt64(c);
+        break;
+      case 16:
+        m.revision = readInt(c);
+        break;
+      case 24:
+        m.mayBeEmpty = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeEndedLease(m: EndedLease): number {
+  let n = 0;
+  if (m.lease !== 0n) {
+    n += 1 + varint64Size(m.lease);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.mayBeEmpty) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeEndedLease(m: EndedLease, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.lease !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.lease, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.mayBeEmpty) {
+    into[at++] = 24;
+    into[at++] = m.mayBeEmpty ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeEndedLeaseToBytes(m: EndedLease): Uint8Array {
+  const into = new Uint8Array(sizeEndedLease(m));
+  encodeEndedLease(m, into, 0);
+  return into;
+}
+
+/** shardpb.GroupCount */
+export interface GroupCount {
   resolved: number;
   logged: number;
   lastRevision: number;
   fence: number;
+  barrier: number;
+  leader: bigint;
+  term: number;
+  imported: number;
 }
 
-export function createShardCount(): ShardCount {
+export function createGroupCount(): GroupCount {
   return {
     resolved: 0,
     logged: 0,
     lastRevision: 0,
     fence: 0,
+    barrier: 0,
+    leader: 0n,
+    term: 0,
+    imported: 0,
   };
 }
 
-export function decodeShardCount(
+export function decodeGroupCount(
   bytes: Uint8Array,
   start: number,
   end: number,
-): ShardCount {
-  const m = createShardCount();
+): GroupCount {
+  const m = createGroupCount();
   const c = new Cursor(bytes, start, end);
-  mergeShardCount(m, c);
+  mergeGroupCount(m, c);
   return m;
 }
 
-export function mergeShardCount(m: ShardCount, c: Cursor): void {
+export function mergeGroupCount(m: GroupCount, c: Cursor): void {
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {
@@ -1343,13 +1743,25 @@ export function mergeShardCount(m: ShardCount, c: Cursor): void {
       case 32:
         m.fence = readUint(c);
         break;
+      case 40:
+        m.barrier = readUint(c);
+        break;
+      case 48:
+        m.leader = readUint64(c);
+        break;
+      case 56:
+        m.term = readUint(c);
+        break;
+      case 64:
+        m.imported = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
   }
 }
 
-export function sizeShardCount(m: ShardCount): number {
+export function sizeGroupCount(m: GroupCount): number {
   let n = 0;
   if (m.resolved !== 0) {
     n += 1 + varintSize(m.resolved);
@@ -1363,10 +1775,22 @@ export function sizeShardCount(m: ShardCount): number {
   if (m.fence !== 0) {
     n += 1 + varintSize(m.fence);
   }
+  if (m.barrier !== 0) {
+    n += 1 + varintSize(m.barrier);
+  }
+  if (m.leader !== 0n) {
+    n += 1 + varint64Size(m.leader);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  if (m.imported !== 0) {
+    n += 1 + varintSize(m.imported);
+  }
   return n;
 }
 
-export function encodeShardCount(m: ShardCount, into: Uint8Array, start: number): number {
+export function encodeGroupCount(m: GroupCount, into: Uint8Array, start: number): number {
   let at = start;
   if (m.resolved !== 0) {
     into[at++] = 8;
@@ -1384,25 +1808,41 @@ export function encodeShardCount(m: ShardCount, into: Uint8Array, start: number)
     into[at++] = 32;
     at = writeVarint(m.fence, into, at);
   }
+  if (m.barrier !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.barrier, into, at);
+  }
+  if (m.leader !== 0n) {
+    into[at++] = 48;
+    at = writeVarint64(m.leader, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.term, into, at);
+  }
+  if (m.imported !== 0) {
+    into[at++] = 64;
+    at = writeVarint(m.imported, into, at);
+  }
   return finish(into, at);
 }
 
-export function encodeShardCountToBytes(m: ShardCount): Uint8Array {
-  const into = new Uint8Array(sizeShardCount(m));
-  encodeShardCount(m, into, 0);
+export function encodeGroupCountToBytes(m: GroupCount): Uint8Array {
+  const into = new Uint8Array(sizeGroupCount(m));
+  encodeGroupCount(m, into, 0);
   return into;
 }
 
 /** shardpb.LeaseShards */
 export interface LeaseShards {
   since: number;
-  shards: number[];
+  ranges: ShardRange[];
 }
 
 export function createLeaseShards(): LeaseShards {
   return {
     since: 0,
-    shards: [],
+    ranges: [],
   };
 }
 
@@ -1424,15 +1864,12 @@ export function mergeLeaseShards(m: LeaseShards, c: Cursor): void {
       case 8:
         m.since = readUint(c);
         break;
-      case 16:
-        m.shards.push(readUint32(c));
-        break;
       case 18: {
-        const outer = c.end;
-        const length = readLength(c);
-        c.end = c.pos + length;
-        while (c.pos < c.end) m.shards.push(readUint32(c));
-        c.end = outer;
+        const outer = enter(c, readUint(c));
+        const value = createShardRange();
+        m.ranges.push(value);
+        mergeShardRange(value, c);
+        leave(c, outer);
         break;
       }
       default:
@@ -1446,10 +1883,8 @@ export function sizeLeaseShards(m: LeaseShards): number {
   if (m.since !== 0) {
     n += 1 + varintSize(m.since);
   }
-  if (m.shards.length !== 0) {
-    let packed = 0;
-    for (const v of m.shards) packed += varintSize(v);
-    n += 1 + delimitedSize(packed);
+  for (const v of m.ranges) {
+    n += 1 + delimitedSize(sizeShardRange(v));
   }
   return n;
 }
@@ -1460,12 +1895,10 @@ export function encodeLeaseShards(m: LeaseShards, into: Uint8Array, start: numbe
     into[at++] = 8;
     at = writeVarint(m.since, into, at);
   }
-  if (m.shards.length !== 0) {
+  for (const v of m.ranges) {
     into[at++] = 18;
-    let packed = 0;
-    for (const v of m.shards) packed += varintSize(v);
-    at = writeVarint(packed, into, at);
-    for (const v of m.shards) at = writeVarint(v, into, at);
+    at = writeVarint(sizeShardRange(v), into, at);
+    at = encodeShardRange(v, into, at);
   }
   return finish(into, at);
 }
@@ -1482,6 +1915,8 @@ export interface PlacementChange {
   arrivals: Arrival[];
   start: MemberStart | undefined;
   drain: MemberDrain | undefined;
+  creations: Creation[];
+  removals: number[];
 }
 
 export function createPlacementChange(): PlacementChange {
@@ -1490,6 +1925,8 @@ export function createPlacementChange(): PlacementChange {
     arrivals: [],
     start: undefined,
     drain: undefined,
+    creations: [],
+    removals: [],
   };
 }
 
@@ -1538,6 +1975,25 @@ export function mergePlacementChange(m: PlacementChange, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = createCreation();
+        m.creations.push(value);
+        mergeCreation(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 48:
+        m.removals.push(readUint32(c));
+        break;
+      case 50: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.removals.push(readUint32(c));
+        c.end = outer;
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1557,6 +2013,14 @@ export function sizePlacementChange(m: PlacementChange): number {
   }
   if (m.drain !== undefined) {
     n += 1 + delimitedSize(sizeMemberDrain(m.drain));
+  }
+  for (const v of m.creations) {
+    n += 1 + delimitedSize(sizeCreation(v));
+  }
+  if (m.removals.length !== 0) {
+    let packed = 0;
+    for (const v of m.removals) packed += varintSize(v);
+    n += 1 + delimitedSize(packed);
   }
   return n;
 }
@@ -1583,6 +2047,18 @@ export function encodePlacementChange(m: PlacementChange, into: Uint8Array, star
     at = writeVarint(sizeMemberDrain(m.drain), into, at);
     at = encodeMemberDrain(m.drain, into, at);
   }
+  for (const v of m.creations) {
+    into[at++] = 42;
+    at = writeVarint(sizeCreation(v), into, at);
+    at = encodeCreation(v, into, at);
+  }
+  if (m.removals.length !== 0) {
+    into[at++] = 50;
+    let packed = 0;
+    for (const v of m.removals) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.removals) at = writeVarint(v, into, at);
+  }
   return finish(into, at);
 }
 
@@ -1592,16 +2068,111 @@ export function encodePlacementChangeToBytes(m: PlacementChange): Uint8Array {
   return into;
 }
 
+/** shardpb.Creation */
+export interface Creation {
+  group: number;
+  members: bigint[];
+  term: number;
+}
+
+export function createCreation(): Creation {
+  return {
+    group: 0,
+    members: [],
+    term: 0,
+  };
+}
+
+export function decodeCreation(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Creation {
+  const m = createCreation();
+  const c = new Cursor(bytes, start, end);
+  mergeCreation(m, c);
+  return m;
+}
+
+export function mergeCreation(m: Creation, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.group = readUint32(c);
+        break;
+      case 16:
+        m.members.push(readUint64(c));
+        break;
+      case 18: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.members.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      case 24:
+        m.term = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeCreation(m: Creation): number {
+  let n = 0;
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  if (m.members.length !== 0) {
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  return n;
+}
+
+export function encodeCreation(m: Creation, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.group !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.group, into, at);
+  }
+  if (m.members.length !== 0) {
+    into[at++] = 18;
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.members) at = writeVarint64(v, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.term, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeCreationToBytes(m: Creation): Uint8Array {
+  const into = new Uint8Array(sizeCreation(m));
+  encodeCreation(m, into, 0);
+  return into;
+}
+
 /** shardpb.Move */
 export interface Move {
-  shard: number;
+  group: number;
   epoch: number;
   target: bigint[];
 }
 
 export function createMove(): Move {
   return {
-    shard: 0,
+    group: 0,
     epoch: 0,
     target: [],
   };
@@ -1623,7 +2194,7 @@ export function mergeMove(m: Move, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.epoch = readUint(c);
@@ -1647,8 +2218,8 @@ export function mergeMove(m: Move, c: Cursor): void {
 
 export function sizeMove(m: Move): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.epoch !== 0) {
     n += 1 + varintSize(m.epoch);
@@ -1663,9 +2234,9 @@ export function sizeMove(m: Move): number {
 
 export function encodeMove(m: Move, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.epoch !== 0) {
     into[at++] = 16;
@@ -1689,13 +2260,13 @@ export function encodeMoveToBytes(m: Move): Uint8Array {
 
 /** shardpb.Arrival */
 export interface Arrival {
-  shard: number;
+  group: number;
   epoch: number;
 }
 
 export function createArrival(): Arrival {
   return {
-    shard: 0,
+    group: 0,
     epoch: 0,
   };
 }
@@ -1716,7 +2287,7 @@ export function mergeArrival(m: Arrival, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.epoch = readUint(c);
@@ -1729,8 +2300,8 @@ export function mergeArrival(m: Arrival, c: Cursor): void {
 
 export function sizeArrival(m: Arrival): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.epoch !== 0) {
     n += 1 + varintSize(m.epoch);
@@ -1740,9 +2311,9 @@ export function sizeArrival(m: Arrival): number {
 
 export function encodeArrival(m: Arrival, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.epoch !== 0) {
     into[at++] = 16;
@@ -1897,33 +2468,35 @@ export function encodeMemberDrainToBytes(m: MemberDrain): Uint8Array {
   return into;
 }
 
-/** shardpb.PlacedShard */
-export interface PlacedShard {
+/** shardpb.PlacedGroup */
+export interface PlacedGroup {
   epoch: number;
   replicas: bigint[];
   targets: PlacedTarget[];
+  creation: Creation | undefined;
 }
 
-export function createPlacedShard(): PlacedShard {
+export function createPlacedGroup(): PlacedGroup {
   return {
     epoch: 0,
     replicas: [],
     targets: [],
+    creation: undefined,
   };
 }
 
-export function decodePlacedShard(
+export function decodePlacedGroup(
   bytes: Uint8Array,
   start: number,
   end: number,
-): PlacedShard {
-  const m = createPlacedShard();
+): PlacedGroup {
+  const m = createPlacedGroup();
   const c = new Cursor(bytes, start, end);
-  mergePlacedShard(m, c);
+  mergePlacedGroup(m, c);
   return m;
 }
 
-export function mergePlacedShard(m: PlacedShard, c: Cursor): void {
+export function mergePlacedGroup(m: PlacedGroup, c: Cursor): void {
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {
@@ -1949,13 +2522,20 @@ export function mergePlacedShard(m: PlacedShard, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = (m.creation ??= createCreation());
+        mergeCreation(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
   }
 }
 
-export function sizePlacedShard(m: PlacedShard): number {
+export function sizePlacedGroup(m: PlacedGroup): number {
   let n = 0;
   if (m.epoch !== 0) {
     n += 1 + varintSize(m.epoch);
@@ -1968,10 +2548,13 @@ export function sizePlacedShard(m: PlacedShard): number {
   for (const v of m.targets) {
     n += 1 + delimitedSize(sizePlacedTarget(v));
   }
+  if (m.creation !== undefined) {
+    n += 1 + delimitedSize(sizeCreation(m.creation));
+  }
   return n;
 }
 
-export function encodePlacedShard(m: PlacedShard, into: Uint8Array, start: number): number {
+export function encodePlacedGroup(m: PlacedGroup, into: Uint8Array, start: number): number {
   let at = start;
   if (m.epoch !== 0) {
     into[at++] = 8;
@@ -1989,12 +2572,17 @@ export function encodePlacedShard(m: PlacedShard, into: Uint8Array, start: numbe
     at = writeVarint(sizePlacedTarget(v), into, at);
     at = encodePlacedTarget(v, into, at);
   }
+  if (m.creation !== undefined) {
+    into[at++] = 34;
+    at = writeVarint(sizeCreation(m.creation), into, at);
+    at = encodeCreation(m.creation, into, at);
+  }
   return finish(into, at);
 }
 
-export function encodePlacedShardToBytes(m: PlacedShard): Uint8Array {
-  const into = new Uint8Array(sizePlacedShard(m));
-  encodePlacedShard(m, into, 0);
+export function encodePlacedGroupToBytes(m: PlacedGroup): Uint8Array {
+  const into = new Uint8Array(sizePlacedGroup(m));
+  encodePlacedGroup(m, into, 0);
   return into;
 }
 
@@ -2152,9 +2740,10 @@ export function encodePlacedMemberToBytes(m: PlacedMember): Uint8Array {
 }
 
 export type CommandCommand =
-  | { case: "write"; value: Write }
+  | { case: "writes"; value: Writes }
   | { case: "freeze"; value: Freeze }
   | { case: "resolutions"; value: Resolutions }
+  | { case: "import"; value: Import }
   | undefined;
 
 /** shardpb.Command */
@@ -2187,11 +2776,11 @@ export function mergeCommand(m: Command, c: Cursor): void {
       case 10: {
         const outer = enter(c, readUint(c));
         let o = m.command;
-        if (o?.case !== "write") {
-          m.command = o = { case: "write", value: createWrite() };
+        if (o?.case !== "writes") {
+          m.command = o = { case: "writes", value: createWrites() };
         }
         const value = o.value;
-        mergeWrite(value, c);
+        mergeWrites(value, c);
         leave(c, outer);
         break;
       }
@@ -2214,6 +2803,17 @@ export function mergeCommand(m: Command, c: Cursor): void {
         }
         const value = o.value;
         mergeResolutions(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 34: {
+        const outer = enter(c, readUint(c));
+        let o = m.command;
+        if (o?.case !== "import") {
+          m.command = o = { case: "import", value: createImport() };
+        }
+        const value = o.value;
+        mergeImport(value, c);
         leave(c, outer);
         break;
       }
@@ -2245,9 +2845,8 @@ export function measureCommand(m: Command, tape: SizeTape): number {
   const o0 = m.command;
   if (o0 !== undefined) {
     switch (o0.case) {
-      case "write": {
-        const slot = tape.reserve();
-        n += 1 + tape.set(slot, measureWrite(o0.value, tape));
+      case "writes": {
+        n += 1 + delimitedSize(sizeWrites(o0.value));
         break;
       }
       case "freeze": {
@@ -2257,6 +2856,10 @@ export function measureCommand(m: Command, tape: SizeTape): number {
       case "resolutions": {
         const slot = tape.reserve();
         n += 1 + tape.set(slot, measureResolutions(o0.value, tape));
+        break;
+      }
+      case "import": {
+        n += 1 + delimitedSize(sizeImport(o0.value));
         break;
       }
     }
@@ -2274,10 +2877,10 @@ export function putCommand(
   const o0 = m.command;
   if (o0 !== undefined) {
     switch (o0.case) {
-      case "write": {
+      case "writes": {
         into[at++] = 10;
-        at = writeVarint(tape.take(), into, at);
-        at = putWrite(o0.value, into, at, tape);
+        at = writeVarint(sizeWrites(o0.value), into, at);
+        at = encodeWrites(o0.value, into, at);
         break;
       }
       case "freeze": {
@@ -2292,49 +2895,114 @@ export function putCommand(
         at = putResolutions(o0.value, into, at, tape);
         break;
       }
+      case "import": {
+        into[at++] = 34;
+        at = writeVarint(sizeImport(o0.value), into, at);
+        at = encodeImport(o0.value, into, at);
+        break;
+      }
     }
   }
   return at;
 }
 
-/** shardpb.Write */
-export interface Write {
-  txn: TxnRequest | undefined;
-  fence: number;
-  policy: number;
+/** shardpb.Writes */
+export interface Writes {
+  batches: WriteBatch[];
 }
 
-export function createWrite(): Write {
+export function createWrites(): Writes {
   return {
-    txn: undefined,
-    fence: 0,
-    policy: 0,
+    batches: [],
   };
 }
 
-export function decodeWrite(
+export function decodeWrites(
   bytes: Uint8Array,
   start: number,
   end: number,
-): Write {
-  const m = createWrite();
+): Writes {
+  const m = createWrites();
   const c = new Cursor(bytes, start, end);
-  mergeWrite(m, c);
-  drain(c);
+  mergeWrites(m, c);
   return m;
 }
 
-export function mergeWrite(m: Write, c: Cursor): void {
+export function mergeWrites(m: Writes, c: Cursor): void {
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {
       case 10: {
         const outer = enter(c, readUint(c));
-        const value = (m.txn ??= createTxnRequest());
-        mergeTxnRequest(value, c);
+        const value = createWriteBatch();
+        m.batches.push(value);
+        mergeWriteBatch(value, c);
         leave(c, outer);
         break;
       }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeWrites(m: Writes): number {
+  let n = 0;
+  for (const v of m.batches) {
+    n += 1 + delimitedSize(sizeWriteBatch(v));
+  }
+  return n;
+}
+
+export function encodeWrites(m: Writes, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.batches) {
+    into[at++] = 10;
+    at = writeVarint(sizeWriteBatch(v), into, at);
+    at = encodeWriteBatch(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeWritesToBytes(m: Writes): Uint8Array {
+  const into = new Uint8Array(sizeWrites(m));
+  encodeWrites(m, into, 0);
+  return into;
+}
+
+/** shardpb.WriteBatch */
+export interface WriteBatch {
+  requests: Uint8Array[];
+  fence: number;
+  policy: number;
+}
+
+export function createWriteBatch(): WriteBatch {
+  return {
+    requests: [],
+    fence: 0,
+    policy: 0,
+  };
+}
+
+export function decodeWriteBatch(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): WriteBatch {
+  const m = createWriteBatch();
+  const c = new Cursor(bytes, start, end);
+  mergeWriteBatch(m, c);
+  return m;
+}
+
+export function mergeWriteBatch(m: WriteBatch, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.requests.push(readBytes(c));
+        break;
       case 16:
         m.fence = readUint(c);
         break;
@@ -2347,28 +3015,10 @@ export function mergeWrite(m: Write, c: Cursor): void {
   }
 }
 
-export function sizeWrite(m: Write): number {
-  return measureWrite(m, new SizeTape());
-}
-
-export function encodeWrite(m: Write, into: Uint8Array, at: number): number {
-  const tape = new SizeTape();
-  measureWrite(m, tape);
-  return finish(into, putWrite(m, into, at, tape));
-}
-
-export function encodeWriteToBytes(m: Write): Uint8Array {
-  const tape = new SizeTape();
-  const into = new Uint8Array(measureWrite(m, tape));
-  putWrite(m, into, 0, tape);
-  return into;
-}
-
-export function measureWrite(m: Write, tape: SizeTape): number {
+export function sizeWriteBatch(m: WriteBatch): number {
   let n = 0;
-  if (m.txn !== undefined) {
-    const slot = tape.reserve();
-    n += 1 + tape.set(slot, measureTxnRequest(m.txn, tape));
+  for (const v of m.requests) {
+    n += 1 + delimitedSize(v.length);
   }
   if (m.fence !== 0) {
     n += 1 + varintSize(m.fence);
@@ -2379,17 +3029,11 @@ export function measureWrite(m: Write, tape: SizeTape): number {
   return n;
 }
 
-export function putWrite(
-  m: Write,
-  into: Uint8Array,
-  start: number,
-  tape: SizeTape,
-): number {
+export function encodeWriteBatch(m: WriteBatch, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.txn !== undefined) {
+  for (const v of m.requests) {
     into[at++] = 10;
-    at = writeVarint(tape.take(), into, at);
-    at = putTxnRequest(m.txn, into, at, tape);
+    at = writeBytes(v, into, at);
   }
   if (m.fence !== 0) {
     into[at++] = 16;
@@ -2399,15 +3043,24 @@ export function putWrite(
     into[at++] = 24;
     at = writeVarint(m.policy, into, at);
   }
-  return at;
+  return finish(into, at);
+}
+
+export function encodeWriteBatchToBytes(m: WriteBatch): Uint8Array {
+  const into = new Uint8Array(sizeWriteBatch(m));
+  encodeWriteBatch(m, into, 0);
+  return into;
 }
 
 /** shardpb.Freeze */
 export interface Freeze {
+  fence: number;
 }
 
 export function createFreeze(): Freeze {
-  return {};
+  return {
+    fence: 0,
+  };
 }
 
 export function decodeFreeze(
@@ -2421,23 +3074,128 @@ export function decodeFreeze(
   return m;
 }
 
-export function mergeFreeze(_m: Freeze, c: Cursor): void {
+export function mergeFreeze(m: Freeze, c: Cursor): void {
   while (c.pos < c.end) {
     const tag = readTag(c);
-    skipField(c, tag);
+    switch (tag) {
+      case 8:
+        m.fence = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
   }
 }
 
-export function sizeFreeze(_m: Freeze): number {
-  return 0;
+export function sizeFreeze(m: Freeze): number {
+  let n = 0;
+  if (m.fence !== 0) {
+    n += 1 + varintSize(m.fence);
+  }
+  return n;
 }
 
-export function encodeFreeze(_m: Freeze, _into: Uint8Array, at: number): number {
-  return at;
+export function encodeFreeze(m: Freeze, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.fence !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.fence, into, at);
+  }
+  return finish(into, at);
 }
 
-export function encodeFreezeToBytes(_m: Freeze): Uint8Array {
-  return new Uint8Array(0);
+export function encodeFreezeToBytes(m: Freeze): Uint8Array {
+  const into = new Uint8Array(sizeFreeze(m));
+  encodeFreeze(m, into, 0);
+  return into;
+}
+
+/** shardpb.Import */
+export interface Import {
+  slot: number;
+  changes: StoredChange[];
+  compactRevision: number;
+}
+
+export function createImport(): Import {
+  return {
+    slot: 0,
+    changes: [],
+    compactRevision: 0,
+  };
+}
+
+export function decodeImport(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Import {
+  const m = createImport();
+  const c = new Cursor(bytes, start, end);
+  mergeImport(m, c);
+  return m;
+}
+
+export function mergeImport(m: Import, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.slot = readUint(c);
+        break;
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createStoredChange();
+        m.changes.push(value);
+        mergeStoredChange(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 24:
+        m.compactRevision = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeImport(m: Import): number {
+  let n = 0;
+  if (m.slot !== 0) {
+    n += 1 + varintSize(m.slot);
+  }
+  for (const v of m.changes) {
+    n += 1 + delimitedSize(sizeStoredChange(v));
+  }
+  if (m.compactRevision !== 0) {
+    n += 1 + varintSize(m.compactRevision);
+  }
+  return n;
+}
+
+export function encodeImport(m: Import, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.slot !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.slot, into, at);
+  }
+  for (const v of m.changes) {
+    into[at++] = 18;
+    at = writeVarint(sizeStoredChange(v), into, at);
+    at = encodeStoredChange(v, into, at);
+  }
+  if (m.compactRevision !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.compactRevision, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeImportToBytes(m: Import): Uint8Array {
+  const into = new Uint8Array(sizeImport(m));
+  encodeImport(m, into, 0);
+  return into;
 }
 
 /** shardpb.Resolutions */
@@ -2527,6 +3285,9 @@ export interface Progress {
   executed: number;
   logged: number;
   index: number;
+  finished: number;
+  barrier: number;
+  hasRequests: boolean;
 }
 
 export function createProgress(): Progress {
@@ -2534,6 +3295,9 @@ export function createProgress(): Progress {
     executed: 0,
     logged: 0,
     index: 0,
+    finished: 0,
+    barrier: 0,
+    hasRequests: false,
   };
 }
 
@@ -2561,6 +3325,15 @@ export function mergeProgress(m: Progress, c: Cursor): void {
       case 24:
         m.index = readUint(c);
         break;
+      case 32:
+        m.finished = readUint32(c);
+        break;
+      case 40:
+        m.barrier = readUint(c);
+        break;
+      case 48:
+        m.hasRequests = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2578,6 +3351,15 @@ export function sizeProgress(m: Progress): number {
   if (m.index !== 0) {
     n += 1 + varintSize(m.index);
   }
+  if (m.finished !== 0) {
+    n += 1 + varintSize(m.finished);
+  }
+  if (m.barrier !== 0) {
+    n += 1 + varintSize(m.barrier);
+  }
+  if (m.hasRequests) {
+    n += 1 + 1;
+  }
   return n;
 }
 
@@ -2594,6 +3376,18 @@ export function encodeProgress(m: Progress, into: Uint8Array, start: number): nu
   if (m.index !== 0) {
     into[at++] = 24;
     at = writeVarint(m.index, into, at);
+  }
+  if (m.finished !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.finished, into, at);
+  }
+  if (m.barrier !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.barrier, into, at);
+  }
+  if (m.hasRequests) {
+    into[at++] = 48;
+    into[at++] = m.hasRequests ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -2715,20 +3509,22 @@ export function encodeRevokedToBytes(m: Revoked): Uint8Array {
 export type MessageBody =
   | { case: "request"; value: Request }
   | { case: "answer"; value: Answer }
+  | { case: "fragment"; value: Fragment }
+  | { case: "pull"; value: number }
   | undefined;
 
 /** shardpb.Message */
 export interface Message {
   id: number;
   body: MessageBody;
-  shard: number;
+  group: number;
 }
 
 export function createMessage(): Message {
   return {
     id: 0,
     body: undefined,
-    shard: 0,
+    group: 0,
   };
 }
 
@@ -2740,6 +3536,7 @@ export function decodeMessage(
   const m = createMessage();
   const c = new Cursor(bytes, start, end);
   mergeMessage(m, c);
+  drain(c);
   return m;
 }
 
@@ -2773,7 +3570,21 @@ export function mergeMessage(m: Message, c: Cursor): void {
         break;
       }
       case 32:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
+        break;
+      case 42: {
+        const outer = enter(c, readUint(c));
+        let o = m.body;
+        if (o?.case !== "fragment") {
+          m.body = o = { case: "fragment", value: createFragment() };
+        }
+        const value = o.value;
+        mergeFragment(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 48:
+        m.body = { case: "pull", value: readUint(c) };
         break;
       default:
         skipField(c, tag);
@@ -2782,6 +3593,23 @@ export function mergeMessage(m: Message, c: Cursor): void {
 }
 
 export function sizeMessage(m: Message): number {
+  return measureMessage(m, new SizeTape());
+}
+
+export function encodeMessage(m: Message, into: Uint8Array, at: number): number {
+  const tape = new SizeTape();
+  measureMessage(m, tape);
+  return finish(into, putMessage(m, into, at, tape));
+}
+
+export function encodeMessageToBytes(m: Message): Uint8Array {
+  const tape = new SizeTape();
+  const into = new Uint8Array(measureMessage(m, tape));
+  putMessage(m, into, 0, tape);
+  return into;
+}
+
+export function measureMessage(m: Message, tape: SizeTape): number {
   let n = 0;
   if (m.id !== 0) {
     n += 1 + varintSize(m.id);
@@ -2790,7 +3618,8 @@ export function sizeMessage(m: Message): number {
   if (o0 !== undefined) {
     switch (o0.case) {
       case "request": {
-        n += 1 + delimitedSize(sizeRequest(o0.value));
+        const slot = tape.reserve();
+        n += 1 + tape.set(slot, measureRequest(o0.value, tape));
         break;
       }
       case "answer": {
@@ -2799,13 +3628,31 @@ export function sizeMessage(m: Message): number {
       }
     }
   }
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  const o1 = m.body;
+  if (o1 !== undefined) {
+    switch (o1.case) {
+      case "fragment": {
+        n += 1 + delimitedSize(sizeFragment(o1.value));
+        break;
+      }
+      case "pull": {
+        n += 1 + varintSize(o1.value);
+        break;
+      }
+    }
   }
   return n;
 }
 
-export function encodeMessage(m: Message, into: Uint8Array, start: number): number {
+export function putMessage(
+  m: Message,
+  into: Uint8Array,
+  start: number,
+  tape: SizeTape,
+): number {
   let at = start;
   if (m.id !== 0) {
     into[at++] = 8;
@@ -2816,8 +3663,8 @@ export function encodeMessage(m: Message, into: Uint8Array, start: number): numb
     switch (o0.case) {
       case "request": {
         into[at++] = 18;
-        at = writeVarint(sizeRequest(o0.value), into, at);
-        at = encodeRequest(o0.value, into, at);
+        at = writeVarint(tape.take(), into, at);
+        at = putRequest(o0.value, into, at, tape);
         break;
       }
       case "answer": {
@@ -2828,23 +3675,132 @@ export function encodeMessage(m: Message, into: Uint8Array, start: number): numb
       }
     }
   }
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 32;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
+  }
+  const o1 = m.body;
+  if (o1 !== undefined) {
+    switch (o1.case) {
+      case "fragment": {
+        into[at++] = 42;
+        at = writeVarint(sizeFragment(o1.value), into, at);
+        at = encodeFragment(o1.value, into, at);
+        break;
+      }
+      case "pull": {
+        into[at++] = 48;
+        at = writeVarint(o1.value, into, at);
+        break;
+      }
+    }
+  }
+  return at;
+}
+
+/** shardpb.Fragment */
+export interface Fragment {
+  transfer: number;
+  totalBytes: number;
+  offset: number;
+  data: Uint8Array;
+}
+
+export function createFragment(): Fragment {
+  return {
+    transfer: 0,
+    totalBytes: 0,
+    offset: 0,
+    data: EMPTY_BYTES,
+  };
+}
+
+export function decodeFragment(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Fragment {
+  const m = createFragment();
+  const c = new Cursor(bytes, start, end);
+  mergeFragment(m, c);
+  return m;
+}
+
+export function mergeFragment(m: Fragment, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.transfer = readUint(c);
+        break;
+      case 16:
+        m.totalBytes = readUint32(c);
+        break;
+      case 24:
+        m.offset = readUint32(c);
+        break;
+      case 34:
+        m.data = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeFragment(m: Fragment): number {
+  let n = 0;
+  if (m.transfer !== 0) {
+    n += 1 + varintSize(m.transfer);
+  }
+  if (m.totalBytes !== 0) {
+    n += 1 + varintSize(m.totalBytes);
+  }
+  if (m.offset !== 0) {
+    n += 1 + varintSize(m.offset);
+  }
+  if (m.data.length !== 0) {
+    n += 1 + delimitedSize(m.data.length);
+  }
+  return n;
+}
+
+export function encodeFragment(m: Fragment, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.transfer !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.transfer, into, at);
+  }
+  if (m.totalBytes !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.totalBytes, into, at);
+  }
+  if (m.offset !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.offset, into, at);
+  }
+  if (m.data.length !== 0) {
+    into[at++] = 34;
+    at = writeBytes(m.data, into, at);
   }
   return finish(into, at);
 }
 
-export function encodeMessageToBytes(m: Message): Uint8Array {
-  const into = new Uint8Array(sizeMessage(m));
-  encodeMessage(m, into, 0);
+export function encodeFragmentToBytes(m: Fragment): Uint8Array {
+  const into = new Uint8Array(sizeFragment(m));
+  encodeFragment(m, into, 0);
   return into;
 }
 
 export type RequestKind =
-  | { case: "command"; value: Uint8Array }
+  | { case: "writes"; value: WriteBatch }
   | { case: "read"; value: Read }
   | { case: "scan"; value: Scan }
+  | { case: "freeze"; value: Freeze }
+  | { case: "import"; value: Import }
+  | { case: "gets"; value: Gets }
+  | { case: "confirm"; value: boolean }
+  | { case: "reports"; value: Cut }
   | { case: "inventory"; value: boolean }
   | { case: "history"; value: History }
   | { case: "hold"; value: Hold }
@@ -2852,18 +3808,16 @@ export type RequestKind =
 
 /** shardpb.Request */
 export interface Request {
-  shard: number;
+  group: number;
   slots: number;
   kind: RequestKind;
-  needsSpace: boolean;
 }
 
 export function createRequest(): Request {
   return {
-    shard: 0,
+    group: 0,
     slots: 0,
     kind: undefined,
-    needsSpace: false,
   };
 }
 
@@ -2875,6 +3829,7 @@ export function decodeRequest(
   const m = createRequest();
   const c = new Cursor(bytes, start, end);
   mergeRequest(m, c);
+  drain(c);
   return m;
 }
 
@@ -2883,14 +3838,22 @@ export function mergeRequest(m: Request, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.slots = readUint(c);
         break;
-      case 26:
-        m.kind = { case: "command", value: readBytes(c) };
+      case 26: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "writes") {
+          m.kind = o = { case: "writes", value: createWriteBatch() };
+        }
+        const value = o.value;
+        mergeWriteBatch(value, c);
+        leave(c, outer);
         break;
+      }
       case 34: {
         const outer = enter(c, readUint(c));
         let o = m.kind;
@@ -2913,9 +3876,53 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
-      case 112:
-        m.needsSpace = readBool(c);
+      case 50: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "freeze") {
+          m.kind = o = { case: "freeze", value: createFreeze() };
+        }
+        const value = o.value;
+        mergeFreeze(value, c);
+        leave(c, outer);
         break;
+      }
+      case 58: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "import") {
+          m.kind = o = { case: "import", value: createImport() };
+        }
+        const value = o.value;
+        mergeImport(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 66: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "gets") {
+          m.kind = o = { case: "gets", value: createGets() };
+        }
+        const value = o.value;
+        mergeGets(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 72:
+        m.kind = { case: "confirm", value: readBool(c) };
+        break;
+      case 82: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "reports") {
+          m.kind = o = { case: "reports", value: createCut() };
+        }
+        const value = o.value;
+        mergeCut(value, c);
+        leave(c, outer);
+        break;
+      }
       case 120:
         m.kind = { case: "inventory", value: readBool(c) };
         break;
@@ -2948,9 +3955,26 @@ export function mergeRequest(m: Request, c: Cursor): void {
 }
 
 export function sizeRequest(m: Request): number {
+  return measureRequest(m, new SizeTape());
+}
+
+export function encodeRequest(m: Request, into: Uint8Array, at: number): number {
+  const tape = new SizeTape();
+  measureRequest(m, tape);
+  return finish(into, putRequest(m, into, at, tape));
+}
+
+export function encodeRequestToBytes(m: Request): Uint8Array {
+  const tape = new SizeTape();
+  const into = new Uint8Array(measureRequest(m, tape));
+  putRequest(m, into, 0, tape);
+  return into;
+}
+
+export function measureRequest(m: Request, tape: SizeTape): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.slots !== 0) {
     n += 1 + varintSize(m.slots);
@@ -2958,36 +3982,49 @@ export function sizeRequest(m: Request): number {
   const o0 = m.kind;
   if (o0 !== undefined) {
     switch (o0.case) {
-      case "command": {
-        n += 1 + delimitedSize(o0.value.length);
+      case "writes": {
+        n += 1 + delimitedSize(sizeWriteBatch(o0.value));
         break;
       }
       case "read": {
-        n += 1 + delimitedSize(sizeRead(o0.value));
+        const slot = tape.reserve();
+        n += 1 + tape.set(slot, measureRead(o0.value, tape));
         break;
       }
       case "scan": {
         n += 1 + delimitedSize(sizeScan(o0.value));
         break;
       }
-    }
-  }
-  if (m.needsSpace) {
-    n += 1 + 1;
-  }
-  const o1 = m.kind;
-  if (o1 !== undefined) {
-    switch (o1.case) {
+      case "freeze": {
+        n += 1 + delimitedSize(sizeFreeze(o0.value));
+        break;
+      }
+      case "import": {
+        n += 1 + delimitedSize(sizeImport(o0.value));
+        break;
+      }
+      case "gets": {
+        n += 1 + delimitedSize(sizeGets(o0.value));
+        break;
+      }
+      case "confirm": {
+        n += 1 + 1;
+        break;
+      }
+      case "reports": {
+        n += 1 + delimitedSize(sizeCut(o0.value));
+        break;
+      }
       case "inventory": {
         n += 1 + 1;
         break;
       }
       case "history": {
-        n += 2 + delimitedSize(sizeHistory(o1.value));
+        n += 2 + delimitedSize(sizeHistory(o0.value));
         break;
       }
       case "hold": {
-        n += 2 + delimitedSize(sizeHold(o1.value));
+        n += 2 + delimitedSize(sizeHold(o0.value));
         break;
       }
     }
@@ -2995,11 +4032,16 @@ export function sizeRequest(m: Request): number {
   return n;
 }
 
-export function encodeRequest(m: Request, into: Uint8Array, start: number): number {
+export function putRequest(
+  m: Request,
+  into: Uint8Array,
+  start: number,
+  tape: SizeTape,
+): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.slots !== 0) {
     into[at++] = 16;
@@ -3008,15 +4050,16 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
   const o0 = m.kind;
   if (o0 !== undefined) {
     switch (o0.case) {
-      case "command": {
+      case "writes": {
         into[at++] = 26;
-        at = writeBytes(o0.value, into, at);
+        at = writeVarint(sizeWriteBatch(o0.value), into, at);
+        at = encodeWriteBatch(o0.value, into, at);
         break;
       }
       case "read": {
         into[at++] = 34;
-        at = writeVarint(sizeRead(o0.value), into, at);
-        at = encodeRead(o0.value, into, at);
+        at = writeVarint(tape.take(), into, at);
+        at = putRead(o0.value, into, at, tape);
         break;
       }
       case "scan": {
@@ -3025,42 +4068,126 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
         at = encodeScan(o0.value, into, at);
         break;
       }
-    }
-  }
-  if (m.needsSpace) {
-    into[at++] = 112;
-    into[at++] = m.needsSpace ? 1 : 0;
-  }
-  const o1 = m.kind;
-  if (o1 !== undefined) {
-    switch (o1.case) {
+      case "freeze": {
+        into[at++] = 50;
+        at = writeVarint(sizeFreeze(o0.value), into, at);
+        at = encodeFreeze(o0.value, into, at);
+        break;
+      }
+      case "import": {
+        into[at++] = 58;
+        at = writeVarint(sizeImport(o0.value), into, at);
+        at = encodeImport(o0.value, into, at);
+        break;
+      }
+      case "gets": {
+        into[at++] = 66;
+        at = writeVarint(sizeGets(o0.value), into, at);
+        at = encodeGets(o0.value, into, at);
+        break;
+      }
+      case "confirm": {
+        into[at++] = 72;
+        into[at++] = o0.value ? 1 : 0;
+        break;
+      }
+      case "reports": {
+        into[at++] = 82;
+        at = writeVarint(sizeCut(o0.value), into, at);
+        at = encodeCut(o0.value, into, at);
+        break;
+      }
       case "inventory": {
         into[at++] = 120;
-        into[at++] = o1.value ? 1 : 0;
+        into[at++] = o0.value ? 1 : 0;
         break;
       }
       case "history": {
         into[at++] = 162;
         into[at++] = 1;
-        at = writeVarint(sizeHistory(o1.value), into, at);
-        at = encodeHistory(o1.value, into, at);
+        at = writeVarint(sizeHistory(o0.value), into, at);
+        at = encodeHistory(o0.value, into, at);
         break;
       }
       case "hold": {
         into[at++] = 170;
         into[at++] = 1;
-        at = writeVarint(sizeHold(o1.value), into, at);
-        at = encodeHold(o1.value, into, at);
+        at = writeVarint(sizeHold(o0.value), into, at);
+        at = encodeHold(o0.value, into, at);
         break;
       }
     }
   }
+  return at;
+}
+
+/** shardpb.Gets */
+export interface Gets {
+  revision: number;
+  keys: Uint8Array[];
+}
+
+export function createGets(): Gets {
+  return {
+    revision: 0,
+    keys: [],
+  };
+}
+
+export function decodeGets(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Gets {
+  const m = createGets();
+  const c = new Cursor(bytes, start, end);
+  mergeGets(m, c);
+  return m;
+}
+
+export function mergeGets(m: Gets, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.revision = readInt(c);
+        break;
+      case 18:
+        m.keys.push(readBytes(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeGets(m: Gets): number {
+  let n = 0;
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  for (const v of m.keys) {
+    n += 1 + delimitedSize(v.length);
+  }
+  return n;
+}
+
+export function encodeGets(m: Gets, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.revision !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.revision, into, at);
+  }
+  for (const v of m.keys) {
+    into[at++] = 18;
+    at = writeBytes(v, into, at);
+  }
   return finish(into, at);
 }
 
-export function encodeRequestToBytes(m: Request): Uint8Array {
-  const into = new Uint8Array(sizeRequest(m));
-  encodeRequest(m, into, 0);
+export function encodeGetsToBytes(m: Gets): Uint8Array {
+  const into = new Uint8Array(sizeGets(m));
+  encodeGets(m, into, 0);
   return into;
 }
 
@@ -3071,6 +4198,9 @@ export interface Read {
   ranges: RangeRequest[];
   lease: bigint;
   leaseKeysMax: number;
+  leases: bigint[];
+  estimate: TxnRequest | undefined;
+  repeatedKeysMax: number;
   allLeases: boolean;
   leaseKeysExcept: KeyRange[];
 }
@@ -3082,6 +4212,9 @@ export function createRead(): Read {
     ranges: [],
     lease: 0n,
     leaseKeysMax: 0,
+    leases: [],
+    estimate: undefined,
+    repeatedKeysMax: 0,
     allLeases: false,
     leaseKeysExcept: [],
   };
@@ -3095,6 +4228,7 @@ export function decodeRead(
   const m = createRead();
   const c = new Cursor(bytes, start, end);
   mergeRead(m, c);
+  drain(c);
   return m;
 }
 
@@ -3127,6 +4261,27 @@ export function mergeRead(m: Read, c: Cursor): void {
       case 40:
         m.leaseKeysMax = readUint(c);
         break;
+      case 48:
+        m.leases.push(readInt64(c));
+        break;
+      case 50: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.leases.push(readInt64(c));
+        c.end = outer;
+        break;
+      }
+      case 58: {
+        const outer = enter(c, readUint(c));
+        const value = (m.estimate ??= createTxnRequest());
+        mergeTxnRequest(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 64:
+        m.repeatedKeysMax = readUint(c);
+        break;
       case 160:
         m.allLeases = readBool(c);
         break;
@@ -3145,6 +4300,23 @@ export function mergeRead(m: Read, c: Cursor): void {
 }
 
 export function sizeRead(m: Read): number {
+  return measureRead(m, new SizeTape());
+}
+
+export function encodeRead(m: Read, into: Uint8Array, at: number): number {
+  const tape = new SizeTape();
+  measureRead(m, tape);
+  return finish(into, putRead(m, into, at, tape));
+}
+
+export function encodeReadToBytes(m: Read): Uint8Array {
+  const tape = new SizeTape();
+  const into = new Uint8Array(measureRead(m, tape));
+  putRead(m, into, 0, tape);
+  return into;
+}
+
+export function measureRead(m: Read, tape: SizeTape): number {
   let n = 0;
   if (m.revision !== 0) {
     n += 1 + varintSize(m.revision);
@@ -3161,6 +4333,18 @@ export function sizeRead(m: Read): number {
   if (m.leaseKeysMax !== 0) {
     n += 1 + varintSize(m.leaseKeysMax);
   }
+  if (m.leases.length !== 0) {
+    let packed = 0;
+    for (const v of m.leases) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.estimate !== undefined) {
+    const slot = tape.reserve();
+    n += 1 + tape.set(slot, measureTxnRequest(m.estimate, tape));
+  }
+  if (m.repeatedKeysMax !== 0) {
+    n += 1 + varintSize(m.repeatedKeysMax);
+  }
   if (m.allLeases) {
     n += 2 + 1;
   }
@@ -3170,7 +4354,12 @@ export function sizeRead(m: Read): number {
   return n;
 }
 
-export function encodeRead(m: Read, into: Uint8Array, start: number): number {
+export function putRead(
+  m: Read,
+  into: Uint8Array,
+  start: number,
+  tape: SizeTape,
+): number {
   let at = start;
   if (m.revision !== 0) {
     into[at++] = 8;
@@ -3194,6 +4383,22 @@ export function encodeRead(m: Read, into: Uint8Array, start: number): number {
     into[at++] = 40;
     at = writeVarint(m.leaseKeysMax, into, at);
   }
+  if (m.leases.length !== 0) {
+    into[at++] = 50;
+    let packed = 0;
+    for (const v of m.leases) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.leases) at = writeVarint64(v, into, at);
+  }
+  if (m.estimate !== undefined) {
+    into[at++] = 58;
+    at = writeVarint(tape.take(), into, at);
+    at = putTxnRequest(m.estimate, into, at, tape);
+  }
+  if (m.repeatedKeysMax !== 0) {
+    into[at++] = 64;
+    at = writeVarint(m.repeatedKeysMax, into, at);
+  }
   if (m.allLeases) {
     into[at++] = 160;
     into[at++] = 1;
@@ -3205,13 +4410,7 @@ export function encodeRead(m: Read, into: Uint8Array, start: number): number {
     at = writeVarint(sizeKeyRange(v), into, at);
     at = encodeKeyRange(v, into, at);
   }
-  return finish(into, at);
-}
-
-export function encodeReadToBytes(m: Read): Uint8Array {
-  const into = new Uint8Array(sizeRead(m));
-  encodeRead(m, into, 0);
-  return into;
+  return at;
 }
 
 /** shardpb.KeyRange */
@@ -3525,6 +4724,7 @@ export interface Hold {
   id: number;
   revision: number;
   isOver: boolean;
+  groups: number[];
 }
 
 export function createHold(): Hold {
@@ -3532,6 +4732,7 @@ export function createHold(): Hold {
     id: 0,
     revision: 0,
     isOver: false,
+    groups: [],
   };
 }
 
@@ -3559,6 +4760,17 @@ export function mergeHold(m: Hold, c: Cursor): void {
       case 24:
         m.isOver = readBool(c);
         break;
+      case 32:
+        m.groups.push(readUint32(c));
+        break;
+      case 34: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.groups.push(readUint32(c));
+        c.end = outer;
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -3576,6 +4788,11 @@ export function sizeHold(m: Hold): number {
   if (m.isOver) {
     n += 1 + 1;
   }
+  if (m.groups.length !== 0) {
+    let packed = 0;
+    for (const v of m.groups) packed += varintSize(v);
+    n += 1 + delimitedSize(packed);
+  }
   return n;
 }
 
@@ -3592,6 +4809,13 @@ export function encodeHold(m: Hold, into: Uint8Array, start: number): number {
   if (m.isOver) {
     into[at++] = 24;
     into[at++] = m.isOver ? 1 : 0;
+  }
+  if (m.groups.length !== 0) {
+    into[at++] = 34;
+    let packed = 0;
+    for (const v of m.groups) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.groups) at = writeVarint(v, into, at);
   }
   return finish(into, at);
 }
@@ -3719,6 +4943,11 @@ export interface Answer {
   events: ScannedEvent[];
   more: boolean;
   sub: number;
+  results: WriteResult[];
+  values: Uint8Array[];
+  skipped: number[];
+  leases: bigint[];
+  resultBytes: number;
   inventory: Inventory | undefined;
   changes: StoredChange[];
 }
@@ -3734,6 +4963,11 @@ export function createAnswer(): Answer {
     events: [],
     more: false,
     sub: 0,
+    results: [],
+    values: [],
+    skipped: [],
+    leases: [],
+    resultBytes: 0,
     inventory: undefined,
     changes: [],
   };
@@ -3791,6 +5025,42 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
       case 72:
         m.sub = readUint32(c);
         break;
+      case 82: {
+        const outer = enter(c, readUint(c));
+        const value = createWriteResult();
+        m.results.push(value);
+        mergeWriteResult(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 90:
+        m.values.push(readBytes(c));
+        break;
+      case 96:
+        m.skipped.push(readUint32(c));
+        break;
+      case 98: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.skipped.push(readUint32(c));
+        c.end = outer;
+        break;
+      }
+      case 104:
+        m.leases.push(readInt64(c));
+        break;
+      case 106: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.leases.push(readInt64(c));
+        c.end = outer;
+        break;
+      }
+      case 112:
+        m.resultBytes = readUint(c);
+        break;
       case 122: {
         const outer = enter(c, readUint(c));
         const value = (m.inventory ??= createInventory());
@@ -3841,6 +5111,25 @@ export function sizeAnswer(m: Answer): number {
   if (m.sub !== 0) {
     n += 1 + varintSize(m.sub);
   }
+  for (const v of m.results) {
+    n += 1 + delimitedSize(sizeWriteResult(v));
+  }
+  for (const v of m.values) {
+    n += 1 + delimitedSize(v.length);
+  }
+  if (m.skipped.length !== 0) {
+    let packed = 0;
+    for (const v of m.skipped) packed += varintSize(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.leases.length !== 0) {
+    let packed = 0;
+    for (const v of m.leases) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.resultBytes !== 0) {
+    n += 1 + varintSize(m.resultBytes);
+  }
   if (m.inventory !== undefined) {
     n += 1 + delimitedSize(sizeInventory(m.inventory));
   }
@@ -3890,6 +5179,33 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
     into[at++] = 72;
     at = writeVarint(m.sub, into, at);
   }
+  for (const v of m.results) {
+    into[at++] = 82;
+    at = writeVarint(sizeWriteResult(v), into, at);
+    at = encodeWriteResult(v, into, at);
+  }
+  for (const v of m.values) {
+    into[at++] = 90;
+    at = writeBytes(v, into, at);
+  }
+  if (m.skipped.length !== 0) {
+    into[at++] = 98;
+    let packed = 0;
+    for (const v of m.skipped) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.skipped) at = writeVarint(v, into, at);
+  }
+  if (m.leases.length !== 0) {
+    into[at++] = 106;
+    let packed = 0;
+    for (const v of m.leases) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.leases) at = writeVarint64(v, into, at);
+  }
+  if (m.resultBytes !== 0) {
+    into[at++] = 112;
+    at = writeVarint(m.resultBytes, into, at);
+  }
   if (m.inventory !== undefined) {
     into[at++] = 122;
     at = writeVarint(sizeInventory(m.inventory), into, at);
@@ -3907,6 +5223,100 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
 export function encodeAnswerToBytes(m: Answer): Uint8Array {
   const into = new Uint8Array(sizeAnswer(m));
   encodeAnswer(m, into, 0);
+  return into;
+}
+
+/** shardpb.WriteResult */
+export interface WriteResult {
+  position: number;
+  status: number;
+  revision: number;
+  body: Uint8Array;
+}
+
+export function createWriteResult(): WriteResult {
+  return {
+    position: 0,
+    status: 0,
+    revision: 0,
+    body: EMPTY_BYTES,
+  };
+}
+
+export function decodeWriteResult(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): WriteResult {
+  const m = createWriteResult();
+  const c = new Cursor(bytes, start, end);
+  mergeWriteResult(m, c);
+  return m;
+}
+
+export function mergeWriteResult(m: WriteResult, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.position = readUint32(c);
+        break;
+      case 16:
+        m.status = readInt32(c);
+        break;
+      case 24:
+        m.revision = readInt(c);
+        break;
+      case 34:
+        m.body = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeWriteResult(m: WriteResult): number {
+  let n = 0;
+  if (m.position !== 0) {
+    n += 1 + varintSize(m.position);
+  }
+  if (m.status !== 0) {
+    n += 1 + varintSize(m.status);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.body.length !== 0) {
+    n += 1 + delimitedSize(m.body.length);
+  }
+  return n;
+}
+
+export function encodeWriteResult(m: WriteResult, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.position !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.position, into, at);
+  }
+  if (m.status !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.status, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.body.length !== 0) {
+    into[at++] = 34;
+    at = writeBytes(m.body, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeWriteResultToBytes(m: WriteResult): Uint8Array {
+  const into = new Uint8Array(sizeWriteResult(m));
+  encodeWriteResult(m, into, 0);
   return into;
 }
 
@@ -4000,7 +5410,7 @@ export function encodeInventoryToBytes(m: Inventory): Uint8Array {
 
 /** shardpb.HeldReplica */
 export interface HeldReplica {
-  shard: number;
+  group: number;
   term: number;
   isLeader: boolean;
   isVoter: boolean;
@@ -4010,7 +5420,7 @@ export interface HeldReplica {
 
 export function createHeldReplica(): HeldReplica {
   return {
-    shard: 0,
+    group: 0,
     term: 0,
     isLeader: false,
     isVoter: false,
@@ -4035,7 +5445,7 @@ export function mergeHeldReplica(m: HeldReplica, c: Cursor): void {
     const tag = readTag(c);
     switch (tag) {
       case 8:
-        m.shard = readUint32(c);
+        m.group = readUint32(c);
         break;
       case 16:
         m.term = readUint(c);
@@ -4060,8 +5470,8 @@ export function mergeHeldReplica(m: HeldReplica, c: Cursor): void {
 
 export function sizeHeldReplica(m: HeldReplica): number {
   let n = 0;
-  if (m.shard !== 0) {
-    n += 1 + varintSize(m.shard);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
   }
   if (m.term !== 0) {
     n += 1 + varintSize(m.term);
@@ -4083,9 +5493,9 @@ export function sizeHeldReplica(m: HeldReplica): number {
 
 export function encodeHeldReplica(m: HeldReplica, into: Uint8Array, start: number): number {
   let at = start;
-  if (m.shard !== 0) {
+  if (m.group !== 0) {
     into[at++] = 8;
-    at = writeVarint(m.shard, into, at);
+    at = writeVarint(m.group, into, at);
   }
   if (m.term !== 0) {
     into[at++] = 16;

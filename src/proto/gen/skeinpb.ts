@@ -4373,7 +4373,8 @@ export interface ShardInfo {
   members: bigint[];
   available: bigint[];
   moving: boolean;
-  keys: number;
+  group: number;
+  groupKeys: number;
 }
 
 export function createShardInfo(): ShardInfo {
@@ -4383,7 +4384,8 @@ export function createShardInfo(): ShardInfo {
     members: [],
     available: [],
     moving: false,
-    keys: 0,
+    group: 0,
+    groupKeys: 0,
   };
 }
 
@@ -4433,8 +4435,11 @@ export function mergeShardInfo(m: ShardInfo, c: Cursor): void {
       case 40:
         m.moving = readBool(c);
         break;
-      case 48:
-        m.keys = readInt(c);
+      case 56:
+        m.group = readUint32(c);
+        break;
+      case 64:
+        m.groupKeys = readInt(c);
         break;
       default:
         skipField(c, tag);
@@ -4463,8 +4468,11 @@ export function sizeShardInfo(m: ShardInfo): number {
   if (m.moving) {
     n += 1 + 1;
   }
-  if (m.keys !== 0) {
-    n += 1 + varintSize(m.keys);
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  if (m.groupKeys !== 0) {
+    n += 1 + varintSize(m.groupKeys);
   }
   return n;
 }
@@ -4497,9 +4505,13 @@ export function encodeShardInfo(m: ShardInfo, into: Uint8Array, start: number): 
     into[at++] = 40;
     into[at++] = m.moving ? 1 : 0;
   }
-  if (m.keys !== 0) {
-    into[at++] = 48;
-    at = writeVarint(m.keys, into, at);
+  if (m.group !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.group, into, at);
+  }
+  if (m.groupKeys !== 0) {
+    into[at++] = 64;
+    at = writeVarint(m.groupKeys, into, at);
   }
   return finish(into, at);
 }

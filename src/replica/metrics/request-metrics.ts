@@ -10,7 +10,12 @@ import { durationText } from "../../base/units.ts";
 const WORK_BUCKETS = exponentialBuckets(0.0001, 2, 20);
 
 /** Gets the time of a finished request. `type` is etcd's name for it, as in "ReadonlyTxn". */
-export type RequestObserver = (type: string, isSuccess: boolean, durationMs: number) => void;
+export type RequestObserver = (
+  type: string,
+  isSuccess: boolean,
+  durationMs: number,
+  count?: number,
+) => void;
 
 /**
  * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
@@ -62,8 +67,13 @@ export function requestMetrics(
     worked: (_isSuccess, eachMs, count) => checkReads("txn", eachMs * count, count),
     answered: byOutcome(requests, "ReadonlyTxn"),
   };
-  const observeRequest: RequestObserver = (type, isSuccess, durationMs) =>
-    requests.with(String(isSuccess), type).observe(durationMs / 1000, 1);
+  const successes: Record<string, Histogram> = {};
+  const observeRequest: RequestObserver = (type, isSuccess, durationMs, count = 1) => {
+    const series = isSuccess
+      ? (successes[type] ??= requests.with("true", type))
+      : requests.with("false", type);
+    series.observe(durationMs / 1000, count);
+  };
   const applyTimes = new ApplyTimes({
     clock,
     slow: { thresholdMs, report },

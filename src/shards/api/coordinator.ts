@@ -1,30 +1,33 @@
-// Carries out transactions and revocations on the member that a client has called (ADR 0042).
+// Carries out transactions on the member that a client has called (ADR 0042).
 
 import type { Random } from "../../platform/random.ts";
-import { decodeTxnResponse } from "../../proto/gen/etcdserverpb.ts";
+import { decodeTxnResponse, encodeRequestOpToBytes } from "../../proto/gen/etcdserverpb.ts";
 import type { RequestOp, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
-import { type Footprint, keysOf, operationsOf } from "../protocol/footprint.ts";
-import { byShard, CutReader, type CutReaderOptions, Overtaken } from "./cut-reader.ts";
+import { type Footprint, keysOf, operationsOf, returnsKeys } from "../protocol/footprint.ts";
+import { byGroup, CutReader, type CutReaderOptions, Overtaken } from "./cut-reader.ts";
 import { Failure, type Flow } from "./flows.ts";
 import { Freezes, type FreezesOptions } from "./freezes.ts";
-import { shardRange } from "./range-merge.ts";
+import { groupRange } from "./range-merge.ts";
 import { Responses } from "./txn-response.ts";
+import type { WriteBatches, WriteOutcome } from "./write-batches.ts";
 
-/** A write that its shard has declined this often, and that still would succeed, freezes it. */
+/** A write that its group has declined this often, and that still would succeed, freezes it. */
 const DECLINES_MAX = 2;
 /** The longest pause before the first repetition, in ms. It grows with each one. */
 const BACKOFF_MS = 10;
 
 export interface CoordinatorOptions extends CutReaderOptions, FreezesOptions {
   readonly random: Random;
-  /** The term of the control group's last applied entry. */
-  readonly term: () => number;
+  readonly batches: WriteBatches;
 }
 
 /** Returns only if the member's present policy allows the request. @throws Failure */
 export type Check = () => Flow<void>;
+
+/** Runs while groups are frozen. It returns null if it has had no effect, and is to be repeated. */
+type FrozenWork<T> = (held: Freezes, cut: CutReader) => Flow<T | null>;
 
 /** A valid transaction. */
 export interface Job {
@@ -44,7 +47,7 @@ export interface Outcome {
 /**
  * Invariant: an outcome without a revision, errors included, is that of an evaluation at one cut.
  * Unless the request is serializable, that cut has everything acknowledged before it arrived.
- * Invariant: a write is repeated only after its shard has said that it had no effect.
+ * Invariant: a write is repeated only after its group has said that it had no effect.
  * Invariant: a request is checked in the step that chooses its cut or its policy.
  * Invariant: the local ledger has a write before it is acknowledged.
  */
@@ -74,108 +77,106 @@ export class Coordinator {
     return this.read(isSerializable, untilMs, work, check);
   }
 
-  *writeTxn(job: Job): Flow<Outcome> {
+  /** `isDeclined`: its group has already declined it once. */
+  *writeTxn(job: Job, isDeclined: boolean): Flow<Outcome> {
     const { txn, footprint, untilMs, check } = job;
     const { ledger } = this.#options.sequencer;
-    const shardsNow = (): number[] =>
-      [...byShard(ledger.routing, footprint.all, (keys) => keys).keys()].sort((a, b) => a - b);
+    const groupsNow = (): number[] =>
+      [...byGroup(ledger.routing, footprint.all, (keys) => keys).keys()].sort((a, b) => a - b);
     // Failed compares, empty deletions and errors need neither a log entry nor a freeze.
-    const asRead = function* (cut: CutReader): Flow<{ outcome: Outcome | null }> {
+    const asRead = function* (cut: CutReader, isLast: boolean): Flow<{ outcome: Outcome | null }> {
       const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
-      return { outcome: takesRevision ? null : yield* unchanged(cut, plan) };
+      if (!takesRevision) return { outcome: yield* unchanged(cut, plan) };
+      if (isLast) yield* cut.checkLimits(footprint.compares, operationsOf(plan));
+      return { outcome: null };
     };
     for (let declines = 0; ; declines += 1) {
       if (check !== undefined) yield* check();
-      const shards = shardsNow();
-      const isDirect = shards.length === 1 && !footprint.namesRevision && declines < DECLINES_MAX;
-      const written = isDirect ? yield* this.#writeDirectly(job, shards[0]!) : null;
+      const group = declines < DECLINES_MAX ? footprint.directGroup(ledger.routing) : null;
+      const isDirect = group !== null;
+      const isDue = isDirect && !(isDeclined && declines === 0);
+      const written = isDue ? yield* this.#writeDirectly(job, group) : null;
       if (written !== null) return written;
-      const { outcome } = yield* this.read(false, untilMs, asRead, check);
+      const { outcome } = yield* this.read(false, untilMs, (cut) => asRead(cut, !isDirect), check);
       if (outcome !== null) return outcome;
       if (!isDirect) break;
     }
     return yield* this.frozen(
-      shardsNow,
+      groupsNow,
       untilMs,
       (held, cut) => this.#commit(job, held, cut),
       check,
     );
   }
 
-  /** Deletes a registered lease and its keys in one revision. Returns the revision after that. */
-  *revoke(revocation: pb.Revocation, untilMs: number, check: Check): Flow<number> {
-    const options = this.#options;
-    const { ledger } = options.sequencer;
-    let shards: readonly number[] = [];
-    const shardsNow = (): readonly number[] => {
-      const registered = ledger.leaseShards(revocation.lease);
-      if (registered?.since !== revocation.since) throw new Failure("leaseNotFound");
-      if (options.term() !== revocation.term) throw new Failure("leaderFailed");
-      shards = registered.shards;
-      return shards;
-    };
-    const work = function* (held: Freezes, cut: CutReader): Flow<number | null> {
-      const takesRevision = (yield* cut.leaseKeys(revocation.lease, shards, 1)).length > 0;
-      const commit = { takesRevision, revocation };
-      const answers = yield* held.commit(commit, () => [], untilMs);
-      return answers && (takesRevision ? answers[0]!.revision : ledger.revision);
-    };
-    return yield* this.frozen(shardsNow, untilMs, work, check);
-  }
-
-  /** Runs `work` while the shards are frozen, until it returns something other than null. */
+  /** Runs `work` while the groups are frozen, until it returns something other than null. */
   frozen<T>(
-    shards: () => readonly number[],
+    groups: () => readonly number[],
     untilMs: number,
-    work: (held: Freezes, cut: CutReader) => Flow<T | null>,
+    work: FrozenWork<T>,
     check?: Check,
   ): Flow<T> {
-    const options = this.#options;
+    const { client } = this.#options;
+    const attempt = (tries: number) =>
+      this.tryFrozen({ groups: groups(), untilMs, tries }, work, check);
     return this.#repeat(untilMs, function* (tries) {
-      const held = new Freezes(options, tries);
-      try {
-        if (!(yield* held.take(shards(), untilMs))) return null;
-        return yield* atCut(options, untilMs, (cut) => work(held, cut), check);
-      } finally {
-        held.release();
-      }
+      // Healthy groups must not stand frozen while the request waits for one without a leader.
+      const absent = groups().length > 1 ? yield* client.unconfirmed(groups(), untilMs) : [];
+      return absent.length > 0 ? null : yield* attempt(tries);
     });
   }
 
-  /** The usual path: one entry in one shard. Returns null if the write has had no effect. */
-  *#writeDirectly({ txn, footprint, untilMs }: Job, shard: number): Flow<Outcome | null> {
-    const { sequencer, client, flows } = this.#options;
+  /** One attempt of `frozen`. Returns null if the groups, which ascend, could not be frozen. */
+  *tryFrozen<T>(
+    { groups, untilMs, tries }: { groups: readonly number[]; untilMs: number; tries: number },
+    work: FrozenWork<T>,
+    check?: Check,
+  ): Flow<T | null> {
+    const held = new Freezes(this.#options, tries);
+    try {
+      if (!(yield* held.take(groups, untilMs))) return null;
+      return yield* atCut(this.#options, untilMs, (cut) => work(held, cut), check);
+    } finally {
+      held.release();
+    }
+  }
+
+  /** One request in one group's log. Returns null if the write has had no effect. */
+  *#writeDirectly({ txn, footprint, untilMs }: Job, group: number): Flow<Outcome | null> {
+    const { sequencer, batches, flows } = this.#options;
     const { ledger, policy } = sequencer;
     const { leases } = footprint;
-    const areRegistered = (): boolean =>
-      leases.every((lease) => ledger.leaseShards(lease)?.shards.includes(shard) === true);
+    const areRegistered = (): boolean => leases.every((lease) => ledger.isRegistered(lease, group));
     if (!areRegistered()) {
-      yield* flows.wait(untilMs, (done) => {
-        sequencer.propose({ case: "registration", value: { shard, leases } }, () => done(null));
-      });
+      yield* sequencer.record({ case: "registration", value: { group, leases } }, untilMs);
       if (!areRegistered()) return null;
     }
-    const write = { txn, fence: ledger.count(shard).fence, policy };
-    const { status, revision, result } = yield* client.write(shard, write, untilMs);
-    if (status === pb.AnswerStatus.DECLINED) return null;
-    yield* sequencer.until(untilMs, () => ledger.revision >= revision);
-    return { revision, response: decodeTxnResponse(result, 0, result.length) };
+    const request = encodeRequestOpToBytes({ request: { case: "requestTxn", value: txn } });
+    const { fence } = ledger.count(group);
+    const outcome = yield* flows.wait<WriteOutcome>(Infinity, (done) => {
+      batches.add(group, { request, policy, fence, untilMs, done });
+    });
+    if (typeof outcome === "string") throw new Failure(outcome);
+    if (outcome === null) return null;
+    const { revision, body } = outcome;
+    return { revision, response: decodeTxnResponse(body, 0, body.length) };
   }
 
   *#commit({ txn, footprint, untilMs }: Job, held: Freezes, cut: CutReader): Flow<Outcome | null> {
     const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
     if (!takesRevision) return yield* unchanged(cut, plan);
     const operations = operationsOf(plan);
+    yield* cut.checkLimits([], operations.filter(returnsKeys));
     const responses = new Responses();
     // A replica may compact before it executes the commit, so history is read now.
     yield* cut.readRanges(operations.filter(readsHistory), responses);
     const executed = operations.filter((op) => !readsHistory(op));
     const steps = stepsOf(executed);
-    const groups = byShard(cut.routing, executed, keysOf);
-    const order: (readonly [shard: number, own: RequestOp[]])[] = [];
-    const partOf = (shard: number): pb.Step[] => {
-      const own = groups.get(shard) ?? [];
-      order.push([shard, own]);
+    const groups = byGroup(cut.routing, executed, keysOf);
+    const order: (readonly [group: number, own: RequestOp[]])[] = [];
+    const partOf = (group: number): pb.Step[] => {
+      const own = groups.get(group) ?? [];
+      order.push([group, own]);
       return own.map((op) => steps.get(op)!);
     };
     const commit = { takesRevision, compactRevision: cut.compactRevision };
@@ -234,7 +235,7 @@ function stepsOf(operations: readonly RequestOp[]): Map<RequestOp, pb.Step> {
   for (const op of operations) {
     const { request } = op;
     if (request?.case === "requestRange") {
-      steps.set(op, { rank, op: { request: { ...request, value: shardRange(request.value) } } });
+      steps.set(op, { rank, op: { request: { ...request, value: groupRange(request.value) } } });
     } else steps.set(op, { rank: rank++, op });
   }
   return steps;

@@ -11,15 +11,15 @@ import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import { type Footprint, takesRevision } from "../protocol/footprint.ts";
-import type { Keys, Routing } from "../protocol/routing.ts";
+import { type Footprint, keysOf, returnsKeys, takesRevision } from "../protocol/footprint.ts";
+import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-import { firstShardRange, shardRange, shortShards } from "./range-merge.ts";
+import { firstGroupRange, groupRange, shortGroups } from "./range-merge.ts";
 import type { Sequencer } from "./sequencer.ts";
-import { settled, type ShardClient } from "./shard-client.ts";
+import { settled, type GroupClient } from "./group-client.ts";
 import type { Responses } from "./txn-response.ts";
 
-/** A shard has compacted the revision. The local ledger is behind, or the read was slow. */
+/** A group has compacted the revision. The local ledger is behind, or the read was slow. */
 export class Overtaken extends Failure {
   constructor() {
     super("timeout");
@@ -28,13 +28,17 @@ export class Overtaken extends Failure {
 
 export interface CutReaderOptions {
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly sequencer: Sequencer;
   readonly lessor: Pick<Lessor, "has">;
-  /** For the answers of the shards. */
+  /** For the answers of the groups. */
   readonly memory: MemoryAccount;
   /** What one read may hold, even if it is alone in the account. */
   readonly readBytesMax: number;
+  /** The largest response to a write. */
+  readonly resultBytesMax: number;
+  /** `--max-txn-repeated-keys`, which holds for each group. */
+  readonly repeatedKeysMax: number;
 }
 
 /** The chosen branches of a valid transaction. */
@@ -51,14 +55,14 @@ export class CutReader {
   readonly revision: number;
   readonly compactRevision: number;
   readonly routing: Routing;
+  readonly untilMs: number;
   readonly #options: CutReaderOptions;
-  readonly #untilMs: number;
   #heldBytes = 0;
   #isClosed = false;
 
   constructor(options: CutReaderOptions, untilMs: number) {
     this.#options = options;
-    this.#untilMs = untilMs;
+    this.untilMs = untilMs;
     this.routing = options.sequencer.ledger.routing;
     this.revision = options.sequencer.ledger.revision;
     this.compactRevision = options.sequencer.compactRevision;
@@ -97,6 +101,24 @@ export class CutReader {
     return { plan, takesRevision: takesRevision(plan, (keys) => existing.has(keys)) };
   }
 
+  /**
+   * Checks a write before its commit. `compares` and `operations` are what it would carry out.
+   * @throws Failure if it would hold up its groups for long, or its response would be too large.
+   */
+  *checkLimits(compares: readonly Compare[], operations: readonly RequestOp[]): Flow<void> {
+    const { flows, resultBytesMax, repeatedKeysMax } = this.#options;
+    const scans = compares.filter((compare) => !isOneKey(compare));
+    const costly = operations.filter((op) => returnsKeys(op) || !isOneKey(keysOf(op)));
+    const comparesOf = byGroup(this.routing, scans, (compare) => compare);
+    const operationsIn = byGroup(this.routing, costly, keysOf);
+    const reads = [...new Set([...comparesOf.keys(), ...operationsIn.keys()])].map((group) => {
+      const [compare, success] = [comparesOf.get(group) ?? [], operationsIn.get(group) ?? []];
+      return this.#read(group, { estimate: { compare, success, failure: [] }, repeatedKeysMax });
+    });
+    const bytes = (yield* flows.all(reads)).reduce((sum, { resultBytes }) => sum + resultBytes, 0);
+    if (bytes > resultBytesMax) throw new Failure("shardReplyTooLarge");
+  }
+
   /** Executes the ranges among `operations`. */
   *readRanges(operations: readonly RequestOp[], into: Responses): Flow<void> {
     const ranges = operations.filter(({ request }) => request?.case === "requestRange");
@@ -106,20 +128,20 @@ export class CutReader {
     const firsts = new Map(
       ranges.map((op) => {
         const range = rangeOf(op);
-        return [op, firstShardRange(range, this.routing.shardsOf(range).length)];
+        return [op, firstGroupRange(range, this.routing.groupsOf(range).length)];
       }),
     );
-    yield* this.#readInto(into, byShard(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
+    yield* this.#readInto(into, byGroup(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
     const again = new Map<number, RequestOp[]>();
     for (const op of ranges) {
-      for (const shard of yield* flows.sliced(shortShards(rangeOf(op), into.rangesOf(op)))) {
-        again.set(shard, [...(again.get(shard) ?? []), op]);
+      for (const group of yield* flows.sliced(shortGroups(rangeOf(op), into.rangesOf(op)))) {
+        again.set(group, [...(again.get(group) ?? []), op]);
       }
     }
-    yield* this.#readInto(into, again, (op) => shardRange(rangeOf(op)));
+    yield* this.#readInto(into, again, (op) => groupRange(rangeOf(op)));
   }
 
-  /** Merges the responses of the shards. `before` is the revision on which `plan` was executed. */
+  /** Merges the responses of the groups. `before` is the revision on which `plan` was executed. */
   *respond(responses: Responses, plan: TxnPlan, before: number): Flow<TxnResponse> {
     const { flows, memory } = this.#options;
     // These are the results of a commit, which can no longer be refused.
@@ -132,9 +154,15 @@ export class CutReader {
     return yield* flows.sliced(responses.of(plan, before));
   }
 
-  /** The keys that a lease has now; of each shard at most `keysMax`, unless that is 0. */
-  *leaseKeys(lease: bigint, shards: readonly number[], keysMax: number): Flow<Uint8Array[]> {
-    const reads = shards.map((shard) => this.#read(shard, { lease, leaseKeysMax: keysMax }));
+  /** Those of `leases` that now have keys in one of `groups`, possibly several times. */
+  *leasesWithKeys(leases: bigint[], groups: readonly number[]): Flow<bigint[]> {
+    const reads = groups.map((group) => this.#read(group, { leases }));
+    return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leases);
+  }
+
+  /** The keys that a lease has now. */
+  *leaseKeys(lease: bigint, groups: readonly number[]): Flow<Uint8Array[]> {
+    const reads = groups.map((group) => this.#read(group, { lease }));
     return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leaseKeys);
   }
 
@@ -145,7 +173,7 @@ export class CutReader {
 
   *#probe(probes: readonly Compare[]): Flow<Map<Compare, pb.Probed>> {
     const found = new Map<Compare, pb.Probed>();
-    const groups = byShard(this.routing, probes, (probe) => probe);
+    const groups = byGroup(this.routing, probes, (probe) => probe);
     for (const [, own, answer] of yield* this.#readEach(groups, (each) => ({ probes: each }))) {
       for (const [at, probe] of own.entries()) {
         const [known, next] = [found.get(probe), answer.probes[at]!];
@@ -162,27 +190,27 @@ export class CutReader {
     rangeOf: (op: RequestOp) => RangeRequest,
   ): Flow<void> {
     const answers = yield* this.#readEach(groups, (own) => ({ ranges: own.map(rangeOf) }));
-    for (const [shard, own, { result }] of answers) into.add(shard, own, result);
+    for (const [group, own, { result }] of answers) into.add(group, own, result);
     // The decoded keys and values are views of the answer, which is counted already.
     const onDecoded = (encoded: number, decoded: number): void =>
       this.#hold(Math.max(0, decoded - encoded));
     yield* this.#options.flows.sliced(into.decoding(onDecoded));
   }
 
-  /** Sends one read to each shard of `groups`. Returns the shard and its items with each answer. */
+  /** Sends one read to each group of `groups`. Returns the group and its items with each answer. */
   *#readEach<T>(
     groups: ReadonlyMap<number, T[]>,
     readOf: (own: T[]) => Partial<pb.Read>,
   ): Flow<(readonly [number, T[], pb.Answer])[]> {
     const list = [...groups];
-    const reads = list.map(([shard, own]) => this.#read(shard, readOf(own)));
+    const reads = list.map(([group, own]) => this.#read(group, readOf(own)));
     const answers = yield* this.#options.flows.all(reads);
-    return list.map(([shard, own], at) => [shard, own, answers[at]!]);
+    return list.map(([group, own], at) => [group, own, answers[at]!]);
   }
 
-  *#read(shard: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
+  *#read(group: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
     const value = { ...pb.createRead(), ...fields, revision: this.revision };
-    const answer = yield* this.#options.client.query(shard, { case: "read", value }, this.#untilMs);
+    const answer = yield* this.#options.client.query(group, { case: "read", value }, this.untilMs);
     if (answer?.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
     this.#hold(answer?.result.length ?? 0);
     return settled(answer);
@@ -192,7 +220,7 @@ export class CutReader {
   #hold(bytes: number): void {
     const { memory, readBytesMax } = this.#options;
     if (this.#heldBytes + bytes > readBytesMax) throw new Failure("shardReadTooLarge");
-    // After one shard's failure, the answers of the others still arrive.
+    // After one group's failure, the answers of the others still arrive.
     if (this.#isClosed || !memory.tryTake(bytes, this.#heldBytes)) {
       throw new Failure("tooManyRequests");
     }
@@ -200,17 +228,17 @@ export class CutReader {
   }
 }
 
-/** For each shard that `items` touch, those that touch it, in order. */
-export function byShard<T>(
+/** For each group that `items` touch, those that touch it, in order. */
+export function byGroup<T>(
   routing: Routing,
   items: readonly T[],
   keysOf: (item: T) => Keys,
 ): Map<number, T[]> {
   const groups = new Map<number, T[]>();
   for (const item of items) {
-    for (const shard of routing.shardsOf(keysOf(item))) {
-      const own = groups.get(shard);
-      if (own === undefined) groups.set(shard, [item]);
+    for (const group of routing.groupsOf(keysOf(item))) {
+      const own = groups.get(group);
+      if (own === undefined) groups.set(group, [item]);
       else own.push(item);
     }
   }

@@ -37,6 +37,10 @@ export class Flows {
     this.#clock = clock;
   }
 
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
   get nowMs(): number {
     return this.#clock.monotonicMs();
   }

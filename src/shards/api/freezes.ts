@@ -1,26 +1,29 @@
-// Freezes the shards of a request, and commits or aborts them together.
+// Freezes the groups of a request, and commits or aborts them together.
 
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { Flow, Flows } from "./flows.ts";
 import type { Sequencer } from "./sequencer.ts";
-import { settled, type ShardClient } from "./shard-client.ts";
+import { settled, type GroupClient } from "./group-client.ts";
 
-/** Up to this many shards are always frozen in order, which wastes no freeze under contention. */
-const ORDERED_SHARDS_MAX = 4;
+/** Up to this many groups are always frozen in order, which wastes no freeze under contention. */
+const ORDERED_GROUPS_MAX = 4;
 
 export interface FreezesOptions {
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly sequencer: Sequencer;
-  /** How long frozen shards wait for a further one, which may have no leader. */
+  /** How long frozen groups wait for a further one, which may have no leader. */
   readonly patienceMs: number;
 }
 
+/** What a request adds to its commit. */
+type Decision = Partial<Omit<pb.Commit, "parts" | "policy">>;
+
 interface Freeze {
-  readonly shard: number;
+  readonly group: number;
   /** 0 until it holds. */
   slot: number;
-  /** The shard's last answer, once the freeze is over. */
+  /** The group's last answer, once the freeze is over. */
   end: pb.Answer | null;
   isWanted: boolean;
 }
@@ -33,7 +36,7 @@ export class Freezes {
   readonly #options: FreezesOptions;
   /** How many attempts came before. */
   readonly #tries: number;
-  /** The policy before the shards were chosen. The commit is valid only under it. */
+  /** The policy before the groups were chosen. The commit is valid only under it. */
   readonly #policy: number;
   readonly #freezes: Freeze[] = [];
   #wake: () => void = () => {};
@@ -45,20 +48,20 @@ export class Freezes {
   }
 
   /**
-   * Freezes `shards`, which ascend. If true, the local ledger has all their earlier writes.
+   * Freezes `groups`, which ascend. If true, the local ledger has all their earlier writes.
    *
    * Many are first asked all at once. If one has to wait for another request, the later ones are
-   * given up and taken in order. So a request waits only while it holds lower shards, and no cycle
+   * given up and taken in order. So a request waits only while it holds lower groups, and no cycle
    * can form.
    */
-  *take(shards: readonly number[], untilMs: number): Flow<boolean> {
+  *take(groups: readonly number[], untilMs: number): Flow<boolean> {
     const { flows, sequencer, patienceMs } = this.#options;
     const freezes = this.#freezes;
     const isLost = (): boolean => freezes.some(({ end }) => end !== null);
     const isHeld = (): boolean => freezes.every(({ slot }) => slot > 0);
-    while (freezes.length < shards.length) {
-      const isAtOnce = freezes.length === 0 && shards.length > ORDERED_SHARDS_MAX;
-      for (const shard of isAtOnce ? shards : [shards[freezes.length]!]) this.#begin(shard);
+    while (freezes.length < groups.length) {
+      const isAtOnce = freezes.length === 0 && groups.length > ORDERED_GROUPS_MAX;
+      for (const group of isAtOnce ? groups : [groups[freezes.length]!]) this.#begin(group);
       const isOver = (): boolean => isLost() || isHeld();
       yield* this.#until(Math.min(untilMs, flows.nowMs + patienceMs), isOver);
       // A lone freeze holds nothing up, so it may wait behind many others.
@@ -67,39 +70,40 @@ export class Freezes {
     }
     const { ledger } = sequencer;
     yield* sequencer.until(untilMs, () => {
-      return this.#freezes.every(({ shard, slot }) => ledger.count(shard).resolved >= slot - 1);
+      return this.#freezes.every(({ group, slot }) => ledger.count(group).resolved >= slot - 1);
     });
     return true;
   }
 
   /**
-   * Proposes the commit. Returns the answers of the shards in order, once the local ledger has it
-   * too, or null if it was aborted or has changed no shard.
+   * Proposes the commit. Returns the answers of the groups in order, once the local ledger has it
+   * too, or null if it was aborted or has changed no group.
    * @throws Failure if the outcome is unknown.
    */
   *commit(
-    commit: Partial<Omit<pb.Commit, "parts" | "policy">>,
-    stepsOf: (shard: number) => pb.Step[],
+    commit: Decision,
+    stepsOf: (group: number) => pb.Step[],
     untilMs: number,
   ): Flow<pb.Answer[] | null> {
     const { sequencer } = this.#options;
-    const [freezes, policy] = [this.#freezes, this.#policy];
-    // The caller has checked the request under the present one.
-    if (policy !== sequencer.policy) return null;
-    const parts = freezes.map(({ shard, slot }) => ({ shard, slot, steps: stepsOf(shard) }));
-    // If the record is lost, the shards abort the freezes after a while.
-    sequencer.propose({
-      case: "commit",
-      value: { ...pb.createCommit(), ...commit, parts, policy },
-    });
+    const [freezes, record] = [this.#freezes, this.#recordOf(commit, stepsOf)];
+    if (record === undefined) return null;
+    // If the record is lost, the groups abort the freezes after a while.
+    sequencer.propose(record);
     const isAborted = (): boolean =>
       freezes.some(({ end }) => end?.status === pb.AnswerStatus.DECLINED);
     yield* this.#until(untilMs, () => isAborted() || freezes.every(({ end }) => end !== null));
     if (isAborted()) return null;
-    const answers = freezes.map(({ end }) => settled(end));
-    const [{ shard, slot }] = freezes as [Freeze];
-    yield* sequencer.until(untilMs, () => sequencer.ledger.count(shard).resolved >= slot);
+    const answers = freezes.map(({ end }) => settled(end, "replyTooLarge"));
+    const [{ group, slot }] = freezes as [Freeze];
+    yield* sequencer.until(untilMs, () => sequencer.ledger.count(group).resolved >= slot);
     return answers;
+  }
+
+  /** Proposes a commit without steps, and waits for it. Only the ledger shows its outcome. */
+  *decide(commit: Decision, untilMs: number): Flow<void> {
+    const record = this.#recordOf(commit, () => []);
+    if (record !== undefined) yield* this.#options.sequencer.record(record, untilMs);
   }
 
   /** Aborts the freezes that hold, and the others as soon as they do. */
@@ -107,11 +111,19 @@ export class Freezes {
     this.#giveUp(this.#freezes.splice(0));
   }
 
-  #begin(shard: number): void {
+  /** Undefined if the policy has changed: the caller has checked the request under the new one. */
+  #recordOf(commit: Decision, stepsOf: (group: number) => pb.Step[]): pb.RecordRecord {
+    const policy = this.#policy;
+    if (policy !== this.#options.sequencer.policy) return undefined;
+    const parts = this.#freezes.map(({ group, slot }) => ({ group, slot, steps: stepsOf(group) }));
+    return { case: "commit", value: { ...pb.createCommit(), ...commit, parts, policy } };
+  }
+
+  #begin(group: number): void {
     const freezes = this.#freezes;
-    const freeze: Freeze = { shard, slot: 0, end: null, isWanted: true };
+    const freeze: Freeze = { group, slot: 0, end: null, isWanted: true };
     const count = freezes.push(freeze);
-    this.#options.client.propose(shard, { case: "freeze", value: {} }, this.#tries, (answer) => {
+    this.#options.client.freeze(group, this.#tries, (answer) => {
       if (answer.status === pb.AnswerStatus.FROZEN) freeze.slot = answer.slot;
       else if (answer.status !== pb.AnswerStatus.QUEUED) freeze.end = answer;
       else if (freeze.isWanted && freeze.slot === 0) this.#giveUp(freezes.splice(count));
@@ -122,8 +134,9 @@ export class Freezes {
 
   #giveUp(freezes: readonly Freeze[]): void {
     for (const freeze of freezes) freeze.isWanted = false;
-    const held = freezes.filter(({ slot, end }) => slot > 0 && end === null);
-    const parts = held.map(({ shard, slot }) => ({ shard, slot, steps: [] }));
+    const { ledger } = this.#options.sequencer;
+    const held = freezes.filter((it) => it.slot > ledger.count(it.group).resolved && !it.end);
+    const parts = held.map(({ group, slot }) => ({ group, slot, steps: [] }));
     if (parts.length > 0) this.#options.sequencer.propose({ case: "abort", value: { parts } });
   }
 

@@ -1,40 +1,51 @@
-// The KV service of a sharded cluster. Every call becomes a transaction for the coordinator.
+// The KV service of a sharded cluster. Gets and most writes travel in batches. Every other call
+// becomes a transaction for the coordinator.
 
-import { copyOf } from "../../base/span.ts";
+import { type ByteSpan, copyOf, copyOfSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { RequestField } from "../../proto/log-request.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
-import type { RequestObserver } from "../../replica/metrics/request-metrics.ts";
-import type { WireError } from "../../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import { entryBytes } from "../../service/auth/write-gate.ts";
-import { checkDeleteRange, checkPut, checkRange, checkTxn } from "../../service/kv/check.ts";
-import { isReadOnly } from "../../service/kv/check.ts";
+import { checkRange } from "../../service/kv/check.ts";
 import { isSerializable } from "../../service/kv/kv-service.ts";
-import type { LargeReplies } from "../../service/kv/large-replies.ts";
+import { type DecodedWrite, KvWrites, type WriteTarget } from "../../service/kv/kv-writes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import { copyRequest } from "../../service/range/range-messages.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { refusedByAlarm, txnCost } from "../../state/kv/gate.ts";
 import { STEP_BYTES } from "../../state/kv/steps.ts";
 import { type Chunks, NO_CHUNKS } from "../../state/kv/txn/result.ts";
-import { Footprint } from "../protocol/footprint.ts";
-import type { Check, Coordinator, Outcome } from "./coordinator.ts";
+import type { WriteRequest } from "../protocol/direct-write.ts";
+import { Footprint, txnOf } from "../protocol/footprint.ts";
+import type { Coordinator, Outcome } from "./coordinator.ts";
+import { DirectCalls, WRITE_KINDS } from "./direct-calls.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
+import { GetBatches, isGet } from "./get-batches.ts";
+import type { GroupClient } from "./group-client.ts";
 import type { Permissions } from "./permissions.ts";
 import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
+import type { WriteBatches } from "./write-batches.ts";
 
-/** The memory that a request needs for each shard that one of its operations goes to. */
-const SHARD_OPERATION_BYTES = 256;
+/** The memory that a request needs for each group that one of its operations goes to. */
+const GROUP_OPERATION_BYTES = 256;
 /** The limit for that memory, with keys and compared values. One commit must hold them all. */
 const FAN_OUT_BYTES_MAX = 8 * 1024 * 1024;
 /** Transactions are encoded again, which recurses. Only a raised `--max-txn-ops` allows more. */
 const NESTING_MAX = 400;
+
+const WRITES_BY_FIELD = {
+  [RequestField.put]: { kind: "requestPut", decode: pb.decodePutRequest },
+  [RequestField.deleteRange]: { kind: "requestDeleteRange", decode: pb.decodeDeleteRangeRequest },
+  [RequestField.txn]: { kind: "requestTxn", decode: pb.decodeTxnRequest },
+} as const;
 
 export interface KvCallsOptions {
   readonly host: KeySpaceHost;
@@ -43,8 +54,8 @@ export interface KvCallsOptions {
   readonly sequencer: Sequencer;
   readonly permissions: Permissions;
   readonly quota: Quota;
-  readonly replies: LargeReplies;
-  readonly onAnswered: RequestObserver;
+  readonly client: GroupClient;
+  readonly batches: WriteBatches;
 }
 
 /** An encoded response. */
@@ -53,53 +64,69 @@ type Message = Uint8Array | Chunks;
 /** A request as the dispatcher lends it. */
 type Raw = readonly [callId: CallId, bytes: Uint8Array, start: number, end: number];
 
-/** Validates in the order of the unsharded service. Each method may throw ProtoError. */
-export class KvCalls {
+/** Each method may throw ProtoError. */
+export class KvCalls implements WriteTarget {
+  readonly partsMax = FAN_OUT_BYTES_MAX / GROUP_OPERATION_BYTES;
+  readonly writes: KvWrites;
+  readonly #direct: DirectCalls;
+  readonly #gets: GetBatches;
   readonly #options: KvCallsOptions;
   readonly #memory: MemoryAccount;
   readonly #encoding: MemoryAccount;
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
-    this.#memory = options.host.platform.memory.account("proposals");
-    this.#encoding = options.host.platform.memory.account("ranges");
-  }
-
-  range(...raw: Raw): void {
-    const request = decodeOwn(pb.decodeRangeRequest, raw);
-    this.#runTimed("Range", raw[0], this.#range(raw[0], request, sizeOf(raw)));
-  }
-
-  put(...raw: Raw): void {
-    const value = decodeOwn(pb.decodePutRequest, raw);
-    const flow = this.#write(
-      raw[0],
-      "put",
-      txnOf({ case: "requestPut", value }),
-      checkPut(value),
-      sizeOf(raw),
+    const { host, flows, client, sequencer, batches, permissions, quota } = options;
+    const { scheduler, sink, access, gate, noSpace } = host.service;
+    const { store, config } = host;
+    const { maxTxnOps } = config;
+    this.#memory = host.platform.memory.account("pendingReads");
+    this.#encoding = host.platform.memory.account("ranges");
+    // The control group's store has no keys, so the groups estimate the work of a transaction.
+    this.writes = new KvWrites(
+      { store, scheduler, sink, access, gate, quota, noSpace, maxTxnOps, maxTxnRepeatedKeys: 0 },
+      this,
     );
-    this.#runTimed("Put", raw[0], this.#encodeOnly(flow));
+    const onDeclined = this.#coordinate.bind(this);
+    this.#direct = new DirectCalls({ host, sequencer, batches, permissions, onDeclined });
+    const onSkipped = (callId: CallId, key: Uint8Array): void => {
+      const request = { ...pb.createRangeRequest(), key, serializable: true };
+      this.#runTimed("Range", callId, this.#range(callId, request, key.length));
+    };
+    this.#gets = new GetBatches({ host, flows, client, sequencer, onSkipped });
   }
 
-  deleteRange(...raw: Raw): void {
-    const value = decodeOwn(pb.decodeDeleteRangeRequest, raw);
-    const txn = txnOf({ case: "requestDeleteRange", value });
-    const flow = this.#write(raw[0], "deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
-    this.#runTimed("DeleteRange", raw[0], this.#encodeOnly(flow));
+  range(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const request = pb.decodeRangeRequest(bytes, start, end);
+    const error = checkRange(request);
+    if (error !== null) this.fail(callId, WIRE_ERRORS[error]);
+    else if (isGet(request)) this.#gets.add(callId, request);
+    else this.#runTimed("Range", callId, this.#range(callId, copyRequest(request), end - start));
   }
 
-  txn(...raw: Raw): void {
-    const txn = decodeOwn(pb.decodeTxnRequest, raw);
-    const error = checkTxn(txn, this.#options.host.config.maxTxnOps);
-    const isRead = error === null && isReadOnly(txn);
-    const flow = isRead
-      ? this.#read(raw[0], txn, sizeOf(raw))
-      : this.#write(raw[0], "txn", txn, error, sizeOf(raw));
-    this.#runTimed(isRead ? "ReadonlyTxn" : "Txn", raw[0], this.#encodeTxn(flow));
+  write(callId: CallId, field: RequestField, raw: ByteSpan, decoded: DecodedWrite | null): void {
+    const { access, gate } = this.#options.host.service;
+    const error = gate.earlyErrorOf(callId, raw.end - raw.start);
+    if (error !== null) return this.fail(callId, access.refuseCall(callId, error));
+    const { kind, decode } = WRITES_BY_FIELD[field as keyof typeof WRITES_BY_FIELD];
+    const borrowed = decoded && ({ case: kind, value: decoded } as WriteRequest);
+    if (borrowed !== null && this.#direct.start(callId, borrowed, raw)) return;
+    const value = decode(copyOfSpan(raw), 0, raw.end - raw.start);
+    this.#coordinate(callId, { case: kind, value } as WriteRequest);
   }
 
-  /** The keys are those of the lease's shards. The rest comes from the unsharded service. */
+  readTxn(callId: CallId, _txn: pb.TxnRequest, raw: ByteSpan): void {
+    const bytes = copyOfSpan(raw);
+    const flow = this.#read(callId, pb.decodeTxnRequest(bytes, 0, bytes.length), bytes.length);
+    this.#runTimed("ReadonlyTxn", callId, this.#encodeTxn(flow));
+  }
+
+  /** It has the errors of a write. The coordinator finds that it changes nothing. */
+  readNested(callId: CallId, raw: ByteSpan): void {
+    this.write(callId, RequestField.txn, raw, null);
+  }
+
+  /** The keys are those of the lease's groups. The rest comes from the unsharded service. */
   timeToLiveWithKeys(callId: CallId, id: bigint): void {
     const { inProcess, sink } = this.#options.host.service;
     const request = pb.encodeLeaseTimeToLiveRequestToBytes({ id, keys: false });
@@ -126,7 +153,8 @@ export class KvCalls {
 
   /** Answers a unary call with the message or the failure of `flow`. */
   run(callId: CallId, flow: Flow<Message>, onEnd?: (isSuccess: boolean) => void): void {
-    const { host, flows, replies } = this.#options;
+    const { host, flows } = this.#options;
+    const { replies } = host.service;
     flows.run(flow, (outcome) => {
       onEnd?.(!(outcome instanceof Failure));
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
@@ -146,14 +174,13 @@ export class KvCalls {
     this.#options.host.service.sink.finish(callId, code, message);
   }
 
-  #runTimed(type: string, callId: CallId, flow: Flow<Message>): void {
-    const { flows, onAnswered } = this.#options;
-    const startMs = flows.nowMs;
-    this.run(callId, flow, (isSuccess) => onAnswered(type, isSuccess, flows.nowMs - startMs));
+  #runTimed(type: string, callId: CallId, flow: Flow<Message>, sinceMs?: number): void {
+    const { flows, host } = this.#options;
+    const startMs = sinceMs ?? flows.nowMs;
+    this.run(callId, flow, (isDone) => host.observeRequest(type, isDone, flows.nowMs - startMs));
   }
 
   *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Message> {
-    failOn(checkRange(request));
     const value = yield* this.read(callId, request, bytes);
     return yield* this.#encode({ case: "responseRange", value });
   }
@@ -168,68 +195,52 @@ export class KvCalls {
   #read(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Outcome> {
     const { access } = this.#options.host.service;
     // oxlint-disable-next-line require-yield
-    return this.#execute(txn, new Footprint(txn), bytes, function* () {
+    function* check(): Flow<void> {
       failOn(access.verdict(callId, { case: "txn", value: txn }));
-    });
+    }
+    const footprint = new Footprint(txn);
+    const job = { txn, footprint, untilMs: this.#deadlineMs(), check };
+    const flow = this.#options.coordinator.readTxn(job, isSerializable(txn));
+    return this.#counted(footprint, bytes, flow);
   }
 
-  *#write(
-    callId: CallId,
-    kind: "put" | "deleteRange" | "txn",
-    txn: pb.TxnRequest,
-    invalid: RequestError | null,
-    bytes: number,
-  ): Flow<Outcome> {
-    const { host, quota, flows, permissions } = this.#options;
-    const cost = txnCost(txn);
-    if (
-      !quota.admits(cost) &&
-      host.service.gate.denialOf(callId, { case: "txn", value: txn }) === null
-    ) {
-      const error = yield* flows.wait<RequestError>(Infinity, (done) =>
-        host.service.noSpace.refuse(done),
-      );
-      throw new Failure(error!);
-    }
-    failOn(invalid);
-    if (entryBytes(bytes, permissions.userOf(callId)) > host.config.maxRequestBytes)
-      throw new Failure("requestTooLarge");
+  /** `sentMs` is set if the write was already sent to its group then, and was declined. */
+  #coordinate(callId: CallId, request: WriteRequest, sentMs?: number): void {
+    const { host, coordinator, permissions } = this.#options;
+    const { request: kind, metric } = WRITE_KINDS[request.case];
+    const txn = txnOf(request);
     const footprint = new Footprint(txn);
     const refusal = (user: AuthInfo): RequestError | null =>
-      refusedByAlarm(host.alarms, kind, cost) ??
+      refusedByAlarm(host.alarms, kind, txnCost(txn)) ??
       host.authorizer.check(user, { case: "txn", value: txn });
     const demand = { user: callId, right: "write", leases: footprint.leases, refusal } as const;
-    const untilMs = this.#deadlineMs();
-    return yield* this.#execute(txn, footprint, bytes, () => permissions.check(demand, untilMs));
+    const untilMs = this.#deadlineMs(sentMs);
+    const job = { txn, footprint, untilMs, check: () => permissions.check(demand, untilMs) };
+    const bytes = footprint.puts.reduce((sum, { value }) => sum + value.length, 0);
+    const flow = this.#counted(footprint, bytes, coordinator.writeTxn(job, sentMs !== undefined));
+    const encoded = kind === "txn" ? this.#encodeTxn(flow) : this.#encodeOnly(flow);
+    this.#runTimed(metric, callId, encoded, sentMs);
   }
 
-  *#execute(
-    txn: pb.TxnRequest,
-    footprint: Footprint,
-    requestBytes: number,
-    check: Check,
-  ): Flow<Outcome> {
-    const { sequencer, coordinator } = this.#options;
-    const { routing } = sequencer.ledger;
+  /** Runs `flow` if the request is within the limits, and counts its memory meanwhile. */
+  *#counted(footprint: Footprint, requestBytes: number, flow: Flow<Outcome>): Flow<Outcome> {
+    const { routing } = this.#options.sequencer.ledger;
     if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
     let fanOutBytes = 0;
     for (const keys of footprint.all) {
-      const bytes = SHARD_OPERATION_BYTES + keys.key.length + (keys.rangeEnd?.length ?? 0);
-      fanOutBytes += bytes * routing.shardsOf(keys).length;
+      const bytes = GROUP_OPERATION_BYTES + keys.key.length + (keys.rangeEnd?.length ?? 0);
+      fanOutBytes += bytes * routing.groupsOf(keys).length;
     }
     for (const compare of footprint.compares) {
       const { targetUnion: operand } = compare;
       if (operand?.case === "value")
-        fanOutBytes += operand.value.length * routing.shardsOf(compare).length;
+        fanOutBytes += operand.value.length * routing.groupsOf(compare).length;
     }
     if (fanOutBytes > FAN_OUT_BYTES_MAX) throw new Failure("requestTooLarge");
     const heldBytes = requestBytes + fanOutBytes;
     if (!this.#memory.tryTake(heldBytes)) throw new Failure("tooManyRequests");
     try {
-      const job = { txn, footprint, untilMs: this.#deadlineMs(), check };
-      return yield* isReadOnly(txn)
-        ? coordinator.readTxn(job, isSerializable(txn))
-        : coordinator.writeTxn(job);
+      return yield* flow;
     } finally {
       this.#memory.release(heldBytes);
     }
@@ -260,17 +271,16 @@ export class KvCalls {
     const { id, grantedTTL } = response;
     // The call for the time has already waited for a read index.
     const keys = yield* coordinator.read(true, this.#deadlineMs(), (cut) => {
-      const shards = grantedTTL > 0 ? sequencer.ledger.leaseShards(id)?.shards : undefined;
-      return cut.leaseKeys(id, shards ?? [], 0);
+      const groups = grantedTTL > 0 ? sequencer.ledger.leaseGroups(id)?.groups : undefined;
+      return cut.leaseKeys(id, groups ?? []);
     });
     permissions.checkKeys(callId, "read", keys);
     this.#options.host.service.access.record(callId, null);
     return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });
   }
 
-  #deadlineMs(): number {
-    const { flows, host } = this.#options;
-    return flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
+  #deadlineMs(startMs = this.#options.flows.nowMs): number {
+    return startMs + proposalTimeoutMs(this.#options.host.config.electionTimeoutMs);
   }
 }
 
@@ -280,12 +290,4 @@ export function decodeOwn<T>(
   [, bytes, start, end]: Raw,
 ): T {
   return decode(copyOf(bytes, start, end), 0, end - start);
-}
-
-function sizeOf([, , start, end]: Raw): number {
-  return end - start;
-}
-
-function txnOf(request: pb.RequestOpRequest): pb.TxnRequest {
-  return { compare: [], success: [{ request }], failure: [] };
 }

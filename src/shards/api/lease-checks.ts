@@ -41,7 +41,7 @@ export class LeaseChecks implements RenewalCheck {
     });
   }
 
-  /** The commit checks again. This check keeps a caller without permission from freezing shards. */
+  /** The commit checks again. This check keeps a caller without permission from freezing groups. */
   beforeRevoke(handler: Handler): Handler {
     return this.#before(handler, (user, request) => {
       const { id } = decodeLeaseRevokeRequest(request, 0, request.length);

@@ -1,5 +1,5 @@
 // The permission checks of a coordinator. The rules are those of the ordinary Authorizer, which
-// lacks only the keys of leases: the shards have them.
+// lacks only the keys of leases: the groups have them.
 
 import { createPutRequest } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
@@ -11,7 +11,7 @@ import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import type { Sequencer } from "./sequencer.ts";
-import { settled, type ShardClient } from "./shard-client.ts";
+import { settled, type GroupClient } from "./group-client.ts";
 
 /** What a user must be allowed to do with every key of a lease. */
 export type LeaseRight = "read" | "write" | "delete";
@@ -29,7 +29,7 @@ export interface Demand {
 export interface PermissionsOptions {
   readonly host: KeySpaceHost;
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly sequencer: Sequencer;
 }
 
@@ -102,21 +102,21 @@ export class Permissions {
     // A delete denial lies within the permitted ranges.
     const needsAll = right === "delete" && Boolean(account?.undeletable);
     const wanted = needsAll ? {} : { leaseKeysMax: 1, leaseKeysExcept: [...permitted] };
-    const read = (shard: number, fields: Partial<pb.Read>): Flow<Uint8Array[]> =>
-      this.#keys(shard, { ...wanted, ...fields }, untilMs);
+    const read = (group: number, fields: Partial<pb.Read>): Flow<Uint8Array[]> =>
+      this.#keys(group, { ...wanted, ...fields }, untilMs);
     const reads =
       leases === "all"
-        ? ledger.routing.all.map((shard) => read(shard, { allLeases: true }))
+        ? ledger.routing.all.map((group) => read(group, { allLeases: true }))
         : leases.flatMap((lease) => {
-            return (ledger.leaseShards(lease)?.shards ?? []).map((shard) => read(shard, { lease }));
+            return (ledger.leaseGroups(lease)?.groups ?? []).map((group) => read(group, { lease }));
           });
     return (yield* flows.all(reads)).flat();
   }
 
-  *#keys(shard: number, fields: Partial<pb.Read>, untilMs: number): Flow<Uint8Array[]> {
+  *#keys(group: number, fields: Partial<pb.Read>, untilMs: number): Flow<Uint8Array[]> {
     // Keys of leases are read from the newest state, which no compaction removes.
     const value = { ...pb.createRead(), ...fields, revision: Number.MAX_SAFE_INTEGER };
-    const answer = yield* this.#options.client.query(shard, { case: "read", value }, untilMs);
+    const answer = yield* this.#options.client.query(group, { case: "read", value }, untilMs);
     return settled(answer).leaseKeys;
   }
 }

@@ -9,7 +9,7 @@ import { RangeReader } from "../../state/kv/range/range-reader.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { firstShardRange, mergeRanges, shardRange, shortShards } from "./range-merge.ts";
+import { firstGroupRange, mergeRanges, groupRange, shortGroups } from "./range-merge.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 
@@ -19,14 +19,14 @@ function read(store: KvStore, request: pb.RangeRequest): pb.RangeResponse {
   return pb.decodeRangeResponse(out.bytes, 0, out.length);
 }
 
-test(`merged ranges of three shards equal those of one store (SEED=${SEED})`, () => {
+test(`merged ranges of three groups equal those of one store (SEED=${SEED})`, () => {
   const prng = new Prng(SEED);
-  const [whole, ...shards] = [0, 1, 2, 3].map((hashSeed) =>
+  const [whole, ...groups] = [0, 1, 2, 3].map((hashSeed) =>
     openStore({ backend: openMemoryBackend(), hashSeed }),
   );
   for (let revision = 2; revision < 200; revision += 1) {
     const [key, value, lease] = [1 + prng.below(100), prng.below(4), BigInt(prng.below(2))];
-    for (const store of [whole!, shards[key < 50 ? 0 : key % 3]!]) {
+    for (const store of [whole!, groups[key < 50 ? 0 : key % 3]!]) {
       store.advanceTo(revision - 1);
       store.begin();
       store.put(newSpan(Uint8Array.of(key)), newSpan(Uint8Array.of(value)), lease);
@@ -45,10 +45,10 @@ test(`merged ranges of three shards equal those of one store (SEED=${SEED})`, ()
       countOnly: prng.chance(0.1),
       minModRevision: prng.chance(0.2) ? prng.below(200) : 0,
     };
-    const first = firstShardRange(request, shards.length);
-    const parts = new Map(shards.map((store, shard) => [shard, read(store, first)]));
-    for (const shard of inOneGo(shortShards(request, parts))) {
-      parts.set(shard, read(shards[shard]!, shardRange(request)));
+    const first = firstGroupRange(request, groups.length);
+    const parts = new Map(groups.map((store, group) => [group, read(store, first)]));
+    for (const group of inOneGo(shortGroups(request, parts))) {
+      parts.set(group, read(groups[group]!, groupRange(request)));
     }
     const merged = inOneGo(mergeRanges(request, [...parts.values()]));
     assert.deepEqual(merged, read(whole!, request), JSON.stringify(request));

@@ -1,4 +1,4 @@
-// Splits a range request for several shards, and merges their responses by etcd's rules.
+// Splits a range request for several groups, and merges their responses by etcd's rules.
 
 import type { Sliced } from "../../base/sliced.ts";
 import { compareBytes } from "../../base/text.ts";
@@ -10,7 +10,7 @@ import { sortInSteps } from "../protocol/sort.ts";
 
 type Order = (a: KeyValue, b: KeyValue) => number;
 
-/** A shard is first asked for this many times its even share of a limit, and a few keys more. */
+/** A group is first asked for this many times its even share of a limit, and a few keys more. */
 const SHARE_FACTOR = 1.5;
 const SHARE_EXTRA_KEYS = 8;
 
@@ -23,8 +23,8 @@ const ORDERS: Readonly<Record<number, Order>> = {
   [SortTarget.value]: (a, b) => compareBytes(a.value, b.value),
 };
 
-/** What each shard is asked, so that `mergeRanges` has every key that the response may need. */
-export function shardRange(request: RangeRequest): RangeRequest {
+/** What each group is asked, so that `mergeRanges` has every key that the response may need. */
+export function groupRange(request: RangeRequest): RangeRequest {
   const { isPlain, readMax } = planRange(request);
   const keysOnly = request.keysOnly && request.sortTarget !== SortTarget.value;
   if (isPlain || readMax === Infinity) return { ...request, keysOnly };
@@ -33,27 +33,27 @@ export function shardRange(request: RangeRequest): RangeRequest {
 }
 
 /**
- * `shardRange(request)`, with a lower limit if the keys are spread over many `shards`. Otherwise a
- * page of 500 keys would read 64,000. The shards that `shortShards` names must then be asked again.
+ * `groupRange(request)`, with a lower limit if the keys are spread over many `groups`. Otherwise a
+ * page of 500 keys would read 64,000. The groups that `shortGroups` names must then be asked again.
  */
-export function firstShardRange(request: RangeRequest, shards: number): RangeRequest {
-  const whole = shardRange(request);
+export function firstGroupRange(request: RangeRequest, groups: number): RangeRequest {
+  const whole = groupRange(request);
   const { isPlain, limit } = planRange(whole);
-  const share = Math.ceil((limit / shards) * SHARE_FACTOR) + SHARE_EXTRA_KEYS;
+  const share = Math.ceil((limit / groups) * SHARE_FACTOR) + SHARE_EXTRA_KEYS;
   return isPlain && share < limit ? { ...whole, limit: share } : whole;
 }
 
-/** The shards whose response to `firstShardRange` may end before a key that is needed. */
-export function* shortShards(
+/** The groups whose response to `firstGroupRange` may end before a key that is needed. */
+export function* shortGroups(
   request: RangeRequest,
   parts: ReadonlyMap<number, RangeResponse>,
 ): Sliced<number[]> {
-  const { isPlain, limit } = planRange(shardRange(request));
+  const { isPlain, limit } = planRange(groupRange(request));
   const cut = [...parts].filter(([, { more, kvs }]) => isPlain && more && kvs.length < limit);
   if (cut.length === 0) return [];
   const last = (yield* inKeyOrder([...parts.values()].map(({ kvs }) => kvs)))[limit - 1];
   const isShort = (kvs: KeyValue[]): boolean => last === undefined || BY_KEY(kvs.at(-1)!, last) < 0;
-  return cut.filter(([, { kvs }]) => isShort(kvs)).map(([shard]) => shard);
+  return cut.filter(([, { kvs }]) => isShort(kvs)).map(([group]) => group);
 }
 
 /** Merges lists that are in key order. */
@@ -62,7 +62,7 @@ export function* inKeyOrder(lists: readonly KeyValue[][]): Sliced<KeyValue[]> {
   return lists.length === 1 ? all : yield* sortInSteps(all, BY_KEY);
 }
 
-/** The response to `request`, without a header, from the responses to `shardRange(request)`. */
+/** The response to `request`, without a header, from the responses to `groupRange(request)`. */
 export function* mergeRanges(
   request: RangeRequest,
   parts: readonly RangeResponse[],
@@ -70,7 +70,7 @@ export function* mergeRanges(
   const { isPlain, readMax, limit } = planRange(request);
   const count = parts.reduce((sum, part) => sum + part.count, 0);
   const lists = parts.map((part) => part.kvs);
-  // One shard may have sorted by another target.
+  // One group may have sorted by another target.
   let read = yield* isPlain ? inKeyOrder(lists) : sortInSteps(lists.flat(), BY_KEY);
   if (read.length > readMax) read.length = readMax;
   const order = ORDERS[request.sortTarget]!;

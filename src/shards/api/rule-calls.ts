@@ -16,12 +16,12 @@ import type { Freezes } from "./freezes.ts";
 import { decodeOwn, type KvCalls } from "./kv-calls.ts";
 import type { Permissions } from "./permissions.ts";
 import type { Sequencer } from "./sequencer.ts";
-import { settled, type ShardClient } from "./shard-client.ts";
+import { settled, type GroupClient } from "./group-client.ts";
 
 export interface RuleCallsOptions {
   readonly host: KeySpaceHost;
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly sequencer: Sequencer;
   readonly coordinator: Coordinator;
   readonly permissions: Permissions;
@@ -30,7 +30,7 @@ export interface RuleCallsOptions {
 
 /**
  * No stored key moves, so a rule changes only while its prefix has no keys and no history. That is
- * checked while all shards are frozen. The commit changes the policy, which stops the writes that
+ * checked while all groups are frozen. The commit changes the policy, which stops the writes that
  * were routed by the old rule.
  */
 export class RuleCalls {
@@ -62,7 +62,7 @@ export class RuleCalls {
     if (rule !== null) yield* this.#change(rule, untilMs, check);
     const { revision, routing } = sequencer.ledger;
     const header = host.service.header.toObject(revision);
-    return skein.encodeShardRulesToBytes({ header, rules: routing.rules.list });
+    return skein.encodeShardRulesToBytes({ header, rules: routing.table.rules });
   }
 
   *#change(rule: pb.Rule, untilMs: number, check: () => void): Flow<void> {
@@ -72,7 +72,7 @@ export class RuleCalls {
       return sequencer.ledger.routing.has(rule);
     };
     if (isDone()) return;
-    // The long part of the history is read first, so that the shards stay frozen only briefly.
+    // The long part of the history is read first, so that the groups stay frozen only briefly.
     const unused = yield* coordinator.read(true, untilMs, (cut) =>
       this.#checkUnused(cut, rule, 1, untilMs),
     );
@@ -81,9 +81,7 @@ export class RuleCalls {
       check();
       if (isDone()) return true;
       yield* checkRest(cut);
-      yield* held.commit({ rule, compactRevision: cut.compactRevision }, () => [], untilMs);
-      // The shards cannot tell this commit from an abort.
-      yield* sequencer.catchUp(untilMs);
+      yield* held.decide({ rule, compactRevision: cut.compactRevision }, untilMs);
       return isDone() || null;
     };
     yield* coordinator.frozen(() => sequencer.ledger.routing.all, untilMs, work);
@@ -113,17 +111,17 @@ export class RuleCalls {
       first,
       last: cut.revision,
     };
-    const shards = first > cut.revision ? [] : cut.routing.all;
+    const groups = first > cut.revision ? [] : cut.routing.all;
     yield* this.#options.flows.all(
-      shards.map((shard) => this.#checkNoEvents(shard, scan, untilMs)),
+      groups.map((group) => this.#checkNoEvents(group, scan, untilMs)),
     );
     return cut.revision;
   }
 
-  *#checkNoEvents(shard: number, scan: pb.Scan, untilMs: number): Flow<void> {
+  *#checkNoEvents(group: number, scan: pb.Scan, untilMs: number): Flow<void> {
     for (let value = scan; ;) {
       const answer = settled(
-        yield* this.#options.client.query(shard, { case: "scan", value }, untilMs),
+        yield* this.#options.client.query(group, { case: "scan", value }, untilMs),
       );
       if (answer.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
       if (answer.events.length > 0) throw new Failure("shardRuleInUse");

@@ -22,9 +22,11 @@ export interface SequencerOptions {
   /** The control group's database. */
   readonly backend: Backend;
   readonly layout: Layout;
-  /** The quota of this member's shards. */
+  /** The quota of this member's groups. */
   readonly quota: Quota;
   readonly flows: Flows;
+  /** A record has ended a lease, and the key space is at `revision` after that. */
+  readonly onRevoked: (revocation: pb.Revocation, revision: number) => void;
 }
 
 /**
@@ -39,7 +41,7 @@ export class RecordApplier {
 
   constructor(stores: Stores, backend: Backend, layout: Layout) {
     this.#stores = stores;
-    this.ledger = new Ledger(backend, layout.all.length);
+    this.ledger = new Ledger(backend, layout.routing);
     this.placement = new Placement(backend, layout);
     stores.store.advanceTo(this.ledger.revision);
   }
@@ -54,20 +56,28 @@ export class RecordApplier {
    */
   get policy(): number {
     const { authStore, alarms } = this.#stores;
-    const flags = [
-      authStore.isEnabled,
-      alarms.active(AlarmType.noSpace),
-      alarms.active(AlarmType.corrupt),
-    ];
-    const changes = authStore.revision + this.ledger.routing.rules.changes;
-    return flags.reduce((policy, flag) => 2 * policy + Number(flag), changes);
+    const flags =
+      (authStore.isEnabled ? 4 : 0) +
+      (alarms.active(AlarmType.noSpace) ? 2 : 0) +
+      (alarms.active(AlarmType.corrupt) ? 1 : 0);
+    return 8 * (authStore.revision + this.ledger.routing.table.changes) + flags;
   }
 
-  applyRecord({ index, term }: Entry, decoded: pb.Record, leases: LeaseEntries): void {
+  /** Returns the revocations that have taken effect, each with the revision after it. */
+  applyRecord(
+    { index, term }: Entry,
+    decoded: pb.Record,
+    leases: LeaseEntries,
+  ): Map<pb.Revocation, number> {
     const { store, lessor, membership } = this.#stores;
+    const revoked = new Map<pb.Revocation, number>();
     if (decoded.record?.case === "placement") {
       const members = membership.list().map(({ id }) => id);
-      this.placement.apply(decoded.record.value, members);
+      const change = decoded.record.value;
+      // The commit of a split may have overtaken the removal of its new groups.
+      const removals = change.removals.filter((group) => !this.ledger.routing.all.includes(group));
+      for (const group of removals) this.ledger.remove(group);
+      this.placement.apply({ ...change, removals }, members);
     }
     this.ledger.apply(decoded, {
       index,
@@ -75,9 +85,14 @@ export class RecordApplier {
       compactRevision: store.compactRevision,
       policy: this.policy,
       hasLease: (id) => lessor.has(id),
-      revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
+      hasGroup: (group) => this.placement.creationOf(group) !== undefined,
+      revoke: (revocation) => {
+        inOneGo(leases.revokeInSteps(revocation.lease));
+        revoked.set(revocation, this.ledger.revision);
+      },
     });
     store.advanceTo(this.ledger.revision);
+    return revoked;
   }
 }
 
@@ -91,23 +106,29 @@ export class Sequencer extends RecordApplier implements Control {
     this.#options = options;
   }
 
+  get leader(): bigint {
+    return this.#options.host.group.leader;
+  }
+
   get isDiskShort(): boolean {
     return this.#options.quota.disk.isShort;
   }
 
   apply(entry: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
-    this.applyRecord(entry, pb.decodeRecord(record, 0, record.length), leases);
+    const revoked = this.applyRecord(entry, pb.decodeRecord(record, 0, record.length), leases);
+    for (const [revocation, revision] of revoked) this.#options.onRevoked(revocation, revision);
     for (const check of this.#waiting) check();
   }
 
   propose(record: pb.RecordRecord, done: () => void = () => {}): void {
-    const revokedLease = (record?.case === "commit" && record.value.revocation?.lease) || 0n;
-    const entry = encodeShardEntryToBytes({
-      record: pb.encodeRecordToBytes({ record }),
-      revokedLease,
-    });
+    const entry = encodeShardEntryToBytes({ record: pb.encodeRecordToBytes({ record }) });
     const { proposer } = this.#options.host.service;
     if (proposer.proposeUrgent(RequestField.shardEntry, entry, done) !== null) done();
+  }
+
+  /** Proposes a record, and waits until it was applied here, refused or given up. */
+  *record(record: pb.RecordRecord, untilMs: number): Flow<void> {
+    yield* this.#options.flows.wait(untilMs, (done) => this.propose(record, () => done(null)));
   }
 
   checkQuota(): void {

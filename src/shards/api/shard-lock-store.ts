@@ -1,4 +1,4 @@
-// The keys of locks and elections, read from the shards.
+// The keys of locks and elections, read from the groups.
 
 import { newSpan } from "../../base/span.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";

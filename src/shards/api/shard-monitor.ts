@@ -7,15 +7,15 @@ import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { KeyFigures } from "../../service/key-space.ts";
 import type { KvStore, OperationCounts } from "../../state/mvcc/store/store.ts";
-import type { ShardReplica } from "../node/shard-replica.ts";
-import type { Layout } from "../protocol/layout.ts";
+import type { GroupMachine } from "../node/group-machine.ts";
+import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
 
 export interface ShardMonitorOptions {
   readonly host: Pick<KeySpaceHost, "memberId" | "membership">;
-  readonly layout: Layout;
+  readonly ledger: Ledger;
   readonly placement: Placement;
-  readonly node: () => { readonly raft: MultiRaft<ShardReplica> };
+  readonly node: () => { readonly raft: MultiRaft<GroupMachine> };
   readonly isReachable: (member: bigint) => boolean;
 }
 
@@ -29,8 +29,8 @@ export class ShardMonitor {
 
   /** Why the health check fails, or null. */
   problem(): string | null {
-    const count = this.#count((shard) => this.#lacksLeader(shard));
-    const total = this.#options.layout.all.length;
+    const count = this.#count((group) => this.#lacksLeader(group));
+    const total = this.#options.ledger.routing.shards;
     return count === 0 ? null : `${count} of ${total} shards have no leader`;
   }
 
@@ -42,31 +42,37 @@ export class ShardMonitor {
     const problem = this.problem();
     if (problem === null) return NO_REFUSALS;
     const message = `${problem}; start the members that skeinctl shard status shows as down`;
-    const refusesReads = this.#options.layout.all.every((shard) => this.#lacksLeader(shard));
+    const refusesReads = this.#options.ledger.routing.all.every((group) =>
+      this.#lacksLeader(group),
+    );
     return [{ name: "SHARD_NO_LEADER", message, refusesReads }];
   }
 
   /** No metric has a series for each shard. Returns the sums for etcd's metrics. */
   registerMetrics(metrics: Metrics): KeyFigures {
     const { host, placement, node } = this.#options;
-    const statusOf = (shard: number) => node().raft.status(shard);
-    const gauge = (name: string, help: string, isCounted: (shard: number) => boolean): void =>
+    const statusOf = (group: number) => node().raft.status(group);
+    const gauge = (name: string, help: string, isCounted: (group: number) => boolean): void =>
       metrics.sampled({ name, help, type: "gauge" }, () => this.#count(isCounted));
     gauge("skein_shards", "Shards of the cluster.", () => true);
-    gauge("skein_shards_without_leader", "Shards that accept no writes.", (shard) =>
-      this.#lacksLeader(shard),
+    gauge("skein_shards_without_leader", "Shards that accept no writes.", (group) =>
+      this.#lacksLeader(group),
     );
-    gauge("skein_shards_under_replicated", "Shards with too few reachable replicas.", (shard) =>
-      this.#lacksReplicas(shard),
+    gauge("skein_shards_under_replicated", "Shards with too few reachable replicas.", (group) =>
+      this.#lacksReplicas(group),
     );
-    gauge("skein_shards_moving", "Shards whose replicas are moving.", (shard) =>
-      placement.moves.has(shard),
+    gauge("skein_shards_moving", "Shards whose replicas are moving.", (group) =>
+      placement.moves.has(group),
     );
-    gauge("skein_shards_held", "Replicas on this member.", (shard) => !!statusOf(shard));
+    gauge("skein_shards_held", "Replicas on this member.", (group) => !!statusOf(group));
     gauge(
       "skein_shards_led",
       "Shards that this member leads.",
-      (shard) => statusOf(shard)?.leader === host.memberId,
+      (group) => statusOf(group)?.leader === host.memberId,
+    );
+    metrics.sampled(
+      { name: "skein_shard_groups", help: "Raft groups that have shards.", type: "gauge" },
+      () => this.#options.ledger.routing.all.length,
     );
     const counters = new Map<keyof OperationCounts, () => number>();
     for (const name of ["puts", "putBytes", "deletes", "ranges", "txns"] as const) {
@@ -78,31 +84,32 @@ export class ShardMonitor {
     };
   }
 
-  #count(isCounted: (shard: number) => boolean): number {
-    return this.#options.layout.all.filter(isCounted).length;
+  #count(isCounted: (group: number) => boolean): number {
+    return this.#options.ledger.routing.countShards(isCounted);
   }
 
-  #reachableReplicas(shard: number): number {
+  #reachableReplicas(group: number): number {
     const { host, placement, isReachable } = this.#options;
     const isUp = (id: bigint): boolean => id === host.memberId || isReachable(id);
-    return placement.replicasOf(shard).filter(isUp).length;
+    return placement.replicasOf(group).filter(isUp).length;
   }
 
-  #lacksLeader(shard: number): boolean {
+  #lacksLeader(group: number): boolean {
     const { placement, node } = this.#options;
-    const quorum = quorumOf(placement.replicasOf(shard).length);
-    return this.#reachableReplicas(shard) < quorum || node().raft.status(shard)?.leader === null;
+    const quorum = quorumOf(placement.replicasOf(group).length);
+    return this.#reachableReplicas(group) < quorum || node().raft.status(group)?.leader === null;
   }
 
-  #lacksReplicas(shard: number): boolean {
-    const { host, layout } = this.#options;
-    const wanted = Math.min(layout.replicas, host.membership.list().length);
-    return this.#reachableReplicas(shard) < wanted;
+  #lacksReplicas(group: number): boolean {
+    const { host, placement } = this.#options;
+    const wanted = Math.min(placement.replicasWanted, host.membership.list().length);
+    return this.#reachableReplicas(group) < wanted;
   }
 
   #stores(): KvStore[] {
     const { raft } = this.#options.node();
-    return raft.groups().map((shard) => raft.stateMachine(shard)!.state.keys.store);
+    const held = raft.groups().filter((group) => this.#options.ledger.routing.all.includes(group));
+    return held.map((group) => raft.stateMachine(group)!.state.keys.store);
   }
 
   /** Counts from now on. A plain sum would fall when a replica leaves, and look like a restart. */

@@ -7,13 +7,13 @@ import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import type { Link } from "../node/link.ts";
-import type { Layout } from "../protocol/layout.ts";
+import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface ShardStatusesOptions {
   readonly host: KeySpaceHost;
-  readonly layout: Layout;
+  readonly ledger: Ledger;
   readonly placement: Placement;
   readonly flows: Flows;
   readonly node: () => { readonly link: Link };
@@ -83,41 +83,44 @@ export class ShardStatuses implements Handler {
   }
 
   #statusOf(polled: readonly Polled[]): pb.ShardStatus {
-    const { host, layout, placement } = this.#options;
-    const held = layout.all.map(() => new Map<bigint, HeldReplica>());
+    const { host, ledger, placement } = this.#options;
+    const { routing } = ledger;
+    const held = new Map(routing.all.map((group) => [group, new Map<bigint, HeldReplica>()]));
     for (const { id, inventory } of polled) {
-      for (const replica of inventory?.replicas ?? []) held[replica.shard]?.set(id, replica);
+      for (const replica of inventory?.replicas ?? []) held.get(replica.group)?.set(id, replica);
     }
-    const shards = held.map((own, shard) => {
-      return shardInfo(shard, placement.moves.get(shard)?.to ?? placement.replicasOf(shard), own);
+    const shards = routing.table.ranges.flatMap(({ group, first, end }) => {
+      const members = placement.moves.get(group)?.to ?? placement.replicasOf(group);
+      const info = groupInfo(group, members, held.get(group)!);
+      return Array.from({ length: end - first }, (_, at) => ({ ...info, shard: first + at }));
     });
     return {
       header: host.service.header.toObject(host.store.currentRevision),
       shardCount: shards.length,
-      replicaCount: Math.min(layout.replicas, polled.length),
+      replicaCount: Math.min(placement.replicasWanted, polled.length),
       members: polled.map((member) => memberInfo(member, shards, placement)),
       shards,
     };
   }
 }
 
-function shardInfo(
-  shard: number,
+function groupInfo(
+  group: number,
   members: readonly bigint[],
   held: ReadonlyMap<bigint, HeldReplica>,
-): pb.ShardInfo {
+): Omit<pb.ShardInfo, "shard"> {
   const replicas = [...held];
   const term = Math.max(...replicas.map(([, replica]) => replica.term));
   // A leader of an earlier term has not heard of its successor yet.
   const leader = replicas.find(([, replica]) => replica.isLeader && replica.term === term);
   const [, best] = leader ?? replicas[0] ?? [];
   return {
-    shard,
+    group,
     leader: leader?.[0] ?? 0n,
     members: [...members],
     available: replicas.filter(([, { isVoter }]) => isVoter).map(([id]) => id),
     moving: best?.isMoving ?? false,
-    keys: best?.keys ?? 0,
+    groupKeys: best?.keys ?? 0,
   };
 }
 
@@ -126,14 +129,17 @@ function memberInfo(
   shards: readonly pb.ShardInfo[],
   placement: Placement,
 ): pb.ShardMember {
-  const replicas = inventory?.replicas ?? shards.filter(({ members }) => members.includes(id));
+  const held = inventory?.replicas.filter(({ group }) => shards.some((it) => it.group === group));
+  const replicas = shards.filter(({ group, members }) => {
+    return held?.some((replica) => replica.group === group) ?? members.includes(id);
+  });
   return {
     id,
     name,
     reachable: inventory !== null,
     replicas: replicas.length,
     leaders: shards.filter(({ leader }) => leader === id).length,
-    keys: inventory?.replicas.reduce((sum, { keys }) => sum + keys, 0) ?? 0,
+    keys: held?.reduce((sum, { keys }) => sum + keys, 0) ?? 0,
     dbSize: inventory?.dbSize ?? 0,
     dbSizeInUse: inventory?.dbSizeInUse ?? 0,
     drained: placement.isDrained(id),

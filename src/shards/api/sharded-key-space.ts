@@ -3,7 +3,7 @@
 import type { IdMap } from "../../base/id-map.ts";
 import { FEDERATION } from "../../proto/features.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import { decodeRecord, type Revocation } from "../../proto/gen/shardpb.ts";
+import { createRevocation, decodeRecord } from "../../proto/gen/shardpb.ts";
 import { decodeFeatureRequest } from "../../proto/gen/skeinpb.ts";
 import { type KeySpaceRequest, type LogRequest, RequestField } from "../../proto/log-request.ts";
 import type { Entry } from "../../raft/types.ts";
@@ -23,28 +23,31 @@ import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
-import { refusedByAlarm } from "../../state/kv/gate.ts";
 import type { WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
+import type { Link } from "../node/link.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import { DrainCalls } from "../placement/drain-calls.ts";
+import { Splitter } from "../placement/splitter.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { recordProblem } from "../protocol/ledger.ts";
 import { HistoryCalls } from "../snapshot/history-calls.ts";
-import type { ShardDatabase } from "../store/shard-database.ts";
+import type { GroupFiles } from "../store/group-files.ts";
 import { Coordinator } from "./coordinator.ts";
-import { Failure, Flows } from "./flows.ts";
+import { Flows } from "./flows.ts";
 import { KvCalls } from "./kv-calls.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Permissions } from "./permissions.ts";
 import { RangeStreams } from "./range-streams.ts";
+import { Revocations } from "./revocations.ts";
 import { RuleCalls } from "./rule-calls.ts";
 import { Sequencer } from "./sequencer.ts";
-import { ShardClient } from "./shard-client.ts";
-import { ShardHub } from "./shard-hub.ts";
+import { GroupClient } from "./group-client.ts";
+import { ShardHub } from "../watch/shard-hub.ts";
 import { ShardMonitor } from "./shard-monitor.ts";
 import { ShardStatuses } from "./shard-statuses.ts";
 import { ShardLockStore } from "./shard-lock-store.ts";
-import { WatchGate } from "./watch-gate.ts";
+import { WatchGate } from "../watch/watch-gate.ts";
+import { WriteBatches } from "./write-batches.ts";
 
 const NO_FEDERATION = "skein: a sharded cluster cannot be in a federation";
 /** The first of the two bytes of the tag with which a ShardEntry begins. */
@@ -53,7 +56,7 @@ const ENTRY_TAG = ((RequestField.shardEntry * 8 + 2) & 0x7f) | 0x80;
 export interface ShardedKeySpaceOptions {
   readonly host: KeySpaceHost;
   readonly layout: Layout;
-  readonly database: ShardDatabase;
+  readonly files: GroupFiles;
   readonly node: () => ShardNode;
   readonly isReachable: (member: bigint) => boolean;
 }
@@ -66,66 +69,75 @@ export class ShardedKeySpace implements KeySpace {
   readonly mayCompact = true;
   readonly isBlocked = false;
   readonly sequencer: Sequencer;
+  readonly splitter: Splitter;
+  readonly #batches: WriteBatches;
+  readonly #revocations: Revocations;
   readonly #leaseChecks: LeaseChecks;
   readonly #permissions: Permissions;
   readonly #monitor: ShardMonitor;
   readonly #options: ShardedKeySpaceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
-  readonly #client: ShardClient;
+  readonly #client: GroupClient;
   readonly #coordinator: Coordinator;
 
   constructor(options: ShardedKeySpaceOptions) {
-    const { host, layout, database, node, isReachable } = options;
-    const { clock, random } = host.platform;
-    const { lessor, memberId } = host;
-    const { clusterConsensus } = host.service;
-    const { electionTimeoutMs } = host.config;
-    const flows = new Flows(clock, host.service.scheduler);
-    const quota = new Quota(
-      database.backend,
-      host.storage.quota.configuredBytes,
-      host.storage.quota.disk,
-    );
-    const { backend } = host.storage;
-    const sequencer = new Sequencer({ host, backend, layout, quota, flows });
-    const { ledger, placement } = sequencer;
-    const client = new ShardClient({
-      isReachable,
-      heartbeatMs: host.config.heartbeatIntervalMs,
-      memberId,
-      ledger,
-      placement,
-      flows,
-      link: () => node().link,
-    });
+    const { host, layout, files, node, isReachable } = options;
+    const { clock, memory } = host.platform;
+    const { memberId, storage } = host;
+    const { electionTimeoutMs, heartbeatIntervalMs: heartbeatMs } = host.config;
+    const link = (): Link => node().link;
+    const isUp = (member: bigint): boolean => member === memberId || isReachable(member);
     this.#options = options;
-    this.#flows = flows;
-    this.#quota = quota;
+    const flows = (this.#flows = new Flows(clock, host.service.scheduler));
+    // The second copy of a group that splits must not raise an alarm.
+    const sizes = files.sizes((group) => this.sequencer.ledger.routing.all.includes(group));
+    const quota = (this.#quota = new Quota(
+      sizes,
+      storage.quota.configuredBytes,
+      storage.quota.disk,
+    ));
+    const sequencer = (this.sequencer = new Sequencer({
+      host,
+      backend: storage.backend,
+      layout,
+      quota,
+      flows,
+      onRevoked: (revocation, revision) => this.#revocations.revoked(revocation, revision),
+    }));
+    const { ledger, placement } = sequencer;
+    const client = new GroupClient({ isUp, heartbeatMs, memberId, ledger, placement, flows, link });
     this.#client = client;
-    this.sequencer = sequencer;
-    this.#monitor = new ShardMonitor({ host, layout, node, isReachable, placement });
-    this.#coordinator = new Coordinator({
+    this.#batches = new WriteBatches({
+      clock,
+      sequencer,
+      link,
+      isUp,
+      memory: memory.account("proposals"),
+      heartbeatMs,
+      electionTimeoutMs,
+    });
+    const coordinator = (this.#coordinator = this.#newCoordinator());
+    const permissions = (this.#permissions = new Permissions({ host, flows, client, sequencer }));
+    this.#revocations = new Revocations({
+      host,
       flows,
       client,
       sequencer,
-      lessor,
-      random,
-      memory: host.platform.memory.account("ranges"),
-      readBytesMax: host.platform.memory.totalBytes,
-      patienceMs: electionTimeoutMs,
-      term: () => clusterConsensus.appliedTerm(),
+      coordinator,
+      permissions,
     });
+    this.splitter = new Splitter({ host, flows, client, sequencer, coordinator, link });
+    this.#monitor = new ShardMonitor({ host, ledger, node, isReachable, placement });
+    this.#leaseChecks = new LeaseChecks(host, flows, permissions);
     const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
-    this.#permissions = new Permissions({ host, flows, client, sequencer });
-    this.#leaseChecks = new LeaseChecks(host, flows, this.#permissions);
     this.consensus = {
       ...ownConsensus(host),
       pendingRevocations: () => this.#pendingRevocations(),
     };
     this.leaseKeeper = host.leaderLeases;
     this.storage = {
-      backend: database.backend,
+      backend: sizes,
       lockStore: new ShardLockStore({ flows, coordinator: this.#coordinator, timeoutMs }),
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
@@ -151,16 +163,17 @@ export class ShardedKeySpace implements KeySpace {
       host.service.results.done(requestId);
       host.watch().published();
       node().driver.ledgerChanged();
+      this.#batches.ledgerChanged();
       return true;
     }
     if (request.case !== "leaseRevoke") return false;
     const lease = request.value.id;
-    const registered = this.sequencer.ledger.leaseShards(lease);
+    const registered = this.sequencer.ledger.leaseGroups(lease);
     if (registered === null) return false;
-    // The entry itself changes nothing. The member that waits for it has the shards commit.
+    // The entry itself changes nothing. The member that waits for it has the groups commit.
     if (host.service.proposer.proposedMs(requestId) < Infinity) {
-      const revocation = { lease, since: registered.since, term: entry.term };
-      host.platform.clock.defer(() => this.#revoke(requestId, revocation, user));
+      const [{ since }, { term, index }] = [registered, entry];
+      this.#revocations.add(requestId, { ...createRevocation(), lease, since, term, index }, user);
     }
     return true;
   }
@@ -187,7 +200,7 @@ export class ShardedKeySpace implements KeySpace {
   problemOf(request: KeySpaceRequest): string | null {
     if (request.case !== "shardEntry") return FOREIGN_REQUESTS[request.case];
     const { record } = request.value;
-    return recordProblem(decodeRecord(record, 0, record.length), this.#options.layout.all.length);
+    return recordProblem(decodeRecord(record, 0, record.length));
   }
 
   readable(round: number): void {
@@ -206,32 +219,55 @@ export class ShardedKeySpace implements KeySpace {
 
   endCalls(): void {
     this.#flows.stop();
+    this.#batches.stop();
+  }
+
+  #newCoordinator(): Coordinator {
+    const { platform, config, lessor } = this.#options.host;
+    const { memory, random } = platform;
+    return new Coordinator({
+      flows: this.#flows,
+      client: this.#client,
+      batches: this.#batches,
+      sequencer: this.sequencer,
+      lessor,
+      random,
+      memory: memory.account("ranges"),
+      readBytesMax: memory.totalBytes,
+      resultBytesMax: memory.capBytes("replies"),
+      repeatedKeysMax: config.maxTxnRepeatedKeys,
+      patienceMs: config.electionTimeoutMs,
+    });
   }
 
   #ownHandlers(usual: ServiceHandlers): Record<PathWith<"onShards", "own">, Handler> {
     const { host, layout, node, isReachable } = this.#options;
     const [flows, coordinator, client] = [this.#flows, this.#coordinator, this.#client];
     const [sequencer, permissions] = [this.sequencer, this.#permissions];
-    const { placement } = sequencer;
+    const [quota, batches] = [this.#quota, this.#batches];
+    const { placement, ledger } = sequencer;
     const kv = new KvCalls({
       host,
       flows,
       coordinator,
       sequencer,
       permissions,
-      quota: this.#quota,
-      replies: host.service.replies,
-      onAnswered: host.observeRequest,
+      quota,
+      client,
+      batches,
     });
-    const history = new HistoryCalls({ host, layout, node, flows, client });
+    const history = new HistoryCalls({ host, ledger, node, flows, client });
     const rules = new RuleCalls({ host, flows, coordinator, kv, client, sequencer, permissions });
     const timeToLive = usual["etcdserverpb.Lease/LeaseTimeToLive"];
     return {
       "etcdserverpb.KV/Range": { request: kv.range.bind(kv) },
       "etcdserverpb.KV/RangeStream": new RangeStreams(host, flows, kv),
-      "etcdserverpb.KV/Put": { request: kv.put.bind(kv) },
-      "etcdserverpb.KV/DeleteRange": { request: kv.deleteRange.bind(kv) },
-      "etcdserverpb.KV/Txn": { request: kv.txn.bind(kv) },
+      "etcdserverpb.KV/Put": { request: kv.writes.put.bind(kv.writes) },
+      "etcdserverpb.KV/DeleteRange": { request: kv.writes.deleteRange.bind(kv.writes) },
+      "etcdserverpb.KV/Txn": {
+        request: kv.writes.txn.bind(kv.writes),
+        cancel: kv.writes.cancel.bind(kv.writes),
+      },
       "etcdserverpb.Watch/Watch": new WatchGate(host, usual["etcdserverpb.Watch/Watch"]),
       "etcdserverpb.Lease/LeaseRevoke": this.#leaseChecks.beforeRevoke(
         usual["etcdserverpb.Lease/LeaseRevoke"],
@@ -250,7 +286,7 @@ export class ShardedKeySpace implements KeySpace {
       "skeinpb.Shards/Drain": new DrainCalls({ host, layout, flows, sequencer }),
       "skeinpb.Shards/Status": new ShardStatuses({
         host,
-        layout,
+        ledger,
         node,
         isReachable,
         flows,
@@ -292,23 +328,12 @@ export class ShardedKeySpace implements KeySpace {
     for (const { data } of entries) {
       if (data[0] !== ENTRY_TAG) continue;
       const { request } = pb.decodeInternalRaftRequest(data, 0, data.length);
-      if (request?.case === "shardEntry") ids.set(request.value.revokedLease, true);
+      if (request?.case !== "shardEntry") continue;
+      const { record } = decodeRecord(request.value.record, 0, request.value.record.length);
+      if (record?.case !== "commit") continue;
+      for (const { lease } of record.value.revocations) ids.set(lease, true);
     }
     return ids;
-  }
-
-  #revoke(requestId: number, revocation: Revocation, user: AuthInfo): void {
-    const { host } = this.#options;
-    const { results } = host.service;
-    const untilMs = this.#flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
-    const refusal = () => refusedByAlarm(host.alarms, "leaseRevoke", 0);
-    const demand = { user, right: "delete", leases: [revocation.lease], refusal } as const;
-    const check = () => this.#permissions.check(demand, untilMs);
-    this.#flows.run(this.#coordinator.revoke(revocation, untilMs, check), (outcome) => {
-      if (!(outcome instanceof Failure)) results.leaseRevoked(requestId, outcome);
-      // After "timeout", the leader would never again try to revoke an expired lease.
-      else results.failed(requestId, outcome.code === "timeout" ? "leaderFailed" : outcome.code);
-    });
   }
 
   #withoutFederation(enable: Handler): Handler {
@@ -324,7 +349,7 @@ export class ShardedKeySpace implements KeySpace {
 
   /** Compact is answered before the shards have removed anything, so this waits for them. */
   #defragmentShards(done: () => void): void {
-    const { node, database } = this.#options;
-    node().driver.compactNow(() => database.defragmentation.request(done));
+    const { node, files } = this.#options;
+    node().driver.compactNow(() => files.defragment(done));
   }
 }

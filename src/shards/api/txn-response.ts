@@ -1,4 +1,4 @@
-// Builds the response of a transaction from what the shards have answered.
+// Builds the response of a transaction from what the groups have answered.
 
 import type { Sliced } from "../../base/sliced.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
@@ -7,31 +7,31 @@ import type { TxnPlan } from "../../state/kv/txn/plan.ts";
 import { inKeyOrder, mergeRanges } from "./range-merge.ts";
 import { type Response, weightOf } from "./response-chunks.ts";
 
-/** What one shard has answered. */
+/** What one group has answered. */
 interface Result {
-  readonly shard: number;
+  readonly group: number;
   readonly operations: readonly pb.RequestOp[];
   readonly bytes: Uint8Array;
 }
 
-/** For each operation, the responses of the shards that have executed it. */
+/** For each operation, the responses of the groups that have executed it. */
 export class Responses {
   readonly #parts = new Map<pb.RequestOp, Map<number, Response["value"]>>();
   readonly #undecoded: Result[] = [];
 
-  /** Adds the result of a shard that has executed `operations`. It replaces an earlier one. */
-  add(shard: number, operations: readonly pb.RequestOp[], bytes: Uint8Array): void {
-    this.#undecoded.push({ shard, operations, bytes });
+  /** Adds the result of a group that has executed `operations`. It replaces an earlier one. */
+  add(group: number, operations: readonly pb.RequestOp[], bytes: Uint8Array): void {
+    this.#undecoded.push({ group, operations, bytes });
   }
 
   /** Decodes what was added. `onDecoded` gets the size of each result, encoded and decoded. */
   *decoding(onDecoded: (encodedBytes: number, decodedBytes: number) => void): Sliced<void> {
     let stepBytes = 0;
-    for (const { shard, operations, bytes } of this.#undecoded.splice(0)) {
+    for (const { group, operations, bytes } of this.#undecoded.splice(0)) {
       const value = pb.decodeTxnResponse(bytes, 0, bytes.length);
       for (const [at, op] of operations.entries()) {
         const parts = this.#parts.get(op) ?? new Map<number, Response["value"]>();
-        this.#parts.set(op, parts.set(shard, value.responses[at]!.response!.value));
+        this.#parts.set(op, parts.set(group, value.responses[at]!.response!.value));
       }
       const decodedBytes = weightOf({ case: "responseTxn", value });
       onDecoded(bytes.length, decodedBytes);
@@ -42,7 +42,7 @@ export class Responses {
     }
   }
 
-  /** The decoded responses to a range, by shard. */
+  /** The decoded responses to a range, by group. */
   rangesOf(op: pb.RequestOp): ReadonlyMap<number, pb.RangeResponse> {
     return this.#parts.get(op) as Map<number, pb.RangeResponse>;
   }

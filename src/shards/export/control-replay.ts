@@ -42,16 +42,16 @@ export interface Machine {
   readonly hashSeed: number;
 }
 
-/** A ledger at one moment. The lists are by shard. */
+/** A ledger at one moment. The records have the groups that then had shards. */
 export interface LedgerView {
   readonly revision: number;
-  readonly counts: readonly Readonly<pb.ShardCount>[];
-  readonly resolutions: readonly (readonly pb.Resolution[])[];
+  readonly counts: Readonly<Record<number, Readonly<pb.GroupCount>>>;
+  readonly resolutions: Readonly<Record<number, readonly pb.Resolution[]>>;
 }
 
 /**
  * The control group's state machine for an export. Unlike a member's, its ledger keeps the
- * resolutions that the shards have already applied.
+ * resolutions that the groups have already applied.
  */
 export class ControlReplay implements Disposable {
   readonly state: OfflineState;
@@ -62,9 +62,10 @@ export class ControlReplay implements Disposable {
   uncommittedAuthChanges = 0;
   readonly #disk: BlockingDisk;
   readonly #applier: Applier;
-  /** By shard: what `ShardCount.logged` would be. */
-  readonly #logged: number[];
+  /** By group: what `GroupCount.logged` would be. */
+  readonly #logged = new Map<number, number>();
   #isInTail = false;
+  #hasLedgerEnded = false;
 
   constructor({ disk, clock, hashSeed }: Machine, member: StoppedMember) {
     const path = member.copyControl();
@@ -74,7 +75,6 @@ export class ControlReplay implements Disposable {
     this.state = state;
     this.records = new RecordApplier(state, state.backend, member.layout);
     this.#disk = disk;
-    this.#logged = member.layout.all.map((shard) => this.records.ledger.count(shard).logged);
     const hook: ApplyHook = { ...NO_HOOK, applyRequest: this.#applyRequest };
     this.#applier = state.newApplier(clock, hook, LEARNERS_MAX);
   }
@@ -89,16 +89,19 @@ export class ControlReplay implements Disposable {
     this.state.committer.commit();
     this.#disk.settle();
     const { ledger } = this.records;
+    const byGroup = <T>(valueOf: (group: number) => T): Record<number, T> =>
+      Object.fromEntries(ledger.routing.all.map((group) => [group, valueOf(group)]));
     return {
       revision: ledger.revision,
-      counts: this.#logged.map((logged, shard) => ({ ...ledger.count(shard), logged })),
-      resolutions: this.#logged.map((_, shard) => [...ledger.unlogged(shard)]),
+      counts: byGroup((group) => ({ ...ledger.count(group), logged: this.#loggedOf(group) })),
+      resolutions: byGroup((group) => [...ledger.unlogged(group)]),
     };
   }
 
   /**
    * Applies entries that may not be committed. Rights are taken away, but none are given. The
-   * ledger ends at the first grant, because later records were decided under another policy.
+   * ledger ends at the first grant or split, because later records were decided under another
+   * policy.
    */
   applyTail(entries: readonly Entry[]): LedgerView {
     this.#isInTail = true;
@@ -109,10 +112,14 @@ export class ControlReplay implements Disposable {
     if (this.state.backend.isIdle) this.state.backend.close();
   }
 
+  #loggedOf(group: number): number {
+    return this.#logged.get(group) ?? this.records.ledger.count(group).logged;
+  }
+
   readonly #applyRequest = (entry: Entry, _id: number, request: Request, leases: LeaseEntries) => {
-    // The shards' commit revokes a registered lease.
+    // The groups' commit revokes a registered lease.
     if (request.case === "leaseRevoke") {
-      return this.records.ledger.leaseShards(request.value.id) !== null;
+      return this.records.ledger.leaseGroups(request.value.id) !== null;
     }
     if (request.case !== "shardEntry") {
       if (!this.#isInTail) return false;
@@ -121,10 +128,12 @@ export class ControlReplay implements Disposable {
       this.skippedGrants += 1;
       return true;
     }
-    if (this.skippedGrants > 0) return true;
     const decoded = pb.decodeRecord(request.value.record, 0, request.value.record.length);
+    const isSplit = decoded.record?.case === "commit" && decoded.record.value.successors.length > 0;
+    this.#hasLedgerEnded ||= this.skippedGrants > 0 || (this.#isInTail && isSplit);
+    if (this.#hasLedgerEnded) return true;
     for (const report of decoded.record?.case === "cut" ? decoded.record.value.reports : []) {
-      this.#logged[report.shard] = Math.max(this.#logged[report.shard]!, report.logged);
+      this.#logged.set(report.group, Math.max(this.#loggedOf(report.group), report.logged));
       report.logged = 0;
     }
     this.records.applyRecord(entry, decoded, leases);

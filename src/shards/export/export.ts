@@ -1,7 +1,7 @@
 // Makes an ordinary database snapshot from the directories of stopped members (ADR 0042).
 //
 // 1. Each member's control log is replayed. The newest gives users, leases and the ledger.
-// 2. For each shard, the replica with the newest log is replayed.
+// 2. For each group, the replica with the newest log is replayed.
 // 3. The cut is the highest revision up to which all these replicas are whole.
 
 import { assert } from "../../base/assert.ts";
@@ -21,8 +21,8 @@ import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { scanSnapshot } from "../../storage/restore/snapshot-file.ts";
 import { writeLease } from "../../storage/schema/leases.ts";
 import type { Flow } from "../api/flows.ts";
-import { indexing } from "../protocol/shard-index.ts";
-import { ShardKeys } from "../protocol/shard-keys.ts";
+import { indexing } from "../protocol/group-index.ts";
+import { GroupKeys } from "../protocol/group-keys.ts";
 import { DatabaseStream, metaPages } from "../snapshot/database-stream.ts";
 import { MergedHistory, type HistorySource } from "../snapshot/history.ts";
 import { ControlReplay, type LedgerView, type Machine } from "./control-replay.ts";
@@ -44,7 +44,7 @@ export interface ExportOptions {
   readonly scratchDir: string;
   /** An empty file for the snapshot. The caller syncs and closes it. */
   readonly output: { readonly disk: Disk; readonly file: FileId; readonly path: string };
-  /** Leaves out the shards that have no usable replica, instead of failing. */
+  /** Leaves out the groups that have no usable replica, instead of failing. */
   readonly allowsMissingShards: boolean;
   /** Leaves out the revisions that no given log knows to be committed. */
   readonly isCommittedOnly: boolean;
@@ -64,7 +64,7 @@ export interface Exported {
   readonly committedRevision: number;
   /** The highest revision of which the directories have any trace. */
   readonly newestRevision: number;
-  /** The shards that were left out, each with its members and the reason. */
+  /** The groups that were left out, each with its members and the reason. */
   readonly missingShards: readonly string[];
   /** The shards that are whole only up to `revision`, if that is below the ledger's. */
   readonly shortShards: readonly number[];
@@ -81,14 +81,14 @@ export interface Exported {
   readonly rules: readonly Rule[];
 }
 
-/** A shard after its replay. */
+/** A group after its replay. */
 interface Replayed extends Reach {
-  readonly shard: number;
+  readonly group: number;
   readonly member: StoppedMember;
 }
 
 /**
- * Writes the snapshot, with its digest. Memory holds one shard's index and one member's log.
+ * Writes the snapshot, with its digest. Memory holds one group's index and one member's log.
  *
  * Invariant: the keys are those of one revision, with all changes since the compaction point.
  * Invariant: users and roles are the newest known, and never older than the keys.
@@ -143,20 +143,20 @@ class Export {
     const reachOf = (each: Reach) => (isCommittedOnly ? each.committedRevision : each.revision);
     const holders = this.#findHolders();
     const missingShards = [...holders.keys()]
-      .filter((shard) => holders[shard]!.length === 0)
-      .map((shard) => this.#describe(shard, "no replica"));
+      .filter((group) => holders.get(group)!.length === 0)
+      .map((group) => this.#describe(group, "no replica"));
     this.#refuse(missingShards);
-    const all = this.#replayShards(holders);
+    const all = this.#replayGroups(holders);
     const floor = Math.max(FIRST_REVISION, ...all.map((each) => each.compactRevision));
-    for (const { shard, member } of all.filter((each) => reachOf(each) < floor)) {
+    for (const { group, member } of all.filter((each) => reachOf(each) < floor)) {
       const why = `the replica in ${member.dataDir} ends before the history of other shards begins`;
-      missingShards.push(this.#describe(shard, why));
+      missingShards.push(this.#describe(group, why));
     }
     this.#refuse(missingShards);
     const kept = all.filter((each) => reachOf(each) >= floor);
     const top = (isCommittedOnly ? committed.at(-1)! : last).revision;
     const revision = Math.min(top, ...kept.map(reachOf));
-    // Without some shards the history has holes, which only a compaction explains.
+    // Without some groups the history has holes, which only a compaction explains.
     const wanted = Math.max(this.#ledgers.compactRevision, ...kept.map((it) => it.compactRevision));
     const compactRevision = missingShards.length > 0 ? revision : Math.min(wanted, revision);
     const endedLeases = this.#write(kept, { last: revision, compactRevision });
@@ -170,11 +170,11 @@ class Export {
       skippedGrants: this.#control.skippedGrants,
       committedRevision: Math.min(revision, ...kept.map((each) => each.committedRevision)),
       newestRevision: Math.max(ledger.revision, ...all.map((each) => each.newestRevision)),
-      shortShards: short.map(({ shard }) => shard).sort((a, b) => a - b),
+      shortShards: short.flatMap(({ group }) => this.#shardsOf(group)).sort((a, b) => a - b),
       absentMembers: absent.map(({ id }) => this.#nameOf(id)),
       uncommittedAuthChanges: this.#control.uncommittedAuthChanges,
       sources: this.#sources,
-      rules: ledger.routing.rules.list,
+      rules: ledger.routing.table.rules,
     };
   }
 
@@ -186,30 +186,31 @@ class Export {
     });
   }
 
-  /** The given replicas of each shard. */
-  #findHolders(): Holder[][] {
-    const holders = this.#members[0]!.layout.all.map((): Holder[] => []);
+  /** The given replicas of each group. */
+  #findHolders(): Map<number, Holder[]> {
+    const { all } = this.#control.records.ledger.routing;
+    const holders = new Map(all.map((group) => [group, [] as Holder[]]));
     for (const member of this.#members) {
-      for (const [shard, end] of reading(member, () => member.readEnds())) {
-        holders[shard]!.push({ member, end });
+      for (const [group, end] of reading(member, () => member.readEnds())) {
+        holders.get(group)?.push({ member, end });
       }
     }
     return holders;
   }
 
-  #replayShards(holders: readonly Holder[][]): Replayed[] {
+  #replayGroups(holders: ReadonlyMap<number, Holder[]>): Replayed[] {
     const replayed: Replayed[] = [];
-    const chosen = holders.map((each) => newestOf(each));
-    for (const member of new Set(chosen.flatMap((holder) => holder?.member ?? []))) {
+    const chosen = new Map(Array.from(holders, ([group, each]) => [group, newestOf(each)]));
+    for (const member of new Set([...chosen.values()].flatMap((holder) => holder?.member ?? []))) {
       reading(member, () => {
         for (const log of member.readLogs()) {
-          const [shard, holder] = [log.group, chosen[log.group]!];
-          if (holder.member !== member) continue;
-          this.#options.onProgress("replaying shards", replayed.length, holders.length);
+          const [group, holder] = [log.group, chosen.get(log.group)];
+          if (holder?.member !== member) continue;
+          this.#options.onProgress("replaying groups", replayed.length, holders.size);
           const replay = new ShardReplay(holder, log, this.#ledgers, this.#machine.hashSeed);
-          replayed.push({ ...replay.run(holders[shard]!), shard, member });
+          replayed.push({ ...replay.run(holders.get(group)!), group, member });
+          member.databaseOf(group).commit();
         }
-        member.database.commit();
       });
     }
     return replayed;
@@ -220,18 +221,18 @@ class Export {
     const { disk, hashSeed } = this.#machine;
     const { scratchDir, output, newDigest, onProgress } = this.#options;
     const { backend, lessor } = this.#control.state;
-    const shards = kept.map(({ shard }) => shard);
+    const groups = kept.map(({ group }) => group);
     using spool = new SpooledHistory(disk, `${scratchDir}/history`, {
       compactRevision: cut.compactRevision,
       last: cut.last,
-      shards,
+      groups,
     });
     const ended = new Set<bigint>();
-    for (const [at, { shard, member }] of kept.entries()) {
-      onProgress("reading shards", at, kept.length);
-      const space = member.spaceOf(shard);
-      const { store } = new ShardKeys(space, inOneGo(indexing(space, hashSeed)));
-      spool.add(shard, store, ({ isCurrent, value }) => {
+    for (const [at, { group, member }] of kept.entries()) {
+      onProgress("reading groups", at, kept.length);
+      const { backend: file } = member.databaseOf(group);
+      const { store } = new GroupKeys(file, inOneGo(indexing(file, hashSeed)));
+      spool.add(group, store, ({ isCurrent, value }) => {
         const lease = isCurrent ? decodeKeyValue(value, 0, value.length).lease : 0n;
         if (lease !== 0n && !lessor.has(lease)) ended.add(lease);
       });
@@ -254,9 +255,16 @@ class Export {
     return ended.size;
   }
 
-  #describe(shard: number, why: string): string {
-    const names = this.#control.records.placement.holdersOf(shard).map((id) => this.#nameOf(id));
-    return `shard ${shard}, held by ${names.join(", ")}: ${why}`;
+  #describe(group: number, why: string): string {
+    const names = this.#control.records.placement.holdersOf(group).map((id) => this.#nameOf(id));
+    const { first, end } = this.#control.records.ledger.routing.rangeOf(group)!;
+    const shards = end - first === 1 ? `shard ${first}` : `shards ${first} to ${end - 1}`;
+    return `${shards}, held by ${names.join(", ")}: ${why}`;
+  }
+
+  #shardsOf(group: number): number[] {
+    const { first, end } = this.#control.records.ledger.routing.rangeOf(group)!;
+    return Array.from({ length: end - first }, (_, at) => first + at);
   }
 
   #nameOf(id: bigint): string {
@@ -264,7 +272,7 @@ class Export {
   }
 
   #refuse(missingShards: readonly string[]): void {
-    const lacksAll = missingShards.length === this.#members[0]!.layout.all.length;
+    const lacksAll = missingShards.length === this.#control.records.ledger.routing.all.length;
     if (missingShards.length === 0 || (this.#options.allowsMissingShards && !lacksAll)) return;
     const alternative = lacksAll
       ? "Or restore a snapshot."
@@ -301,7 +309,7 @@ function refuseDiverged(members: readonly StoppedMember[], newest: StoppedMember
   );
 }
 
-/** Fails at a revision that no shard has. That shows logs which contradict each other. */
+/** Fails at a revision that no group has. That shows logs which contradict each other. */
 class DenseHistory extends MergedHistory {
   readonly #last: number;
   #seen: number;

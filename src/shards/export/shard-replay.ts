@@ -1,17 +1,20 @@
 // Brings a copy of one replica to the end of its log, and finds up to which revision it is whole.
 
+import { inOneGo } from "../../base/sliced.ts";
 import { compareBytes } from "../../base/text.ts";
 import { Payload, TAG_BYTES } from "../../consensus/multi/context.ts";
 import type { GroupLog } from "../../consensus/multi/group-log.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
-import { ShardState } from "../protocol/shard-state.ts";
+import { indexing } from "../protocol/group-index.ts";
+import { GroupState } from "../protocol/group-state.ts";
+import type { OfflineDatabase } from "../store/offline-database.ts";
 import type { LedgerView } from "./control-replay.ts";
 import { type LogEnd, splitAtCommit } from "./logs.ts";
 import type { StoppedMember } from "./stopped-member.ts";
 
-/** One member's replica of a shard. */
+/** One member's replica of a group. */
 export interface Holder {
   readonly member: StoppedMember;
   readonly end: LogEnd;
@@ -32,7 +35,7 @@ export interface Reach {
   readonly revision: number;
   /** The same, without entries that are not known to be committed. */
   readonly committedRevision: number;
-  /** The replica's newest revision, which may be beyond a gap in other shards. */
+  /** The replica's newest revision, which may be beyond a gap in other groups. */
   readonly newestRevision: number;
   /** The replica cannot give its keys as they were before this revision. */
   readonly compactRevision: number;
@@ -46,25 +49,30 @@ export class ShardReplay {
   readonly #holder: Holder;
   readonly #log: GroupLog;
   readonly #ledgers: Ledgers;
-  readonly #state: ShardState;
+  readonly #database: OfflineDatabase;
+  readonly #state: GroupState;
 
   constructor(holder: Holder, log: GroupLog, ledgers: Ledgers, hashSeed: number) {
     holder.member.installSnapshot(log);
     this.#holder = holder;
     this.#log = log;
-    this.#ledgers = ledgers;
-    this.#state = new ShardState(holder.member.spaceOf(log.group), hashSeed);
+    // A ledger from before a split knows nothing of its new groups.
+    const committed = ledgers.committed.filter(({ counts }) => log.group in counts);
+    this.#ledgers = { ...ledgers, committed };
+    this.#database = holder.member.databaseOf(log.group);
+    const { backend } = this.#database;
+    this.#state = new GroupState(backend, inOneGo(indexing(backend, hashSeed)));
   }
 
-  /** `holders` are all given replicas of the shard. */
+  /** `holders` are all given replicas of the group. */
   run(holders: readonly Holder[]): Reach {
-    const [state, { group: shard, live }] = [this.#state, this.#log];
+    const [state, { group: group, live }] = [this.#state, this.#log];
     const { committed, last } = this.#ledgers;
     const ledgers = this.#agreesWithLast() ? [...committed, last] : committed;
     const entries = splitAtCommit(live, holders);
     const before = this.#apply(entries.committed, ledgers);
     const after = this.#apply(entries.tail, ledgers);
-    const { resolved, logged } = ledgers.at(-1)!.counts[shard]!;
+    const { resolved, logged } = ledgers.at(-1)!.counts[group]!;
     const isBehind = state.progress.executed < resolved || state.progress.logged < logged;
     return {
       revision: isBehind || this.#holder.end.hasMissedLeader ? before : after,
@@ -81,7 +89,7 @@ export class ShardReplay {
       const command = commandOf(entry);
       if (command === null || entry.index <= state.progress.index) continue;
       state.apply(command, entry.index);
-      this.#holder.member.database.commitIfLarge();
+      this.#database.commitIfLarge();
     }
     for (const ledger of ledgers) this.#execute(ledger);
     return Math.max(...ledgers.map((ledger) => this.#reachIn(ledger)));
@@ -91,10 +99,10 @@ export class ShardReplay {
     const state = this.#state;
     state.advance([]);
     for (const resolution of this.#missingOf(ledger)) {
-      const isCommit = resolution.steps.length > 0 || resolution.revokedLease !== 0n;
-      if (isCommit && state.frozenSlot === 0) return;
+      const isCommit = resolution.steps.length > 0 || resolution.ended.length > 0;
+      if (isCommit && !resolution.isBarrier && state.frozenSlot === 0) return;
       state.advance([resolution]);
-      this.#holder.member.database.commitIfLarge();
+      this.#database.commitIfLarge();
       if (state.progress.executed < resolution.slot) return;
     }
   }
@@ -102,7 +110,8 @@ export class ShardReplay {
   #reachIn(ledger: LedgerView): number {
     const { progress, keys } = this.#state;
     const { currentRevision } = keys.store;
-    const { resolved, lastRevision } = ledger.counts[this.#log.group]!;
+    const { resolved, lastRevision, imported } = ledger.counts[this.#log.group]!;
+    if (progress.executed < imported) return 0;
     if (progress.executed >= resolved) return ledger.revision;
     const missing = [...this.#missingOf(ledger)];
     if (missing[0]?.slot === progress.executed + 1) {
@@ -111,7 +120,7 @@ export class ShardReplay {
     }
     // The ledger has forgotten the next slot, which may have any revision after the replica's.
     if (lastRevision <= currentRevision) return ledger.revision;
-    // A restored shard does not store where the history of its snapshot was compacted.
+    // A restored group does not store where the history of its snapshot was compacted.
     const { isRestored } = this.#holder.member;
     if (isRestored && currentRevision < this.#ledgers.compactRevision) return 0;
     return Math.max(FIRST_REVISION, Math.min(currentRevision, ledger.revision));
@@ -129,16 +138,16 @@ export class ShardReplay {
   }
 
   /**
-   * Resolutions in a shard's log are committed in the control group. Where they go beyond what the
+   * Resolutions in a group's log are committed in the control group. Where they go beyond what the
    * control log knows to be committed, its end must have the same ones.
    */
   #agreesWithLast(): boolean {
-    const { group: shard, live } = this.#log;
+    const { group: group, live } = this.#log;
     const { committed, last } = this.#ledgers;
-    const { resolved } = committed.at(-1)!.counts[shard]!;
+    const { resolved } = committed.at(-1)!.counts[group]!;
     const logged = live.flatMap(resolutionsOf).filter(({ slot }) => slot > resolved);
     if (this.#state.progress.logged > resolved && logged[0]?.slot !== resolved + 1) return false;
-    const bySlot = new Map(last.resolutions[shard]!.map((each) => [each.slot, each]));
+    const bySlot = new Map(last.resolutions[group]!.map((each) => [each.slot, each]));
     return logged.every((theirs) => {
       const [a, b] = [theirs, bySlot.get(theirs.slot) ?? pb.createResolution()];
       return compareBytes(pb.encodeResolutionToBytes(a), pb.encodeResolutionToBytes(b)) === 0;

@@ -1,5 +1,6 @@
 // The files of one stopped member. Opening a database or a log writes to it, so they are copied.
 
+import { parentOf } from "../../base/parent-of.ts";
 import { newSpan } from "../../base/span.ts";
 import { FormatError } from "../../consensus/multi/encoding.ts";
 import { damaged, DamagedFileError, Directory } from "../../consensus/multi/files.ts";
@@ -13,7 +14,13 @@ import { reasonOf } from "../../replica/repair/damage.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { checksumsPathOf, type MemberDirs, replicaDirsOf } from "../../storage/member-dirs.ts";
+import {
+  checksumsPathOf,
+  groupFilePath,
+  listGroupFiles,
+  type MemberDirs,
+  replicaDirsOf,
+} from "../../storage/member-dirs.ts";
 import type { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
@@ -23,16 +30,13 @@ import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { decodeMetadata, readWal, validSnapshots, WalError } from "../../storage/wal/wal.ts";
 import { readLayout } from "../node/directory.ts";
 import { Layout } from "../protocol/layout.ts";
-import { appliedIndexOf } from "../protocol/shard-state.ts";
+import { appliedIndexOf } from "../protocol/group-state.ts";
 import { OfflineDatabase } from "../store/offline-database.ts";
-import { RESTORED_KEY, spaceOf, writeChunk } from "../store/shard-database.ts";
-import { SpaceBackend, uint32Bytes } from "../store/space-backend.ts";
+import { RESTORED_KEY } from "../store/group-files.ts";
 import { type LogEnd, logEndOf } from "./logs.ts";
 
 /** Bytes per read and write of a copy. */
 const COPY_BYTES = 1024 * 1024;
-/** Above the spaces that a member has used. */
-const FIRST_FREE_SPACE = 2 ** 31;
 
 /** The export cannot be made. The message says what to do. */
 export class ExportError extends Error {
@@ -91,7 +95,7 @@ export class StoppedMember implements Disposable {
   readonly #scratchDir: string;
   readonly #controlPath: string;
   #logDir: Directory | null = null;
-  #database: OfflineDatabase | null = null;
+  readonly #databases = new Map<number, OfflineDatabase>();
 
   constructor(disk: BlockingDisk, dirs: MemberDirs, scratchDir: string) {
     this.#disk = disk;
@@ -119,7 +123,7 @@ export class StoppedMember implements Disposable {
     return path;
   }
 
-  /** The logs of the shards that it holds, without removed replicas. The caller may drop them. */
+  /** The logs of the groups that it holds, without removed replicas. The caller may drop them. */
   readLogs(): GroupLog[] {
     const [from, to] = [`${this.dataDir}/shards/log`, `${this.#scratchDir}/log`];
     if (!this.#disk.existsSync(from)) return [];
@@ -134,58 +138,72 @@ export class StoppedMember implements Disposable {
     return states.filter((state) => state instanceof GroupLog);
   }
 
-  /** The end of the log of each shard that it holds. */
+  /** The end of the log of each group that it holds. */
   readEnds(): Map<number, LogEnd> {
-    const logs = this.readLogs();
-    const path = `${this.dataDir}/shards/db`;
-    return readDatabase(this.#disk, path, (backend) => {
-      const isRestored = backend.get("meta", RESTORED_KEY, newSpan());
-      if (this.layout.beginsWithKeys(this.memberId) && !isRestored) {
-        throw damaged(path, "it lacks the keys of the restored snapshot");
-      }
-      const endOf = (log: GroupLog): LogEnd => {
-        const { base, live: entries, group, hardState } = log;
-        const applied = appliedIndexOf(new SpaceBackend(backend, spaceOf(backend, group)));
-        if (applied < base.flushedIndex || applied > log.lastIndex()) {
-          throw damaged(
-            path,
-            `shard ${group} is at index ${applied}, which its log does not cover`,
-          );
-        }
-        return logEndOf({ base, entries, applied }, hardState);
-      };
-      return new Map(logs.map((log) => [log.group, endOf(log)]));
-    });
+    return new Map(this.readLogs().map((log) => [log.group, this.#endOf(log)]));
   }
 
-  /** A copy of the shards' database, which is made at the first use. */
-  get database(): OfflineDatabase {
-    if (this.#database !== null) return this.#database;
-    const path = `${this.#scratchDir}/shards/db`;
-    this.#copyDatabase(`${this.dataDir}/shards/db`, path);
-    return (this.#database = new OfflineDatabase(this.#disk, path, true));
+  /** A copy of a group's database, which is made at the first use. */
+  databaseOf(group: number): OfflineDatabase {
+    return (
+      this.#databases.get(group) ??
+      this.#open(group, (path) => this.#copyDatabase(this.#pathOf(group), path))
+    );
   }
 
-  /** The shard's space in `database`. */
-  spaceOf(shard: number): SpaceBackend {
-    const { backend } = this.database;
-    return new SpaceBackend(backend, spaceOf(backend, shard));
-  }
-
-  /** Completes the installation of a Raft snapshot that a replica has received, if there is one. */
+  /** Call before `databaseOf`. Installs the Raft snapshot that a replica has received, if any. */
   installSnapshot({ group, base }: GroupLog): void {
-    if (base.file === 0 || base.index <= appliedIndexOf(this.spaceOf(group))) return;
-    const { database } = this;
-    const space = FIRST_FREE_SPACE + group;
+    const disk = this.#disk;
+    if (base.file === 0 || base.index <= readDatabase(disk, this.#pathOf(group), appliedIndexOf))
+      return;
     const reader = new SnapshotReader(this.#logDir!, base.file);
-    const write = (chunk: Uint8Array): void => writeChunk(database.backend, space, chunk);
-    while (!reader.readInto({ write, finish: () => {} })) database.commitIfLarge();
-    database.backend.put("meta", uint32Bytes(group), uint32Bytes(space));
+    this.#open(group, (path) => {
+      const file = disk.openSync(path, { write: true, create: true });
+      const write = (chunk: Uint8Array): void => disk.writeSync(file, chunk, disk.sizeSync(file));
+      try {
+        while (!reader.readInto({ write, finish: () => {} }));
+      } finally {
+        disk.closeSync(file);
+      }
+    });
   }
 
   [Symbol.dispose](): void {
     this.#logDir?.abandon();
-    this.#database?.[Symbol.dispose]();
+    for (const database of this.#databases.values()) database[Symbol.dispose]();
+  }
+
+  #endOf(log: GroupLog): LogEnd {
+    const { base, live: entries, group, hardState } = log;
+    const path = this.#pathOf(group);
+    return readDatabase(this.#disk, path, (backend) => {
+      const hasKeys = base.file !== 0 || backend.get("meta", RESTORED_KEY, newSpan());
+      if (this.layout.beginsWithKeys(group) && !hasKeys) {
+        throw damaged(path, "it lacks the keys of the restored snapshot");
+      }
+      const applied = appliedIndexOf(backend);
+      if (applied < base.flushedIndex || applied > log.lastIndex()) {
+        throw damaged(path, `it is at index ${applied}, which its log does not cover`);
+      }
+      return logEndOf({ base, entries, applied }, hardState);
+    });
+  }
+
+  #pathOf(group: number): string {
+    const dir = `${this.dataDir}/shards/groups`;
+    const found = listGroupFiles(this.#disk, dir).find((file) => file.group === group);
+    if (found === undefined) throw damaged(dir, `it lacks the file of group ${group}`);
+    return found.path;
+  }
+
+  /** Opens the copy that `write` makes at the path that it gets. */
+  #open(group: number, write: (path: string) => void): OfflineDatabase {
+    const path = groupFilePath(`${this.#scratchDir}/groups`, group, 0);
+    this.#disk.mkdirSync(parentOf(path));
+    write(path);
+    const database = new OfflineDatabase(this.#disk, path, true);
+    this.#databases.set(group, database);
+    return database;
   }
 
   #copyDatabase(from: string, to: string): void {

@@ -22,7 +22,7 @@ const REMEDY =
 export function shardDamage(config: MemberConfig, error: unknown): DamageError | null {
   const isOfDatabase =
     error instanceof BoltError &&
-    error.file.startsWith(`${sharedDirOf(config)}/db`) &&
+    error.file.startsWith(`${sharedDirOf(config)}/groups/`) &&
     damagedPart(error) !== null;
   if (error instanceof DamagedFileError) return new DamageError("log", error.reason, REMEDY);
   if (!isOfDatabase && !(error instanceof DamagedStoreError)) return null;
@@ -50,14 +50,14 @@ export function claimFiles(disk: Disk, config: MemberConfig): void {
   const dir = sharedDirOf(config);
   const joined = readJoining(disk, config.dataDir)?.memberId.toString(16);
   if (joined !== undefined && joined !== readText(disk, `${dir}/owner`)) {
-    setAside(disk, dir, [`${dir}/log`, `${dir}/db`, `${dir}/db.sums`]);
+    setAside(disk, dir, [`${dir}/log`, `${dir}/groups`]);
     writeTextFile(disk, `${dir}/owner`, joined);
     return;
   }
   // Empty replicas under the old member id would have forgotten their votes, and the writes that
   // they have acknowledged.
   const hasRun = disk.existsSync(`${dir}/log`) || walExists({ disk, dir: config.walDir });
-  if (hasRun && !disk.existsSync(`${dir}/db`)) {
-    throw new DamageError("log", `${dir}/db is missing`, REMEDY);
+  if (hasRun && !disk.existsSync(`${dir}/groups`)) {
+    throw new DamageError("log", `${dir}/groups is missing`, REMEDY);
   }
 }

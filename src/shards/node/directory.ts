@@ -3,10 +3,10 @@
 //   member           a file, so that etcd and older versions refuse the directory
 //   shards/layout    the numbers of shards and replicas, and the first members
 //   shards/control/  an ordinary data directory, of the control group
-//   shards/log/      the log of all shards
-//   shards/db        the keys of all shards, with page checksums in db.sums
-//   shards/owner     for a member that has joined: the member id to which log and db belong
-//   shards/damaged/  log and db of an earlier member id, after a repair
+//   shards/log/      the log of all other groups
+//   shards/groups/   a database file for each of them, with its page checksums
+//   shards/owner     for a member that has joined: the member id to which these two belong
+//   shards/damaged/  these two of an earlier member id, after a repair
 
 import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -109,7 +109,7 @@ export function adoptLayout(disk: Disk, config: MemberConfig, cause: OtherLayout
 
 /** Members that disagree on the layout get different cluster ids, and so never exchange entries. */
 export function tokenSuffixOf({ shards, replicas }: Omit<StoredLayout, "members">): string {
-  return `/${shards} shards/${replicas} replicas`;
+  return `/${shards} shards in groups/${replicas} replicas`;
 }
 
 /** The folder `shards`, for a result of `controlConfig`. */
@@ -177,6 +177,13 @@ function refuseUnsupported(config: MemberConfig): void {
 /** The layout in the folder `shards`; null if it has none. @throws StartError, DiskError */
 export function readLayout(disk: Disk, dir: string): StoredLayout | null {
   const path = `${dir}/layout`;
+  if (disk.existsSync(`${dir}/db`)) {
+    throw new StartError(
+      `${dir} was written by an earlier version of Skein, with another format of shards`,
+      "Start the cluster with that version, and run skeinctl snapshot save. Then restore the " +
+        "snapshot into new directories with skeinutl snapshot restore --shards.",
+    );
+  }
   const text = readText(disk, path);
   if (text === null) return null;
   const layout = parseLayout(text);

@@ -1,15 +1,36 @@
-// Requests to the replicas of shards, on this member or another one.
+// Requests to the replicas of groups, on this member or another one.
 
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
+import { answerOf } from "../protocol/group-reader.ts";
 import { isValidRequest } from "../protocol/peer-checks.ts";
 
 /** Ids begin at a random multiple of this, so that no answer to an earlier process is accepted. */
 const ID_SPACING = 2 ** 20;
 
-/** Receives an answer; for a freeze, up to three. */
+/**
+ * A larger answer is pulled in fragments, so that Raft's messages never queue behind much of it.
+ */
+const FRAGMENT_BYTES = 1024 * 1024;
+
+interface Waiting {
+  readonly onAnswer: OnAnswer;
+  readonly untilMs: number;
+  /** For a WriteBatch: the results that have not arrived. */
+  results: number;
+}
+
+/** A large answer, and how much of it has been sent or received. */
+interface Transfer {
+  readonly bytes: Uint8Array;
+  doneBytes: number;
+  readonly untilMs: number;
+}
+
+/** Receives an answer. A freeze, a WriteBatch and a long read can have several. */
 export type OnAnswer = (answer: pb.Answer) => void;
 
 export interface LinkOptions {
@@ -18,9 +39,11 @@ export interface LinkOptions {
   readonly random: Random;
   /** Answers are no longer expected after this time. */
   readonly patienceMs: number;
+  /** For large answers on their way. */
+  readonly memory: MemoryAccount;
   readonly send: (to: bigint, message: Uint8Array) => void;
   /** A freeze holds, and its requester has given up or was an earlier process. */
-  readonly onOrphanedFreeze: (shard: number, slot: number) => void;
+  readonly onOrphanedFreeze: (group: number, slot: number) => void;
   readonly serve: (request: pb.Request, onAnswer: OnAnswer) => void;
 }
 
@@ -28,7 +51,9 @@ export interface LinkOptions {
 export class Link {
   readonly #options: LinkOptions;
   /** By id, oldest first. */
-  readonly #waiting = new Map<number, { readonly onAnswer: OnAnswer; readonly untilMs: number }>();
+  readonly #waiting = new Map<number, Waiting>();
+  /** By the sending member and its number of the transfer. */
+  readonly #transfers = new Map<string, Transfer>();
   #lastId: number;
 
   constructor(options: LinkOptions) {
@@ -36,39 +61,101 @@ export class Link {
     this.#lastId = options.random.uint32() * ID_SPACING;
   }
 
-  ask(member: bigint, request: pb.Request, onAnswer: OnAnswer): void {
-    const { memberId, clock, patienceMs, serve } = this.#options;
-    if (member === memberId) return serve(request, onAnswer);
-    this.#lastId += 1;
-    this.#waiting.set(this.#lastId, { onAnswer, untilMs: clock.monotonicMs() + patienceMs });
-    this.#send(member, { id: this.#lastId, shard: 0, body: { case: "request", value: request } });
+  /** Without `onAnswer`, no answer is expected. */
+  ask(member: bigint, request: pb.Request, onAnswer?: OnAnswer): void {
+    const { memberId, serve } = this.#options;
+    if (member === memberId) return serve(request, onAnswer ?? (() => {}));
+    const id = ++this.#lastId;
+    const results = request.kind?.case === "writes" ? request.kind.value.requests.length : 0;
+    if (onAnswer) this.#waiting.set(id, { onAnswer, results, untilMs: this.#deadlineMs() });
+    this.#send(member, { id, group: 0, body: { case: "request", value: request } });
   }
 
   /** Takes a message of another member's link. A malformed one is dropped. */
   receive(from: bigint, bytes: Uint8Array): void {
-    const { id, shard, body } = decoded(bytes);
-    if (body?.case === "request") {
-      const about = { id, shard: body.value.shard };
-      const answer: OnAnswer = (value) =>
-        this.#send(from, { ...about, body: { case: "answer", value } });
-      if (isValidRequest(body.value)) this.#options.serve(body.value, answer);
-    } else if (body?.case === "answer") {
-      const waiting = this.#waiting.get(id);
-      if (isLast(body.value)) this.#waiting.delete(id);
-      if (waiting !== undefined) waiting.onAnswer(body.value);
-      // Left to time out, such freezes would make the queue so long that the next is orphaned too.
-      else if (body.value.status === pb.AnswerStatus.FROZEN) {
-        this.#options.onOrphanedFreeze(shard, body.value.slot);
-      }
+    const { id, group, body } = decoded(bytes);
+    if (body?.case === "answer") this.#deliver(id, group, body.value);
+    else if (body?.case === "fragment") this.#collect(from, id, body.value);
+    else if (body?.case === "pull") this.#sendFragment(from, id, body.value);
+    else if (body?.case === "request" && isValidRequest(body.value)) {
+      const about = body.value.group;
+      this.#options.serve(body.value, (value) => {
+        this.#answer(from, { id, group: about, body: { case: "answer", value } });
+      });
     }
   }
 
-  /** Forgets requests that were never answered. */
+  /** Forgets requests that were never answered, and transfers that were never completed. */
   expire(nowMs: number): void {
+    for (const [name, { untilMs }] of this.#transfers)
+      if (untilMs <= nowMs) this.#endTransfer(name);
     for (const [id, { untilMs }] of this.#waiting) {
       if (untilMs > nowMs) return;
       this.#waiting.delete(id);
     }
+  }
+
+  #deliver(id: number, group: number, answer: pb.Answer): void {
+    const waiting = this.#waiting.get(id);
+    if (waiting !== undefined) {
+      waiting.results -= answer.results.length;
+      const hasMore = answer.results.length > 0 ? waiting.results > 0 : !isLast(answer);
+      if (!hasMore) this.#waiting.delete(id);
+      waiting.onAnswer(answer);
+    } else if (answer.status === pb.AnswerStatus.FROZEN) {
+      // Left to time out, such freezes would make the queue so long that the next is orphaned too.
+      this.#options.onOrphanedFreeze(group, answer.slot);
+    }
+  }
+
+  #answer(to: bigint, message: pb.Message): void {
+    const bytes = pb.encodeMessageToBytes(message);
+    if (bytes.length <= FRAGMENT_BYTES) return this.#options.send(to, bytes);
+    this.#beginTransfer(`${this.#options.memberId}/${++this.#lastId}`, bytes);
+    this.#sendFragment(to, message.id, this.#lastId);
+  }
+
+  #sendFragment(to: bigint, id: number, number: number): void {
+    const name = `${this.#options.memberId}/${number}`;
+    const transfer = this.#transfers.get(name);
+    if (transfer === undefined) return;
+    const { bytes, doneBytes: offset } = transfer;
+    const data = bytes.subarray(offset, (transfer.doneBytes += FRAGMENT_BYTES));
+    if (transfer.doneBytes >= bytes.length) this.#endTransfer(name);
+    const value = { transfer: number, totalBytes: bytes.length, offset, data };
+    this.#send(to, { id, group: 0, body: { case: "fragment", value } });
+  }
+
+  #collect(from: bigint, id: number, fragment: pb.Fragment): void {
+    const { transfer: number, totalBytes, offset, data } = fragment;
+    const name = `${from}/${number}`;
+    if (offset === 0 && this.#waiting.has(id))
+      this.#beginTransfer(name, new Uint8Array(totalBytes));
+    const transfer = this.#transfers.get(name);
+    if (transfer?.doneBytes !== offset || offset + data.length > transfer.bytes.length) return;
+    transfer.bytes.set(data, offset);
+    transfer.doneBytes += data.length;
+    if (transfer.doneBytes === transfer.bytes.length) {
+      this.#endTransfer(name);
+      return this.receive(from, transfer.bytes);
+    }
+    this.#deliver(id, 0, answerOf({ status: pb.AnswerStatus.QUEUED }));
+    this.#send(from, { id, group: 0, body: { case: "pull", value: number } });
+  }
+
+  #beginTransfer(name: string, bytes: Uint8Array): void {
+    this.#endTransfer(name);
+    this.#options.memory.take(bytes.length);
+    this.#transfers.set(name, { bytes, doneBytes: 0, untilMs: this.#deadlineMs() });
+  }
+
+  #endTransfer(name: string): void {
+    this.#options.memory.release(this.#transfers.get(name)?.bytes.length ?? 0);
+    this.#transfers.delete(name);
+  }
+
+  #deadlineMs(): number {
+    return this.#options.clock.monotonicMs() + this.#options.patienceMs;
   }
 
   #send(to: bigint, message: pb.Message): void {

@@ -1,4 +1,4 @@
-// Reads of a shard that do not end within a few steps.
+// Reads of a group that do not end within a few steps.
 
 import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
@@ -7,7 +7,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { STEP_BYTES } from "../../state/kv/steps.ts";
-import { answerOf } from "../protocol/shard-keys.ts";
+import { answerOf } from "../protocol/group-reader.ts";
 import type { OnAnswer } from "./link.ts";
 
 /** A read that needs no more steps than this does not wait for the long ones. */

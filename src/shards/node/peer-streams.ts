@@ -1,4 +1,4 @@
-// Carries the frames of all shards over the peer port: one endless POST to each other member.
+// Carries the frames of all groups over the peer port: one endless POST to each other member.
 
 import { SocketTransport } from "../../consensus/multi/socket-transport.ts";
 import { dialPeer, hostField } from "../../consensus/transport/peer-address.ts";
@@ -21,7 +21,7 @@ export interface PeerStreamsOptions {
   readonly clusterId: bigint;
   /** The peer URLs of a member; none while it is unknown. */
   readonly urlsOf: (member: bigint) => readonly string[];
-  /** The guard of the control group, whose history stands for that of the shards. */
+  /** The guard of the control group, whose history stands for that of the groups. */
   readonly forks: () => ForkGuard;
 }
 

@@ -1,5 +1,6 @@
 // The shards that one process holds, and its connections to those of the others.
 
+import { newSpan } from "../../base/span.ts";
 import { damaged } from "../../consensus/multi/files.ts";
 import { MultiRaft, SEGMENT_BYTES } from "../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
@@ -8,19 +9,19 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
-import { Balancer } from "../placement/balancer.ts";
+import { Balancer, type GroupSplits } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
 import type { Layout } from "../protocol/layout.ts";
-import { appliedIndexOf } from "../protocol/shard-state.ts";
-import type { ShardDatabase } from "../store/shard-database.ts";
+import { type GroupFiles, RESTORED_KEY } from "../store/group-files.ts";
 import type { Control } from "./control.ts";
 import { memberError } from "./damage.ts";
 import { sharedDirOf } from "./directory.ts";
+import { Epochs } from "./epochs.ts";
 import { Link } from "./link.ts";
 import { PeerStreams, type PeerStreamsOptions } from "./peer-streams.ts";
-import { ShardDriver } from "./shard-driver.ts";
-import { ShardReplica } from "./shard-replica.ts";
-import { ShardServer } from "./shard-server.ts";
+import { GroupDriver } from "./group-driver.ts";
+import { GroupMachine } from "./group-machine.ts";
+import { GroupServer } from "./group-server.ts";
 
 /** Sizes of the shards' log, for tests. */
 export interface LogTuning {
@@ -34,8 +35,9 @@ export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" |
   readonly config: MemberConfig;
   readonly memberId: bigint;
   readonly layout: Layout;
-  readonly database: ShardDatabase;
-  /** A Raft snapshot of the control group replaces these two. */
+  readonly files: GroupFiles;
+  /** A Raft snapshot of the control group replaces these three. */
+  readonly splitter: () => GroupSplits;
   readonly control: () => Control;
   readonly host: () => KeySpaceHost;
   readonly isReachable: (member: bigint) => boolean;
@@ -48,28 +50,31 @@ const LOG_FRACTION = 1 / 3;
 
 /** Runs from `start` until `stop`. Call `stop` also if `start` fails. */
 export class ShardNode {
-  readonly raft: MultiRaft<ShardReplica>;
+  readonly raft: MultiRaft<GroupMachine>;
   readonly link: Link;
   readonly streams: PeerStreams;
-  readonly driver: ShardDriver;
+  readonly driver: GroupDriver;
   readonly #options: ShardNodeOptions;
-  readonly #server: ShardServer;
+  readonly #server: GroupServer;
+  readonly #epochs: Epochs;
   readonly #memory: MemoryAccount;
   readonly #mover: Mover;
   readonly #balancer: Balancer;
-  /** Shards that wait for the database to catch up. */
+  /** Groups that wait for their files to catch up. */
   readonly #paused = new Set<number>();
   #timer: TimerHandle = 0;
-  /** From then on, a new replica begins with a Raft snapshot. */
-  #hasStarted = false;
+  /** Unless the node is opening or creating groups, a new replica begins with a Raft snapshot. */
+  #isCreating = true;
+  /** This process has created its replicas of the groups below this id. */
+  #createdBelow = 0;
 
   /** @throws Error if the log is damaged, DamagedStoreError, DiskError. */
   constructor(options: ShardNodeOptions) {
-    const { platform, config, memberId, layout, database, control } = options;
-    const { clock, scheduler, random } = platform;
+    const { platform, config, memberId, layout, files, control } = options;
+    const { clock, scheduler } = platform;
     const electionTicks = Math.floor(config.electionTimeoutMs / config.heartbeatIntervalMs);
     const requestTimeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
-    const raft = (): MultiRaft<ShardReplica> => this.raft;
+    const raft = (): MultiRaft<GroupMachine> => this.raft;
     this.#options = options;
     this.streams = new PeerStreams({
       clock,
@@ -78,38 +83,29 @@ export class ShardNode {
       urlsOf: options.urlsOf,
       forks: () => options.host().forks,
     });
-    this.#server = new ShardServer({
+    this.#epochs = new Epochs(clock, control);
+    this.#server = new GroupServer({
       clock,
       scheduler,
-      database,
+      files,
       raft,
+      control,
+      epochs: this.#epochs,
       patienceMs: config.electionTimeoutMs,
-      onCommand: () => control().checkQuota(),
-      isDiskShort: () => control().isDiskShort,
       memory: platform.memory.account("replies"),
     });
-    this.driver = new ShardDriver({
+    this.driver = new GroupDriver({
       memberId,
       clock,
       scheduler,
-      database,
+      holds: files.holds,
+      link: () => this.link,
       electionTicks,
       raft,
       control,
-      onExecuted: (shard, executed) => this.#server.advanced(shard, executed),
+      onExecuted: (group, executed) => this.#server.advanced(group, executed),
     });
-    this.link = new Link({
-      memberId,
-      clock,
-      random,
-      patienceMs: 2 * requestTimeoutMs,
-      send: (to, message) => this.raft.send(to, message),
-      onOrphanedFreeze: (shard, slot) => {
-        if (shard >= layout.all.length) return;
-        control().propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
-      },
-      serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
-    });
+    this.link = this.#newLink(requestTimeoutMs);
     this.#mover = new Mover({
       memberId,
       control,
@@ -124,21 +120,38 @@ export class ShardNode {
       logger: platform.logger,
       config,
       layout,
+      holds: files.holds,
+      splitter: options.splitter,
       host: options.host,
       control,
       isReachable: options.isReachable,
     });
-    database.discardAllBut(layout.all);
     this.#memory = platform.memory.account("multiRaft");
     this.raft = this.#newRaft(electionTicks, requestTimeoutMs);
   }
 
-  #newRaft(electionTicks: number, requestTimeoutMs: number): MultiRaft<ShardReplica> {
+  #newLink(requestTimeoutMs: number): Link {
+    const { platform, memberId, control } = this.#options;
+    return new Link({
+      memberId,
+      clock: platform.clock,
+      random: platform.random,
+      memory: platform.memory.account("replies"),
+      patienceMs: 2 * requestTimeoutMs,
+      send: (to, message) => this.raft.send(to, message),
+      onOrphanedFreeze: (group, slot) => {
+        control().propose({ case: "abort", value: { parts: [{ group, slot, steps: [] }] } });
+      },
+      serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
+    });
+  }
+
+  #newRaft(electionTicks: number, requestTimeoutMs: number): MultiRaft<GroupMachine> {
     const options = this.#options;
-    const { platform, config, memberId, database } = options;
-    const { scheduler, random } = platform;
-    const onChange = (shard: number): void => this.driver.changed(shard);
-    const onPause = (shard: number): void => void this.#paused.add(shard);
+    const { platform, config, memberId, files } = options;
+    const { scheduler } = platform;
+    const onChange = (group: number): void => this.driver.changed(group);
+    const onPause = (group: number): void => void this.#paused.add(group);
     const logBytes = Math.floor(this.#memory.capBytes * LOG_FRACTION);
     return new MultiRaft({
       logBytes: options.logTuning.logBytes ?? logBytes,
@@ -152,34 +165,47 @@ export class ShardNode {
       electionTicks,
       requestTimeoutMs,
       transport: this.streams.transport,
-      createStateMachine: (shard) => {
-        const needsSnapshot = this.#hasStarted;
-        return new ShardReplica({ shard, database, random, onChange, onPause, needsSnapshot });
+      createStateMachine: (group) => {
+        const needsSnapshot = !this.#isCreating;
+        return new GroupMachine({ group, files, onChange, onPause, needsSnapshot });
       },
-      deleteStorage: (shard) => database.clear(shard),
+      deleteStorage: (group) => files.delete(group),
+      // Coordinators learn of a new leader from its report.
+      onChange: () => this.driver.report(),
       onMessage: (from, message) => this.link.receive(from, message),
       onFailure: (error) => options.onFatal(memberError(config, error)),
     });
   }
 
-  /** At the first start, creates the shards of the first placement. @throws DamagedFileError */
+  /** At the first start, creates the groups of the first placement. @throws DamagedFileError */
   start(): void {
-    const { platform, config, layout, database, memberId } = this.#options;
-    // An empty replica would apply the log as if the restored keys had never existed.
-    if (layout.beginsWithKeys(memberId) && !database.isRestored) {
-      throw damaged(`${sharedDirOf(config)}/db`, "it lacks the keys of the restored snapshot");
+    const { platform, config, layout, files } = this.#options;
+    for (const [group, { state }] of files.all) {
+      if (this.raft.status(group) !== undefined || state.progress.index === 0) continue;
+      throw damaged(`${sharedDirOf(config)}/log`, `it has lost group ${group}`);
     }
-    for (const shard of layout.all) {
-      if (this.raft.status(shard) !== undefined || appliedIndexOf(database.open(shard)) === 0)
-        continue;
-      throw damaged(`${sharedDirOf(config)}/log`, `it has lost shard ${shard}`);
+    this.#createGroups();
+    for (const group of this.raft.groups()) {
+      const { backend, path } = files.open(group);
+      // An empty replica would apply the log as if the restored keys had never existed.
+      if (layout.beginsWithKeys(group) && !backend.get("meta", RESTORED_KEY, newSpan())) {
+        throw damaged(path, "it lacks the keys of the restored snapshot");
+      }
+      this.driver.changed(group);
     }
-    // A failure of the disk is reported through `onFailure`.
-    for (const shard of layout.all)
-      this.raft.createGroup(shard, layout.firstReplicasOf(shard), () => {});
-    for (const shard of this.raft.groups()) this.driver.changed(shard);
-    this.#hasStarted = true;
     this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+  }
+
+  /** Creates this member's replicas of new groups, unless it has or had them. */
+  #createGroups(): void {
+    const { placement } = this.#options.control();
+    this.#isCreating = true;
+    for (; this.#createdBelow < placement.nextGroup; this.#createdBelow += 1) {
+      const creation = placement.creationOf(this.#createdBelow);
+      // A failure of the disk is reported through `onFailure`.
+      if (creation !== undefined) this.raft.createGroup(creation.group, creation.members, () => {});
+    }
+    this.#isCreating = false;
   }
 
   /** Sends new writes to other members, and transfers all leaderships. */
@@ -193,12 +219,13 @@ export class ShardNode {
     const { clock, scheduler } = this.#options.platform;
     clock.cancelTimer(this.#timer);
     this.raft.close(() => done());
+    this.#epochs.stop();
     this.#memory.close();
     scheduler.stop();
   }
 
   readonly #tick = (): void => {
-    const { platform, config, database } = this.#options;
+    const { platform, config, files } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
     this.#memory.set(this.raft.memoryBytes);
@@ -209,9 +236,10 @@ export class ShardNode {
       this.#mover.tick();
       this.#balancer.tick();
     }
-    database.tick(nowMs);
+    for (const file of files.all.values()) file.tick(nowMs);
     const paused = [...this.#paused];
     this.#paused.clear();
-    for (const shard of paused) this.raft.resume(shard);
+    for (const group of paused) this.raft.resume(group);
+    this.#createGroups();
   };
 }

@@ -7,15 +7,29 @@ import type { MemberConfig } from "../../replica/config.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Control } from "../node/control.ts";
 import type { Layout } from "../protocol/layout.ts";
-import { type Health, planMoves, type PlanMember } from "./planner.ts";
+import type { CompactionHolds } from "../store/compaction-holds.ts";
+import { type Health, type PlanMember, planMoves, planSplit } from "./planner.ts";
 import { planVoters, type VoterCandidate } from "./voters.ts";
+
+/**
+ * A group without shards stays for this many election timeouts, to answer the requests in flight.
+ */
+const REMOVAL_TIMEOUTS = 2;
+
+/** What the balancer needs of the `Splitter`. */
+export interface GroupSplits {
+  readonly isBusy: boolean;
+  split(group: number): void;
+}
 
 export interface BalancerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly config: MemberConfig;
   readonly layout: Layout;
-  /** A Raft snapshot of the control group replaces these two. */
+  readonly holds: CompactionHolds;
+  /** A Raft snapshot of the control group replaces these three. */
+  readonly splitter: () => GroupSplits;
   readonly host: () => KeySpaceHost;
   readonly control: () => Control;
   readonly isReachable: (member: bigint) => boolean;
@@ -35,6 +49,8 @@ export class Balancer {
   #proposingTo: Control | null = null;
   #changingVotersAt: Control | null = null;
   #nextCheckMs = 0;
+  /** The checks that have found each group without shards. */
+  #unusedChecks = new Map<number, number>();
 
   constructor(options: BalancerOptions) {
     this.#options = options;
@@ -58,6 +74,28 @@ export class Balancer {
     if (!isDue) return;
     this.#nextCheckMs = nowMs + config.electionTimeoutMs;
     if (this.#changingVotersAt !== control()) this.#changeVoters(members);
+    if (this.#proposingTo !== control()) this.#changeGroups(members);
+  }
+
+  /**
+   * Removes what a split has left, or begins the next one. So one group at most is stored twice.
+   */
+  #changeGroups(members: readonly PlanMember[]): void {
+    const { control, splitter, holds } = this.#options;
+    const { placement, ledger } = control();
+    const { routing } = ledger;
+    if (splitter().isBusy) return;
+    const unused = placement.groups.filter((group) => !routing.all.includes(group));
+    const before = this.#unusedChecks;
+    this.#unusedChecks = new Map(unused.map((group) => [group, (before.get(group) ?? 0) + 1]));
+    // A database snapshot that began before a split still reads the old group.
+    const removals = unused.filter((group) => {
+      return before.get(group)! >= REMOVAL_TIMEOUTS && !holds.isRead(group);
+    });
+    if (removals.length > 0) this.#propose({ removals });
+    if (unused.length > 0 || placement.moves.size > 0) return;
+    const group = planSplit(routing.table.ranges, members, (each) => placement.replicasOf(each));
+    if (group !== null) splitter().split(group);
   }
 
   #members(nowMs: number): PlanMember[] {
@@ -81,17 +119,18 @@ export class Balancer {
 
   #moveReplicas(members: readonly PlanMember[]): void {
     const { layout, control, logger } = this.#options;
-    const { placement } = control();
-    const shards = layout.all.map((shard) => {
-      return { replicas: placement.replicasOf(shard), target: placement.moves.get(shard)?.to };
+    const { placement, ledger } = control();
+    const { all } = ledger.routing;
+    const groups = all.map((group) => {
+      return { replicas: placement.replicasOf(group), target: placement.moves.get(group)?.to };
     });
-    const planned = planMoves({ replicasWanted: layout.replicas, members, shards });
-    const moves = Array.from(planned, ([shard, target]) => {
-      return { shard, epoch: placement.epochOf(shard), target: [...target] };
+    const planned = planMoves({ replicasWanted: layout.replicas, members, groups });
+    const moves = Array.from(planned, ([at, target]) => {
+      return { group: all[at]!, epoch: placement.epochOf(all[at]!), target: [...target] };
     });
-    for (const { shard, target } of moves) {
-      const [from, to] = [shards[shard]!.replicas, target].map((ids) => ids.map(hex).sort());
-      if (String(from) !== String(to)) logger.log("info", "moving a shard", { shard, from, to });
+    for (const { group, target } of moves) {
+      const [from, to] = [placement.replicasOf(group), target].map((ids) => ids.map(hex).sort());
+      if (String(from) !== String(to)) logger.log("info", "moving a group", { group, from, to });
     }
     if (moves.length > 0) this.#propose({ moves });
   }

@@ -56,14 +56,15 @@ export class DrainCalls implements Handler {
       if (flows.nowMs >= untilMs) throw new Failure("timeout");
       const value = { ...createPlacementChange(), drain: { member, isDrained } };
       // The record may be lost, or lose to another drain.
-      yield* flows.wait(untilMs, (done) =>
-        sequencer.propose({ case: "placement", value }, () => done(null)),
-      );
+      yield* sequencer.record({ case: "placement", value }, untilMs);
     }
+    const isHeld = (group: number): boolean => placement.holdersOf(group).includes(member);
     return {
       header: header.toObject(store.currentRevision),
       drained: placement.isDrained(member),
-      replicas: layout.all.filter((shard) => placement.holdersOf(shard).includes(member)).length,
+      // During a split, the member may hold a group without shards.
+      replicas:
+        sequencer.ledger.routing.countShards(isHeld) || Number(placement.groups.some(isHeld)),
       replicaCount: Math.min(layout.replicas, undrained().length),
       reduced: undrained().length < layout.replicas,
     };

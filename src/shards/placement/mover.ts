@@ -1,4 +1,4 @@
-// The shards' side of placement: their Raft groups follow what the control group has decided.
+// The groups' side of placement: their Raft groups follow what the control group has decided.
 
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -8,7 +8,7 @@ import type { Control } from "../node/control.ts";
 
 /** Checks in a row that must find the preferred leader reachable, which may be stopping. */
 const STEADY_CHECKS = 3;
-/** Leadership transfers of one check. Each pauses the writes of a shard for a round trip or two. */
+/** Leadership transfers of one check. Each pauses the writes of a group for a round trip or two. */
 const TRANSFERS_MAX = 16;
 
 export interface MoverOptions {
@@ -29,7 +29,7 @@ export class Mover {
   readonly #options: MoverOptions;
   /** The epoch of each `setReplicas` in flight. */
   readonly #requested = new Map<number, number>();
-  /** For shards that this member leads in place of a reachable preferred leader: checks so far. */
+  /** For groups that this member leads in place of a reachable preferred leader: checks so far. */
   #misplaced = new Map<number, number>();
   /** Where a report is in flight. A replica that was replaced may never answer. */
   #reportingTo: Control | null = null;
@@ -53,21 +53,21 @@ export class Mover {
     const { memberId, clock, heartbeatMs, electionTicks, raft, control, isReachable } =
       this.#options;
     const successors = new Map<number, bigint>();
-    for (const shard of raft().groups()) {
-      if (!this.#leads(shard)) continue;
-      const { voters } = raft().status(shard)!;
+    for (const group of raft().groups()) {
+      if (!this.#leads(group)) continue;
+      const { voters } = raft().status(group)!;
       const isAble = (id: bigint): boolean =>
         id !== memberId && voters.includes(id) && isReachable(id);
-      const able = control().placement.holdersOf(shard).filter(isAble);
-      const successor = able[shard % able.length];
+      const able = control().placement.holdersOf(group).filter(isAble);
+      const successor = able[group % able.length];
       if (successor === undefined) continue;
-      successors.set(shard, successor);
-      raft().transferLeader(shard, successor, () => {});
+      successors.set(group, successor);
+      raft().transferLeader(group, successor, () => {});
     }
     const endMs = clock.monotonicMs() + electionTicks * heartbeatMs;
     const isOver = (): boolean =>
       clock.monotonicMs() >= endMs ||
-      ![...successors].some(([shard, to]) => this.#leads(shard) && isReachable(to));
+      ![...successors].some(([group, to]) => this.#leads(group) && isReachable(to));
     // The new leaders may need this member's vote, and other members await its answers.
     pollUntil(clock, POLL_MS.leader, isOver, () => clock.startTimer(heartbeatMs, done));
   }
@@ -75,14 +75,14 @@ export class Mover {
   #pursueMoves(): void {
     const { raft, control } = this.#options;
     const arrivals: pb.Arrival[] = [];
-    for (const { shard, to: nodes, epoch } of control().placement.moves.values()) {
-      if (!this.#leads(shard)) continue;
-      const status = raft().status(shard)!;
-      if (status.epoch === epoch && !status.isMoving) arrivals.push({ shard, epoch });
-      if (status.epoch >= epoch || this.#requested.get(shard) === epoch) continue;
-      this.#requested.set(shard, epoch);
-      raft().setReplicas(shard, { nodes, epoch }, () => {
-        if (this.#requested.get(shard) === epoch) this.#requested.delete(shard);
+    for (const { group, to: nodes, epoch } of control().placement.moves.values()) {
+      if (!this.#leads(group)) continue;
+      const status = raft().status(group)!;
+      if (status.epoch === epoch && !status.isMoving) arrivals.push({ group, epoch });
+      if (status.epoch >= epoch || this.#requested.get(group) === epoch) continue;
+      this.#requested.set(group, epoch);
+      raft().setReplicas(group, { nodes, epoch }, () => {
+        if (this.#requested.get(group) === epoch) this.#requested.delete(group);
       });
     }
     if (arrivals.length === 0 || this.#reportingTo === control()) return;
@@ -95,11 +95,13 @@ export class Mover {
   #removeStale(): void {
     const { memberId, raft, control } = this.#options;
     const { placement } = control();
-    for (const shard of raft().groups()) {
-      if (placement.holdersOf(shard).includes(memberId)) continue;
-      // A replica of a later epoch was added by a move that the local placement does not have yet.
-      if (raft().status(shard)!.epoch > placement.epochOf(shard)) continue;
-      raft().removeGroup(shard, () => {});
+    for (const group of raft().groups()) {
+      if (placement.holdersOf(group).includes(memberId)) continue;
+      const isRemoved = group < placement.nextGroup && placement.creationOf(group) === undefined;
+      // The local placement may not have the creation yet, or the move that added this replica.
+      const isNewer =
+        group >= placement.nextGroup || raft().status(group)!.epoch > placement.epochOf(group);
+      if (isRemoved || !isNewer) raft().removeGroup(group, () => {});
     }
   }
 
@@ -109,20 +111,20 @@ export class Mover {
     const before = this.#misplaced;
     let transfers = 0;
     this.#misplaced = new Map();
-    for (const shard of raft().groups()) {
-      const preferred = placement.replicasOf(shard)[0]!;
-      if (preferred === memberId || placement.moves.has(shard)) continue;
-      if (!isReachable(preferred) || !this.#leads(shard)) continue;
-      const checks = (before.get(shard) ?? 0) + 1;
-      if (checks < STEADY_CHECKS || transfers === TRANSFERS_MAX) this.#misplaced.set(shard, checks);
+    for (const group of raft().groups()) {
+      const preferred = placement.replicasOf(group)[0] ?? memberId;
+      if (preferred === memberId || placement.moves.has(group)) continue;
+      if (!isReachable(preferred) || !this.#leads(group)) continue;
+      const checks = (before.get(group) ?? 0) + 1;
+      if (checks < STEADY_CHECKS || transfers === TRANSFERS_MAX) this.#misplaced.set(group, checks);
       else {
         transfers += 1;
-        raft().transferLeader(shard, preferred, () => {});
+        raft().transferLeader(group, preferred, () => {});
       }
     }
   }
 
-  #leads(shard: number): boolean {
-    return this.#options.raft().status(shard)?.leader === this.#options.memberId;
+  #leads(group: number): boolean {
+    return this.#options.raft().leadingTerm(group) > 0;
   }
 }

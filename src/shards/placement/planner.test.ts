@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { Layout } from "../protocol/layout.ts";
-import { planMoves, type PlanMember, type PlanShard } from "./planner.ts";
+import { planMoves, type PlanMember, type PlanGroup } from "./planner.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 
@@ -14,42 +14,42 @@ function membersOf(count: number, changes: Record<number, Partial<PlanMember>> =
 }
 
 /** The first placement on members 1 to `members`. */
-function created(shards: number, members: number, replicas = 3): (readonly bigint[])[] {
+function created(groups: number, members: number, replicas = 3): (readonly bigint[])[] {
   const ids = membersOf(members).map(({ id }) => id);
-  const layout = new Layout(shards, replicas, ids);
-  return layout.all.map((shard) => layout.firstReplicasOf(shard));
+  const layout = new Layout(groups, replicas, ids);
+  return Array.from({ length: groups }, (_, group) => layout.firstReplicasOf(group));
 }
 
 function planOne(members: PlanMember[], replicas: bigint[], target?: bigint[]) {
-  return planMoves({ replicasWanted: 3, members, shards: [{ replicas, target }] }).get(0);
+  return planMoves({ replicasWanted: 3, members, groups: [{ replicas, target }] }).get(0);
 }
 
 /** Plans until nothing is left to do. Each move takes one or more rounds. */
 function settle(first: (readonly bigint[])[], members: PlanMember[], replicasWanted = 3) {
   const prng = new Prng(SEED);
-  let shards: PlanShard[] = first.map((replicas) => ({ replicas, target: undefined }));
+  let groups: PlanGroup[] = first.map((replicas) => ({ replicas, target: undefined }));
   let copies = 0;
   for (let round = 0; round < 5000; round += 1) {
-    const planned = planMoves({ replicasWanted, members, shards });
-    shards = shards.map(({ replicas, target }, at) => ({
+    const planned = planMoves({ replicasWanted, members, groups });
+    groups = groups.map(({ replicas, target }, at) => ({
       replicas,
       target: planned.get(at) ?? target,
     }));
-    if (shards.every(({ target }) => target === undefined)) {
-      const placed = shards.map(({ replicas }) => replicas);
+    if (groups.every(({ target }) => target === undefined)) {
+      const placed = groups.map(({ replicas }) => replicas);
       const countIn = (ids: bigint[]) =>
         members.map(({ id }) => ids.filter((each) => each === id).length);
       const leaders = countIn(placed.map(([leader]) => leader!));
       return { placed, copies, leaders, loads: countIn(placed.flat()) };
     }
-    const added = ({ replicas, target = [] }: PlanShard) =>
+    const added = ({ replicas, target = [] }: PlanGroup) =>
       target.filter((id) => !replicas.includes(id));
-    const receivers = shards.flatMap(added);
+    const receivers = groups.flatMap(added);
     assert.equal(new Set(receivers).size, receivers.length, "one replica at a time");
-    shards = shards.map((shard) => {
-      if (shard.target === undefined || prng.chance(0.3)) return shard;
-      copies += added(shard).length;
-      return { replicas: shard.target, target: undefined };
+    groups = groups.map((group) => {
+      if (group.target === undefined || prng.chance(0.3)) return group;
+      copies += added(group).length;
+      return { replicas: group.target, target: undefined };
     });
   }
   return assert.fail("the planner never ends");
@@ -61,7 +61,7 @@ test("new members get an equal share, with no more copies than that needs", () =
   assert.ok(Math.max(...leaders) - Math.min(...leaders) <= 2, String(leaders));
 });
 
-test("a member that is away keeps its shards, and one that is down or drained loses them", () => {
+test("a member that is away keeps its groups, and one that is down or drained loses them", () => {
   const loadsWith = (change: Partial<PlanMember>) =>
     settle(created(12, 4), membersOf(4, { 2: change })).loads;
   assert.deepEqual(loadsWith({ health: "away" }), [9, 9, 9, 9]);
@@ -69,7 +69,7 @@ test("a member that is away keeps its shards, and one that is down or drained lo
   assert.deepEqual(loadsWith({ isDrained: true }), [12, 0, 12, 12]);
 });
 
-test("without a spare member, a shard shrinks for a drain or removal, not for a failure", () => {
+test("without a spare member, a group shrinks for a drain or removal, not for a failure", () => {
   assert.deepEqual(planOne(membersOf(3, { 3: { isDrained: true } }), [1n, 2n, 3n]), [1n, 2n]);
   assert.deepEqual(planOne(membersOf(2), [1n, 2n, 3n]), [1n, 2n]);
   assert.equal(planOne(membersOf(3, { 3: { health: "down" } }), [1n, 2n, 3n]), undefined);
@@ -86,7 +86,7 @@ test("a move to a member that is down gets another target, which may be where it
   assert.deepEqual(moving(lost), [1n, 2n, 5n]);
 });
 
-test("a shard does not shrink to members that have no quorum", () => {
+test("a group does not shrink to members that have no quorum", () => {
   const drained = { isDrained: true };
   assert.deepEqual(planOne(membersOf(3, { 3: drained }), [1n, 9n, 2n], [1n, 9n, 3n]), [1n, 3n]);
   assert.equal(
@@ -95,20 +95,20 @@ test("a shard does not shrink to members that have no quorum", () => {
   );
 });
 
-test("a shard without a quorum holds up no other, and the weakest shard goes first", () => {
+test("a group without a quorum holds up no other, and the weakest group goes first", () => {
   const down = { health: "down" } as const;
   const members = membersOf(5, { 1: down, 2: down, 3: { isDrained: true } });
-  const shards = [
+  const groups = [
     { replicas: [1n, 2n, 3n], target: [2n, 3n, 5n] },
     { replicas: [3n, 4n], target: undefined },
     { replicas: [1n, 3n, 4n], target: undefined },
     { replicas: [3n], target: undefined },
   ];
-  const planned = planMoves({ replicasWanted: 3, members, shards });
+  const planned = planMoves({ replicasWanted: 3, members, groups });
   assert.deepEqual([...planned], [[3, [5n]]]);
 });
 
-test(`any cluster ends with full shards in as many zones as possible (SEED=${SEED})`, () => {
+test(`any cluster ends with full groups in as many zones as possible (SEED=${SEED})`, () => {
   const prng = new Prng(SEED);
   for (let run = 0; run < 100; run += 1) {
     const [replicas, count, zones] = [prng.between(1, 5), prng.between(1, 9), prng.below(5)];

@@ -1,5 +1,6 @@
 // Decides which replicas move next. It is a pure function of the placement and the members' health.
 
+import type { ShardRange } from "../../proto/gen/shardpb.ts";
 import { quorumOf } from "../../raft/quorum/vote-result.ts";
 
 /**
@@ -18,10 +19,10 @@ export interface PlanMember {
   readonly isDrained: boolean;
 }
 
-/** A shard. The first member of a list is the preferred leader. Lists may name removed members. */
-export interface PlanShard {
+/** A group. The first member of a list is the preferred leader. Lists may name removed members. */
+export interface PlanGroup {
   readonly replicas: readonly bigint[];
-  /** Set while the shard moves. */
+  /** Set while the group moves. */
   readonly target: readonly bigint[] | undefined;
 }
 
@@ -29,19 +30,37 @@ export interface PlanShard {
 export interface PlanInput {
   readonly replicasWanted: number;
   readonly members: readonly PlanMember[];
-  /** By shard number. */
-  readonly shards: readonly PlanShard[];
+  readonly groups: readonly PlanGroup[];
 }
 
 /**
- * Returns new targets, by shard. Each differs by one member, or only in its order, from the shard's
- * target or replicas. A member receives one replica at a time, which throttles the copying.
+ * Returns new targets, by position in `groups`. Each differs by one member, or only in its order,
+ * from the group's target or replicas. A member receives one replica at a time, which throttles the
+ * copying.
  *
  * Repairs come first, then zones, then even numbers of replicas, and last of leaders. Repeated
  * planning comes to an end, because each step improves one of these and harms no earlier one.
  */
 export function planMoves(input: PlanInput): Map<number, readonly bigint[]> {
   return new Planner(input).plan();
+}
+
+/**
+ * The group to split next, or null. A group splits while it has more than one member's share of the
+ * shards. So each member can lead one group, there are at most two for each member, and groups
+ * that began with equal sizes end with equal sizes.
+ */
+export function planSplit(
+  ranges: readonly ShardRange[],
+  members: readonly PlanMember[],
+  replicasOf: (group: number) => readonly bigint[],
+): number | null {
+  const usable = members.filter(isCandidate).map(({ id }) => id);
+  const shareMax = Math.ceil(ranges.at(-1)!.end / usable.length);
+  const due = ranges.filter(({ group, first, end }) => {
+    return end - first > shareMax && replicasOf(group).every((id) => usable.includes(id));
+  });
+  return least(due, ({ first, end }) => [first - end])?.group ?? null;
 }
 
 /** How many of `others` are in the zone of `member`. */
@@ -58,7 +77,7 @@ interface Holder extends PlanMember {
   isReceiving: boolean;
 }
 
-interface Shard {
+interface Group {
   readonly number: number;
   readonly isMoving: boolean;
   /** The target, or else the replicas. */
@@ -70,11 +89,11 @@ class Planner {
   readonly #holders = new Map<bigint, Holder>();
   /** The members that may get replicas. */
   readonly #candidates: readonly Holder[];
-  /** The shards that have a quorum, without which nothing can move. */
-  readonly #shards: Shard[] = [];
+  /** The groups that have a quorum, without which nothing can move. */
+  readonly #groups: Group[] = [];
   readonly #size: number;
 
-  constructor({ replicasWanted, members, shards }: PlanInput) {
+  constructor({ replicasWanted, members, groups }: PlanInput) {
     const counts = { replicas: 0, leaders: 0, isReceiving: false };
     for (const each of members)
       this.#holders.set(each.id, { ...each, ...counts, isRemoved: false });
@@ -83,35 +102,35 @@ class Planner {
       return this.#holders.get(id) ?? { ...removed, ...counts };
     };
     this.#candidates = [...this.#holders.values()].filter(isCandidate);
-    // A member that is down counts: a shard should not give up a replica that may come back.
+    // A member that is down counts: a group should not give up a replica that may come back.
     const undrained = members.filter(({ isDrained }) => !isDrained).length;
     this.#size = Math.max(1, Math.min(replicasWanted, undrained));
-    for (const [number, { replicas: ids, target }] of shards.entries()) {
+    for (const [number, { replicas: ids, target }] of groups.entries()) {
       const [replicas, goal] = [ids.map(holderOf), (target ?? ids).map(holderOf)];
       this.#count(goal, 1);
       if (!hasQuorum(replicas)) continue;
-      this.#shards.push({ number, goal, isMoving: target !== undefined });
+      this.#groups.push({ number, goal, isMoving: target !== undefined });
       for (const holder of goal) holder.isReceiving ||= !ids.includes(holder.id);
     }
   }
 
   plan(): Map<number, readonly bigint[]> {
-    const available = ({ goal }: Shard): number => goal.filter(isUp).length;
-    const byUrgency = this.#shards.toSorted((a, b) => available(a) - available(b));
-    for (const shard of byUrgency) this.#repair(shard);
-    const isSettled = ({ number, isMoving, goal }: Shard): boolean =>
+    const available = ({ goal }: Group): number => goal.filter(isUp).length;
+    const byUrgency = this.#groups.toSorted((a, b) => available(a) - available(b));
+    for (const group of byUrgency) this.#repair(group);
+    const isSettled = ({ number, isMoving, goal }: Group): boolean =>
       !isMoving && !this.#planned.has(number) && goal.every(isCandidate);
-    for (const shard of this.#shards.filter(isSettled)) this.#spreadZones(shard);
+    for (const group of this.#groups.filter(isSettled)) this.#spreadZones(group);
     for (const receiver of this.#candidates.toSorted((a, b) => a.replicas - b.replicas)) {
-      if (!receiver.isReceiving) this.#fill(receiver, this.#shards.filter(isSettled));
+      if (!receiver.isReceiving) this.#fill(receiver, this.#groups.filter(isSettled));
     }
-    for (const shard of this.#shards.filter(isSettled)) this.#spreadLeaders(shard);
+    for (const group of this.#groups.filter(isSettled)) this.#spreadLeaders(group);
     return this.#planned;
   }
 
-  /** Replaces a member that is removed, down or drained, or brings the shard to its size. */
-  #repair(shard: Shard): void {
-    const { goal, isMoving } = shard;
+  /** Replaces a member that is removed, down or drained, or brings the group to its size. */
+  #repair(group: Group): void {
+    const { goal, isMoving } = group;
     const removed = goal.find(({ isRemoved }) => isRemoved);
     const drained = least(
       goal.filter(({ isDrained }) => isDrained),
@@ -119,45 +138,45 @@ class Planner {
     );
     const surplus = goal.length > this.#size ? (removed ?? drained) : undefined;
     if (surplus !== undefined && hasQuorum(without(goal, surplus))) {
-      return this.#setGoal(shard, without(goal, surplus));
+      return this.#setGoal(group, without(goal, surplus));
     }
     const leaving = removed ?? goal.find(({ health }) => health === "down") ?? drained;
     if (leaving === undefined && (isMoving || goal.length >= this.#size)) return;
-    const receiver = this.#receiverFor(shard, leaving);
-    if (receiver !== undefined) this.#replace(shard, leaving, receiver);
+    const receiver = this.#receiverFor(group, leaving);
+    if (receiver !== undefined) this.#replace(group, leaving, receiver);
   }
 
-  #spreadZones(shard: Shard): void {
-    const { goal } = shard;
+  #spreadZones(group: Group): void {
+    const { goal } = group;
     const crowded = least(goal, (each) => [-zoneMates(each, goal), -each.replicas])!;
     const mates = zoneMates(crowded, goal);
-    const receiver = mates === 0 ? undefined : this.#receiverFor(shard, crowded);
+    const receiver = mates === 0 ? undefined : this.#receiverFor(group, crowded);
     if (receiver === undefined || zoneMates(receiver, without(goal, crowded)) >= mates) return;
-    this.#replace(shard, crowded, receiver);
+    this.#replace(group, crowded, receiver);
   }
 
   /** Gives `receiver` a replica of the fullest member that has at least two more. */
-  #fill(receiver: Holder, shards: readonly Shard[]): void {
-    const options = shards.flatMap((shard) => {
-      const { goal } = shard;
+  #fill(receiver: Holder, groups: readonly Group[]): void {
+    const options = groups.flatMap((group) => {
+      const { goal } = group;
       if (goal.includes(receiver)) return [];
       const canGive = (giver: Holder): boolean =>
         giver.replicas >= receiver.replicas + 2 &&
         zoneMates(receiver, without(goal, giver)) <= zoneMates(giver, goal);
-      return goal.filter(canGive).map((giver) => ({ shard, giver }));
+      return goal.filter(canGive).map((giver) => ({ group, giver }));
     });
     const best = least(options, ({ giver }) => [-giver.replicas]);
-    if (best !== undefined) this.#replace(best.shard, best.giver, receiver);
+    if (best !== undefined) this.#replace(best.group, best.giver, receiver);
   }
 
-  #spreadLeaders(shard: Shard): void {
-    const { goal } = shard;
+  #spreadLeaders(group: Group): void {
+    const { goal } = group;
     const next = least(goal, ({ leaders }) => [leaders])!;
-    if (goal[0]!.leaders >= next.leaders + 2) this.#setGoal(shard, [next, ...without(goal, next)]);
+    if (goal[0]!.leaders >= next.leaders + 2) this.#setGoal(group, [next, ...without(goal, next)]);
   }
 
   /** The emptiest member of the best zone. Waits if all members of that zone are receiving. */
-  #receiverFor({ goal }: Shard, leaving: Holder | undefined): Holder | undefined {
+  #receiverFor({ goal }: Group, leaving: Holder | undefined): Holder | undefined {
     const staying = without(goal, leaving);
     const best = least(
       this.#candidates.filter((each) => !goal.includes(each)),
@@ -166,17 +185,17 @@ class Planner {
     return best?.isReceiving === false ? best : undefined;
   }
 
-  #replace(shard: Shard, leaving: Holder | undefined, receiver: Holder): void {
+  #replace(group: Group, leaving: Holder | undefined, receiver: Holder): void {
     receiver.isReceiving = true;
-    this.#setGoal(shard, [...without(shard.goal, leaving), receiver]);
+    this.#setGoal(group, [...without(group.goal, leaving), receiver]);
   }
 
-  #setGoal(shard: Shard, goal: readonly Holder[]): void {
-    this.#count(shard.goal, -1);
+  #setGoal(group: Group, goal: readonly Holder[]): void {
+    this.#count(group.goal, -1);
     this.#count(goal, 1);
-    shard.goal = goal;
+    group.goal = goal;
     this.#planned.set(
-      shard.number,
+      group.number,
       goal.map(({ id }) => id),
     );
   }

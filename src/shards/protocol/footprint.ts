@@ -6,10 +6,20 @@ import type {
   PutRequest,
   RangeRequest,
   RequestOp,
+  RequestOpRequest,
   TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
-import type { Keys } from "./routing.ts";
+import { isOneKey, type Keys, type Routing } from "./routing.ts";
+
+/** More than a transaction has without nesting, by default; and less than RANK_MAX. */
+const DIRECT_PARTS_MAX = 512;
+
+/** A request as a transaction. */
+export function txnOf(request: RequestOpRequest): TxnRequest {
+  if (request?.case === "requestTxn") return request.value;
+  return { compare: [], success: [{ request }], failure: [] };
+}
 
 /** The compares and operations of both branches, at every depth. */
 export class Footprint {
@@ -41,6 +51,26 @@ export class Footprint {
   /** True if a range names a revision. Only the control group can tell whether that is valid. */
   get namesRevision(): boolean {
     return this.ranges.some(({ revision }) => revision !== 0);
+  }
+
+  /**
+   * True if a group can evaluate it among other writes, without a freeze. Latches cover single
+   * keys, so only its ranges, which decide nothing, may have more.
+   */
+  get isDirect(): boolean {
+    const { compares, puts, deletions, ranges } = this;
+    const parts = compares.length + puts.length + deletions.length + ranges.length;
+    const isOfKeys = compares.every(isOneKey) && deletions.every(isOneKey);
+    return parts <= DIRECT_PARTS_MAX && isOfKeys && !this.namesRevision;
+  }
+
+  /** The group that has all its keys, if it has writes and `isDirect` holds; otherwise null. */
+  directGroup(routing: Routing): number | null {
+    const first = this.puts[0] ?? this.deletions[0];
+    if (first === undefined || !this.isDirect) return null;
+    const group = routing.groupOf(first.key);
+    const isInGroup = (keys: Keys): boolean => routing.groupsOf(keys).every((it) => it === group);
+    return this.all.every(isInGroup) ? group : null;
   }
 
   #add({ compare, success, failure }: TxnRequest, depth: number): void {
@@ -75,4 +105,10 @@ export function takesRevision(plan: TxnPlan, exists: (keys: Keys) => boolean): b
     operations.some(({ request }) => request?.case === "requestPut") ||
     operations.some((op) => op.request?.case === "requestDeleteRange" && exists(keysOf(op)))
   );
+}
+
+/** True if the response to a range, a put or a deletion can have keys. */
+export function returnsKeys({ request }: RequestOp): boolean {
+  if (request?.case === "requestRange") return !request.value.countOnly;
+  return request?.case !== "requestTxn" && request?.value.prevKv === true;
 }

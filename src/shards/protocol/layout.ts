@@ -1,9 +1,10 @@
 // What is fixed at the creation of a cluster.
+import { Routing } from "./routing.ts";
 
 /** The numbers of shards and replicas, and the first placement. All members have the same. */
 export class Layout {
-  /** The numbers of all shards, ascending from 0. */
-  readonly all: readonly number[];
+  /** The first groups: one for each first member, if there are enough shards. */
+  readonly routing: Routing;
   /** `--shard-replicas`. */
   readonly replicas: number;
   readonly #members: readonly bigint[];
@@ -12,24 +13,22 @@ export class Layout {
   /** With fewer members than `replicas`, every member holds every shard. */
   constructor(shards: number, replicas: number, members: readonly bigint[], isRestored = false) {
     this.#isRestored = isRestored;
-    this.all = Array.from({ length: shards }, (_, shard) => shard);
+    this.routing = Routing.even(shards, Math.min(shards, members.length));
     this.#members = members.toSorted((a, b) => (a < b ? -1 : 1));
     this.replicas = replicas;
   }
 
-  /** True if the shards that `member` creates have keys from a restore, which are in no log. */
-  beginsWithKeys(member: bigint): boolean {
-    return (
-      this.#isRestored && this.all.some((shard) => this.firstReplicasOf(shard).includes(member))
-    );
+  /** True if `group` has keys from a restore, which are in no log. */
+  beginsWithKeys(group: number): boolean {
+    return this.#isRestored && this.routing.all.includes(group);
   }
 
-  /** The members that create `shard`. `Placement` tells where it is now. */
-  firstReplicasOf(shard: number): bigint[] {
+  /** The members that create one of the first groups. `Placement` tells where it is now. */
+  firstReplicasOf(group: number): bigint[] {
     const members = this.#members;
     return Array.from(
       { length: Math.min(this.replicas, members.length) },
-      (_, at) => members[(shard + at) % members.length]!,
+      (_, at) => members[(group + at) % members.length]!,
     );
   }
 }

@@ -1,27 +1,52 @@
 // Checks what other members send. An entry that cannot be applied would stop every replica.
 
-import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
+import { newSpan } from "../../base/span.ts";
+import { decodeRequestOp, type RequestOp } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import { checkRange, checkTxn } from "../../service/kv/check.ts";
-import { Footprint } from "./footprint.ts";
+import { checkPut, checkRange, checkTxn } from "../../service/kv/check.ts";
+import { readKeyValue } from "../../state/mvcc/key-value.ts";
+import { newKeyValueFields } from "../../state/mvcc/store/restore.ts";
+import { DirectWrite } from "./direct-write.ts";
+import { txnOf } from "./footprint.ts";
 
-/** True for a write or a freeze that a coordinator could make. Only a leader logs resolutions. */
+/** True for a command that a member could propose. Only a leader logs resolutions. */
 export function isValidCommand(bytes: Uint8Array): boolean {
   try {
     const { command } = pb.decodeCommand(bytes, 0, bytes.length);
-    if (command?.case !== "write") return command?.case === "freeze";
-    const { txn } = command.value;
-    // The proposer's --max-txn-ops may differ from ours.
-    if (txn === undefined || checkTxn(txn, Number.POSITIVE_INFINITY) !== null) return false;
-    return !new Footprint(txn).namesRevision;
+    if (command?.case === "import") return isValidImport(command.value);
+    if (command?.case !== "writes") return command?.case === "freeze";
+    const requests = command.value.batches.flatMap((batch) => batch.requests);
+    return requests.length > 0 && requests.every((request) => checkedWrite(request) !== null);
   } catch (error) {
     if (error instanceof ProtoError) return false;
     throw error;
   }
 }
 
-/** True for an operation that a commit may have for a shard. */
+/** Decodes a request of a WriteBatch. Returns null unless a coordinator could have sent it. */
+export function checkedWrite(bytes: Uint8Array): DirectWrite | null {
+  try {
+    const { request } = decodeRequestOp(bytes, 0, bytes.length);
+    if (request === undefined || request.case === "requestRange") return null;
+    // The coordinator's --max-txn-ops may differ from ours.
+    const error =
+      request.case === "requestPut" ? checkPut(request.value) : checkTxn(txnOf(request), Infinity);
+    if (error !== null) return null;
+    const write = new DirectWrite(request);
+    return write.footprint?.isDirect === false ? null : write;
+  } catch (error) {
+    if (error instanceof ProtoError) return null;
+    throw error;
+  }
+}
+
+function isValidImport({ changes }: pb.Import): boolean {
+  const fields = newKeyValueFields();
+  return changes.every(({ value }) => readKeyValue(newSpan(value), fields));
+}
+
+/** True for an operation that a commit may have for a group. */
 export function isValidStep({ op }: pb.Step): boolean {
   const request: RequestOp["request"] = op?.request;
   if (request === undefined || request.case === "requestTxn") return false;
@@ -29,15 +54,22 @@ export function isValidStep({ op }: pb.Step): boolean {
   return checkTxn({ compare: [], success: [{ request }], failure: [] }, 1) === null;
 }
 
-/** True if a replica can answer the request. */
+function isSimple({ request }: RequestOp): boolean {
+  return request !== undefined && request.case !== "requestTxn";
+}
+
+/** True if a replica can answer the request. The leader checks the requests of a WriteBatch. */
 export function isValidRequest({ kind }: pb.Request): boolean {
   switch (kind?.case) {
-    case "command":
-      return isValidCommand(kind.value);
-    case "read":
-      return (
-        kind.value.revision > 0 && kind.value.ranges.every((each) => checkRange(each) === null)
-      );
+    case "import":
+      return isValidImport(kind.value);
+    case "gets":
+      return kind.value.revision > 0;
+    case "read": {
+      const { revision, ranges, estimate } = kind.value;
+      const isFlat = estimate?.success.concat(estimate.failure).every(isSimple) !== false;
+      return revision > 0 && isFlat && ranges.every((each) => checkRange(each) === null);
+    }
     case "scan":
     case "history":
       return kind.value.first >= 0;

@@ -7,7 +7,7 @@ import { Placement, placementProblem } from "./placement.ts";
 
 const [A, B, C, D, E] = [1n, 2n, 3n, 4n, 2n ** 64n - 1n];
 
-/** One shard on A, B and C, in a cluster that D and E have joined. */
+/** One group on A, B and C, in a cluster that D and E have joined. */
 function rig() {
   const backend = openMemoryBackend();
   const layout = new Layout(1, 3, [A, B, C]);
@@ -18,8 +18,8 @@ function rig() {
     placement,
     apply,
     reopened: () => new Placement(backend, layout),
-    move: (epoch: number, target: bigint[]) => apply({ moves: [{ shard: 0, epoch, target }] }),
-    arrive: (epoch: number) => apply({ arrivals: [{ shard: 0, epoch }] }),
+    move: (epoch: number, target: bigint[]) => apply({ moves: [{ group: 0, epoch, target }] }),
+    arrive: (epoch: number) => apply({ arrivals: [{ group: 0, epoch }] }),
   };
 }
 
@@ -30,7 +30,7 @@ test("a move ends only with the arrival at its newest target, also after a resta
   move(1, [E, B, C]);
   arrive(1);
   for (const each of [placement, reopened()]) {
-    assert.deepEqual(each.moves.get(0), { shard: 0, epoch: 2, from: [A, B, C], to: [E, B, C] });
+    assert.deepEqual(each.moves.get(0), { group: 0, epoch: 2, from: [A, B, C], to: [E, B, C] });
     assert.deepEqual(each.holdersOf(0), [B, C, A, D, E]);
   }
   arrive(2);
@@ -52,17 +52,17 @@ test("no replica moves to a drained or removed member, and one member stays undr
   assert.deepEqual([reopened().isDrained(B), placement.isDrained(A)], [true, false]);
   assert.deepEqual([reopened().zoneOf(E), placement.zoneOf(D)], ["east", undefined]);
   move(0, [A, B, D]);
-  apply({ moves: [{ shard: 0, epoch: 0, target: [A, B, 9n] }] }, [A, B, C, D]);
+  apply({ moves: [{ group: 0, epoch: 0, target: [A, B, 9n] }] }, [A, B, C, D]);
   assert.deepEqual([placement.moves.size, reopened().zoneOf(E)], [0, undefined]);
 });
 
-test("a shard does not shrink to a quorum that needs a removed member", () => {
+test("a group does not shrink to a quorum that needs a removed member", () => {
   const { placement, apply } = rig();
-  apply({ moves: [{ shard: 0, epoch: 0, target: [A, B] }] }, [A, C]);
+  apply({ moves: [{ group: 0, epoch: 0, target: [A, B] }] }, [A, C]);
   assert.equal(placement.moves.size, 0);
 });
 
-test("a member is needed while any configuration that the shard may have depends on it", () => {
+test("a member is needed while any configuration that the group may have depends on it", () => {
   const { placement, move, arrive } = rig();
   const without = (lost: bigint) => (id: bigint) => id !== lost;
   assert.deepEqual(
@@ -77,10 +77,10 @@ test("a member is needed while any configuration that the shard may have depends
 });
 
 test("a change that could not be applied is kept out of the log", () => {
-  const problemOf = (shard: number, target: bigint[]): string | null =>
-    placementProblem({ ...pb.createPlacementChange(), moves: [{ shard, epoch: 0, target }] }, 1);
+  const problemOf = (group: number, target: bigint[]): string | null =>
+    placementProblem({ ...pb.createPlacementChange(), moves: [{ group, epoch: 0, target }] });
   assert.equal(problemOf(0, [A]), null);
-  for (const problem of [problemOf(1, [A]), problemOf(0, []), problemOf(0, [A, A])]) {
+  for (const problem of [problemOf(0, []), problemOf(0, [A, A])]) {
     assert.equal(problem, "invalid placement");
   }
 });

@@ -1,14 +1,15 @@
-// Which members hold which shard. This is replicated state of the control group (ADR 0043).
+// Which members hold which group. This is replicated state of the control group (ADR 0043).
 //
-// A move of a shard from member C to D, where D fails and E takes its place:
+// A move of a group from member C to D, where D fails and E takes its place:
 //
 //     epoch 0   replicas A B C
 //     epoch 1   replicas A B C   targets (A B D)
 //     epoch 2   replicas A B C   targets (A B D) (A B E)
-//     epoch 2   replicas A B E                              the shard's leader has reported it
+//     epoch 2   replicas A B E                              the group's leader has reported it
 
 import { copyOfSpan } from "../../base/span.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
+import { EMPTY_BYTES } from "../../proto/read.ts";
 import { quorumOf } from "../../raft/quorum/vote-result.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import type { Layout } from "./layout.ts";
@@ -16,74 +17,90 @@ import type { Layout } from "./layout.ts";
 /** The ledger's bucket. */
 const BUCKET = "cluster";
 /** The first byte of a key: above those of the ledger, and below the letters of etcd's keys. */
-const Kind = { shard: 16, member: 17 } as const;
+const Kind = { group: 16, member: 17, nextGroup: 18 } as const;
 const KEY_BYTES = 9;
 /** Enough for any cloud's zone names. */
 const ZONE_LENGTH_MAX = 63;
 /** The limit of the multi-Raft library. */
 const REPLICAS_MAX = 9;
 
-/** A shard whose replicas are changing. The first member of a list is the preferred leader. */
+/** A group whose replicas are changing. The first member of a list is the preferred leader. */
 export interface MoveInProgress {
-  readonly shard: number;
+  readonly group: number;
   readonly from: readonly bigint[];
   readonly to: readonly bigint[];
-  /** Rises with each new target of the shard. */
+  /** Rises with each new target of the group. */
   readonly epoch: number;
 }
+
+const NO_GROUP: Readonly<pb.PlacedGroup> = pb.createPlacedGroup();
 
 type IsMember = (id: bigint) => boolean;
 
 /**
- * A shard that has never moved is where `Layout` puts it. Lists may name removed members.
+ * A first group that has never moved is where `Layout` puts it. Lists may name removed members.
  *
- * Invariant: the voters of a shard's Raft group are its replicas or one of its targets, or are in
+ * Invariant: the voters of a group's Raft group are its replicas or one of its targets, or are in
  * joint consensus between two of these.
  */
 export class Placement {
-  /** How many members should hold each shard. */
+  /** How many members should hold each group. */
   readonly replicasWanted: number;
+  /** The id of the next group to be created. Ids are never used again. */
+  nextGroup: number;
   readonly #backend: Backend;
-  readonly #shards: pb.PlacedShard[];
+  readonly #groups = new Map<number, pb.PlacedGroup>();
   readonly #members = new Map<bigint, pb.PlacedMember>();
   readonly #moves = new Map<number, MoveInProgress>();
 
   constructor(backend: Backend, layout: Layout) {
     this.replicasWanted = layout.replicas;
     this.#backend = backend;
-    this.#shards = layout.all.map((shard) => {
-      return { epoch: 0, replicas: layout.firstReplicasOf(shard), targets: [] };
-    });
+    this.nextGroup = layout.routing.all.length;
+    for (const group of layout.routing.all) {
+      this.#set(group, newGroup({ group, members: layout.firstReplicasOf(group), term: 0 }));
+    }
     const cursor = backend.cursor(BUCKET);
-    cursor.seek(Uint8Array.of(Kind.shard));
-    while (cursor.next() && cursor.key.bytes[cursor.key.start]! <= Kind.member) {
+    cursor.seek(Uint8Array.of(Kind.group));
+    while (cursor.next() && cursor.key.bytes[cursor.key.start]! <= Kind.nextGroup) {
       const key = new DataView(copyOfSpan(cursor.key).buffer);
       const [id, value] = [key.getBigUint64(1), copyOfSpan(cursor.value)];
-      if (key.getUint8(0) === Kind.shard) {
-        this.#set(Number(id), pb.decodePlacedShard(value, 0, value.length));
-      } else this.#members.set(id, pb.decodePlacedMember(value, 0, value.length));
+      if (key.getUint8(0) === Kind.group) {
+        this.#set(Number(id), pb.decodePlacedGroup(value, 0, value.length));
+      } else if (key.getUint8(0) === Kind.nextGroup) this.nextGroup = Number(id);
+      else this.#members.set(id, pb.decodePlacedMember(value, 0, value.length));
     }
   }
 
-  /** The members that held `shard` when its last move ended, the preferred leader first. */
-  replicasOf(shard: number): readonly bigint[] {
-    return this.#shards[shard]!.replicas;
+  /** All groups. During a split, some have no shards yet, or none any more. */
+  get groups(): number[] {
+    return [...this.#groups.keys()];
   }
 
-  /** All members that may hold `shard`: first those that keep it, last those that receive it. */
-  holdersOf(shard: number): readonly bigint[] {
-    const { replicas, targets } = this.#shards[shard]!;
+  /** How `group` was created; undefined if there is no such group. */
+  creationOf(group: number): pb.Creation | undefined {
+    return this.#placed(group).creation;
+  }
+
+  /** The members that held `group` when its last move ended, the preferred leader first. */
+  replicasOf(group: number): readonly bigint[] {
+    return this.#placed(group).replicas;
+  }
+
+  /** All members that may hold `group`: first those that keep it, last those that receive it. */
+  holdersOf(group: number): readonly bigint[] {
+    const { replicas, targets } = this.#placed(group);
     if (targets.length === 0) return replicas;
     const staying = replicas.filter((id) => targets.every(({ members }) => members.includes(id)));
     return [...new Set([...staying, ...replicas, ...targets.flatMap(({ members }) => members)])];
   }
 
-  /** The epoch of the shard's newest target; 0 if it has never moved. */
-  epochOf(shard: number): number {
-    return this.#shards[shard]!.epoch;
+  /** The epoch of the group's newest target; 0 if it has never moved. */
+  epochOf(group: number): number {
+    return this.#placed(group).epoch;
   }
 
-  /** The moves in progress, by shard. */
+  /** The moves in progress, by group. */
   get moves(): ReadonlyMap<number, MoveInProgress> {
     return this.#moves;
   }
@@ -99,27 +116,32 @@ export class Placement {
     return known?.hasStarted === true ? known.zone : undefined;
   }
 
-  /** True if each shard that `member` may hold has a quorum of others that are `usable`. */
+  /** True if each group that `member` may hold has a quorum of others that are `usable`. */
   canLose(member: bigint, isUsable: IsMember): boolean {
     const survives = (voters: readonly bigint[]): boolean =>
       !voters.includes(member) ||
       voters.filter((id) => id !== member && isUsable(id)).length >= quorumOf(voters.length);
-    return this.#shards.every(({ replicas, targets }) => {
+    return [...this.#groups.values()].every(({ replicas, targets }) => {
       return survives(replicas) && targets.every(({ members }) => survives(members));
     });
   }
 
   /** Applies a committed change. Repeated and late ones are harmless. `members` are all ids. */
-  apply({ moves, arrivals, start, drain }: pb.PlacementChange, members: readonly bigint[]): void {
+  apply(change: pb.PlacementChange, members: readonly bigint[]): void {
+    const { moves, arrivals, start, drain, creations, removals } = change;
     const isOpen: IsMember = (id) => members.includes(id) && !this.isDrained(id);
-    for (const move of moves) {
+    for (const creation of creations) if (creation.members.every(isOpen)) this.#create(creation);
+    // The empty record hides the layout's.
+    for (const group of removals) if (this.#groups.has(group)) this.#store(group, NO_GROUP);
+    for (const move of moves.filter(({ group }) => this.#groups.has(group))) {
       // The planner may not have seen a removal yet.
       const present = move.target.filter((id) => members.includes(id));
       if (present.length >= quorumOf(move.target.length)) this.#move(move, isOpen);
     }
-    for (const { shard, epoch } of arrivals) {
-      const move = this.#moves.get(shard);
-      if (move?.epoch === epoch) this.#store(shard, { epoch, replicas: [...move.to], targets: [] });
+    for (const { group, epoch } of arrivals) {
+      const move = this.#moves.get(group);
+      if (move?.epoch !== epoch) continue;
+      this.#store(group, { ...this.#placed(group), replicas: [...move.to], targets: [] });
     }
     if (start !== undefined) this.#update(start.member, { hasStarted: true, zone: start.zone });
     if (drain !== undefined) {
@@ -134,32 +156,45 @@ export class Placement {
     }
   }
 
-  #move({ shard, epoch, target }: pb.Move, isOpen: IsMember): void {
-    const placed = this.#shards[shard]!;
+  #placed(group: number): pb.PlacedGroup {
+    return this.#groups.get(group) ?? NO_GROUP;
+  }
+
+  #create(creation: pb.Creation): void {
+    if (creation.group !== this.nextGroup) return;
+    this.#store(creation.group, newGroup(creation));
+    this.#backend.delete(BUCKET, keyOf(Kind.nextGroup, BigInt(this.nextGroup)));
+    this.nextGroup += 1;
+    this.#backend.put(BUCKET, keyOf(Kind.nextGroup, BigInt(this.nextGroup)), EMPTY_BYTES);
+  }
+
+  #move({ group, epoch, target }: pb.Move, isOpen: IsMember): void {
+    const placed = this.#placed(group);
     const { replicas, targets } = placed;
     const before = targets.at(-1)?.members ?? replicas;
     if (epoch !== placed.epoch || !target.every((id) => before.includes(id) || isOpen(id))) return;
     if (!isSameSet(before, target)) {
       const earlier = targets.filter(({ members }) => !isSameSet(members, target));
-      this.#store(shard, {
+      this.#store(group, {
+        ...placed,
         epoch: epoch + 1,
-        replicas,
         targets: [...earlier, { members: target }],
       });
-    } else if (targets.length === 0) this.#store(shard, { ...placed, replicas: target });
+    } else if (targets.length === 0) this.#store(group, { ...placed, replicas: target });
   }
 
-  #store(shard: number, placed: pb.PlacedShard): void {
-    this.#set(shard, placed);
-    const key = keyOf(Kind.shard, BigInt(shard));
-    this.#backend.put(BUCKET, key, pb.encodePlacedShardToBytes(placed));
+  #store(group: number, placed: pb.PlacedGroup): void {
+    this.#set(group, placed);
+    const key = keyOf(Kind.group, BigInt(group));
+    this.#backend.put(BUCKET, key, pb.encodePlacedGroupToBytes(placed));
   }
 
-  #set(shard: number, placed: pb.PlacedShard): void {
+  #set(group: number, placed: pb.PlacedGroup): void {
     const { epoch, replicas, targets } = placed;
-    this.#shards[shard] = placed;
-    if (targets.length === 0) this.#moves.delete(shard);
-    else this.#moves.set(shard, { shard, epoch, from: replicas, to: targets.at(-1)!.members });
+    if (placed.creation === undefined) this.#groups.delete(group);
+    else this.#groups.set(group, placed);
+    if (targets.length === 0) this.#moves.delete(group);
+    else this.#moves.set(group, { group, epoch, from: replicas, to: targets.at(-1)!.members });
   }
 
   #update(id: bigint, fields: Partial<pb.PlacedMember>): void {
@@ -170,15 +205,18 @@ export class Placement {
 }
 
 /** Why a change from another member must not enter the log, or null. */
-export function placementProblem(change: pb.PlacementChange, shards: number): string | null {
-  const { moves, arrivals, start } = change;
-  const isGroup = ({ target }: pb.Move): boolean =>
-    target.length > 0 && target.length <= REPLICAS_MAX && new Set(target).size === target.length;
+export function placementProblem({ moves, creations, start }: pb.PlacementChange): string | null {
+  const isGroup = (ids: readonly bigint[]): boolean =>
+    ids.length > 0 && ids.length <= REPLICAS_MAX && new Set(ids).size === ids.length;
   const isValid =
-    [...moves, ...arrivals].every(({ shard }) => shard < shards) &&
-    moves.every(isGroup) &&
+    moves.every(({ target }) => isGroup(target)) &&
+    creations.every(({ members }) => isGroup(members)) &&
     (start?.zone.length ?? 0) <= ZONE_LENGTH_MAX;
   return isValid ? null : "invalid placement";
+}
+
+function newGroup(creation: pb.Creation): pb.PlacedGroup {
+  return { epoch: 0, replicas: creation.members, targets: [], creation };
 }
 
 function isSameSet(a: readonly bigint[], b: readonly bigint[]): boolean {

@@ -4,7 +4,7 @@ import { Prng } from "../../base/prng.ts";
 import { utf8 } from "../../base/testing/bytes.ts";
 import { Routing } from "./routing.ts";
 
-const routing = new Routing(128);
+const routing = Routing.even(128, 128);
 
 test("routing never changes, because stored data depend on it", () => {
   const keys = ["a", "b", "/registry/pods/default/web-0"];
@@ -22,7 +22,7 @@ test("similar keys spread evenly", () => {
 
 test("only a range of one key needs one shard", () => {
   const count = (end: string): number =>
-    routing.shardsOf({ key: utf8("ab"), rangeEnd: utf8(end) }).length;
+    routing.groupsOf({ key: utf8("ab"), rangeEnd: utf8(end) }).length;
   assert.deepEqual(
     ["", "ab\0", "ac\0", "ab\x01", "ac", "\0"].map(count),
     [1, 1, 128, 128, 128, 128],
@@ -43,7 +43,7 @@ test("a rule hashes the first segments of its keys", () => {
   for (const [key, part] of Object.entries(hashed))
     assert.equal(ruled.shardOf(utf8(key)), routing.shardOf(utf8(part)), key);
   const count = (key: string, end: string, revision?: number): number =>
-    ruled.shardsOf({ key: utf8(key), rangeEnd: utf8(end) }, revision).length;
+    ruled.groupsOf({ key: utf8(key), rangeEnd: utf8(end) }, revision).length;
   assert.deepEqual([count("/pods/a/", "/pods/a0"), count("/pods/a/1", "/pods/a/5")], [1, 1]);
   assert.deepEqual([count("/pods/", "/pods0"), count("/pods/a/", "\0")], [128, 128]);
   assert.deepEqual([count("k", "", 6), count("k", "", 7)], [128, 1]);
@@ -55,7 +55,7 @@ test("a rule is refused if its prefix is empty or overlaps another", () => {
     ["", "a", "abc", "ab", "b"].map((prefix) => ruled.problemOf(rule(prefix, 2))),
     ["shardRulePrefix", "shardRuleOverlap", "shardRuleOverlap", null, null],
   );
-  assert.deepEqual(ruled.with(rule("ab", 0), 0).rules.list, []);
+  assert.deepEqual(ruled.with(rule("ab", 0), 0).table.rules, []);
 });
 
 test("every key of a range is in one of its shards, under any rule", () => {
@@ -68,7 +68,7 @@ test("every key of a range is in one of its shards, under any rule", () => {
   for (let round = 0; round < 3000; round += 1) {
     const [key, end] = [word(), word()].toSorted() as [string, string];
     const ruled = routing.with(rule(key.slice(0, prng.between(1, 3)), prng.between(1, 2)), 0);
-    const shards = ruled.shardsOf({ key: utf8(key), rangeEnd: utf8(end) });
+    const shards = ruled.groupsOf({ key: utf8(key), rangeEnd: utf8(end) });
     if (shards.length > 1) continue;
     local += 1;
     for (const each of words.filter((other) => key <= other && other < end))

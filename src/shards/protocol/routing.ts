@@ -1,8 +1,9 @@
-// Which shard holds a key: a hash of the key, or by a rule, of its first path segments.
+// Which group holds a key. A hash of the key, or by a rule of its first path segments, chooses a
+// shard. Each group has a range of shards.
 
 import { crc32c } from "../../base/crc32c.ts";
 import { compareBytes } from "../../base/text.ts";
-import { createRules, type Rule, type Rules } from "../../proto/gen/shardpb.ts";
+import type { RoutingTable, Rule, ShardRange } from "../../proto/gen/shardpb.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 
 const SLASH = 0x2f;
@@ -30,34 +31,79 @@ export function isOneKey({ key, rangeEnd }: Keys): boolean {
  * of `/pods/a`. A leading slash ends no segment.
  *
  * Invariant: no prefix begins with another one.
- * Invariant: every change from `rules.since` on is stored in the shard that `shardOf` names.
+ * Invariant: every change from `table.since` on is stored in the group that `groupOf` names.
+ * Invariant: the shards of a group never change. A split replaces the group by two new ones.
  */
 export class Routing {
-  /** The numbers of all shards, ascending from 0. */
+  /** The ids of the groups that have shards, ascending. */
   readonly all: readonly number[];
-  readonly rules: Readonly<Rules>;
+  readonly table: Readonly<RoutingTable>;
+  /** The range of each shard. */
+  readonly #ranges: readonly ShardRange[];
 
-  constructor(shards: number, rules = createRules()) {
-    this.all = Array.from({ length: shards }, (_, shard) => shard);
-    this.rules = rules;
+  constructor(table: RoutingTable) {
+    this.table = table;
+    this.all = table.ranges.map(({ group }) => group).sort((a, b) => a - b);
+    this.#ranges = table.ranges.flatMap((range) => {
+      return Array.from({ length: range.end - range.first }, () => range);
+    });
+  }
+
+  /** Spreads `shards` evenly over the groups from 0 to `groups`, exclusive, without rules. */
+  static even(shards: number, groups: number): Routing {
+    const bound = (group: number): number => Math.floor((group * shards) / groups);
+    const ranges = Array.from({ length: groups }, (_, group) => {
+      return { group, first: bound(group), end: bound(group + 1) };
+    });
+    return new Routing({ rules: [], changes: 0, since: 0, ranges });
+  }
+
+  /** `--shards`. */
+  get shards(): number {
+    return this.#ranges.length;
+  }
+
+  /** The shards of a group; undefined if it has none. */
+  rangeOf(group: number): ShardRange | undefined {
+    return this.table.ranges.find((range) => range.group === group);
+  }
+
+  /** The number of shards in the groups for which `isCounted` holds. */
+  countShards(isCounted: (group: number) => boolean): number {
+    const counted = this.table.ranges.filter(({ group }) => isCounted(group));
+    return counted.reduce((sum, { first, end }) => sum + end - first, 0);
+  }
+
+  /** The groups that now have the shards of earlier or present groups, ascending. */
+  successorsOf(ranges: readonly ShardRange[]): number[] {
+    const groups: number[] = [];
+    for (const { first, end } of ranges) {
+      for (let at = first; at < end; at = this.#ranges[at]!.end)
+        groups.push(this.#ranges[at]!.group);
+    }
+    return groups.sort((a, b) => a - b);
+  }
+
+  groupOf(key: Uint8Array): number {
+    return this.#ranges[this.shardOf(key)]!.group;
   }
 
   shardOf(key: Uint8Array): number {
     const end = directoryEnd(key, this.#ruleOf(key));
     // A CRC is linear, so similar keys would share its low bits. The product mixes all of them.
     const hash = Math.imul(crc32c(end < 0 ? key : key.subarray(0, end)), 0x9e3779b1) >>> 0;
-    return Math.floor((hash / 2 ** 32) * this.all.length);
+    return Math.floor((hash / 2 ** 32) * this.shards);
   }
 
-  /** The shards that may hold any of `keys`, or changes of them from `revision` on; ascending. */
-  shardsOf(keys: Keys, revision = Number.POSITIVE_INFINITY): readonly number[] {
-    const isLocal = revision >= this.rules.since && (isOneKey(keys) || this.#isInDirectory(keys));
-    return isLocal ? [this.shardOf(keys.key)] : this.all;
+  /** The groups that may hold any of `keys`, or changes of them from `revision` on; ascending. */
+  groupsOf(keys: Keys, revision = Number.POSITIVE_INFINITY): readonly number[] {
+    const isLocal = revision >= this.table.since && (isOneKey(keys) || this.#isInDirectory(keys));
+    return isLocal ? [this.groupOf(keys.key)] : this.all;
   }
 
   /** True if setting `rule` would change nothing. */
   has({ prefix, segments }: Rule): boolean {
-    const known = this.rules.list.find((each) => compareBytes(each.prefix, prefix) === 0);
+    const known = this.table.rules.find((each) => compareBytes(each.prefix, prefix) === 0);
     return (known?.segments ?? 0) === segments;
   }
 
@@ -77,15 +123,28 @@ export class Routing {
     const list = this.#without(prefix);
     if (segments > 0) list.push({ prefix: new Uint8Array(prefix), segments });
     list.sort((a, b) => compareBytes(a.prefix, b.prefix));
-    return new Routing(this.all.length, { list, since, changes: this.rules.changes + 1 });
+    const { ranges, changes } = this.table;
+    return new Routing({ rules: list, since, ranges, changes: changes + 1 });
+  }
+
+  /** The routing in which `parts` replace `group`; null unless they have exactly its shards. */
+  split(group: number, parts: readonly ShardRange[]): Routing | null {
+    const ranges = this.table.ranges.flatMap((range) => (range.group === group ? parts : [range]));
+    const isValid =
+      new Set(ranges.map((range) => range.group)).size === this.all.length - 1 + parts.length &&
+      ranges.every(({ first, end }, at) => first === (ranges[at - 1]?.end ?? 0) && first < end) &&
+      ranges.at(-1)!.end === this.shards;
+    const { rules, since, changes } = this.table;
+    return isValid ? new Routing({ rules, since, ranges, changes: changes + 1 }) : null;
   }
 
   #without(prefix: Uint8Array): Rule[] {
-    return this.rules.list.filter((each) => compareBytes(each.prefix, prefix) !== 0);
+    return this.table.rules.filter((each) => compareBytes(each.prefix, prefix) !== 0);
   }
 
   #ruleOf(key: Uint8Array): Rule | undefined {
-    return this.rules.list.find(({ prefix }) => startsWith(key, prefix));
+    for (const rule of this.table.rules) if (startsWith(key, rule.prefix)) return rule;
+    return undefined;
   }
 
   #isInDirectory({ key, rangeEnd }: Keys): boolean {

@@ -20,7 +20,7 @@ const TXID = 2;
 /** Pairs and bytes between two calls of `emit`: about half a millisecond. */
 const STEP_PAIRS = 200;
 const STEP_BYTES = 128 * 1024;
-/** What etcd keeps in the bucket `cluster`. The rest of it is the state of the shards. */
+/** What etcd keeps in the bucket `cluster`. The rest of it is the state of the groups. */
 const CLUSTER_KEYS: ReadonlySet<string> = new Set(["clusterVersion", "downgrade"]);
 
 /** Takes the next pages of the file, possibly none, and lets other work run. */

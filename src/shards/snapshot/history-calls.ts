@@ -1,8 +1,7 @@
-// Snapshot and HashKV of a sharded cluster. Both read the history of all shards at one revision.
+// Snapshot and HashKV of a sharded cluster. Both read the history of all groups at one revision.
 
 import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
 import { joinBytes } from "../../base/span.ts";
-import type { TimerHandle } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { AnswerStatus } from "../../proto/gen/shardpb.ts";
@@ -18,24 +17,23 @@ import { revisionError } from "../../service/range/range-messages.ts";
 import { KEY_BUCKET_NAME } from "../../state/mvcc/store/revision-key.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import { Failure, type Flow, type Flows } from "../api/flows.ts";
-import type { ShardClient } from "../api/shard-client.ts";
+import type { GroupClient } from "../api/group-client.ts";
 import type { ShardNode } from "../node/shard-node.ts";
-import type { Layout } from "../protocol/layout.ts";
+import type { Ledger } from "../protocol/ledger.ts";
 import { DatabaseStream, metaPages, revisionKeyOf } from "./database-stream.ts";
+import { holdHistory } from "./history-hold.ts";
 import { MergedHistory, type HistorySource, keyOf } from "./history.ts";
 
 /** Calls of each kind that run at once. Each holds up to some 20 MB; the others wait. */
 const CALLS_MAX = 2;
 /** Changes that one step of a hash takes: about half a millisecond. */
 const STEP_CHANGES = 500;
-/** Holds are renewed this many times in an election timeout. Shards compact after two. */
-const RENEWALS = 2;
 
 export interface HistoryCallsOptions {
   readonly host: KeySpaceHost;
-  readonly layout: Layout;
+  readonly ledger: Ledger;
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly node: () => ShardNode;
 }
 
@@ -54,50 +52,36 @@ class HistoryCall {
   readonly id: CallId;
   /** Ends the wait for the client. */
   onWritable = (): void => {};
+  /** Ends the hold. */
+  release = (): void => {};
   #isCancelled = false;
   readonly #options: HistoryCallsOptions;
-  readonly #holdId: number;
-  #timer: TimerHandle | null = null;
 
   constructor(options: HistoryCallsOptions, id: CallId) {
-    const { random } = options.host.platform;
     this.#options = options;
     this.id = id;
-    this.#holdId = random.uint32() * 2 ** 20 + (random.uint32() >>> 12);
   }
 
   /** Returns the history up to `last`, with the present compaction point. */
   hold(last: number): HistorySource {
-    const { host, layout, flows, client } = this.#options;
-    const { clock } = host.platform;
-    const { store } = host;
+    const { host, ledger, flows, client, node } = this.#options;
     const { electionTimeoutMs } = host.config;
-    const { compactRevision } = store;
-    const renew = (): void => {
-      this.#tellMembers(compactRevision, false);
-      this.#timer = clock.startTimer(electionTimeoutMs / RENEWALS, renew);
-    };
-    renew();
+    const { compactRevision } = host.store;
+    const groups = ledger.routing.all;
+    this.release = holdHistory(host, node().link, groups);
     const failIfCancelled = (): void => this.#failIfCancelled();
-    const fetch: HistorySource["fetch"] = function* (shard, value) {
+    const fetch: HistorySource["fetch"] = function* (group, value) {
       const untilMs = flows.nowMs + proposalTimeoutMs(electionTimeoutMs);
-      const answer = yield* client.query(shard, { case: "history", value }, untilMs);
+      const answer = yield* client.query(group, { case: "history", value }, untilMs);
       failIfCancelled();
       if (answer?.status === AnswerStatus.DONE) return answer;
       const message =
         answer === null
-          ? `skein: no replica of shard ${shard} answers; start one of its members`
-          : `skein: shard ${shard} was compacted while it was read; try again`;
+          ? `skein: no replica of group ${group} answers; start one of its members`
+          : `skein: group ${group} was compacted while it was read; try again`;
       throw new CallFailure({ code: Code.unavailable, message });
     };
-    return { shards: layout.all, compactRevision, last, fetch };
-  }
-
-  release(): void {
-    if (this.#timer === null) return;
-    this.#options.host.platform.clock.cancelTimer(this.#timer);
-    this.#timer = null;
-    this.#tellMembers(0, true);
+    return { groups, compactRevision, last, fetch };
   }
 
   cancel(): void {
@@ -130,14 +114,6 @@ class HistoryCall {
 
   #failIfCancelled(): void {
     if (this.#isCancelled) throw new Failure("stopped");
-  }
-
-  #tellMembers(revision: number, isOver: boolean): void {
-    const { host, node } = this.#options;
-    const kind = { case: "hold", value: { id: this.#holdId, revision, isOver } } as const;
-    for (const { id } of host.membership.list()) {
-      node().link.ask(id, { shard: 0, slots: 0, needsSpace: false, kind }, () => {});
-    }
   }
 }
 
@@ -328,6 +304,6 @@ class SnapshotSender {
 }
 
 function replicasDiffer(): CallFailure {
-  const message = "skein: the replicas of a shard have different histories; use another member";
+  const message = "skein: the replicas of a group have different histories; use another member";
   return new CallFailure({ code: Code.dataLoss, message });
 }

@@ -5,10 +5,12 @@ import * as pb from "../../proto/gen/shardpb.ts";
 import { readKeyOf } from "../../state/mvcc/key-value.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
-import { answerOf } from "../protocol/shard-keys.ts";
+import { answerOf } from "../protocol/group-reader.ts";
 
 /** Stored changes that one answer visits: about a millisecond. */
-const VISITS_MAX = 500;
+const VISITS_MIN = 500;
+/** A large page visits one change for so many of its bytes. */
+const BYTES_PER_VISIT = 256;
 
 /**
  * One page of changes. With `more`, the next page begins at the answer's `revision` and `sub`. The
@@ -22,6 +24,7 @@ export function readHistory(store: KvStore, request: pb.History): pb.Answer {
   if (store.compactRevision > compactRevision) {
     return answerOf({ status: pb.AnswerStatus.COMPACTED });
   }
+  const visitsMax = Math.max(VISITS_MIN, bytesMax / BYTES_PER_VISIT);
   const cursor = store.newChangeCursor();
   const [key, state] = [newSpan(), newKeyState()];
   const isValueAt = (revision: number): boolean =>
@@ -36,7 +39,7 @@ export function readHistory(store: KvStore, request: pb.History): pb.Answer {
     const isKept = revision >= compactRevision || isValueAt(compactRevision);
     if (isKept) bytes += value.end - value.start;
     const isFirst = revision === first && sub === firstSub;
-    if (!isFirst && (visits >= VISITS_MAX || bytes > bytesMax)) {
+    if (!isFirst && (visits >= visitsMax || bytes > bytesMax)) {
       return answerOf({ changes, more: true, revision, sub });
     }
     if (!isKept) continue;

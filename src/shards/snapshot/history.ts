@@ -1,4 +1,4 @@
-// Merges the stored changes of all shards into the one history that etcd would have.
+// Merges the stored changes of all groups into the one history that etcd would have.
 
 import { Heap } from "../../base/heap.ts";
 import { newSpan } from "../../base/span.ts";
@@ -6,30 +6,30 @@ import { compareBytes } from "../../base/text.ts";
 import type * as pb from "../../proto/gen/shardpb.ts";
 import { readKeyOf } from "../../state/mvcc/key-value.ts";
 import type { Flow } from "../api/flows.ts";
-import { SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { SUBS_PER_RANK } from "../protocol/group-keys.ts";
 
-/** The pages of all shards together. The only other memory is one large value at a time. */
+/** The pages of all groups together. The only other memory is one large value at a time. */
 const PAGES_BYTES = 4 * 1024 * 1024;
 /** A page is read and sent without a pause. */
 const PAGE_BYTES_MAX = 256 * 1024;
 
-/** Which history to read, and how to ask a shard for a page of it. */
+/** Which history to read, and how to ask a group for a page of it. */
 export interface HistorySource extends Pick<pb.History, "compactRevision" | "last"> {
-  readonly shards: readonly number[];
+  readonly groups: readonly number[];
   /** Returns an answer with the status DONE. @throws Failure */
-  readonly fetch: (shard: number, request: pb.History) => Flow<pb.Answer>;
+  readonly fetch: (group: number, request: pb.History) => Flow<pb.Answer>;
 }
 
-/** The unread changes of one shard. */
+/** The unread changes of one group. */
 interface Part {
-  readonly shard: number;
+  readonly group: number;
   /** The last page; its changes from `at` on are unread. */
   page: Pick<pb.Answer, "changes" | "more" | "revision" | "sub">;
   at: number;
 }
 
 /**
- * A k-way merge. A shard is asked for its next page only when the merge has reached the revision at
+ * A k-way merge. A group is asked for its next page only when the merge has reached the revision at
  * which that page begins, so large values do not pile up.
  *
  * Invariant: the result depends only on `compactRevision` and `last`, not on replicas or pages.
@@ -42,18 +42,18 @@ export class MergedHistory {
   constructor(source: HistorySource) {
     this.#source = source;
     const page = { changes: [], more: true, revision: 0, sub: 0 };
-    for (const shard of source.shards) this.#parts.push({ shard, page, at: 0 });
+    for (const group of source.groups) this.#parts.push({ group, page, at: 0 });
   }
 
   /** The next change, with etcd's sub-revision; null at the end. @throws Failure */
   *next(): Flow<pb.StoredChange | null> {
-    const { shards, compactRevision, last, fetch } = this.#source;
+    const { groups, compactRevision, last, fetch } = this.#source;
     for (let part = this.#parts.pop(); part !== undefined; part = this.#parts.pop()) {
       const change = part.page.changes[part.at];
       if (change === undefined) {
         const { revision: first, sub: firstSub } = part.page;
-        const bytesMax = pageBytesOf(shards.length);
-        part.page = yield* fetch(part.shard, { compactRevision, last, first, firstSub, bytesMax });
+        const bytesMax = pageBytesOf(groups.length);
+        part.page = yield* fetch(part.group, { compactRevision, last, first, firstSub, bytesMax });
         part.at = 0;
       } else part.at += 1;
       if (part.at === part.page.changes.length) {
@@ -75,7 +75,7 @@ export class MergedHistory {
     return { ...change, sub: this.#previous.sub };
   }
 
-  /** Within a revision: shards without a page first, then by operation, then by key. */
+  /** Within a revision: groups without a page first, then by operation, then by key. */
   #compare(a: Part, b: Part): number {
     const [x, y] = [a.page.changes[a.at], b.page.changes[b.at]];
     const order = (x ?? a.page).revision - (y ?? b.page).revision;
@@ -87,9 +87,9 @@ export class MergedHistory {
   }
 }
 
-/** The size of a page in a merge of so many shards. */
-export function pageBytesOf(shards: number): number {
-  return Math.min(PAGE_BYTES_MAX, Math.floor(PAGES_BYTES / shards));
+/** The size of a page in a merge of so many groups. */
+export function pageBytesOf(groups: number): number {
+  return Math.min(PAGE_BYTES_MAX, Math.floor(PAGES_BYTES / groups));
 }
 
 /** The key of a stored change, as a view. */

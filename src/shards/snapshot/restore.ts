@@ -4,7 +4,7 @@ import { inOneGo } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
-import { encodeRulesToBytes, type Rule } from "../../proto/gen/shardpb.ts";
+import { encodeRoutingTableToBytes, type Rule } from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -15,7 +15,7 @@ import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { type BackendReader, type ChangeId } from "../../storage/backend/backend.ts";
 import { PLAIN_BUCKETS } from "../../storage/backend/backend.ts";
 import { checkDatabase } from "../../storage/bolt/pages/check.ts";
-import { replicaDirsOf, shardsDirOf } from "../../storage/member-dirs.ts";
+import { groupFilePath, replicaDirsOf, shardsDirOf } from "../../storage/member-dirs.ts";
 import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
@@ -28,20 +28,20 @@ import { tokenSuffixOf, writeLayout } from "../node/directory.ts";
 import { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
 import { Routing } from "../protocol/routing.ts";
-import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { RANK_MAX, SUBS_PER_RANK } from "../protocol/group-keys.ts";
 import { OfflineDatabase } from "../store/offline-database.ts";
-import { RESTORED_KEY } from "../store/shard-database.ts";
-import { SpaceBackend } from "../store/space-backend.ts";
+import { RESTORED_KEY } from "../store/group-files.ts";
 
 /** What all members of the new cluster must agree on. */
 export interface RestoredShards {
+  /** Its shards and rules. The groups follow from the members. */
   readonly routing: Routing;
   readonly replicas: number;
 }
 
 /** The routing with these rules, or why one of them is invalid. */
 export function routingOf(shards: number, rules: readonly Rule[]): Routing | string {
-  let routing = new Routing(shards);
+  let routing = Routing.even(shards, 1);
   for (const rule of rules) {
     const problem = routing.problemOf(rule);
     if (problem !== null) return WIRE_ERRORS[problem].message;
@@ -52,8 +52,8 @@ export function routingOf(shards: number, rules: readonly Rule[]): Routing | str
 
 /** For the cluster token, so that members that disagree get different cluster ids. */
 export function restoredSuffixOf({ routing, replicas }: RestoredShards): string {
-  const rules = encodeRulesToBytes(routing.rules).join();
-  return `${tokenSuffixOf({ shards: routing.all.length, replicas })}/${rules}`;
+  const rules = encodeRoutingTableToBytes(routing.table).join();
+  return `${tokenSuffixOf({ shards: routing.shards, replicas })}/${rules}`;
 }
 
 /**
@@ -61,12 +61,12 @@ export function restoredSuffixOf({ routing, replicas }: RestoredShards): string 
  * and the control group everything else. The snapshot is not copied, so the disk needs space only
  * for that share. After a failure, call `removeRestored`.
  *
- * Each shard begins with an empty log. Its first replicas are equal because all members split the
+ * Each group begins with an empty log. Its first replicas are equal because all members split the
  * same snapshot; a replica that is added later gets a Raft snapshot.
  * @throws SnapshotFileError, DamagedStoreError, BoltError, SchemaError, WalError, DiskError.
  */
 export function restoreSharded(work: Restore, { routing, replicas }: RestoredShards): bigint {
-  const shards = routing.all.length;
+  const { shards } = routing;
   const disk = new BlockingDisk(work.disk);
   const dir = shardsDirOf(work);
   const members = work.cluster.members.map(({ id }) => id);
@@ -85,10 +85,19 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
     const [problem] = checkDatabase(pages).problems;
     if (problem !== undefined) throw new SnapshotFileError(`the database is damaged: ${problem}`);
     pages.resetProgress();
-    using keys = new OfflineDatabase(disk, `${dir}/db`, true);
-    using rest = new OfflineDatabase(disk, source, false);
+    using files = new DisposableStack();
+    const rest = files.use(new OfflineDatabase(disk, source, false));
     const layout = new Layout(shards, replicas, members);
-    split(work, new ReadOnlyBackend(pages), { layout, routing, keys, rest });
+    const keys = new Map<number, OfflineDatabase>();
+    makeDurableDirectory(disk, `${dir}/groups`);
+    for (const group of layout.routing.all) {
+      if (!layout.firstReplicasOf(group).includes(work.cluster.memberId)) continue;
+      const path = groupFilePath(`${dir}/groups`, group, 0);
+      keys.set(group, files.use(new OfflineDatabase(disk, path, true)));
+    }
+    const { rules, since, changes } = routing.table;
+    const grouped = new Routing({ rules, since, changes, ranges: layout.routing.table.ranges });
+    split(work, new ReadOnlyBackend(pages), { routing: grouped, keys, rest });
     work.onProgress("checking", pages.endPage, pages.endPage);
   } finally {
     disk.closeSync(file);
@@ -99,38 +108,32 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
 }
 
 interface Targets {
-  readonly layout: Layout;
   readonly routing: Routing;
-  /** For this member's shards. */
-  readonly keys: OfflineDatabase;
+  /** For this member's groups. */
+  readonly keys: ReadonlyMap<number, OfflineDatabase>;
   /** For the control group. */
   readonly rest: OfflineDatabase;
 }
 
 function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
-  const { layout, routing, keys, rest } = targets;
+  const { routing, keys, rest } = targets;
   // Without the bucket `cluster`, the members decide on their version as those of a new cluster do.
   for (const bucket of PLAIN_BUCKETS.filter((name) => name !== "cluster")) {
     for (const cursor = snapshot.cursor(bucket); cursor.next(); rest.commitIfLarge()) {
       rest.backend.put(bucket, copyOfSpan(cursor.key), copyOfSpan(cursor.value));
     }
   }
-  const ledger = new Ledger(rest.backend, layout.all.length);
+  const ledger = new Ledger(rest.backend, routing);
   ledger.setRouting(routing);
   const leases = new Set<bigint>();
   inOneGo(readLeases(snapshot, ({ id }) => leases.add(id)));
-  const spaces = layout.all.map((shard) => {
-    const isOwn = layout.firstReplicasOf(shard).includes(work.cluster.memberId);
-    return isOwn ? new SpaceBackend(keys.backend, shard) : null;
-  });
   const [checker, fields, out] = [new HistoryChecker(), newStoredFields(), newSpan()];
-  const append = (shard: number, change: ChangeId, value: Uint8Array): void => {
-    const space = spaces[shard]!;
-    if (space === null) return;
-    space.appendChange(change, value.length, out);
+  const append = (group: number, change: ChangeId, value: Uint8Array): void => {
+    const file = keys.get(group);
+    if (file === undefined) return;
+    file.backend.appendChange(change, value.length, out);
     out.bytes.set(value, out.start);
-    space.settle();
-    keys.commitIfLarge();
+    file.commitIfLarge();
   };
   const compacted = readCompactionMarks(snapshot).scheduled;
   const subs = new ShardSubs();
@@ -139,12 +142,12 @@ function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
     const value = copyOfSpan(cursor.value);
     if (!checker.read(cursor, value, 0, value.length, fields)) break;
     const { key, lease } = decodeKeyValue(value, 0, value.length);
-    const shard = routing.shardOf(key);
+    const group = routing.groupOf(key);
     // Also for a value that was replaced since: a needless registration does no harm.
-    if (leases.has(lease)) ledger.restoreRegistration(lease, shard);
+    if (leases.has(lease)) ledger.restoreRegistration(lease, group);
     const isWatchable = main >= compacted && work.bumpRevision === null;
     const sub = isWatchable ? subs.next(cursor, key) : cursor.sub;
-    append(shard, { main, sub, isTombstone }, value);
+    append(group, { main, sub, isTombstone }, value);
   }
   const last = checker.finish(compacted);
   let revision = Math.max(FIRST_REVISION, last, compacted);
@@ -156,11 +159,13 @@ function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
       work.onBump,
     );
     const change = { main: revision, sub: 0, isTombstone: false };
-    append(routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
+    append(routing.groupOf(EMPTY_BYTES), change, EMPTY_BYTES);
   }
   ledger.beginAt(revision);
-  keys.backend.put("meta", RESTORED_KEY, EMPTY_BYTES);
-  keys.commit();
+  for (const file of keys.values()) {
+    file.backend.put("meta", RESTORED_KEY, EMPTY_BYTES);
+    file.commit();
+  }
   rest.commit();
 }
 

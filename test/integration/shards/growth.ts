@@ -3,10 +3,11 @@
  * good, another is drained, and two are damaged. Nothing acknowledged may be lost or unwatched.
  */
 import assert from "node:assert/strict";
-import { rmSync, writeFileSync } from "node:fs";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, type ShardStatus } from "../../../src/client/index.ts";
+import { type GroupFileName, listGroupFiles } from "../../../src/storage/member-dirs.ts";
 import { type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
 import { runHere } from "../../compat/ctl/in-process.ts";
 import type { Step } from "../../compat/ctl/step.ts";
@@ -52,7 +53,8 @@ class Growth {
       this.#report(`${member.id} has joined`);
     }
     const { members, shards } = await this.#settled("six members", 6);
-    const total = shards.reduce((sum, { keys }) => sum + keys, 0);
+    const keysByGroup = new Map(shards.map(({ group, groupKeys }) => [group, groupKeys]));
+    const total = [...keysByGroup.values()].reduce((sum, keys) => sum + keys, 0);
     const shares = members.map(({ keys }) => keys / total);
     console.log(`  shares of the keys: ${shares.map((share) => share.toFixed(2)).join(", ")}`);
     assert.ok(Math.max(...shares) <= SHARE_MAX);
@@ -69,7 +71,12 @@ class Growth {
     await cluster.exited(drained);
     await this.#voters(3);
 
-    await this.#damage(added[0]!, (dir) => writeFileSync(`${dir}/shards/db`, "x".repeat(65_536)));
+    await this.#damage(added[0]!, (dir) => {
+      const [{ path }] = listGroupFiles({ listSync: readdirSync }, `${dir}/shards/groups`) as [
+        GroupFileName,
+      ];
+      writeFileSync(path, "x".repeat(65_536));
+    });
     await this.#damage(added[1]!, (dir) => rmSync(dir, { recursive: true }));
     console.log(`  ${await this.#load.check()}`);
   }

@@ -10,7 +10,7 @@ import { controlConfig } from "../../../src/shards/sharding.ts";
 import { text } from "../cluster/simulation/keys.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
-import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
+import { groupsOf, shardedWorld, shardingOf, splitAll } from "./world.ts";
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const LIMIT_MS = 30_000;
@@ -22,6 +22,7 @@ function started(
   const world = shardedWorld(1, { members, config });
   world.start();
   world.newLeader();
+  if (members === 1) splitAll(world);
   return world;
 }
 
@@ -82,7 +83,7 @@ test("each of six members holds half of the keys, and all survive a loss of powe
   assert.deepEqual([kvs.length, header!.revision], [120, 121]);
   const held = (): number[] =>
     world.machines.map(({ member }) => {
-      return [...shardsOf(member!).values()].reduce(
+      return [...groupsOf(member!).values()].reduce(
         (sum, { keys }) => sum + keys.store.keyCount,
         0,
       );
@@ -94,8 +95,8 @@ test("each of six members holds half of the keys, and all survive a loss of powe
 test("a shard that is down stops only the requests and the watchers that need it", () => {
   const world = started(3, { shards: 3, shardReplicas: 1 });
   const [up, , down] = world.machines as [Machine, Machine, Machine];
-  const routing = new Routing(3);
-  const isLost = (key: string): boolean => shardsOf(down.member!).has(routing.shardOf(utf8(key)));
+  const routing = Routing.even(3, 3);
+  const isLost = (key: string): boolean => groupsOf(down.member!).has(routing.shardOf(utf8(key)));
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   const [lost, kept] = [keys.find(isLost)!, keys.find((key) => !isLost(key))!];
   assert.ok(world.put(up, lost, "1").ok);
@@ -124,7 +125,7 @@ test("many freezes without a coordinator hold a write up for one timeout, not on
   const world = started(3, { shards: 1 });
   const [machine] = world.machines as [Machine];
   assert.ok(world.put(machine, "k", "1").ok);
-  const freeze = encodeCommandToBytes({ command: { case: "freeze", value: {} } });
+  const freeze = encodeCommandToBytes({ command: { case: "freeze", value: { fence: 0 } } });
   for (let at = 0; at < 100; at += 1)
     shardingOf(machine.member!.host).node.raft.propose(0, freeze, () => {});
   assert.ok(world.put(machine, "k", "2").ok);
@@ -204,6 +205,8 @@ test("a directory keeps its layout, and one without shards gets none", () => {
   assert.throws(() => open({ forceNewCluster: true }), /does not support --force-new-cluster/u);
   disk.removeTreeSync("data/shards/control");
   assert.throws(() => open({}), /control\/member\/wal is missing/u);
+  disk.closeSync(disk.openSync("data/shards/db", { write: true, create: true }));
+  assert.throws(() => open({}), /written by an earlier version/u);
   const plain = new ClusterWorld(1, 1);
   plain.start();
   assert.throws(() => open({ shards: 2 }, plain.machines[0]!.disk), /a cluster without shards/u);
@@ -215,6 +218,6 @@ test("a member that has lost all files of its shards does not start with empty o
   assert.ok(world.put(machine, "k", "v").ok);
   world.kill(machine, "kill");
   machine.disk.removeTreeSync("data/shards/log");
-  machine.disk.unlinkSync("data/shards/db");
-  assert.throws(() => world.start([machine]), /shards\/db is missing/u);
+  machine.disk.removeTreeSync("data/shards/groups");
+  assert.throws(() => world.start([machine]), /shards\/groups is missing/u);
 });

@@ -10,7 +10,7 @@ const MARKER = "m4rk3d";
 function spyOn(disk: Disk, kinds: Set<string>): void {
   const paths = new Map<FileId, string>();
   const see = (file: FileId, bytes: Uint8Array): void => {
-    if (Buffer.from(bytes).includes(MARKER)) kinds.add(paths.get(file)!.replace(/\d+/u, "N"));
+    if (Buffer.from(bytes).includes(MARKER)) kinds.add(paths.get(file)!.replace(/\d+/gu, "N"));
   };
   const [open, write] = [disk.openSync.bind(disk), disk.writeSync.bind(disk)];
   const submit = disk.submit.bind(disk);
@@ -43,8 +43,9 @@ function markedFiles(isEncrypted: boolean): string[] {
   world.clock.runUntil(() => false, 2000);
   spyOn(late.disk, kinds);
   world.start([late]);
-  const { database } = shardingOf(late.member!.host);
-  assert.ok(world.clock.runUntil(() => database.open(0).space !== 0, 30_000));
+  const { files } = shardingOf(late.member!.host);
+  const first = files.open(0);
+  assert.ok(world.clock.runUntil(() => files.open(0) !== first, 30_000));
   assert.ok(put());
   world.clock.runUntil(() => false, 1000);
   assert.equal(world.get(late, MARKER), MARKER.repeat(200));
@@ -52,7 +53,9 @@ function markedFiles(isEncrypted: boolean): string[] {
 }
 
 test("with encryption, no plain text reaches the shards' log, snapshot files or database", () => {
-  const files = ["db", "log/N.log", "log/N.snap"].map((name) => `data/shards/${name}`);
+  const files = ["groups/N-N.db", "groups/N-N.db.part", "log/N.log", "log/N.snap"].map(
+    (name) => `data/shards/${name}`,
+  );
   assert.deepEqual(markedFiles(false), files);
   assert.deepEqual(markedFiles(true), []);
 });

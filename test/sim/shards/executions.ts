@@ -2,7 +2,7 @@ import { joinBytes, copyOfSpan, newSpan } from "../../../src/base/span.ts";
 import { compareBytes } from "../../../src/base/text.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import type { Routing } from "../../../src/shards/protocol/routing.ts";
-import { ShardKeys, SUBS_PER_RANK } from "../../../src/shards/protocol/shard-keys.ts";
+import { GroupKeys, SUBS_PER_RANK } from "../../../src/shards/protocol/group-keys.ts";
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import type { HistoryChecker } from "../cluster/simulation/history-checker.ts";
 
@@ -17,7 +17,7 @@ export interface Stored {
 /** What the shards have stored at one revision, and when the first of them did. */
 interface Executed {
   readonly atMs: number;
-  readonly byShard: Map<number, readonly Stored[]>;
+  readonly byGroup: Map<number, readonly Stored[]>;
 }
 
 /**
@@ -38,10 +38,15 @@ export class Executions {
 
   /** Observes all replicas of this process while `run` runs. */
   during<T>(nowMs: () => number, run: () => T): T {
-    const { prototype } = ShardKeys;
+    const { prototype } = GroupKeys;
     // oxlint-disable-next-line typescript/unbound-method
-    const { execute, commit } = prototype;
+    const { put, execute, commit } = prototype;
     const saw = (store: KvStore, revision: number): void => this.#saw(store, revision, nowMs());
+    prototype.put = function (request, revision, isWanted) {
+      const body = put.call(this, request, revision, isWanted);
+      saw(this.store, revision);
+      return body;
+    };
     prototype.execute = function* (plan, revision, isWanted) {
       const answer = yield* execute.call(this, plan, revision, isWanted);
       saw(this.store, revision);
@@ -49,13 +54,13 @@ export class Executions {
     };
     prototype.commit = function* (resolution, isWanted) {
       const answer = yield* commit.call(this, resolution, isWanted);
-      saw(this.store, resolution.revision);
+      for (const { revision } of [resolution, ...resolution.ended]) saw(this.store, revision);
       return answer;
     };
     try {
       return run();
     } finally {
-      Object.assign(prototype, { execute, commit });
+      Object.assign(prototype, { put, execute, commit });
     }
   }
 
@@ -67,14 +72,17 @@ export class Executions {
     for (let currentRevision = 2; currentRevision <= last; currentRevision += 1) {
       const executed = this.#revisions.get(currentRevision);
       if (executed === undefined) return void checker.problems.push(`${currentRevision} is a hole`);
-      const changes = [...executed.byShard.values()].flat();
+      const changes = [...executed.byGroup.values()].flat();
       const rank = ({ sub }: Stored): number => Math.floor(sub / SUBS_PER_RANK);
-      if (executed.byShard.size > 1)
+      if (executed.byGroup.size > 1)
         changes.sort((a, b) => rank(a) - rank(b) || compareBytes(a.key, b.key));
       this.history.set(currentRevision, changes);
+      // The placeholder of a barrier is stored, but is no event.
+      const events = changes.filter(({ key }) => key.length > 0);
+      if (events.length < changes.length) checker.ledger.placeholders.add(currentRevision);
       const readChange: KvStore["readChange"] = (_revision, sub, out) => {
-        if (sub < changes.length) Object.assign(out, newSpan(changes[sub]!.bytes));
-        return changes[sub]?.kind ?? null;
+        if (sub < events.length) Object.assign(out, newSpan(events[sub]!.bytes));
+        return events[sub]?.kind ?? null;
       };
       checker.published("the shards", { currentRevision, readChange }, executed.atMs);
     }
@@ -89,11 +97,12 @@ export class Executions {
       changes.push({ key, bytes, sub: cursor.sub, kind: cursor.isTombstone ? "tombstone" : "put" });
     }
     if (changes.length === 0) return;
-    const shard = this.#routing.shardOf(changes[0]!.key);
-    const executed = this.#revisions.get(revision) ?? { atMs, byShard: new Map() };
-    const known: readonly Stored[] = executed.byShard.get(shard) ?? changes;
+    const { key } = changes[0]!;
+    const shard = key.length === 0 ? -1 : this.#routing.shardOf(key);
+    const executed = this.#revisions.get(revision) ?? { atMs, byGroup: new Map() };
+    const known: readonly Stored[] = executed.byGroup.get(shard) ?? changes;
     this.#revisions.set(revision, executed);
-    executed.byShard.set(shard, known);
+    executed.byGroup.set(shard, known);
     const [ours, theirs] = [changes, known].map((all) => joinBytes(all.map(({ bytes }) => bytes)));
     if (compareBytes(ours!, theirs!) === 0) return;
     this.#checker.problems.push(`replicas of shard ${shard} differ at ${revision}`);

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import { ShardKeys } from "../../../src/shards/protocol/shard-keys.ts";
+import { GroupReader } from "../../../src/shards/protocol/group-reader.ts";
 import { text } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
-import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
+import { groupsOf, shardedWorld, shardingOf, splitAll } from "./world.ts";
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const DELETION = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: true });
@@ -17,10 +17,12 @@ const MIB = 1024 * 1024;
 
 /** Each look at the clock takes `ms`, so that time slices end. */
 function started(members: number, config: Partial<MemberConfig> & { shards: number }, ms = 0) {
-  const world = shardedWorld(1, { members, config: { maxTxnOps: 5000, ...config } });
+  // During each sync, the world's clock catches up with the member's.
+  const diskMs = { min: 1 + 50 * ms, max: 1 + 50 * ms };
+  const world = shardedWorld(1, { members, diskMs, config: { maxTxnOps: 5000, ...config } });
   if (ms > 0) world.tuning = { ...world.tuning, msPerRead: ms };
   world.start();
-  world.newLeader();
+  splitAll(world);
   return { world, machine: world.machines[0]! };
 }
 
@@ -59,8 +61,9 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
   const { world, machine } = started(1, { shards: 1 }, 0.6);
   const keys = fill(world, 2500);
   const member = machine.member!;
-  const { database, node } = shardingOf(member.host);
-  const { store } = shardsOf(member).get(0)!.keys;
+  const { files, node } = shardingOf(member.host);
+  const database = files.open(0);
+  const { store } = groupsOf(member).get(0)!.keys;
   const deletions: Outcome[] = [];
   member.call("DeleteRange", DELETION, (outcome) => deletions.push(outcome));
   assert.ok(world.clock.runUntil(() => store.pendingChanges > 0, LIMIT_MS));
@@ -151,8 +154,11 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
   assert.ok(
     world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS),
   );
+  // The first round after a split looks at every watcher.
+  bytesOf(world.put(machine, "other", "v"));
+  world.clock.runFor(100);
   const routed = t.mock.method(shardingOf(member.host).ledger.routing, "shardOf");
-  const scans = t.mock.method(ShardKeys.prototype, "scan");
+  const scans = t.mock.method(GroupReader.prototype, "scan");
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
   assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
   assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() <= 10);
@@ -164,7 +170,7 @@ test("a member with an almost full disk refuses puts to its shards, but not dele
   const full = world.machines[1]!.member!;
   const { routing } = shardingOf(full.host).ledger;
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
-  const isThere = (key: string): boolean => shardsOf(full).has(routing.shardOf(utf8(key)));
+  const isThere = (key: string): boolean => groupsOf(full).has(routing.shardOf(utf8(key)));
   const [there, here] = [keys.find(isThere)!, keys.find((key) => !isThere(key))!];
   bytesOf(world.put(machine, there, "1"));
   t.mock.getter(full.replica.storage.quota.disk, "isShort", () => true);

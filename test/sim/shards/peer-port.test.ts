@@ -47,14 +47,15 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
     world.clock.runFor(2);
   };
   for (const message of samples("Message")) send(message);
-  for (const [name, number] of Object.entries({ Read: 4, Scan: 5, History: 20, Hold: 21 })) {
+  const kinds = { WriteBatch: 3, Read: 4, Scan: 5, Import: 7, Gets: 8, History: 20, Hold: 21 };
+  for (const [name, number] of Object.entries(kinds)) {
     for (const bytes of samples(name)) send(requestWith(number, bytes));
   }
   // A freeze is valid, and would only hold the shard up.
-  const [freeze] = pb.encodeCommandToBytes({ command: { case: "freeze", value: {} } });
+  const [freeze] = pb.encodeCommandToBytes({ command: { case: "freeze", value: { fence: 0 } } });
   for (const command of samples("Command").filter((bytes) => bytes[0] !== freeze)) {
-    send(requestWith(3, command));
     peer!.propose(0, command, () => {});
+    world.clock.runFor(2);
   }
   world.clock.runFor(3000);
   assert.ok(world.put(world.machines[0]!, "k", "w").ok);

@@ -1,22 +1,24 @@
-import {
-  leadingUint32,
-  SPACES_BUCKET,
-  uint32Bytes,
-} from "../../../src/shards/store/space-backend.ts";
 import type { SimMember } from "../sim-member.ts";
 import { shardingOf } from "./world.ts";
+
+const GROUPS_DIR = "data/shards/groups";
 
 /**
  * What is wrong with the placement of a cluster whose `members` all run, or null. Each shard must
  * have all its replicas, on members that are not drained, evenly spread, and no data may be left
  * elsewhere. Three or five members must vote.
  */
-export function placementProblem(members: readonly SimMember[], shards: number): string | null {
+export function placementProblem(members: readonly SimMember[]): string | null {
   const idOf = ({ replica }: SimMember): bigint => replica.start.memberId;
-  const { placement } = shardingOf(members[0]!.host);
+  const { placement, ledger } = shardingOf(members[0]!.host);
   const usable = members.filter((member) => !placement.isDrained(idOf(member)));
   if (placement.moves.size > 0) return `shards ${[...placement.moves.keys()].join()} move`;
-  for (let shard = 0; shard < shards; shard += 1) {
+  const { all, table, shards } = ledger.routing;
+  const shareMax = Math.ceil(shards / usable.length);
+  if (table.ranges.some(({ first, end }) => end - first > shareMax)) return "a split is due";
+  const held = members.flatMap(({ host }) => shardingOf(host).node.raft.groups());
+  if (![...placement.groups, ...held].every((it) => all.includes(it))) return "a group is unused";
+  for (const shard of all) {
     const holders = members.filter(({ host }) => shardingOf(host).node.raft.status(shard));
     const ids = holders.map(idOf).sort((a, b) => (a < b ? -1 : 1));
     const placed = placement.replicasOf(shard);
@@ -39,14 +41,9 @@ export function placementProblem(members: readonly SimMember[], shards: number):
   return isRight ? null : `${voters.length} members vote`;
 }
 
-function hasStrayData({ host }: SimMember): boolean {
-  const { node, database } = shardingOf(host);
-  const used = node.raft.groups().map((shard) => database.open(shard).space);
-  const cursor = database.backend.cursor(SPACES_BUCKET);
-  while (cursor.next()) {
-    const space = leadingUint32(cursor.key);
-    if (!used.includes(space)) return true;
-    cursor.seek(uint32Bytes(space + 1));
-  }
-  return false;
+function hasStrayData({ host, platform }: SimMember): boolean {
+  const { node, files } = shardingOf(host);
+  const used = node.raft.groups().map((group) => files.open(group).path);
+  const found = platform.disk.listSync(GROUPS_DIR).map((name) => `${GROUPS_DIR}/${name}`);
+  return !found.every((path) => used.some((prefix) => path.startsWith(prefix)));
 }

@@ -3,13 +3,13 @@ import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { type ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
 import { placementProblem } from "./placement-check.ts";
-import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
+import { shardedWorld, groupsOf, shardingOf } from "./world.ts";
 
 const LIMIT_MS = 60_000;
 
 function settle(world: ClusterWorld, isReady = (): boolean => true): void {
   const members = world.machines.flatMap(({ member }) => member ?? []);
-  const problem = () => (isReady() ? placementProblem(members, world.config.shards!) : "not ready");
+  const problem = () => (isReady() ? placementProblem(members) : "not ready");
   for (let ms = 0; ms < LIMIT_MS && problem() !== null; ms += 500) world.clock.runFor(500);
   assert.equal(problem(), null);
 }
@@ -33,7 +33,7 @@ test("replicas and votes spread over the zones, and leave a member that stays do
   }
   const [a, b, ...inC] = world.machines as [Machine, Machine, Machine, Machine];
   const held = (): number[] =>
-    world.machines.map(({ member }) => (member ? shardsOf(member).size : 0));
+    world.machines.map(({ member }) => (member ? groupsOf(member).size : 0));
   settle(world, () => String(held()) === "2,2,1,1");
   const { membership } = a.member!.replica;
   const learner = inC.find((machine) => membership.get(idOf(machine))!.isLearner)!;

@@ -4,9 +4,10 @@ import { clusterOf } from "../../../src/cli/utl/initial-cluster.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { restoreSharded } from "../../../src/shards/snapshot/restore.ts";
+import { listGroupFiles } from "../../../src/storage/member-dirs.ts";
 import { ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
 import { saveSnapshot } from "./snapshots.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, groupsOf } from "./world.ts";
 
 const LIMIT_MS = 60_000;
 const SHARDS = 4;
@@ -42,7 +43,7 @@ function restoredWorld(): ClusterWorld {
       skipDigest: false,
       bumpRevision: null,
     };
-    restoreSharded(work, { routing: new Routing(SHARDS), replicas: 3 });
+    restoreSharded(work, { routing: Routing.even(SHARDS, SHARDS), replicas: 3 });
   }
   return world;
 }
@@ -53,7 +54,7 @@ test("a restore survives a loss of power, and a rebuilt replica gets the restore
   world.start();
   const [lost, ...others] = world.machines as [Machine, Machine];
   const held = ({ member }: Machine): number =>
-    [...shardsOf(member!).values()].reduce((sum, { keys }) => sum + keys.store.keyCount, 0);
+    [...groupsOf(member!).values()].reduce((sum, { keys }) => sum + keys.store.keyCount, 0);
   assert.ok(others.some((machine) => held(machine) < KEYS.length));
   world.clock.runFor(2000);
   world.kill(lost, "power");
@@ -66,9 +67,10 @@ test("a restore survives a loss of power, and a rebuilt replica gets the restore
 test("a first member of a restored cluster does not start without the restored keys", () => {
   const world = restoredWorld();
   const [machine] = world.machines as [Machine];
-  machine.disk.unlinkSync("data/shards/db.sums");
+  const { path } = listGroupFiles(machine.disk, "data/shards/groups")[0]!;
+  machine.disk.unlinkSync(`${path}.sums`);
   // An empty file becomes a new database.
-  const file = machine.disk.openSync("data/shards/db", { write: true });
+  const file = machine.disk.openSync(path, { write: true });
   machine.disk.truncateSync(file, 0);
   machine.disk.closeSync(file);
   assert.throws(() => world.start([machine]), /db.* lacks the keys of the restored snapshot/u);

@@ -5,7 +5,7 @@ import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeShardRuleToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { type Exchange, range, rangeBytes, received, watchBytes } from "../auth/world.ts";
 import { AuthWorld } from "../auth/world.ts";
-import { shardingOf, shardsOf } from "./world.ts";
+import { shardingOf, groupsOf } from "./world.ts";
 
 const rule = (segments: number): Uint8Array =>
   encodeShardRuleToBytes({ prefix: utf8("d/"), segments });
@@ -23,7 +23,7 @@ test("with a rule, a directory needs only its own shard, also after a restart", 
   for (let at = 0; at < 6; at += 1) assert.equal(root.put(`e/${at}`), "ok");
   const shard = shardingOf(world.first.member!.host).ledger.routing.shardOf(utf8("d/a/0"));
   const down = world.machines.find(
-    (each) => each !== world.first && !shardsOf(each.member!).has(shard),
+    (each) => each !== world.first && !groupsOf(each.member!).has(shard),
   )!;
   world.kill(down, "power");
   world.newLeader();

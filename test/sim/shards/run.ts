@@ -1,5 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
-import type { ShardedKeySpace } from "../../../src/shards/api/sharded-key-space.ts";
+import { GroupClient } from "../../../src/shards/api/group-client.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
@@ -24,7 +24,7 @@ import { LeaseRaces } from "./lease-races.ts";
 import { ShardOperator } from "./operator.ts";
 import { placementProblem } from "./placement-check.ts";
 import { Snapshots } from "./snapshots.ts";
-import { shardedWorld, shardsOf, shardingOf } from "./world.ts";
+import { groupsOf, keySpaceOf, shardedWorld, shardingOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
 export const TROUBLE_MS = 10_000;
@@ -33,7 +33,7 @@ const FAR_MS = { min: 1, max: 15 } as const;
 /** On slow disks, requests over several shards queue up, and few get done. */
 const FAST_DISK_MS = { min: 0.1, max: 1.5 } as const;
 /** One shard makes every range local. */
-const SHARDS = [1, 2, 3, 6, 6] as const;
+const SHARDS = [1, 2, 3, 6, 8, 16] as const;
 /** With more than three, some requests are for shards that their member does not hold. */
 const MEMBERS = [3, 4, 4, 5] as const;
 /** With fewer than three, every removal needs a drain. */
@@ -43,6 +43,7 @@ const OPERATOR_SHARE = 0.6;
 /** Reads go on while a shard takes no writes, so a rush could otherwise cost minutes. */
 const RUSH_READS_MAX = 2000;
 const ABORT_GAP_MS = 100;
+const SPLIT_GAP_MS = 3000;
 const CONVERGENCE_MS = 40_000;
 /** Time for requests that clients have given up to take effect or get lost. */
 const STRAGGLERS_MS = 8000;
@@ -89,7 +90,7 @@ class ShardSimulation {
     this.#faultTarget = new FaultTarget(this.#world, this.#tally);
     this.#checker.leases.keptUntilMs = (id) => this.#faultTarget.leaseEndMs(id);
     this.#calls = new Calls(this.#world, prng.fork());
-    this.#executions = new Executions(this.#checker, new Routing(shards));
+    this.#executions = new Executions(this.#checker, Routing.even(shards, shards));
   }
 
   run(): Outcome {
@@ -129,6 +130,8 @@ class ShardSimulation {
       clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush(RUSH_READS_MAX));
     if (prng.chance(0.3) && !this.#plan.without.includes("early abort"))
       this.#abortEarly(prng.fork());
+    if (prng.chance(0.7) && !this.#plan.without.includes("split")) this.#split(prng.fork());
+    using _ = this.#suspectGroups(prng.fork());
     this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(faultTarget, isSkewed)));
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
@@ -179,12 +182,38 @@ class ShardSimulation {
     this.#world.clock.startTimer(prng.float() * ABORT_GAP_MS, () => this.#abortEarly(prng));
     const { running, isStalled } = machines[prng.below(machines.length)]!;
     if (running?.host.isOpen !== true || isStalled) return;
-    const frozen = [...shardsOf(running)].filter(([, { frozenSlot }]) => frozenSlot > 0);
+    const frozen = [...groupsOf(running)].filter(([, { frozenSlot }]) => frozenSlot > 0);
     if (frozen.length === 0 || prng.chance(0.5)) return;
-    const [shard, { frozenSlot: slot }] = frozen[prng.below(frozen.length)]!;
-    const { sequencer } = running.replica.keySpace as ShardedKeySpace;
-    sequencer.propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
+    const [group, { frozenSlot: slot }] = frozen[prng.below(frozen.length)]!;
+    const { sequencer } = keySpaceOf(running);
+    sequencer.propose({ case: "abort", value: { parts: [{ group, slot, steps: [] }] } });
     this.#tally.count("early abort");
+  }
+
+  /** The balancer splits groups only when the cluster has grown and is calm. This does not wait. */
+  #split(prng: Prng): void {
+    if (this.#faultTarget.isCalm) return;
+    this.#world.clock.startTimer(prng.float() * SPLIT_GAP_MS, () => this.#split(prng));
+    const { running, isStalled } = this.#faultTarget.leader() ?? {};
+    if (running?.host.isOpen !== true || isStalled === true) return;
+    const { sequencer, splitter } = keySpaceOf(running);
+    const large = sequencer.ledger.routing.table.ranges.filter(({ first, end }) => end - first > 1);
+    if (large.length > 0) splitter.split(large[prng.below(large.length)]!.group);
+  }
+
+  /** A healthy group may be taken for absent. Only then does a barrier race with many writes. */
+  #suspectGroups(prng: Prng): Disposable {
+    const [{ prototype }, faultTarget] = [GroupClient, this.#faultTarget];
+    // oxlint-disable-next-line typescript/unbound-method
+    const { unconfirmed } = prototype;
+    const share = prng.chance(0.4) && !this.#plan.without.includes("barrier") ? 0.15 : 0;
+    prototype.unconfirmed = function* (groups, untilMs) {
+      const silent = yield* unconfirmed.call(this, groups, untilMs);
+      return groups.filter(
+        (it) => silent.includes(it) || (!faultTarget.isCalm && prng.chance(share)),
+      );
+    };
+    return { [Symbol.dispose]: () => void (prototype.unconfirmed = unconfirmed) };
   }
 
   /** No lease is left, every replica has executed everything, and no ledger keeps a resolution. */
@@ -195,7 +224,7 @@ class ShardSimulation {
       const { group, lessor } = running.replica;
       if (group.appliedIndex !== commitIndex || lessor.size > 0) return false;
       const { ledger } = shardingOf(running.host);
-      return [...shardsOf(running)].every(([shard, { progress, pendingBytes }]) => {
+      return [...groupsOf(running)].every(([shard, { progress, pendingBytes }]) => {
         const isCurrent = progress.executed === ledger.count(shard).resolved;
         return isCurrent && pendingBytes === 0 && ledger.unlogged(shard).length === 0;
       });
@@ -204,7 +233,7 @@ class ShardSimulation {
 
   #placementProblem(): string | null {
     const members = this.#faultTarget.machines.flatMap(({ running }) => running ?? []);
-    return placementProblem(members, this.#world.config.shards!);
+    return placementProblem(members);
   }
 
   #judge(watchers: Watchers): void {
@@ -213,8 +242,8 @@ class ShardSimulation {
     for (const { name, running } of this.#faultTarget.machines) {
       if (running!.replica.alarms.list(AlarmType.corrupt).length > 0)
         problems.push(`${name}: CORRUPT`);
-      const { database, node } = shardingOf(running!.host);
-      for (const [shard, { keys }] of shardsOf(running!)) {
+      const { ledger, node } = shardingOf(running!.host);
+      for (const [shard, { keys, progress }] of groupsOf(running!)) {
         const cursor = keys.store.newCursor();
         const all = { bytes: Uint8Array.of(0), start: 0, end: 1 };
         for (cursor.open({ key: all, end: all }, keys.store.currentRevision); cursor.next();) {
@@ -223,7 +252,9 @@ class ShardSimulation {
         const known = keyCounts.get(shard) ?? keys.store.keyCount;
         keyCounts.set(shard, known);
         if (known !== keys.store.keyCount) problems.push(`${name} has other keys in ${shard}`);
-        if (database.open(shard).space !== shard) this.#tally.count("shard snapshot");
+        if (node.raft.stateMachine(shard)!.restores > 0) this.#tally.count("shard snapshot");
+        if (ledger.count(shard).imported > 0) this.#tally.count("split");
+        if (progress.barrier > 0) this.#tally.count("barrier");
         if (node.raft.status(shard)!.epoch > 0) this.#tally.count("replica of a moved shard");
       }
     }
@@ -264,7 +295,7 @@ function show({ name, running }: Host): string {
   if (running === null) return `${name} is down`;
   const { group, lessor, start, membership } = running.replica;
   const { ledger, node, placement } = shardingOf(running.host);
-  const shards = [...shardsOf(running)].map(([shard, state]) => {
+  const shards = [...groupsOf(running)].map(([shard, state]) => {
     const { resolved, logged } = ledger.count(shard);
     const { applied, commit, term, leader, voters, learners, epoch } = node.raft.status(shard)!;
     const log = `log ${applied}/${commit}, term ${term} under ${hex([leader ?? 0n])}`;

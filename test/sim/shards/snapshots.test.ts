@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { encodeCompactionRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import { readSnapshot, saveSnapshot } from "./snapshots.ts";
-import { shardedWorld, shardsOf } from "./world.ts";
+import { shardedWorld, groupsOf } from "./world.ts";
 
 const LIMIT_MS = 60_000;
 const KEYS = 24;
@@ -37,7 +37,7 @@ test("a slow snapshot holds back compaction, and ends that hold", () => {
   const leader = world.newLeader();
   const compacted = (): number[] =>
     world.machines.flatMap(({ member }) =>
-      [...shardsOf(member!).values()].map(({ keys }) => keys.store.compactRevision),
+      [...groupsOf(member!).values()].map(({ keys }) => keys.store.compactRevision),
     );
   world.network.latencyMs = { min: 150, max: 150 };
   const saved = saving(world, leader);
@@ -58,11 +58,11 @@ test("a snapshot needs no quorum, but a replica of each shard", () => {
     const world = filled(shardReplicas, "v");
     const last = world.newLeader();
     const isExecuted = (): boolean =>
-      [...shardsOf(last.member!).values()].every(({ pendingBytes }) => pendingBytes === 0);
+      [...groupsOf(last.member!).values()].every(({ pendingBytes }) => pendingBytes === 0);
     assert.ok(world.clock.runUntil(isExecuted, LIMIT_MS));
     for (const machine of world.machines) if (machine !== last) world.kill(machine, "power");
     const file = saving(world, last)();
-    if (shardReplicas === 1) assert.match(String(file), /^skein: no replica of shard \d answers/u);
+    if (shardReplicas === 1) assert.match(String(file), /^skein: no replica of group \d answers/u);
     else assert.equal(readSnapshot(file as Uint8Array).changes.length, KEYS);
   }
 });

@@ -23,6 +23,8 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["member added", "member drained", "member removed", "replica of a moved shard"],
       ...[
         "early abort",
+        "split",
+        "barrier",
         "control snapshot",
         "shard snapshot",
         "stopped by its disk",

@@ -1,6 +1,8 @@
+import assert from "node:assert/strict";
 import type { MemberConfig } from "../../../src/replica/config.ts";
+import type { ShardedKeySpace } from "../../../src/shards/api/sharded-key-space.ts";
 import type { LogTuning } from "../../../src/shards/node/shard-node.ts";
-import type { ShardState } from "../../../src/shards/protocol/shard-state.ts";
+import type { GroupState } from "../../../src/shards/protocol/group-state.ts";
 import { adoptLayout, controlConfig, Sharding } from "../../../src/shards/sharding.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import type { SimMember } from "../sim-member.ts";
@@ -33,7 +35,23 @@ export function shardingOf(host: SimMember["host"]): Sharding {
 }
 
 /** The shards that a member holds, by number. */
-export function shardsOf({ host }: SimMember): Map<number, ShardState> {
+export function groupsOf({ host }: SimMember): Map<number, GroupState> {
   const { raft } = shardingOf(host).node;
   return new Map(raft.groups().map((shard) => [shard, raft.stateMachine(shard)!.state]));
+}
+
+/** The sharded key space of a member's present control replica. */
+export function keySpaceOf({ replica }: SimMember): ShardedKeySpace {
+  return replica.keySpace as ShardedKeySpace;
+}
+
+/** Splits the groups of a running cluster until each has one shard, whatever its members. */
+export function splitAll(world: ClusterWorld): void {
+  const { splitter, sequencer } = keySpaceOf(world.newLeader().member!);
+  const isDone = (): boolean => {
+    const large = sequencer.ledger.routing.table.ranges.find(({ first, end }) => end - first > 1);
+    if (large !== undefined) splitter.split(large.group);
+    return large === undefined;
+  };
+  assert.ok(world.clock.runUntil(isDone, 30_000));
 }

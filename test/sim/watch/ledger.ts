@@ -34,6 +34,8 @@ export class WatchLedger {
   complete = 1;
   /** The highest revision for which a compaction was requested. */
   compacted = 0;
+  /** On shards: the revisions at which a lease ended while one of its groups was absent. */
+  readonly placeholders = new Set<number>();
   readonly #later = new Map<number, readonly Change[]>();
   readonly #keys = new Map<string, KeyValue>();
   /** For each revision, the index of its first event. */
@@ -56,7 +58,8 @@ export class WatchLedger {
       this.complete = next;
       this.#starts[next] = this.events.length;
       for (const change of known) this.#apply(next, change);
-      if (this.#starts[next] === this.events.length) throw new Error(`${next} changed nothing`);
+      if (this.#starts[next] === this.events.length && !this.placeholders.has(next))
+        throw new Error(`${next} changed nothing`);
     }
   }
 

@@ -58,7 +58,7 @@ function describe({ shardCount, replicaCount, members, shards }: ShardStatus): s
     each.leader === 0n ? "" : nameOf(each.leader),
     each.available.map(nameOf).join(","),
     each.members.flatMap((id) => (each.available.includes(id) ? [] : [nameOf(id)])).join(","),
-    each.keys,
+    each.groupKeys,
   ]);
   return [
     `Shards:   ${shardCount} (${counts.join(", ") || "all healthy"})`,

@@ -1,3 +1,4 @@
+import { listGroupFiles } from "../../../storage/member-dirs.ts";
 import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { humanBytes } from "../../../base/units.ts";
@@ -17,8 +18,9 @@ const STAGE_TEXTS: Readonly<Record<DefragmentationStage, string>> = {
 async function defragDirectory(world: World, dataDir: string, timeoutMs: number): Promise<void> {
   const dir = dataDir.replace(/\/+$/, "");
   const isSharded = world.disk.existsSync(`${dir}/shards`);
-  const names = isSharded ? ["shards/control/member/snap/db", "shards/db"] : ["member/snap/db"];
-  for (const name of names) await defragFile(world, `${dir}/${name}`, timeoutMs);
+  await defragFile(world, `${isSharded ? `${dir}/shards/control` : dir}/member/snap/db`, timeoutMs);
+  const groups = isSharded ? listGroupFiles(world.disk, `${dir}/shards/groups`) : [];
+  for (const { path } of groups) await defragFile(world, path, timeoutMs);
 }
 
 async function defragFile(world: World, path: string, timeoutMs: number): Promise<void> {

@@ -62,7 +62,7 @@ function requireSharded({ disk }: World, { dataDir }: MemberDirs): void {
     throw new ToolError(Exit.error, isUnsharded ? text + advice : text);
   }
   const names = disk.listSync(`${dataDir}/shards`);
-  const missing = ["layout", "db"].find((name) => !names.includes(name));
+  const missing = ["layout", "groups"].find((name) => !names.includes(name));
   if (missing === undefined) return;
   const text = `${dataDir} lacks shards/${missing}. Export from the other directories.`;
   throw new ToolError(Exit.error, text);
@@ -153,7 +153,10 @@ async function run(invocation: Invocation): Promise<number> {
   using cleanup = new DisposableStack();
   for (const member of membersOf(flags)) {
     requireSharded(world, member);
-    const lock = { path: `${member.dataDir}/shards/db`, timeoutMs: flags.durationMs("timeout") };
+    const lock = {
+      path: `${member.dataDir}/shards/control/member/snap/db`,
+      timeoutMs: flags.durationMs("timeout"),
+    };
     cleanup.adopt(await openLocked(world, lock), (file) => disk.closeSync(file));
     warnOfChecksums(world, databasePathOf(disk, member));
   }

@@ -1,7 +1,7 @@
 import { assert } from "../../../base/assert.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
-import type { Backend } from "../../../storage/backend/backend.ts";
+import type { Backend, ChangeId } from "../../../storage/backend/backend.ts";
 import type { IndexChange, KeyIndex } from "../index/key-index.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
 import { FLAG_LEASE, FLAG_TOMBSTONE } from "../index/records.ts";
@@ -73,6 +73,23 @@ export class KeyWriter {
     const size = keyValueBytes(key.end - key.start, value.end - value.start, numbers);
     this.#append(record, lease === NO_LEASE ? 0 : FLAG_LEASE, size);
     writeKeyValue(this.#target, key, value, numbers);
+    if (hadLease || lease !== NO_LEASE) this.#leaseChanged(key, record, lease);
+  }
+
+  /** Adds a change as another store has encoded it. */
+  copy({ main, sub, isTombstone }: ChangeId, stored: Uint8Array): void {
+    const fields = newKeyValueFields();
+    assert(readKeyValue(newSpan(stored), fields), "mvcc: a copied change is not a KeyValue");
+    const { key, lease } = fields;
+    const record = this.#index.findOrAdd(key);
+    const hadLease = this.#hasLease(record);
+    this.begin(main);
+    this.skipTo(sub);
+    this.#numbers.create = fields.create;
+    this.#numbers.version = fields.version;
+    const putFlags = lease === NO_LEASE ? 0 : FLAG_LEASE;
+    this.#append(record, isTombstone ? FLAG_TOMBSTONE : putFlags, stored.length);
+    this.#target.bytes.set(stored, this.#target.start);
     if (hadLease || lease !== NO_LEASE) this.#leaseChanged(key, record, lease);
   }
 

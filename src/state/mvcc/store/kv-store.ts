@@ -1,7 +1,11 @@
 import { assert } from "../../../base/assert.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
-import { CHANGE_READS_MAX, newChangeBatch } from "../../../storage/backend/backend.ts";
+import {
+  CHANGE_READS_MAX,
+  type ChangeId,
+  newChangeBatch,
+} from "../../../storage/backend/backend.ts";
 import type { Backend, ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
 import { Prefetch } from "../index/prefetch.ts";
@@ -173,6 +177,12 @@ class IndexedStore implements KvStore, StoreData {
   skipToSub(sub: number): void {
     assert(this.#isWriting, "mvcc: no write is open");
     this.#writer.skipTo(sub);
+  }
+
+  importChange(id: ChangeId, stored: Uint8Array): void {
+    this.advanceTo(id.main);
+    this.#writer.copy(id, stored);
+    this.#keyCount = this.index.liveCount;
   }
 
   begin(): number {

@@ -1,5 +1,5 @@
 import type { ByteSpan } from "../../../base/span.ts";
-import type { Backend, ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { Backend, ChangeCursor, ChangeId } from "../../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import type { KeyLookup } from "./key-lookup.ts";
@@ -103,6 +103,11 @@ export interface KvStore {
   advanceTo(revision: number): void;
   /** The same within a write: the next change gets at least this sub-revision. */
   skipToSub(sub: number): void;
+  /**
+   * Appends a stored change of another store, and advances to its revision. Changes must come in
+   * order, and outside of writes. `onPublish` is not called.
+   */
+  importChange(id: ChangeId, stored: Uint8Array): void;
 
   /** Opens a write; returns the revision its changes will have. Asserts that none is open. */
   begin(): number;

@@ -170,6 +170,7 @@ export class HistoryChecker {
 
   #apply(keys: Map<string, Key>, revision: number): void {
     const { changes, atMs } = this.#revisions[revision - 2]!;
+    if (changes.length === 0 && this.ledger.placeholders.has(revision)) return;
     const value = changes.find((change) => change.value !== null)?.value ?? null;
     const write = value === null ? this.#deletionOf(revision, changes, keys) : this.#writeOf(value);
     if (write !== undefined) {

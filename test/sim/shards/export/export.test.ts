@@ -40,7 +40,7 @@ test("missing shards are named, and left out only on request; clusters are not m
   const { said, snapshot } = await exportFrom(files, ["m0"], "--allow-missing-shards");
   assert.match(said, new RegExp(`Missing: .*\n  shard ${shard},`, "u"));
   const written = Array.from({ length: snapshot!.currentRevision - 1 }, (_, at) => `k${at}`);
-  const isKept = (key: string) => new Routing(4).shardOf(Buffer.from(key)) !== Number(shard);
+  const isKept = (key: string) => Routing.even(4, 4).shardOf(Buffer.from(key)) !== Number(shard);
   assert.ok(written.length >= 19);
   assert.deepEqual(keysOf(snapshot!), written.filter(isKept));
   const mixed = new Map([...files].filter(([path]) => path.startsWith("m1/")));
@@ -124,7 +124,7 @@ test("an error names the mistake, and no directory that is in order", async () =
   const without = (part: string) => new Map([...files].filter(([path]) => !path.includes(part)));
   const saidOf = async (...args: Parameters<typeof exportFrom>) => (await exportFrom(...args)).said;
   assert.match(await saidOf(files, ["typo"]), /typo: no such file or directory/u);
-  assert.match(await saidOf(without("shards/db"), ["m0"]), /m0 lacks shards\/db/u);
+  assert.match(await saidOf(without("shards/groups"), ["m0"]), /m0 lacks shards\/groups/u);
   assert.match(await saidOf(without("/wal/"), ["m0"]), /--wal-dir/u);
   assert.match(
     await saidOf(without("shards/log/"), ["m0"], "--allow-missing-shards"),

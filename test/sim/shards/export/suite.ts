@@ -61,7 +61,7 @@ function underLoad(
   const shared = { calls: new Calls(world, prng.fork()), checker, tally: new Tally(), clock };
   const around = () => ({ ...shared, prng: prng.fork() });
   const loads = [new Clients(around()), new Bank(around()), new LeaseRaces(around())];
-  const executions = new Executions(checker, new Routing(SHARDS));
+  const executions = new Executions(checker, Routing.even(SHARDS, SHARDS));
   executions.during(
     () => clock.monotonicMs(),
     () => {

@@ -10,7 +10,7 @@ import { type Subscription, type Watcher, WatchFlag } from "../../state/mvcc/wat
 import type { WatcherState } from "../../state/mvcc/watch/watcher.ts";
 import { Coverage, type EventFetchOptions, type Fetched, fetchEvents } from "./event-fetch.ts";
 import { mergeEvents, type ShardEvent } from "./event-fetch.ts";
-import { Failure, type Flow } from "./flows.ts";
+import { Failure, type Flow } from "../api/flows.ts";
 
 /** Watchers at most this many revisions behind have their own lane, as in an unsharded member. */
 const NEAR_REVISIONS = 10_000;
@@ -35,7 +35,7 @@ interface Lane {
 }
 
 /**
- * Live watchers share one round for each batch of new revisions. A watcher whose shard does not
+ * Live watchers share one round for each batch of new revisions. A watcher whose group does not
  * answer, or has too much, leaves them and catches up in another lane.
  *
  * A round visits only the live watchers that have events in it, so their `from` may be old.
@@ -152,8 +152,8 @@ export class ShardHub implements WatcherHub {
       // A coverage only widens, so it is rebuilt when most of its watchers have left.
       if (this.#coverage.routing !== routing || this.#departures > lane.watchers.size) {
         this.#coverage = new Coverage(routing);
-        // Events from before a new rule may be in any shard, so the next round narrows it again.
-        this.#departures = first < routing.rules.since ? Infinity : 0;
+        // Events from before a new rule may be in any group, so the next round narrows it again.
+        this.#departures = first < routing.table.since ? Infinity : 0;
         const live = [...lane.watchers].filter(({ state }) => state === "live");
         for (const watcher of live) this.#updateFrom(watcher);
         yield* this.#coverage.addAll(live);
@@ -216,7 +216,7 @@ export class ShardHub implements WatcherHub {
   /** Returns false if the stream is full. `from` is then the first revision that it has refused. */
   *#deliver(watcher: Watcher, events: readonly ShardEvent[], lane: Lane): Sliced<boolean> {
     const isLive = lane === this.#live;
-    // The shards compact later than the control group. History must not show the difference.
+    // The groups compact later than the control group. History must not show the difference.
     const prevFrom = isLive ? 0 : this.#options.store.compactRevision;
     const withPrev = (watcher.spec.flags & WatchFlag.prevKv) !== 0;
     const revisionsMax = isLive ? 1 : BATCH_REVISIONS;

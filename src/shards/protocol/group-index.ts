@@ -1,4 +1,4 @@
-// What a shard keeps in memory about its stored keys.
+// What a group keeps in memory about its stored keys.
 
 import { IdMap } from "../../base/id-map.ts";
 import type { Sliced } from "../../base/sliced.ts";
@@ -7,17 +7,22 @@ import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
 import type { LeaseChange } from "../../state/mvcc/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 
-/** For one ShardKeys, which takes it over. */
-export interface ShardIndex {
+/** For one GroupKeys, which takes it over. */
+export interface GroupIndex {
   readonly restored: RestoredIndex;
   readonly leases: LeaseKeys;
 }
 
-/** Reads all stored changes of a shard. @throws DamagedStoreError */
-export function* indexing(backend: Backend, hashSeed: number): Sliced<ShardIndex> {
+/** Reads all stored changes of a group. @throws DamagedStoreError */
+export function* indexing(backend: Backend, hashSeed: number): Sliced<GroupIndex> {
   const builder = new IndexBuilder(hashSeed);
   yield* builder.addAll(backend);
-  // Other shards have the missing revisions, so every gap counts as explained.
+  return yield* finishingIndex(backend, builder);
+}
+
+/** The same, if `builder` has seen all stored changes. @throws DamagedStoreError */
+export function* finishingIndex(backend: Backend, builder: IndexBuilder): Sliced<GroupIndex> {
+  // Other groups have the missing revisions, so every gap counts as explained.
   const restored = yield* builder.finish(Number.POSITIVE_INFINITY);
   const leases = new LeaseKeys();
   yield* reportLeases(backend, restored.index, leases.changed);

@@ -1,12 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createCompare, createPutRequest } from "../../proto/gen/etcdserverpb.ts";
+import { inOneGo } from "../../base/sliced.ts";
+import {
+  createCompare,
+  createPutRequest,
+  encodeRequestOpToBytes,
+} from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { ShardState } from "./shard-state.ts";
+import { indexing } from "./group-index.ts";
+import { GroupState } from "./group-state.ts";
 
 const { DONE, DECLINED, FROZEN } = pb.AnswerStatus;
-const FREEZE: pb.CommandCommand = { case: "freeze", value: {} };
+const FREEZE: pb.CommandCommand = { case: "freeze", value: { fence: 0 } };
 
 /** Puts a key; with `modRevision`, only if it was last changed then. */
 function put(
@@ -17,10 +23,12 @@ function put(
   const targetUnion = { case: "modRevision", value: modRevision } as const;
   const compare = modRevision < 0 ? [] : [{ ...createCompare(), key, target: 2, targetUnion }];
   const request = { case: "requestPut", value: { ...createPutRequest(), key, lease } } as const;
-  return {
-    case: "write",
-    value: { txn: { compare, success: [{ request }], failure: [] }, fence, policy },
+  const txn = { compare, success: [{ request }], failure: [] };
+  const op = {
+    request: compare.length === 0 ? request : ({ case: "requestTxn", value: txn } as const),
   };
+  const batches = [{ requests: [encodeRequestOpToBytes(op)], fence, policy }];
+  return { case: "writes", value: { batches } };
 }
 
 function resolution(slot: number, fields: Partial<pb.Resolution>): pb.Resolution[] {
@@ -28,12 +36,14 @@ function resolution(slot: number, fields: Partial<pb.Resolution>): pb.Resolution
 }
 
 function rig(backend = openMemoryBackend()) {
-  const state = new ShardState(backend, 1);
+  const state = new GroupState(backend, inOneGo(indexing(backend, 1)));
   const answers: number[][] = [];
   const apply = (command: pb.CommandCommand): void => {
     const ticket = state.apply(pb.encodeCommandToBytes({ command }), state.progress.index + 1);
-    if (ticket !== null)
-      ticket.onAnswer = ({ status, revision }) => answers.push([status, revision]);
+    if (command?.case === "freeze")
+      ticket!.onAnswer = ({ status, revision }) => answers.push([status, revision]);
+    else if (ticket !== null)
+      ticket.onResult = (revision) => answers.push([revision > 0 ? DONE : DECLINED, revision]);
     state.advance([]);
   };
   return { backend, state, answers, apply };
@@ -76,21 +86,59 @@ test("a freeze holds after earlier writes and before later ones, also across a r
     [DONE, 5],
     [FROZEN, 0],
   ]);
+  state.save();
   const again = rig(backend);
   again.state.advance([]);
   assert.deepEqual([again.state.slots, again.state.frozenSlot], [1, 2]);
   const list = [...resolution(2, {}), ...resolution(3, { revision: 9 })];
   again.apply({ case: "resolutions", value: { list } });
-  assert.deepEqual(again.state.progress, { executed: 3, logged: 3, index: 4 });
+  assert.deepEqual(again.state.progress, {
+    executed: 3,
+    logged: 3,
+    index: 4,
+    finished: 0,
+    hasRequests: true,
+    barrier: 0,
+  });
   assert.deepEqual([again.state.keys.store.keyCount, again.state.pendingBytes], [2, 0]);
+});
+
+test("a restart within an entry continues with its next write", () => {
+  const { backend, state, apply } = rig();
+  const batches = [put("a"), put("a", { modRevision: 0 }), put("a")].flatMap((command) => {
+    return (command!.value as pb.Writes).batches;
+  });
+  apply({ case: "writes", value: { batches } });
+  state.advance(resolution(1, { revision: 5 }));
+  state.save();
+  const again = rig(backend).state;
+  again.advance(resolution(2, { revision: 6 }));
+  assert.deepEqual([again.slots, again.keys.store.currentRevision, again.pendingBytes], [2, 6, 0]);
+});
+
+test("a barrier declines the requests that did not know of it, and the others wait for it", () => {
+  const { state, answers, apply } = rig();
+  apply(put("a", { lease: 7n }));
+  state.advance(resolution(1, { revision: 5 }));
+  for (const each of [put("a", { modRevision: 5 }), FREEZE, put("a", { modRevision: 0, fence: 2 })])
+    apply(each);
+  const ended = [{ lease: 7n, revision: 6, mayBeEmpty: true }];
+  state.advance([
+    ...resolution(2, { revision: 6, ended, isBarrier: true }),
+    ...resolution(3, { revision: 7 }),
+  ]);
+  assert.deepEqual(answers.flat(), [DONE, 5, DECLINED, 0, DECLINED, 0, DONE, 7]);
 });
 
 test("a write is declined if its lease may be among the revocations that it has missed", () => {
   const first = rig();
-  for (let slot = 1; slot <= 40; slot += 1) {
+  for (let slot = 1; slot <= 520; slot += 1) {
     first.apply(FREEZE);
-    first.state.advance(resolution(slot, { revokedLease: BigInt(slot) }));
+    first.state.advance(
+      resolution(slot, { ended: [{ lease: BigInt(slot), revision: 0, mayBeEmpty: false }] }),
+    );
   }
+  first.state.save();
   const { state, apply } = rig(first.backend);
   const isTaken = ([lease, fence]: readonly [bigint, number]): boolean => {
     const { slots } = state;
@@ -100,7 +148,7 @@ test("a write is declined if its lease may be among the revocations that it has 
   const writes = [
     [40n, 39],
     [40n, 40],
-    [99n, 8],
+    [999n, 8],
     [8n, 7],
     [0n, 0],
   ] as const;

@@ -1,4 +1,4 @@
-// Fetches the events of some watchers from the shards, and merges them in etcd's order.
+// Fetches the events of some watchers from the groups, and merges them in etcd's order.
 
 import type { Sliced } from "../../base/sliced.ts";
 import { joinBytes } from "../../base/span.ts";
@@ -12,46 +12,47 @@ import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { STEP_KEYS } from "../../state/kv/steps.ts";
 import { NO_END, WatchFlag } from "../../state/mvcc/watch/watcher.ts";
 import type { Watcher, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
+import { DECODED_EVENT_BYTES } from "../protocol/group-reader.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import type { Routing } from "../protocol/routing.ts";
-import { DECODED_EVENT_BYTES, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { SUBS_PER_RANK } from "../protocol/group-keys.ts";
 import { sortInSteps } from "../protocol/sort.ts";
-import type { Flow, Flows } from "./flows.ts";
-import type { ShardClient } from "./shard-client.ts";
+import type { Flow, Flows } from "../api/flows.ts";
+import type { GroupClient } from "../api/group-client.ts";
 
 /** mvccpb.Event.type. */
 const TYPE_DELETE = 1;
-const ANY_SHARD = -1;
+const ANY_GROUP = -1;
 /** The part of its account that one round fetches. Three rounds can run at a time. */
 const ROUND_MEMORY_FRACTION = 1 / 8;
-/** The memory for one shard's page of events. The largest takes a few milliseconds to decode. */
+/** The memory for one group's page of events. The largest takes a few milliseconds to decode. */
 const PAGE_BYTES_MIN = 8 * 1024;
 const PAGE_BYTES_MAX = 768 * 1024;
 
 export interface EventFetchOptions {
   readonly ledger: Ledger;
   readonly flows: Flows;
-  readonly client: ShardClient;
-  /** How long the events of other shards wait for one that does not answer. */
+  readonly client: GroupClient;
+  /** How long the events of other groups wait for one that does not answer. */
   readonly patienceMs: number;
 }
 
-/** One event of one shard. */
+/** One event of one group. */
 export class ShardEvent {
   readonly revision: number;
   readonly key: Uint8Array;
-  readonly shard: number;
+  readonly group: number;
   readonly sub: number;
   readonly #event: Event;
   readonly #framed: Uint8Array;
   #framedWithoutPrev: Uint8Array | null = null;
 
-  constructor(shard: number, { sub, framed }: pb.ScannedEvent) {
+  constructor(group: number, { sub, framed }: pb.ScannedEvent) {
     this.#event = decodeWatchResponse(framed, 0, framed.length).events[0]!;
     this.#framed = framed;
     this.revision = this.#event.kv!.modRevision;
     this.key = this.#event.kv!.key;
-    this.shard = shard;
+    this.group = group;
     this.sub = sub;
   }
 
@@ -72,17 +73,17 @@ export class ShardEvent {
   }
 }
 
-/** The shard that has all events of `spec` from revision `from` on; ANY_SHARD if there is none. */
-function onlyShardOf(routing: Routing, { key, end }: WatchSpec, from: number): number {
-  if (end === NO_END) return ANY_SHARD;
-  const shards = routing.shardsOf({ key, rangeEnd: end ?? EMPTY_BYTES }, from);
-  return shards.length === 1 ? shards[0]! : ANY_SHARD;
+/** The group that has all events of `spec` from revision `from` on; ANY_GROUP if there is none. */
+function onlyGroupOf(routing: Routing, { key, end }: WatchSpec, from: number): number {
+  if (end === NO_END) return ANY_GROUP;
+  const groups = routing.groupsOf({ key, rangeEnd: end ?? EMPTY_BYTES }, from);
+  return groups.length === 1 ? groups[0]! : ANY_GROUP;
 }
 
-/** For each shard, one scan that finds at least the events of some watchers. */
+/** For each group, one scan that finds at least the events of some watchers. */
 export class Coverage {
   readonly routing: Routing;
-  /** By shard, or ANY_SHARD. Their `last` and `bytesMax` are not set. */
+  /** By group, or ANY_GROUP. Their `last` and `bytesMax` are not set. */
   readonly #scans = new Map<number, pb.Scan>();
 
   constructor(routing: Routing) {
@@ -91,8 +92,8 @@ export class Coverage {
 
   /** Widens a scan for the watcher's events from its `from` on. */
   add(watcher: Watcher): void {
-    const shard = onlyShardOf(this.routing, watcher.spec, watcher.from);
-    this.#scans.set(shard, cover(scanOf(watcher), this.#scans.get(shard)));
+    const group = onlyGroupOf(this.routing, watcher.spec, watcher.from);
+    this.#scans.set(group, cover(scanOf(watcher), this.#scans.get(group)));
   }
 
   *addAll(watchers: readonly Watcher[]): Sliced<void> {
@@ -104,34 +105,34 @@ export class Coverage {
 
   /** Adds what `other` covers from revision `first` on. */
   include(other: Coverage, first: number): void {
-    for (const [shard, scan] of other.#scans) {
+    for (const [group, scan] of other.#scans) {
       const later = { ...scan, first: Math.max(scan.first, first) };
-      this.#scans.set(shard, cover(later, this.#scans.get(shard)));
+      this.#scans.set(group, cover(later, this.#scans.get(group)));
     }
   }
 
-  /** The scan for a shard whose last write is at `lastRevision`; undefined if it needs none. */
-  scanOf(shard: number, lastRevision: number): pb.Scan | undefined {
-    const [own, any] = [this.#scans.get(shard), this.#scans.get(ANY_SHARD)];
+  /** The scan for a group whose last write is at `lastRevision`; undefined if it needs none. */
+  scanOf(group: number, lastRevision: number): pb.Scan | undefined {
+    const [own, any] = [this.#scans.get(group), this.#scans.get(ANY_GROUP)];
     const isOwnDue = own !== undefined && own.first <= lastRevision;
     if (any === undefined || any.first > lastRevision) return isOwnDue ? own : undefined;
     return isOwnDue ? cover(own, any) : any;
   }
 }
 
-/** The events up to `target`, as far as the shards have given them. */
+/** The events up to `target`, as far as the groups have given them. */
 export interface Fetched {
   readonly target: number;
-  /** Those of each shard in order. */
+  /** Those of each group in order. */
   readonly events: ShardEvent[];
-  /** True if every shard has given all its events. */
+  /** True if every group has given all its events. */
   readonly isComplete: boolean;
   /** The revision up to which `events` has everything for this watcher. */
   completeFor(watcher: Watcher): number;
 }
 
 /**
- * Asks only the shards that were written since, so an idle shard delays nothing. `covering` is run
+ * Asks only the groups that were written since, so an idle group delays nothing. `covering` is run
  * at once, and must use the ledger's routing. The events are added to `memory`.
  */
 export function* fetchEvents(
@@ -141,23 +142,23 @@ export function* fetchEvents(
 ): Flow<Fetched> {
   const { ledger, flows } = options;
   const { routing, revision: target } = ledger;
-  const written = routing.all.map((shard) => ledger.count(shard).lastRevision);
+  const written = Object.fromEntries(routing.all.map((it) => [it, ledger.count(it).lastRevision]));
   const coverage = yield* flows.sliced(covering);
-  const shards = routing.all.filter((shard) => coverage.scanOf(shard, written[shard]!));
-  const shareBytes = Math.floor((memory.capBytes * ROUND_MEMORY_FRACTION) / shards.length);
+  const groups = routing.all.filter((group) => coverage.scanOf(group, written[group]!));
+  const shareBytes = Math.floor((memory.capBytes * ROUND_MEMORY_FRACTION) / groups.length);
   const bytesMax = Math.min(Math.max(shareBytes, PAGE_BYTES_MIN), PAGE_BYTES_MAX);
   const parts = yield* flows.all(
-    shards.map((shard) => {
-      const scan = { ...coverage.scanOf(shard, written[shard]!)!, last: target, bytesMax };
-      return scanShard(options, shard, scan, memory);
+    groups.map((group) => {
+      const scan = { ...coverage.scanOf(group, written[group]!)!, last: target, bytesMax };
+      return scanGroup(options, group, scan, memory);
     }),
   );
-  const short = parts.filter(({ shard, complete }) => complete < written[shard]!);
+  const short = parts.filter(({ group, complete }) => complete < written[group]!);
   const completeFor = ({ spec, from }: Watcher): number => {
     if (short.length === 0) return target;
-    const own = onlyShardOf(routing, spec, from);
+    const own = onlyGroupOf(routing, spec, from);
     const needed = short.filter(
-      ({ shard }) => (own === ANY_SHARD || shard === own) && written[shard]! >= from,
+      ({ group }) => (own === ANY_GROUP || group === own) && written[group]! >= from,
     );
     return needed.reduce((least, { complete }) => Math.min(least, complete), target);
   };
@@ -166,32 +167,32 @@ export function* fetchEvents(
 }
 
 interface Scanned {
-  readonly shard: number;
+  readonly group: number;
   readonly events: readonly ShardEvent[];
   /** `events` has whole revisions, up to this one. */
   readonly complete: number;
 }
 
 /** Takes one page, or as many as the first revision needs. */
-function* scanShard(
+function* scanGroup(
   { client, flows, patienceMs }: EventFetchOptions,
-  shard: number,
+  group: number,
   scan: pb.Scan,
   memory: MemoryAccount,
 ): Flow<Scanned> {
   const events: ShardEvent[] = [];
   for (let value = scan; ;) {
-    const answer = yield* client.query(shard, { case: "scan", value }, flows.nowMs + patienceMs);
+    const answer = yield* client.query(group, { case: "scan", value }, flows.nowMs + patienceMs);
     if (answer?.status !== pb.AnswerStatus.DONE)
-      return { shard, events: [], complete: scan.first - 1 };
+      return { group, events: [], complete: scan.first - 1 };
     for (const event of answer.events) {
-      events.push(new ShardEvent(shard, event));
+      events.push(new ShardEvent(group, event));
       memory.take(DECODED_EVENT_BYTES + event.framed.length);
     }
-    if (!answer.more) return { shard, events, complete: scan.last };
+    if (!answer.more) return { group, events, complete: scan.last };
     const complete = answer.revision - 1;
     if (complete >= scan.first) {
-      return { shard, events: events.filter(({ revision }) => revision <= complete), complete };
+      return { group, events: events.filter(({ revision }) => revision <= complete), complete };
     }
     value = { ...scan, firstSub: answer.sub };
   }
@@ -216,13 +217,13 @@ function cover(a: pb.Scan, b = a): pb.Scan {
   };
 }
 
-/** Sorts by revision. Within one that changed several shards: by operation, then by key. */
+/** Sorts by revision. Within one that changed several groups: by operation, then by key. */
 export function* mergeEvents(events: ShardEvent[]): Sliced<ShardEvent[]> {
-  const shardOf = new Map<number, number>();
+  const groupOf = new Map<number, number>();
   const shared = new Set<number>();
-  for (const [at, { revision, shard }] of events.entries()) {
-    if ((shardOf.get(revision) ?? shard) !== shard) shared.add(revision);
-    shardOf.set(revision, shard);
+  for (const [at, { revision, group }] of events.entries()) {
+    if ((groupOf.get(revision) ?? group) !== group) shared.add(revision);
+    groupOf.set(revision, group);
     if (at % STEP_KEYS === STEP_KEYS - 1) yield;
   }
   const rank = ({ sub }: ShardEvent): number => Math.floor(sub / SUBS_PER_RANK);

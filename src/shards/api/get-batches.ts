@@ -1,0 +1,148 @@
+// Reads of single keys. They share one read index, and one message for each group.
+import { ByteWriter } from "../../base/byte-writer.ts";
+import { newSpan } from "../../base/span.ts";
+import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
+import * as pb from "../../proto/gen/shardpb.ts";
+import type { KeySpaceHost } from "../../replica/key-space/host.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { hasFilter } from "../../state/kv/range/range-plan.ts";
+import { TAG_KVS, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
+import { ByteSlab } from "../protocol/byte-slab.ts";
+import { Failure, type Flows } from "./flows.ts";
+import type { GroupClient } from "./group-client.ts";
+import type { Sequencer } from "./sequencer.ts";
+
+/** A get with a longer key is read as any range, which counts its memory. */
+const KEY_BYTES_MAX = 512;
+/** The keys of one message, which a replica reads in about a millisecond. */
+const MESSAGE_KEYS = 256;
+
+export interface GetBatchesOptions {
+  readonly host: KeySpaceHost;
+  readonly flows: Flows;
+  readonly client: GroupClient;
+  readonly sequencer: Sequencer;
+  /** Reads the key as a serializable range instead. The get has had its read index. */
+  readonly onSkipped: (callId: CallId, key: Uint8Array) => void;
+}
+
+interface Get {
+  readonly callId: CallId;
+  readonly key: Uint8Array;
+}
+
+/** True for a valid request whose response is just the newest value of one key. */
+export function isGet(request: RangeRequest): boolean {
+  const { key, rangeEnd, revision, keysOnly, countOnly } = request;
+  if (rangeEnd.length > 0 || key.length > KEY_BYTES_MAX) return false;
+  return revision <= 0 && !keysOnly && !countOnly && !hasFilter(request);
+}
+
+/**
+ * Invariant: a linearizable get joins only a batch whose read index is not requested yet.
+ * Invariant: a get is authorized in the step that chooses its revision.
+ */
+export class GetBatches {
+  readonly #options: GetBatchesOptions;
+  readonly #keys = new ByteSlab();
+  readonly #reply = new ByteWriter();
+  #linearizable: Get[] = [];
+  #serializable: Get[] = [];
+  /** The batches that wait for their read index, by round. */
+  readonly #rounds = new Map<number, Get[][]>();
+
+  constructor(options: GetBatchesOptions) {
+    this.#options = options;
+  }
+
+  /** Takes a borrowed request for which `isGet` holds. */
+  add(callId: CallId, { key, serializable }: RangeRequest): void {
+    const isFirst = this.#linearizable.length + this.#serializable.length === 0;
+    if (isFirst) this.#options.host.platform.clock.defer(this.#flush);
+    const gets = serializable ? this.#serializable : this.#linearizable;
+    gets.push({ callId, key: this.#keys.copy(newSpan(key)) });
+  }
+
+  readonly #flush = (): void => {
+    const { host, flows, sequencer } = this.#options;
+    const [startMs, gets] = [flows.nowMs, this.#linearizable.splice(0)];
+    this.#read(this.#serializable.splice(0), startMs);
+    if (gets.length === 0) return;
+    if (flows.isStopped) return this.#fail(gets, "stopped", startMs);
+    if (host.service.clusterConsensus.readNow()) return this.#read(gets, startMs);
+    const round = host.service.clusterConsensus.readIndex();
+    if (this.#rounds.get(round)?.push(gets) !== undefined) return;
+    const batches = [gets];
+    this.#rounds.set(round, batches);
+    flows.run(sequencer.catchUp(this.#deadlineMs(startMs)), (outcome) => {
+      this.#rounds.delete(round);
+      if (outcome instanceof Failure) this.#fail(batches.flat(), outcome.code, startMs);
+      else this.#read(batches.flat(), startMs);
+    });
+  };
+
+  #read(gets: readonly Get[], startMs: number): void {
+    const { host, sequencer, flows } = this.#options;
+    if (flows.isStopped) return this.#fail(gets, "stopped", startMs);
+    const { access, sink } = host.service;
+    const { routing } = sequencer.ledger;
+    const isAllowed = ({ callId, key }: Get): boolean => {
+      if (host.dispatcher.calls.find(callId) === null) return false;
+      const refusal = access.checkGet(callId, newSpan(key));
+      if (refusal !== null) sink.finish(callId, refusal.code, refusal.message);
+      return refusal === null;
+    };
+    const allowed = access.isEnabled ? gets.filter(isAllowed) : gets;
+    for (const [group, own] of Map.groupBy(allowed, ({ key }) => routing.groupOf(key))) {
+      while (own.length > 0) this.#ask(group, own.splice(0, MESSAGE_KEYS), startMs);
+    }
+  }
+
+  #ask(group: number, gets: readonly Get[], startMs: number): void {
+    const { host, flows, client, sequencer, onSkipped } = this.#options;
+    const { revision } = sequencer.ledger;
+    const value = { revision, keys: gets.map(({ key }) => key) };
+    flows.run(client.query(group, { case: "gets", value }, this.#deadlineMs(startMs)), (answer) => {
+      if (answer === null || answer instanceof Failure) {
+        return this.#fail(gets, answer?.code ?? "timeout", startMs);
+      }
+      const skipped = new Set(
+        answer.status === pb.AnswerStatus.DONE ? answer.skipped : gets.keys(),
+      );
+      for (let at = 0; at < gets.length; at += 1) {
+        const { callId, key } = gets[at]!;
+        if (skipped.has(at)) onSkipped(callId, key);
+        else this.#answer(callId, revision, answer.values[at]!);
+      }
+      host.observeRequest("Range", true, flows.nowMs - startMs, gets.length - skipped.size);
+    });
+  }
+
+  #answer(callId: CallId, revision: number, kv: Uint8Array): void {
+    const { header, sink } = this.#options.host.service;
+    const out = this.#reply;
+    out.reset();
+    header.write(out, revision);
+    if (kv.length > 0) {
+      out.byte(TAG_KVS);
+      out.varint(kv.length);
+      out.all(kv);
+      writeRangeEnd(out, false, 1);
+    }
+    sink.reply(callId, out.bytes, 0, out.length);
+  }
+
+  #fail(gets: readonly Get[], error: RequestError, startMs: number): void {
+    const { host, flows } = this.#options;
+    const { code, message } = WIRE_ERRORS[error];
+    for (const { callId } of gets) host.service.sink.finish(callId, code, message);
+    if (gets.length > 0) host.observeRequest("Range", false, flows.nowMs - startMs, gets.length);
+  }
+
+  #deadlineMs(startMs: number): number {
+    return startMs + proposalTimeoutMs(this.#options.host.config.electionTimeoutMs);
+  }
+}
