@@ -1,5 +1,7 @@
 import { Prng } from "../../../src/base/prng.ts";
 import { GroupClient } from "../../../src/shards/api/group-client.ts";
+import { WriteQueue } from "../../../src/shards/node/write-queue.ts";
+import { Latches } from "../../../src/shards/protocol/direct-write.ts";
 import { Routing } from "../../../src/shards/protocol/routing.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
@@ -19,6 +21,7 @@ import { Tally } from "../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import type { SimMember } from "../sim-member.ts";
 import { Bank } from "./bank.ts";
+import { Bursts } from "./bursts.ts";
 import { Executions } from "./executions.ts";
 import { LeaseRaces } from "./lease-races.ts";
 import { ShardOperator } from "./operator.ts";
@@ -37,7 +40,7 @@ const SHARDS = [1, 2, 3, 6, 8, 16] as const;
 /** With more than three, some requests are for shards that their member does not hold. */
 const MEMBERS = [3, 4, 4, 5] as const;
 /** With fewer than three, every removal needs a drain. */
-const REPLICAS = [1, 2, 3, 3, 3, 3, 3, 3] as const;
+const REPLICAS = [1, 2, 3, 3, 3, 3, 3, 5] as const;
 /** The share of runs in which an operator changes the members. */
 const OPERATOR_SHARE = 0.6;
 /** Reads go on while a shard takes no writes, so a rush could otherwise cost minutes. */
@@ -117,6 +120,8 @@ class ShardSimulation {
     clients.start(3);
     bank.start(2);
     races.start();
+    const bursts = new Bursts(this.#around());
+    bursts.start();
     const snapshots = new Snapshots(this.#world, this.#around());
     snapshots.start();
     const operator = new ShardOperator(faultTarget, this.#around());
@@ -131,7 +136,9 @@ class ShardSimulation {
     if (prng.chance(0.3) && !this.#plan.without.includes("early abort"))
       this.#abortEarly(prng.fork());
     if (prng.chance(0.7) && !this.#plan.without.includes("split")) this.#split(prng.fork());
-    using _ = this.#suspectGroups(prng.fork());
+    using patches = new DisposableStack();
+    patches.use(this.#suspectGroups(prng.fork()));
+    if (prng.chance(0.4)) patches.use(withoutLeaderLatches());
     this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(faultTarget, isSkewed)));
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
@@ -143,7 +150,7 @@ class ShardSimulation {
     for (const host of faultTarget.machines) host.mendDisk();
     const transfers = this.#tally.counts.get("transfer") ?? 0;
     this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
-    for (const each of [clients, holders, bank, races, snapshots]) each.stop();
+    for (const each of [clients, holders, bank, races, bursts, snapshots]) each.stop();
     this.#run(STRAGGLERS_MS);
     this.#until("end of the operator's task", () => operator.isIdle);
     this.#until("state at rest", () => this.#isAtRest() && this.#placementProblem() === null);
@@ -289,6 +296,21 @@ class ShardSimulation {
       this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
     } while (clock.step(untilMs));
   }
+}
+
+/** Safety must not depend on a leader's latches, which a new leader lacks for a moment. */
+function withoutLeaderLatches(): Disposable {
+  // oxlint-disable-next-line typescript/unbound-method
+  const [{ step }, { holdsAny }] = [WriteQueue.prototype, Latches.prototype];
+  WriteQueue.prototype.step = function () {
+    Latches.prototype.holdsAny = () => false;
+    try {
+      return step.call(this);
+    } finally {
+      Latches.prototype.holdsAny = holdsAny;
+    }
+  };
+  return { [Symbol.dispose]: () => void (WriteQueue.prototype.step = step) };
 }
 
 function show({ name, running }: Host): string {

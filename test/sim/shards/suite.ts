@@ -23,6 +23,8 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["member added", "member drained", "member removed", "replica of a moved shard"],
       ...[
         "early abort",
+        "burst write",
+        "burst conflict",
         "split",
         "barrier",
         "control snapshot",
