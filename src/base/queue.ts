@@ -19,6 +19,12 @@ export class Queue<T> {
     return this.#ring[this.#head];
   }
 
+  /** The item that has `index` older ones; undefined if there are fewer. */
+  at(index: number): T | undefined {
+    if (index >= this.#size) return undefined;
+    return this.#ring[(this.#head + index) & (this.#ring.length - 1)];
+  }
+
   /** Removes and returns the oldest item; undefined when empty. */
   shift(): T | undefined {
     if (this.#size === 0) return undefined;

@@ -6,13 +6,18 @@ import type { Task } from "../../platform/sched/run-queue.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/read.ts";
+import { txnCost } from "../../state/kv/gate.ts";
 import { STEP_KEYS } from "../../state/kv/steps.ts";
 import type { Leases } from "../../state/kv/txn/plan.ts";
-import { type DirectWrite, Latches } from "../protocol/direct-write.ts";
+import {
+  checkedWrite,
+  type DirectWrite,
+  Latches,
+  type PlannedWrite,
+} from "../protocol/direct-write.ts";
 import { operationsOf, returnsKeys, txnOf } from "../protocol/footprint.ts";
 import { answerOf } from "../protocol/group-reader.ts";
 import type { GroupState, Ticket } from "../protocol/group-state.ts";
-import { checkedWrite } from "../protocol/peer-checks.ts";
 import type { OnAnswer } from "./link.ts";
 
 /** An entry of this size is proposed at once. A smaller one waits for the entry before it. */
@@ -65,7 +70,7 @@ export class WriteQueue implements Task {
   #arrived: Queued[] = [];
   /** Writes that wait for a latch, and the keys that they read. Later writes to these wait too. */
   #held: Queued[] = [];
-  #awaited = new Latches();
+  readonly #awaited = new Latches();
   #mayRelease = false;
   /** The writes for the next entries. */
   readonly #ready = new Queue<Queued>();
@@ -93,7 +98,7 @@ export class WriteQueue implements Task {
       const write = isFull ? null : checkedWrite(bytes);
       if (isFull) this.#answer({ source, position }, pb.AnswerStatus.REFUSED);
       else if (write === null) this.#answer({ source, position }, pb.AnswerStatus.DECLINED);
-      else if (lacksSpace && write.footprint?.puts.length !== 0) {
+      else if (lacksSpace && (write.request === null || txnCost(txnOf(write.request)) > 0)) {
         this.#answer({ source, position }, pb.AnswerStatus.DISK_FULL);
       } else {
         this.#arrived.push({ source, position, bytes, write });
@@ -107,7 +112,11 @@ export class WriteQueue implements Task {
    * Gives the writes that arrived before `beforeMs`, and are not proposed, back to their senders.
    */
   refuseOlder(beforeMs: number): void {
-    if (this.#waitingBytes === 0) return;
+    const oldest = [this.#ready.peek(), this.#held[0], this.#arrived[0]];
+    if (!oldest.some((queued) => queued !== undefined && queued.source.receivedMs < beforeMs)) {
+      // The entries of an earlier leader make room without a result here.
+      return this.#readyBytes > 0 ? this.schedule() : undefined;
+    }
     const ready = this.#takeReady(Infinity);
     for (const { write } of ready) this.#written.release(write.writes);
     const all = ready.concat(this.#takeHeld(), this.#arrived.splice(0));
@@ -142,7 +151,7 @@ export class WriteQueue implements Task {
     if (this.#written.holdsAny(write.reads) || this.#awaited.holdsAny(write.writes)) {
       this.#held.push(queued);
       this.#awaited.take(write.reads);
-    } else if (write.put === null && !this.#isPromising(write)) {
+    } else if (write.request !== null && !this.#isPromising(write)) {
       this.#reject(queued, pb.AnswerStatus.DECLINED);
     } else {
       this.#written.take(write.writes);
@@ -152,7 +161,7 @@ export class WriteQueue implements Task {
   }
 
   /** False if the write would now change nothing, or takes more than a step to judge. */
-  #isPromising({ request }: DirectWrite): boolean {
+  #isPromising({ request }: PlannedWrite): boolean {
     const { keys } = this.state;
     const plan = keys.evaluate(txnOf(request), ANY_LEASE).next().value;
     if (plan === undefined || plan === null) return false;
@@ -163,7 +172,7 @@ export class WriteQueue implements Task {
 
   #takeHeld(): Queued[] {
     this.#mayRelease = false;
-    this.#awaited = new Latches();
+    for (const { write } of this.#held) this.#awaited.release(write.reads);
     return this.#held.splice(0);
   }
 

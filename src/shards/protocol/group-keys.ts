@@ -7,7 +7,6 @@ import { newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
 import type { DeleteRangeRequest, PutRequest, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
-import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { RangeReader } from "../../state/kv/range/range-reader.ts";
 import { STEP_KEYS } from "../../state/kv/steps.ts";
 import { Comparer } from "../../state/kv/txn/compare.ts";
@@ -24,7 +23,7 @@ import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { ByteSlab } from "./byte-slab.ts";
-import type { DirectWrite } from "./direct-write.ts";
+import type { PlainPut, PlannedWrite } from "./direct-write.ts";
 import { keysOf, operationsOf } from "./footprint.ts";
 import { answerOf, GroupReader, resultAnswer } from "./group-reader.ts";
 import type { LeaseKeys, GroupIndex } from "./group-index.ts";
@@ -107,18 +106,18 @@ export class GroupKeys {
     return null;
   }
 
-  /** Executes a blind put at `revision`. */
-  put(request: PutRequest, revision: number, isWanted: boolean): WriteBody {
+  /** Executes a plain put at `revision`. */
+  put({ key, value, lease }: PlainPut, revision: number): void {
+    const { store } = this;
     this.#begin(revision);
-    const prevKv = this.#executor.put(request, isWanted);
-    this.store.end();
-    if (prevKv === null) return EMPTY_BYTES;
-    writePrevKv(prevKv, this.#out);
-    return this.#takeBody();
+    store.put(key, value, lease);
+    store.end();
+    store.counts.puts += 1;
+    store.counts.putBytes += key.end - key.start + value.end - value.start;
   }
 
   /** Executes a plan of `evaluate` at `revision`. `wanted` is its write, if a caller waits. */
-  *execute(plan: TxnPlan, revision: number, wanted: DirectWrite | null): Sliced<WriteBody> {
+  *execute(plan: TxnPlan, revision: number, wanted: PlannedWrite | null): Sliced<WriteBody> {
     const [executor, out] = [this.#directExecutor, this.#out];
     this.#begin(revision);
     const result = yield* executor.runInSteps(plan, executor.newRun(wanted !== null));

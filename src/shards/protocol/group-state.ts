@@ -8,13 +8,13 @@ import { assert } from "../../base/assert.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
-import { decodeRequestOp } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/read.ts";
 import { STEP_BYTES } from "../../state/kv/steps.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
+import type { Prefetch } from "../../state/mvcc/index/prefetch.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
-import { DirectWrite, Latches, type WriteRequest } from "./direct-write.ts";
+import { type DirectWrite, Latches, type PlannedWrite, readWrite } from "./direct-write.ts";
 import { txnOf } from "./footprint.ts";
 import type { GroupIndex } from "./group-index.ts";
 import { GroupKeys, type WriteBody } from "./group-keys.ts";
@@ -26,8 +26,10 @@ const REVOKED_KEY = new TextEncoder().encode("revoked");
 const QUEUE_BUCKET = "cluster";
 /** A write with a lease is declined if it has missed more revocations than this. */
 const REVOKED_MAX = 512;
-/** Evaluations and executions of small requests in one step: less than a millisecond. */
-const REQUESTS_PER_STEP = 256;
+/** An evaluation or an execution counts as so many bytes of a step: 512 take a millisecond. */
+const REQUEST_BYTES = 512;
+/** Puts whose keys are prefetched together, as in an unsharded member. */
+const PREFETCH_PUTS = 32;
 /** The first byte of a Command with resolutions. */
 const TAG_RESOLUTIONS = 0x1a;
 
@@ -56,7 +58,7 @@ interface Pending {
   readonly fence: number;
   readonly policy: number;
   hasSlot: boolean;
-  /** Set when a write that is not a blind put gets its slot. */
+  /** Set when a write that is not a plain put gets its slot. */
   plan: TxnPlan | null;
 }
 
@@ -77,6 +79,7 @@ export class GroupState {
   /** Bytes of the entries that wait for evaluation or execution. */
   pendingBytes = 0;
   readonly #backend: Backend;
+  readonly #prefetch: Prefetch;
   readonly #progress: pb.Progress;
   readonly #revoked: pb.Revoked;
   /** Oldest first. */
@@ -94,6 +97,7 @@ export class GroupState {
   #work: Sliced<void> | null = null;
   /** The last step ended within a write. This one ends after it, so that a commit gets its turn. */
   #wasWriting = false;
+  #stepBytes = 0;
   /** The resolutions of this step, and those of the entry that `mustCatchUpFor` holds back. */
   #resolutions: readonly pb.Resolution[] = [];
   #awaited: readonly pb.Resolution[] = [];
@@ -102,6 +106,7 @@ export class GroupState {
   constructor(backend: Backend, index: GroupIndex) {
     this.#backend = backend;
     this.keys = new GroupKeys(backend, index);
+    this.#prefetch = this.keys.store.newPrefetch();
     this.#progress = readRecord(backend, PROGRESS_KEY, pb.decodeProgress);
     this.#revoked = readRecord(backend, REVOKED_KEY, pb.decodeRevoked);
     for (const cursor = backend.cursor(QUEUE_BUCKET); cursor.next();) {
@@ -187,6 +192,7 @@ export class GroupState {
   /** A short part of `advance`. Returns true if nothing is left to do. */
   step(resolutions: readonly pb.Resolution[]): boolean {
     this.#resolutions = resolutions;
+    this.#stepBytes = 0;
     this.#wasWriting = this.keys.isWriting;
     if ((this.#work ??= this.#advancing()).next().done !== true) return false;
     const hasGap = this.#progress.executed < lastSlotOf(this.#awaited);
@@ -218,10 +224,7 @@ export class GroupState {
     };
     if (command?.case === "freeze") add(null, command.value.fence, 0);
     for (const batch of command?.case === "writes" ? command.value.batches : []) {
-      for (const encoded of batch.requests) {
-        const { request } = decodeRequestOp(encoded, 0, encoded.length);
-        add(new DirectWrite(request as WriteRequest), batch.fence, batch.policy);
-      }
+      for (const request of batch.requests) add(readWrite(request), batch.fence, batch.policy);
     }
     this.#entries.add(entry);
     this.#progress.hasRequests = true;
@@ -229,46 +232,73 @@ export class GroupState {
     return entry;
   }
 
-  /** Blind puts are handled here, because a generator for each would double their cost. */
   *#advancing(): Sliced<void> {
-    let resolution: pb.Resolution | null = null;
-    for (let requests = 1; ; requests += 1) {
-      if (requests % REQUESTS_PER_STEP === 0 || this.#wasWriting) yield;
+    for (;;) {
+      const work = this.#runShort();
+      if (work === "idle") return;
+      if (work !== "pause") yield* work;
+      if (work === "pause" || this.#wasWriting) yield;
+    }
+  }
+
+  /**
+   * Handles requests until one needs a generator, and returns that. A generator for each plain put
+   * would double its cost.
+   */
+  #runShort(): Sliced<void> | "pause" | "idle" {
+    while (this.#stepBytes < STEP_BYTES) {
+      this.#stepBytes += REQUEST_BYTES;
       const next = this.#unevaluated.peek();
+      const first = this.#evaluated.peek();
       if (next !== undefined && this.#canEvaluate(next)) {
         const { write, fence } = next;
         if (fence < this.#progress.barrier) this.#decide(next, false);
         else if (write === null) this.#decide(next, true);
-        else if (write.put !== null) this.#decide(next, this.#mayAttach(write.put.lease, fence));
-        else this.#decide(next, yield* this.#evaluate(next));
-        continue;
+        else if (write.request === null) this.#decide(next, this.#mayAttach(write.lease, fence));
+        else return this.#evaluate(next, write);
+      } else if (first?.hasSlot === false) this.#finish(0, EMPTY_BYTES);
+      else {
+        const work = this.#executeNext(first);
+        if (work !== null) return work;
       }
-      const first = this.#evaluated.peek();
-      if (first?.hasSlot === false) {
-        this.#finish(0, EMPTY_BYTES);
-        continue;
-      }
-      const slot = this.#progress.executed + 1;
-      if (resolution === null || slot >= resolution.slot + resolution.slots) {
-        resolution = resolutionOf(this.#resolutions, slot) ?? resolutionOf(this.#awaited, slot);
-      }
-      if (resolution === null || (first === undefined && !resolution.isBarrier)) return;
-      if (resolution.isBarrier || first!.write === null) {
-        yield* this.#commit(resolution);
-        continue;
-      }
-      const { write, plan, entry } = first!;
-      const revision = resolution.revision && resolution.revision + slot - resolution.slot;
-      const isWanted = entry.onResult !== null;
-      let body: WriteBody = EMPTY_BYTES;
-      if (revision > 0 && plan === null) body = this.keys.put(write!.put!, revision, isWanted);
-      else if (revision > 0)
-        body = yield* this.keys.execute(plan!, revision, isWanted ? write : null);
-      // Only now may reads rely on the slot.
-      this.#progress.executed = slot;
-      this.#finish(revision, body);
-      if ((body?.length ?? 0) + (write!.put?.value.length ?? 0) >= STEP_BYTES) yield;
     }
+    return "pause";
+  }
+
+  /** Executes the next slot and returns null, or returns the work that does. */
+  #executeNext(first: Pending | undefined): Sliced<void> | "idle" | null {
+    const slot = this.#progress.executed + 1;
+    const resolution = resolutionOf(this.#resolutions, slot) ?? resolutionOf(this.#awaited, slot);
+    if (resolution?.isBarrier === true) return this.#commit(resolution);
+    if (resolution === null || first === undefined) return "idle";
+    const { write } = first;
+    if (write === null) return this.#commit(resolution);
+    const revision = resolution.revision && resolution.revision + slot - resolution.slot;
+    if (revision > 0) {
+      if (write.request !== null) return this.#execute(first, write, revision);
+      if ((slot - resolution.slot) % PREFETCH_PUTS === 0) this.#prefetchKeys();
+      this.keys.put(write, revision);
+      this.#stepBytes += write.value.end - write.value.start;
+    }
+    this.#progress.executed = slot;
+    this.#finish(revision, EMPTY_BYTES);
+    return null;
+  }
+
+  #prefetchKeys(): void {
+    for (let at = 0; at < PREFETCH_PUTS && at < this.#evaluated.size; at += 1) {
+      const { write } = this.#evaluated.at(at)!;
+      if (write?.request === null) this.#prefetch.add(write.key);
+    }
+    this.#prefetch.forWrites();
+  }
+
+  *#execute({ plan, entry }: Pending, write: PlannedWrite, revision: number): Sliced<void> {
+    const body = yield* this.keys.execute(plan!, revision, entry.onResult && write);
+    this.#stepBytes += REQUEST_BYTES + (body?.length ?? 0);
+    // Only now may reads rely on the slot.
+    this.#progress.executed += 1;
+    this.#finish(revision, body);
   }
 
   #canEvaluate({ write, fence, policy }: Pending): boolean {
@@ -279,11 +309,10 @@ export class GroupState {
     return !this.#written.holdsAny(write.reads);
   }
 
-  /** Returns true if the write would change a key. */
-  *#evaluate(pending: Pending): Sliced<boolean> {
+  *#evaluate(pending: Pending, write: PlannedWrite): Sliced<void> {
     const leases = { has: (id: bigint) => this.#mayAttach(id, pending.fence) };
-    pending.plan = yield* this.keys.evaluate(txnOf(pending.write!.request), leases);
-    return pending.plan !== null;
+    pending.plan = yield* this.keys.evaluate(txnOf(write.request), leases);
+    this.#decide(pending, pending.plan !== null);
   }
 
   /** Ends the evaluation of the next request. */

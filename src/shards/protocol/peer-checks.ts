@@ -1,14 +1,13 @@
 // Checks what other members send. An entry that cannot be applied would stop every replica.
 
 import { newSpan } from "../../base/span.ts";
-import { decodeRequestOp, type RequestOp } from "../../proto/gen/etcdserverpb.ts";
+import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import { checkPut, checkRange, checkTxn } from "../../service/kv/check.ts";
+import { checkRange, checkTxn } from "../../service/kv/check.ts";
 import { readKeyValue } from "../../state/mvcc/key-value.ts";
 import { newKeyValueFields } from "../../state/mvcc/store/restore.ts";
-import { DirectWrite } from "./direct-write.ts";
-import { txnOf } from "./footprint.ts";
+import { checkedWrite } from "./direct-write.ts";
 
 /** True for a command that a member could propose. Only a leader logs resolutions. */
 export function isValidCommand(bytes: Uint8Array): boolean {
@@ -20,23 +19,6 @@ export function isValidCommand(bytes: Uint8Array): boolean {
     return requests.length > 0 && requests.every((request) => checkedWrite(request) !== null);
   } catch (error) {
     if (error instanceof ProtoError) return false;
-    throw error;
-  }
-}
-
-/** Decodes a request of a WriteBatch. Returns null unless a coordinator could have sent it. */
-export function checkedWrite(bytes: Uint8Array): DirectWrite | null {
-  try {
-    const { request } = decodeRequestOp(bytes, 0, bytes.length);
-    if (request === undefined || request.case === "requestRange") return null;
-    // The coordinator's --max-txn-ops may differ from ours.
-    const error =
-      request.case === "requestPut" ? checkPut(request.value) : checkTxn(txnOf(request), Infinity);
-    if (error !== null) return null;
-    const write = new DirectWrite(request);
-    return write.footprint?.isDirect === false ? null : write;
-  } catch (error) {
-    if (error instanceof ProtoError) return null;
     throw error;
   }
 }

@@ -10,7 +10,9 @@ const WRITES = 12;
 const SPREADS_MS = [0, 5, 30] as const;
 const PAUSE_MS = 600;
 
-/** Clients that write a few keys at once, so that their writes share batches and wait for latches. */
+/**
+ * Clients that write a few keys at once, so that their writes share batches and wait for latches.
+ */
 export class Bursts {
   readonly #around: ClientContext;
   /** The last value that was sent for each key. It has often no revision yet. */

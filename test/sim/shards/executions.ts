@@ -42,10 +42,9 @@ export class Executions {
     // oxlint-disable-next-line typescript/unbound-method
     const { put, execute, commit } = prototype;
     const saw = (store: KvStore, revision: number): void => this.#saw(store, revision, nowMs());
-    prototype.put = function (request, revision, isWanted) {
-      const body = put.call(this, request, revision, isWanted);
+    prototype.put = function (request, revision) {
+      put.call(this, request, revision);
       saw(this.store, revision);
-      return body;
     };
     prototype.execute = function* (plan, revision, isWanted) {
       const answer = yield* execute.call(this, plan, revision, isWanted);
