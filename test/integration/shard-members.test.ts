@@ -84,7 +84,7 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   rmSync(`${shards}/log`, { recursive: true });
   await start(2);
   assert.notEqual(idOf(2), oldId);
-  assert.ok(existsSync(`${shards}/damaged/db`));
+  assert.ok(existsSync(`${shards}/damaged/groups`));
   await allHoldAll(3);
 
   await members[2]!.close();

@@ -233,7 +233,7 @@ test("offline tools work on a sharded directory, or say what to do", () =>
     assert.match(await utl("migrate", dataFlag, "--target-version=3.6"), sharded);
     for (const name of [
       "member/snap/db",
-      "shards/groups/0-1.db",
+      "shards/groups/0-0.db",
       "shards/control/member/snap/db",
     ]) {
       const path = `${dataDir}/${name}`;

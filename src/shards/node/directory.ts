@@ -109,7 +109,7 @@ export function adoptLayout(disk: Disk, config: MemberConfig, cause: OtherLayout
 
 /** Members that disagree on the layout get different cluster ids, and so never exchange entries. */
 export function tokenSuffixOf({ shards, replicas }: Omit<StoredLayout, "members">): string {
-  return `/${shards} shards in groups/${replicas} replicas`;
+  return `/${shards} shards/${replicas} replicas`;
 }
 
 /** The folder `shards`, for a result of `controlConfig`. */
