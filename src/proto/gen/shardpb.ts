@@ -4201,6 +4201,7 @@ export interface Read {
   leases: bigint[];
   estimate: TxnRequest | undefined;
   repeatedKeysMax: number;
+  pageBytes: number;
   allLeases: boolean;
   leaseKeysExcept: KeyRange[];
 }
@@ -4215,6 +4216,7 @@ export function createRead(): Read {
     leases: [],
     estimate: undefined,
     repeatedKeysMax: 0,
+    pageBytes: 0,
     allLeases: false,
     leaseKeysExcept: [],
   };
@@ -4282,6 +4284,9 @@ export function mergeRead(m: Read, c: Cursor): void {
       case 64:
         m.repeatedKeysMax = readUint(c);
         break;
+      case 72:
+        m.pageBytes = readUint32(c);
+        break;
       case 160:
         m.allLeases = readBool(c);
         break;
@@ -4345,6 +4350,9 @@ export function measureRead(m: Read, tape: SizeTape): number {
   if (m.repeatedKeysMax !== 0) {
     n += 1 + varintSize(m.repeatedKeysMax);
   }
+  if (m.pageBytes !== 0) {
+    n += 1 + varintSize(m.pageBytes);
+  }
   if (m.allLeases) {
     n += 2 + 1;
   }
@@ -4398,6 +4406,10 @@ export function putRead(
   if (m.repeatedKeysMax !== 0) {
     into[at++] = 64;
     at = writeVarint(m.repeatedKeysMax, into, at);
+  }
+  if (m.pageBytes !== 0) {
+    into[at++] = 72;
+    at = writeVarint(m.pageBytes, into, at);
   }
   if (m.allLeases) {
     into[at++] = 160;

@@ -6,6 +6,7 @@ import type { RequestOp, TxnRequest, TxnResponse } from "../../proto/gen/etcdser
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
 import { type Footprint, keysOf, operationsOf, returnsKeys } from "../protocol/footprint.ts";
+import type { CallMemory } from "./call-memory.ts";
 import { byGroup, CutReader, type CutReaderOptions, Overtaken } from "./cut-reader.ts";
 import { Failure, type Flow } from "./flows.ts";
 import { Freezes, type FreezesOptions } from "./freezes.ts";
@@ -34,6 +35,8 @@ export interface Job {
   readonly txn: TxnRequest;
   readonly footprint: Footprint;
   readonly untilMs: number;
+  /** For the answers of the groups. The caller closes it. */
+  readonly memory: CallMemory;
   /** Absent for the member's own reads. */
   readonly check?: Check;
 }
@@ -70,9 +73,9 @@ export class Coordinator {
   }
 
   /** A transaction without puts and deletions. */
-  readTxn({ txn, footprint, untilMs, check }: Job, isSerializable: boolean): Flow<Outcome> {
+  readTxn({ txn, footprint, untilMs, memory, check }: Job, isSerializable: boolean): Flow<Outcome> {
     const work = function* (cut: CutReader): Flow<Outcome> {
-      return yield* unchanged(cut, (yield* cut.evaluate(txn, footprint)).plan);
+      return yield* unchanged(cut, (yield* cut.evaluate(txn, footprint)).plan, memory);
     };
     return this.read(isSerializable, untilMs, work, check);
   }
@@ -86,7 +89,7 @@ export class Coordinator {
     // Failed compares, empty deletions and errors need neither a log entry nor a freeze.
     const asRead = function* (cut: CutReader, isLast: boolean): Flow<{ outcome: Outcome | null }> {
       const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
-      if (!takesRevision) return { outcome: yield* unchanged(cut, plan) };
+      if (!takesRevision) return { outcome: yield* unchanged(cut, plan, job.memory) };
       if (isLast) yield* cut.checkLimits(footprint.compares, operationsOf(plan));
       return { outcome: null };
     };
@@ -162,14 +165,18 @@ export class Coordinator {
     return { revision, response: decodeTxnResponse(body, 0, body.length) };
   }
 
-  *#commit({ txn, footprint, untilMs }: Job, held: Freezes, cut: CutReader): Flow<Outcome | null> {
+  *#commit(
+    { txn, footprint, untilMs, memory }: Job,
+    held: Freezes,
+    cut: CutReader,
+  ): Flow<Outcome | null> {
     const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
-    if (!takesRevision) return yield* unchanged(cut, plan);
+    if (!takesRevision) return yield* unchanged(cut, plan, memory);
     const operations = operationsOf(plan);
     yield* cut.checkLimits([], operations.filter(returnsKeys));
     const responses = new Responses();
     // A replica may compact before it executes the commit, so history is read now.
-    yield* cut.readRanges(operations.filter(readsHistory), responses);
+    yield* cut.readRanges(operations.filter(readsHistory), responses, memory);
     const executed = operations.filter((op) => !readsHistory(op));
     const steps = stepsOf(executed);
     const groups = byGroup(cut.routing, executed, keysOf);
@@ -184,7 +191,7 @@ export class Coordinator {
     if (answers === null) return null;
     for (const [at, { result }] of answers.entries()) responses.add(...order[at]!, result);
     const { revision } = answers[0]!;
-    return { revision, response: yield* cut.respond(responses, plan, revision - 1) };
+    return { revision, response: yield* cut.respond(responses, plan, revision - 1, memory) };
   }
 
   /** Repeats an attempt that returns null or is overtaken. Neither has had an effect. */
@@ -210,19 +217,17 @@ function* atCut<T>(
   check?: Check,
 ): Flow<T> {
   if (check !== undefined) yield* check();
-  const cut = new CutReader(options, untilMs);
-  try {
-    return yield* work(cut);
-  } finally {
-    cut.close();
-  }
+  return yield* work(new CutReader(options, untilMs));
 }
 
 /** The outcome of a plan that changes nothing. */
-function* unchanged(cut: CutReader, plan: TxnPlan): Flow<Outcome> {
+function* unchanged(cut: CutReader, plan: TxnPlan, memory: CallMemory): Flow<Outcome> {
   const responses = new Responses();
-  yield* cut.readRanges(operationsOf(plan), responses);
-  return { revision: cut.revision, response: yield* cut.respond(responses, plan, cut.revision) };
+  yield* cut.readRanges(operationsOf(plan), responses, memory);
+  return {
+    revision: cut.revision,
+    response: yield* cut.respond(responses, plan, cut.revision, memory),
+  };
 }
 
 function readsHistory({ request }: RequestOp): boolean {

@@ -1,23 +1,34 @@
 // Reads the whole key space at one revision, and evaluates transactions there.
 
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
-import type { ByteSpan } from "../../base/span.ts";
+import { type ByteSpan, joinBytes } from "../../base/span.ts";
 import { bytesToKeyText } from "../../base/text.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import { type Compare, createCompare } from "../../proto/gen/etcdserverpb.ts";
+import {
+  type Compare,
+  createCompare,
+  decodeTxnResponse,
+  type RangeResponse,
+} from "../../proto/gen/etcdserverpb.ts";
 import type { RangeRequest, RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { TxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
+import { planRange } from "../../state/kv/range/range-plan.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import { type Footprint, keysOf, returnsKeys, takesRevision } from "../protocol/footprint.ts";
+import { READ_PAGE_BYTES } from "../protocol/group-reader.ts";
 import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
+import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 import { firstGroupRange, groupRange, shortGroups } from "./range-merge.ts";
+import { weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 import { settled, type GroupClient } from "./group-client.ts";
 import type { Responses } from "./txn-response.ts";
+
+/** Each group is first asked for this much. Most reads need no more, so many can run at once. */
+const FIRST_PAGE_BYTES = 32 * 1024;
 
 /** A group has compacted the revision. The local ledger is behind, or the read was slow. */
 export class Overtaken extends Failure {
@@ -31,8 +42,6 @@ export interface CutReaderOptions {
   readonly client: GroupClient;
   readonly sequencer: Sequencer;
   readonly lessor: Pick<Lessor, "has">;
-  /** For the answers of the groups. */
-  readonly memory: MemoryAccount;
   /** What one read may hold, even if it is alone in the account. */
   readonly readBytesMax: number;
   /** The largest response to a write. */
@@ -49,7 +58,6 @@ export interface Evaluation {
 
 /**
  * The key space as of the local ledger when this is constructed. Its flows may throw Overtaken.
- * Call `close` in the end.
  */
 export class CutReader {
   readonly revision: number;
@@ -57,8 +65,6 @@ export class CutReader {
   readonly routing: Routing;
   readonly untilMs: number;
   readonly #options: CutReaderOptions;
-  #heldBytes = 0;
-  #isClosed = false;
 
   constructor(options: CutReaderOptions, untilMs: number) {
     this.#options = options;
@@ -120,7 +126,7 @@ export class CutReader {
   }
 
   /** Executes the ranges among `operations`. */
-  *readRanges(operations: readonly RequestOp[], into: Responses): Flow<void> {
+  *readRanges(operations: readonly RequestOp[], into: Responses, memory: CallMemory): Flow<void> {
     const ranges = operations.filter(({ request }) => request?.case === "requestRange");
     const rangeOf = (op: RequestOp): RangeRequest => op.request!.value as RangeRequest;
     if (ranges.length === 0) return;
@@ -131,26 +137,35 @@ export class CutReader {
         return [op, firstGroupRange(range, this.routing.groupsOf(range).length)];
       }),
     );
-    yield* this.#readInto(into, byGroup(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
+    const read = this.#readPages.bind(this, memory);
+    function* readInto(groups: Map<number, RequestOp[]>, askedOf: typeof rangeOf): Flow<void> {
+      const all = yield* flows.all(
+        [...groups].map(([group, own]) => read(group, own.map(askedOf))),
+      );
+      for (const [at, [group, own]] of [...groups].entries()) {
+        for (const [position, op] of own.entries()) into.set(group, op, all[at]![position]!);
+      }
+    }
+    yield* readInto(byGroup(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
     const again = new Map<number, RequestOp[]>();
     for (const op of ranges) {
       for (const group of yield* flows.sliced(shortGroups(rangeOf(op), into.rangesOf(op)))) {
         again.set(group, [...(again.get(group) ?? []), op]);
       }
     }
-    yield* this.#readInto(into, again, (op) => groupRange(rangeOf(op)));
+    yield* readInto(again, (op) => groupRange(rangeOf(op)));
   }
 
   /** Merges the responses of the groups. `before` is the revision on which `plan` was executed. */
-  *respond(responses: Responses, plan: TxnPlan, before: number): Flow<TxnResponse> {
-    const { flows, memory } = this.#options;
+  *respond(
+    responses: Responses,
+    plan: TxnPlan,
+    before: number,
+    memory: CallMemory,
+  ): Flow<TxnResponse> {
+    const { flows } = this.#options;
     // These are the results of a commit, which can no longer be refused.
-    yield* flows.sliced(
-      responses.decoding((_, bytes) => {
-        memory.take(bytes);
-        this.#heldBytes += bytes;
-      }),
-    );
+    yield* flows.sliced(responses.decoding((bytes) => memory.take(bytes)));
     return yield* flows.sliced(responses.of(plan, before));
   }
 
@@ -166,11 +181,6 @@ export class CutReader {
     return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leaseKeys);
   }
 
-  close(): void {
-    this.#isClosed = true;
-    this.#options.memory.release(this.#heldBytes);
-  }
-
   *#probe(probes: readonly Compare[]): Flow<Map<Compare, pb.Probed>> {
     const found = new Map<Compare, pb.Probed>();
     const groups = byGroup(this.routing, probes, (probe) => probe);
@@ -184,17 +194,28 @@ export class CutReader {
     return found;
   }
 
-  *#readInto(
-    into: Responses,
-    groups: ReadonlyMap<number, RequestOp[]>,
-    rangeOf: (op: RequestOp) => RangeRequest,
-  ): Flow<void> {
-    const answers = yield* this.#readEach(groups, (own) => ({ ranges: own.map(rangeOf) }));
-    for (const [group, own, { result }] of answers) into.add(group, own, result);
-    // The decoded keys and values are views of the answer, which is counted already.
-    const onDecoded = (encoded: number, decoded: number): void =>
-      this.#hold(Math.max(0, decoded - encoded));
-    yield* this.#options.flows.sliced(into.decoding(onDecoded));
+  /** Reads ranges of one group. The memory for each page is reserved before it is asked for. */
+  *#readPages(memory: CallMemory, group: number, ranges: RangeRequest[]): Flow<RangeResponse[]> {
+    const { flows, readBytesMax } = this.#options;
+    const responses: RangeResponse[] = [];
+    let isContinued = false;
+    for (let pageBytes = FIRST_PAGE_BYTES; ranges.length > 0; pageBytes = READ_PAGE_BYTES) {
+      yield* memory.reserve(pageBytes, flows, this.untilMs);
+      const { result } = yield* this.#read(group, { ranges, pageBytes });
+      const value = decodeTxnResponse(result, 0, result.length);
+      memory.take(weightOf({ case: "responseTxn", value }) - pageBytes);
+      if (memory.heldBytes > readBytesMax) throw new Failure("shardReadTooLarge");
+      for (const { response } of value.responses) {
+        const page = response!.value as RangeResponse;
+        const rest = restOf(ranges[0]!, page);
+        if (isContinued) responses.at(-1)!.kvs.push(...page.kvs);
+        else responses.push(page);
+        responses.at(-1)!.more = page.more;
+        isContinued = rest !== null;
+        ranges = rest === null ? ranges.slice(1) : ranges.with(0, rest);
+      }
+    }
+    return responses;
   }
 
   /** Sends one read to each group of `groups`. Returns the group and its items with each answer. */
@@ -212,20 +233,16 @@ export class CutReader {
     const value = { ...pb.createRead(), ...fields, revision: this.revision };
     const answer = yield* this.#options.client.query(group, { case: "read", value }, this.untilMs);
     if (answer?.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
-    this.#hold(answer?.result.length ?? 0);
     return settled(answer);
   }
+}
 
-  /** Counts memory until `close`. @throws Failure if there is none left. */
-  #hold(bytes: number): void {
-    const { memory, readBytesMax } = this.#options;
-    if (this.#heldBytes + bytes > readBytesMax) throw new Failure("shardReadTooLarge");
-    // After one group's failure, the answers of the others still arrive.
-    if (this.#isClosed || !memory.tryTake(bytes, this.#heldBytes)) {
-      throw new Failure("tooManyRequests");
-    }
-    this.#heldBytes += bytes;
-  }
+/** What remains of `range` if its group has ended `page` early; otherwise null. */
+function restOf(range: RangeRequest, { kvs, more }: RangeResponse): RangeRequest | null {
+  const { isPlain, limit } = planRange(range);
+  if (!isPlain || !more || kvs.length === 0 || kvs.length >= limit) return null;
+  const key = joinBytes([kvs.at(-1)!.key, Uint8Array.of(0)]);
+  return { ...range, key, limit: Math.max(0, range.limit - kvs.length) };
 }
 
 /** For each group that `items` touch, those that touch it, in order. */

@@ -24,7 +24,8 @@ import { STEP_BYTES } from "../../state/kv/steps.ts";
 import { type Chunks, NO_CHUNKS } from "../../state/kv/txn/result.ts";
 import type { WriteRequest } from "../protocol/direct-write.ts";
 import { Footprint, txnOf } from "../protocol/footprint.ts";
-import type { Coordinator, Outcome } from "./coordinator.ts";
+import { CallMemory } from "./call-memory.ts";
+import type { Coordinator, Job, Outcome } from "./coordinator.ts";
 import { DirectCalls, WRITE_KINDS } from "./direct-calls.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import { GetBatches, isGet } from "./get-batches.ts";
@@ -36,7 +37,9 @@ import type { WriteBatches } from "./write-batches.ts";
 
 /** The memory that a request needs for each group that one of its operations goes to. */
 const GROUP_OPERATION_BYTES = 256;
-/** The limit for that memory, with keys and compared values. One commit must hold them all. */
+/** The generators, closures and timers of a request that waits. */
+const FLOW_BYTES = 4096;
+/** The limit for the memory of operations, with keys and compared values. One commit holds all. */
 const FAN_OUT_BYTES_MAX = 8 * 1024 * 1024;
 /** Transactions are encoded again, which recurses. Only a raised `--max-txn-ops` allows more. */
 const NESTING_MAX = 400;
@@ -73,6 +76,8 @@ export class KvCalls implements WriteTarget {
   readonly #options: KvCallsOptions;
   readonly #memory: MemoryAccount;
   readonly #encoding: MemoryAccount;
+  /** The memory of the calls on which the coordinator works: for the request, and for answers. */
+  readonly #calls = new Map<CallId, readonly CallMemory[]>();
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
@@ -119,6 +124,12 @@ export class KvCalls implements WriteTarget {
     const bytes = copyOfSpan(raw);
     const flow = this.#read(callId, pb.decodeTxnRequest(bytes, 0, bytes.length), bytes.length);
     this.#runTimed("ReadonlyTxn", callId, this.#encodeTxn(flow));
+  }
+
+  /** Frees what an ended call holds. A write that was sent cannot be taken back. */
+  cancel(callId: CallId): void {
+    this.writes.cancel(callId);
+    for (const memory of this.#calls.get(callId) ?? []) memory[Symbol.dispose]();
   }
 
   /** It has the errors of a write. The coordinator finds that it changes nothing. */
@@ -200,8 +211,10 @@ export class KvCalls implements WriteTarget {
     }
     const footprint = new Footprint(txn);
     const job = { txn, footprint, untilMs: this.#deadlineMs(), check };
-    const flow = this.#options.coordinator.readTxn(job, isSerializable(txn));
-    return this.#counted(footprint, bytes, flow);
+    const { coordinator } = this.#options;
+    return this.#counted(callId, job, bytes, (own) =>
+      coordinator.readTxn(own, isSerializable(txn)),
+    );
   }
 
   /** `sentMs` is set if the write was already sent to its group then, and was declined. */
@@ -217,13 +230,21 @@ export class KvCalls implements WriteTarget {
     const untilMs = this.#deadlineMs(sentMs);
     const job = { txn, footprint, untilMs, check: () => permissions.check(demand, untilMs) };
     const bytes = footprint.puts.reduce((sum, { value }) => sum + value.length, 0);
-    const flow = this.#counted(footprint, bytes, coordinator.writeTxn(job, sentMs !== undefined));
+    const flow = this.#counted(callId, job, bytes, (own) =>
+      coordinator.writeTxn(own, sentMs !== undefined),
+    );
     const encoded = kind === "txn" ? this.#encodeTxn(flow) : this.#encodeOnly(flow);
     this.#runTimed(metric, callId, encoded, sentMs);
   }
 
-  /** Runs `flow` if the request is within the limits, and counts its memory meanwhile. */
-  *#counted(footprint: Footprint, requestBytes: number, flow: Flow<Outcome>): Flow<Outcome> {
+  /** Runs a job if it is within the limits, and counts its memory meanwhile. */
+  *#counted(
+    callId: CallId,
+    job: Omit<Job, "memory">,
+    requestBytes: number,
+    run: (job: Job) => Flow<Outcome>,
+  ): Flow<Outcome> {
+    const { footprint } = job;
     const { routing } = this.#options.sequencer.ledger;
     if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
     let fanOutBytes = 0;
@@ -237,12 +258,16 @@ export class KvCalls implements WriteTarget {
         fanOutBytes += operand.value.length * routing.groupsOf(compare).length;
     }
     if (fanOutBytes > FAN_OUT_BYTES_MAX) throw new Failure("requestTooLarge");
-    const heldBytes = requestBytes + fanOutBytes;
-    if (!this.#memory.tryTake(heldBytes)) throw new Failure("tooManyRequests");
+    if (this.#options.host.dispatcher.calls.find(callId) === null) throw new Failure("stopped");
+    using request = new CallMemory(this.#memory, callId);
+    using memory = new CallMemory(this.#encoding, callId);
+    if (!request.tryTake(FLOW_BYTES + requestBytes + fanOutBytes))
+      throw new Failure("tooManyRequests");
+    this.#calls.set(callId, [request, memory]);
     try {
-      return yield* flow;
+      return yield* run({ ...job, memory });
     } finally {
-      this.#memory.release(heldBytes);
+      this.#calls.delete(callId);
     }
   }
 

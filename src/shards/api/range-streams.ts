@@ -41,6 +41,7 @@ export class RangeStreams implements Handler {
   }
 
   cancel(callId: CallId): void {
+    this.#kv.cancel(callId);
     this.writable(callId);
     this.#calls.delete(callId);
   }

@@ -6,9 +6,8 @@ import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { STEP_BYTES } from "../../state/kv/steps.ts";
 import type { Chunks } from "../../state/kv/txn/result.ts";
+import { DECODED_KV_BYTES } from "../protocol/group-reader.ts";
 
-/** The memory of a decoded KeyValue besides its key and value: an object and two views. */
-export const DECODED_KV_BYTES = 300;
 /** TxnResponse.responses, and the fields of ResponseOp. */
 const TAG_RESPONSES = 0x1a;
 const TAG_RANGE = 0x0a;

@@ -1,6 +1,7 @@
 // The keys of locks and elections, read from the groups.
 
 import { newSpan } from "../../base/span.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { encodeKeyValueToBytes, type KeyValue } from "../../proto/gen/mvccpb.ts";
@@ -9,12 +10,14 @@ import { endOf } from "../../service/lock/key-names.ts";
 import type { LockStore, Oldest, OldestSearch } from "../../service/lock/lock-store.ts";
 import { SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
 import { Footprint } from "../protocol/footprint.ts";
+import { CallMemory } from "./call-memory.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface ShardLockStoreOptions {
   readonly flows: Flows;
   readonly coordinator: Coordinator;
+  readonly memory: MemoryAccount;
   /** How long one read may take. */
   readonly timeoutMs: number;
 }
@@ -88,7 +91,8 @@ export class ShardLockStore implements LockStore {
       success: [{ request: { case: "requestRange", value } }],
       failure: [],
     };
-    const job = { txn, footprint: new Footprint(txn), untilMs: flows.nowMs + timeoutMs };
+    using memory = new CallMemory(this.#options.memory, null);
+    const job = { txn, footprint: new Footprint(txn), memory, untilMs: flows.nowMs + timeoutMs };
     const { revision, response } = yield* coordinator.readTxn(job, true);
     return { kv: (response.responses[0]!.response!.value as pb.RangeResponse).kvs[0], revision };
   }

@@ -138,7 +138,12 @@ export class ShardedKeySpace implements KeySpace {
     this.leaseKeeper = host.leaderLeases;
     this.storage = {
       backend: sizes,
-      lockStore: new ShardLockStore({ flows, coordinator: this.#coordinator, timeoutMs }),
+      lockStore: new ShardLockStore({
+        flows,
+        coordinator,
+        memory: memory.account("locks"),
+        timeoutMs,
+      }),
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
       newHub: (hubOptions) => this.#newHub(hubOptions),
@@ -232,7 +237,6 @@ export class ShardedKeySpace implements KeySpace {
       sequencer: this.sequencer,
       lessor,
       random,
-      memory: memory.account("ranges"),
       readBytesMax: memory.totalBytes,
       resultBytesMax: memory.capBytes("replies"),
       repeatedKeysMax: config.maxTxnRepeatedKeys,
@@ -258,16 +262,14 @@ export class ShardedKeySpace implements KeySpace {
     });
     const history = new HistoryCalls({ host, ledger, node, flows, client });
     const rules = new RuleCalls({ host, flows, coordinator, kv, client, sequencer, permissions });
+    const cancel = kv.cancel.bind(kv);
     const timeToLive = usual["etcdserverpb.Lease/LeaseTimeToLive"];
     return {
-      "etcdserverpb.KV/Range": { request: kv.range.bind(kv) },
+      "etcdserverpb.KV/Range": { request: kv.range.bind(kv), cancel },
       "etcdserverpb.KV/RangeStream": new RangeStreams(host, flows, kv),
-      "etcdserverpb.KV/Put": { request: kv.writes.put.bind(kv.writes) },
-      "etcdserverpb.KV/DeleteRange": { request: kv.writes.deleteRange.bind(kv.writes) },
-      "etcdserverpb.KV/Txn": {
-        request: kv.writes.txn.bind(kv.writes),
-        cancel: kv.writes.cancel.bind(kv.writes),
-      },
+      "etcdserverpb.KV/Put": { request: kv.writes.put.bind(kv.writes), cancel },
+      "etcdserverpb.KV/DeleteRange": { request: kv.writes.deleteRange.bind(kv.writes), cancel },
+      "etcdserverpb.KV/Txn": { request: kv.writes.txn.bind(kv.writes), cancel },
       "etcdserverpb.Watch/Watch": new WatchGate(host, usual["etcdserverpb.Watch/Watch"]),
       "etcdserverpb.Lease/LeaseRevoke": this.#leaseChecks.beforeRevoke(
         usual["etcdserverpb.Lease/LeaseRevoke"],

@@ -19,22 +19,27 @@ export class Responses {
   readonly #parts = new Map<pb.RequestOp, Map<number, Response["value"]>>();
   readonly #undecoded: Result[] = [];
 
-  /** Adds the result of a group that has executed `operations`. It replaces an earlier one. */
+  /** Adds the result of a group that has executed `operations`. */
   add(group: number, operations: readonly pb.RequestOp[], bytes: Uint8Array): void {
     this.#undecoded.push({ group, operations, bytes });
   }
 
-  /** Decodes what was added. `onDecoded` gets the size of each result, encoded and decoded. */
-  *decoding(onDecoded: (encodedBytes: number, decodedBytes: number) => void): Sliced<void> {
+  /** Sets a group's response to one operation. It replaces an earlier one. */
+  set(group: number, op: pb.RequestOp, response: Response["value"]): void {
+    const parts = this.#parts.get(op) ?? new Map<number, Response["value"]>();
+    this.#parts.set(op, parts.set(group, response));
+  }
+
+  /** Decodes what was added. `onDecoded` gets the decoded size of each result. */
+  *decoding(onDecoded: (bytes: number) => void): Sliced<void> {
     let stepBytes = 0;
     for (const { group, operations, bytes } of this.#undecoded.splice(0)) {
       const value = pb.decodeTxnResponse(bytes, 0, bytes.length);
       for (const [at, op] of operations.entries()) {
-        const parts = this.#parts.get(op) ?? new Map<number, Response["value"]>();
-        this.#parts.set(op, parts.set(group, value.responses[at]!.response!.value));
+        this.set(group, op, value.responses[at]!.response!.value);
       }
       const decodedBytes = weightOf({ case: "responseTxn", value });
-      onDecoded(bytes.length, decodedBytes);
+      onDecoded(decodedBytes);
       stepBytes += decodedBytes;
       if (stepBytes < STEP_BYTES) continue;
       stepBytes = 0;

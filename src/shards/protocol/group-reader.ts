@@ -36,6 +36,10 @@ export const DECODED_EVENT_BYTES = 600;
 const SCAN_STEPS = 1000;
 const SKIP_STEPS = 100;
 
+/** The memory of a decoded KeyValue besides its key and value: an object and two views. */
+export const DECODED_KV_BYTES = 300;
+/** A page of a large read, which is copied and decoded in a few milliseconds. */
+export const READ_PAGE_BYTES = 1024 * 1024;
 /** A batch of gets leaves out larger values, and all values beyond the total. */
 const GET_VALUE_BYTES_MAX = 64 * 1024;
 const GETS_BYTES_MAX = 1024 * 1024;
@@ -174,7 +178,7 @@ export class GroupReader {
     }
     const leaseKeys = yield* this.leaseKeys(read);
     const leases = read.leases.filter((lease) => this.#leases.of(lease) !== undefined);
-    const result = yield* this.#readRanges(read.ranges, bytesMax);
+    const result = yield* this.#readRanges(yield* this.#pageOf(read), bytesMax);
     return resultAnswer(result, { probes, leaseKeys, leases });
   }
 
@@ -185,6 +189,30 @@ export class GroupReader {
       return answerOf({ status: pb.AnswerStatus.TOO_MUCH_WORK });
     }
     return answerOf({ resultBytes: yield* this.resultBytes(txn.success) });
+  }
+
+  /** The first ranges that fit the page, or else the beginning of the first one. */
+  *#pageOf({ ranges, pageBytes }: pb.Read): Sliced<RangeRequest[]> {
+    const [cursor, key] = [this.store.newCursor(), newSpan()];
+    let leftBytes = pageBytes || Infinity;
+    for (const [at, range] of ranges.entries()) {
+      const { isPlain, limit } = planRange(range);
+      cursor.open(keyRangeOf(range), range.revision);
+      for (let keys = 0; keys < limit && !range.countOnly;) {
+        cursor.skipsLeft = STEP_KEYS;
+        if (cursor.next()) {
+          cursor.readKey(key);
+          leftBytes -= DECODED_KV_BYTES + (range.keysOnly ? key.end - key.start : cursor.sizeBytes);
+          keys += 1;
+        } else if (cursor.isPaused) yield;
+        else break;
+        if (leftBytes >= 0) continue;
+        if (at > 0 || pageBytes < READ_PAGE_BYTES) return ranges.slice(0, at);
+        // A range in another order cannot be continued, so it is read whole.
+        return [isPlain ? { ...range, limit: keys } : range];
+      }
+    }
+    return ranges;
   }
 
   /** Unlike an Executor, it gives up within a range that is too large. */

@@ -123,6 +123,23 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
   assert.deepEqual([usedBytes(machine, "replies"), usedBytes(machine, "ranges")], [0, 0]);
 });
 
+test("a large range is read from each group in pages", (t) => {
+  const { world, machine } = started(1, { shards: 2 });
+  const keys = Array.from({ length: 30 }, (_, at) => `k${10 + at}`);
+  for (const key of keys) bytesOf(world.put(machine, key, "x".repeat(200_000)));
+  const reads = t.mock.method(GroupReader.prototype, "read");
+  for (const limit of [0, 6, 23, 30]) {
+    const answer = bytesOf(world.call(machine, "Range", rangeBytes({ limit })));
+    const { kvs, count, more } = pb.decodeRangeResponse(...answer);
+    assert.deepEqual(
+      [namesOf(kvs), count, more],
+      [keys.slice(0, limit || 30), 30, kvs.length < 30],
+    );
+    if (limit === 0) assert.ok(reads.mock.callCount() >= 7);
+  }
+  assert.equal(usedBytes(machine, "ranges"), 0);
+});
+
 test("a read above the memory budget is refused", () => {
   // This limit gives the smallest budget, 16 MiB.
   const { world, machine } = started(1, { shards: 4, memoryLimitBytes: 100 * MIB });
