@@ -166,7 +166,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     { choices: ["new", "existing"] },
   ],
   ["initial-cluster-token", "string", "etcd-cluster", "Makes cluster and member ids unique."],
-  ["shards", "uint", "0", "Experimental: spreads a new cluster's keys over this many Raft groups."],
+  ["shards", "uint", "0", "Experimental: spreads a new cluster's keys over this many shards."],
   ["shard-replicas", "uint", "3", "Members that hold each shard."],
   ["shard-zone", "string", "", "This member's zone. A shard's replicas are spread over the zones."],
   [
