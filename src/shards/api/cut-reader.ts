@@ -1,25 +1,36 @@
 // Reads the whole key space at one revision, and evaluates transactions there.
 
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
-import type { ByteSpan } from "../../base/span.ts";
+import { type ByteSpan, joinBytes } from "../../base/span.ts";
 import { bytesToKeyText } from "../../base/text.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import { type Compare, createCompare } from "../../proto/gen/etcdserverpb.ts";
+import {
+  type Compare,
+  createCompare,
+  decodeTxnResponse,
+  type RangeResponse,
+} from "../../proto/gen/etcdserverpb.ts";
 import type { RangeRequest, RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { TxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
+import { planRange } from "../../state/kv/range/range-plan.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import { type Footprint, takesRevision } from "../protocol/footprint.ts";
-import type { Keys, Routing } from "../protocol/routing.ts";
+import { type Footprint, keysOf, returnsKeys, takesRevision } from "../protocol/footprint.ts";
+import { READ_PAGE_BYTES } from "../protocol/group-reader.ts";
+import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
+import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-import { firstShardRange, shardRange, shortShards } from "./range-merge.ts";
+import { firstGroupRange, groupRange, shortGroups } from "./range-merge.ts";
+import { weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
-import { settled, type ShardClient } from "./shard-client.ts";
+import { settled, type GroupClient } from "./group-client.ts";
 import type { Responses } from "./txn-response.ts";
 
-/** A shard has compacted the revision. The local ledger is behind, or the read was slow. */
+/** Each group is first asked for this much. Most reads need no more, so many can run at once. */
+const FIRST_PAGE_BYTES = 32 * 1024;
+
+/** A group has compacted the revision. The local ledger is behind, or the read was slow. */
 export class Overtaken extends Failure {
   constructor() {
     super("timeout");
@@ -28,13 +39,15 @@ export class Overtaken extends Failure {
 
 export interface CutReaderOptions {
   readonly flows: Flows;
-  readonly client: ShardClient;
+  readonly client: GroupClient;
   readonly sequencer: Sequencer;
   readonly lessor: Pick<Lessor, "has">;
-  /** For the answers of the shards. */
-  readonly memory: MemoryAccount;
   /** What one read may hold, even if it is alone in the account. */
   readonly readBytesMax: number;
+  /** The largest response to a write. */
+  readonly resultBytesMax: number;
+  /** `--max-txn-repeated-keys`, which holds for each group. */
+  readonly repeatedKeysMax: number;
 }
 
 /** The chosen branches of a valid transaction. */
@@ -45,20 +58,17 @@ export interface Evaluation {
 
 /**
  * The key space as of the local ledger when this is constructed. Its flows may throw Overtaken.
- * Call `close` in the end.
  */
 export class CutReader {
   readonly revision: number;
   readonly compactRevision: number;
   readonly routing: Routing;
+  readonly untilMs: number;
   readonly #options: CutReaderOptions;
-  readonly #untilMs: number;
-  #heldBytes = 0;
-  #isClosed = false;
 
   constructor(options: CutReaderOptions, untilMs: number) {
     this.#options = options;
-    this.#untilMs = untilMs;
+    this.untilMs = untilMs;
     this.routing = options.sequencer.ledger.routing;
     this.revision = options.sequencer.ledger.revision;
     this.compactRevision = options.sequencer.compactRevision;
@@ -97,8 +107,26 @@ export class CutReader {
     return { plan, takesRevision: takesRevision(plan, (keys) => existing.has(keys)) };
   }
 
+  /**
+   * Checks a write before its commit. `compares` and `operations` are what it would carry out.
+   * @throws Failure if it would hold up its groups for long, or its response would be too large.
+   */
+  *checkLimits(compares: readonly Compare[], operations: readonly RequestOp[]): Flow<void> {
+    const { flows, resultBytesMax, repeatedKeysMax } = this.#options;
+    const scans = compares.filter((compare) => !isOneKey(compare));
+    const costly = operations.filter((op) => returnsKeys(op) || !isOneKey(keysOf(op)));
+    const comparesOf = byGroup(this.routing, scans, (compare) => compare);
+    const operationsIn = byGroup(this.routing, costly, keysOf);
+    const reads = [...new Set([...comparesOf.keys(), ...operationsIn.keys()])].map((group) => {
+      const [compare, success] = [comparesOf.get(group) ?? [], operationsIn.get(group) ?? []];
+      return this.#read(group, { estimate: { compare, success, failure: [] }, repeatedKeysMax });
+    });
+    const bytes = (yield* flows.all(reads)).reduce((sum, { resultBytes }) => sum + resultBytes, 0);
+    if (bytes > resultBytesMax) throw new Failure("shardReplyTooLarge");
+  }
+
   /** Executes the ranges among `operations`. */
-  *readRanges(operations: readonly RequestOp[], into: Responses): Flow<void> {
+  *readRanges(operations: readonly RequestOp[], into: Responses, memory: CallMemory): Flow<void> {
     const ranges = operations.filter(({ request }) => request?.case === "requestRange");
     const rangeOf = (op: RequestOp): RangeRequest => op.request!.value as RangeRequest;
     if (ranges.length === 0) return;
@@ -106,46 +134,56 @@ export class CutReader {
     const firsts = new Map(
       ranges.map((op) => {
         const range = rangeOf(op);
-        return [op, firstShardRange(range, this.routing.shardsOf(range).length)];
+        return [op, firstGroupRange(range, this.routing.groupsOf(range).length)];
       }),
     );
-    yield* this.#readInto(into, byShard(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
-    const again = new Map<number, RequestOp[]>();
-    for (const op of ranges) {
-      for (const shard of yield* flows.sliced(shortShards(rangeOf(op), into.rangesOf(op)))) {
-        again.set(shard, [...(again.get(shard) ?? []), op]);
+    const read = this.#readPages.bind(this, memory);
+    function* readInto(groups: Map<number, RequestOp[]>, askedOf: typeof rangeOf): Flow<void> {
+      const all = yield* flows.all(
+        [...groups].map(([group, own]) => read(group, own.map(askedOf))),
+      );
+      for (const [at, [group, own]] of [...groups].entries()) {
+        for (const [position, op] of own.entries()) into.set(group, op, all[at]![position]!);
       }
     }
-    yield* this.#readInto(into, again, (op) => shardRange(rangeOf(op)));
+    yield* readInto(byGroup(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
+    const again = new Map<number, RequestOp[]>();
+    for (const op of ranges) {
+      for (const group of yield* flows.sliced(shortGroups(rangeOf(op), into.rangesOf(op)))) {
+        again.set(group, [...(again.get(group) ?? []), op]);
+      }
+    }
+    yield* readInto(again, (op) => groupRange(rangeOf(op)));
   }
 
-  /** Merges the responses of the shards. `before` is the revision on which `plan` was executed. */
-  *respond(responses: Responses, plan: TxnPlan, before: number): Flow<TxnResponse> {
-    const { flows, memory } = this.#options;
+  /** Merges the responses of the groups. `before` is the revision on which `plan` was executed. */
+  *respond(
+    responses: Responses,
+    plan: TxnPlan,
+    before: number,
+    memory: CallMemory,
+  ): Flow<TxnResponse> {
+    const { flows } = this.#options;
     // These are the results of a commit, which can no longer be refused.
-    yield* flows.sliced(
-      responses.decoding((_, bytes) => {
-        memory.take(bytes);
-        this.#heldBytes += bytes;
-      }),
-    );
+    yield* flows.sliced(responses.decoding((bytes) => memory.take(bytes)));
     return yield* flows.sliced(responses.of(plan, before));
   }
 
-  /** The keys that a lease has now; of each shard at most `keysMax`, unless that is 0. */
-  *leaseKeys(lease: bigint, shards: readonly number[], keysMax: number): Flow<Uint8Array[]> {
-    const reads = shards.map((shard) => this.#read(shard, { lease, leaseKeysMax: keysMax }));
-    return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leaseKeys);
+  /** Those of `leases` that now have keys in one of `groups`, possibly several times. */
+  *leasesWithKeys(leases: bigint[], groups: readonly number[]): Flow<bigint[]> {
+    const reads = groups.map((group) => this.#read(group, { leases }));
+    return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leases);
   }
 
-  close(): void {
-    this.#isClosed = true;
-    this.#options.memory.release(this.#heldBytes);
+  /** The keys that a lease has now. */
+  *leaseKeys(lease: bigint, groups: readonly number[]): Flow<Uint8Array[]> {
+    const reads = groups.map((group) => this.#read(group, { lease }));
+    return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leaseKeys);
   }
 
   *#probe(probes: readonly Compare[]): Flow<Map<Compare, pb.Probed>> {
     const found = new Map<Compare, pb.Probed>();
-    const groups = byShard(this.routing, probes, (probe) => probe);
+    const groups = byGroup(this.routing, probes, (probe) => probe);
     for (const [, own, answer] of yield* this.#readEach(groups, (each) => ({ probes: each }))) {
       for (const [at, probe] of own.entries()) {
         const [known, next] = [found.get(probe), answer.probes[at]!];
@@ -156,61 +194,68 @@ export class CutReader {
     return found;
   }
 
-  *#readInto(
-    into: Responses,
-    groups: ReadonlyMap<number, RequestOp[]>,
-    rangeOf: (op: RequestOp) => RangeRequest,
-  ): Flow<void> {
-    const answers = yield* this.#readEach(groups, (own) => ({ ranges: own.map(rangeOf) }));
-    for (const [shard, own, { result }] of answers) into.add(shard, own, result);
-    // The decoded keys and values are views of the answer, which is counted already.
-    const onDecoded = (encoded: number, decoded: number): void =>
-      this.#hold(Math.max(0, decoded - encoded));
-    yield* this.#options.flows.sliced(into.decoding(onDecoded));
+  /** Reads ranges of one group. The memory for each page is reserved before it is asked for. */
+  *#readPages(memory: CallMemory, group: number, ranges: RangeRequest[]): Flow<RangeResponse[]> {
+    const { flows, readBytesMax } = this.#options;
+    const responses: RangeResponse[] = [];
+    let isContinued = false;
+    for (let pageBytes = FIRST_PAGE_BYTES; ranges.length > 0; pageBytes = READ_PAGE_BYTES) {
+      yield* memory.reserve(pageBytes, flows, this.untilMs);
+      const { result } = yield* this.#read(group, { ranges, pageBytes });
+      const value = decodeTxnResponse(result, 0, result.length);
+      memory.take(weightOf({ case: "responseTxn", value }) - pageBytes);
+      if (memory.heldBytes > readBytesMax) throw new Failure("shardReadTooLarge");
+      for (const { response } of value.responses) {
+        const page = response!.value as RangeResponse;
+        const rest = restOf(ranges[0]!, page);
+        if (isContinued) responses.at(-1)!.kvs.push(...page.kvs);
+        else responses.push(page);
+        responses.at(-1)!.more = page.more;
+        isContinued = rest !== null;
+        ranges = rest === null ? ranges.slice(1) : ranges.with(0, rest);
+      }
+    }
+    return responses;
   }
 
-  /** Sends one read to each shard of `groups`. Returns the shard and its items with each answer. */
+  /** Sends one read to each group of `groups`. Returns the group and its items with each answer. */
   *#readEach<T>(
     groups: ReadonlyMap<number, T[]>,
     readOf: (own: T[]) => Partial<pb.Read>,
   ): Flow<(readonly [number, T[], pb.Answer])[]> {
     const list = [...groups];
-    const reads = list.map(([shard, own]) => this.#read(shard, readOf(own)));
+    const reads = list.map(([group, own]) => this.#read(group, readOf(own)));
     const answers = yield* this.#options.flows.all(reads);
-    return list.map(([shard, own], at) => [shard, own, answers[at]!]);
+    return list.map(([group, own], at) => [group, own, answers[at]!]);
   }
 
-  *#read(shard: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
+  *#read(group: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
     const value = { ...pb.createRead(), ...fields, revision: this.revision };
-    const answer = yield* this.#options.client.query(shard, { case: "read", value }, this.#untilMs);
+    const answer = yield* this.#options.client.query(group, { case: "read", value }, this.untilMs);
     if (answer?.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
-    this.#hold(answer?.result.length ?? 0);
     return settled(answer);
-  }
-
-  /** Counts memory until `close`. @throws Failure if there is none left. */
-  #hold(bytes: number): void {
-    const { memory, readBytesMax } = this.#options;
-    if (this.#heldBytes + bytes > readBytesMax) throw new Failure("shardReadTooLarge");
-    // After one shard's failure, the answers of the others still arrive.
-    if (this.#isClosed || !memory.tryTake(bytes, this.#heldBytes)) {
-      throw new Failure("tooManyRequests");
-    }
-    this.#heldBytes += bytes;
   }
 }
 
-/** For each shard that `items` touch, those that touch it, in order. */
-export function byShard<T>(
+/** What remains of `range` if its group has ended `page` early; otherwise null. */
+function restOf(range: RangeRequest, { kvs, more }: RangeResponse): RangeRequest | null {
+  const { isPlain, limit } = planRange(range);
+  if (!isPlain || !more || kvs.length === 0 || kvs.length >= limit) return null;
+  const key = joinBytes([kvs.at(-1)!.key, Uint8Array.of(0)]);
+  return { ...range, key, limit: Math.max(0, range.limit - kvs.length) };
+}
+
+/** For each group that `items` touch, those that touch it, in order. */
+export function byGroup<T>(
   routing: Routing,
   items: readonly T[],
   keysOf: (item: T) => Keys,
 ): Map<number, T[]> {
   const groups = new Map<number, T[]>();
   for (const item of items) {
-    for (const shard of routing.shardsOf(keysOf(item))) {
-      const own = groups.get(shard);
-      if (own === undefined) groups.set(shard, [item]);
+    for (const group of routing.groupsOf(keysOf(item))) {
+      const own = groups.get(group);
+      if (own === undefined) groups.set(group, [item]);
       else own.push(item);
     }
   }

@@ -23,6 +23,10 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["member added", "member drained", "member removed", "replica of a moved shard"],
       ...[
         "early abort",
+        "burst write",
+        "burst conflict",
+        "split",
+        "barrier",
         "control snapshot",
         "shard snapshot",
         "stopped by its disk",
