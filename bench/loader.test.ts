@@ -30,6 +30,11 @@ test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
     assert.equal(result.rise, result.rise_wanted, workload);
     assert.ok(result.verified, workload);
   }
+  const update = { ...base, workload: "update", first: 1000, count: 2000 };
+  const updated = await load({ ...update, routes: "0".repeat(1000) });
+  assert.deepEqual([updated.rise, updated.verified], [2000, true]);
+  // A second run does not know the revisions of the keys, so its compares fail.
+  assert.ok((await load(update)).errors["wrong"]! > 0);
   const list = await load({ ...base, workload: "list", limit: 500, count: 20, inflight: 1 });
   assert.equal(list.kvs, 20 * 500);
   const snapshot = await load({ ...base, workload: "snapshot" });

@@ -4,7 +4,7 @@ import { withCoresAwake } from "./cores.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { runFederation } from "./cluster/federation.ts";
-import { runShards } from "./cluster/shards.ts";
+import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
@@ -66,10 +66,14 @@ npm run bench -- federation [options]: the lag of a standby cluster, and its cos
   --rate N --delay-ms N   puts a second (10000); the link's delay in each direction (50)
   --rounds N --seconds S --dir D --record as above
 
-npm run bench -- shards [options]: the cost of a member in sharded clusters of several sizes
-  --members A,B      sizes besides three (6,9)
-  --shards N --rate N   shards (128); puts a second (100)
-  --seconds S --dir D --record as above
+npm run bench -- shards [options]: the capacity of sharded clusters of several sizes
+  --ordinary A,B --sharded A,B   sizes without shards (1,3) and with them (1,3,6,9); "" for none
+  --rows A,B         put, get, update, each also as routed-put and so on; lone-put (all)
+  --warmup N --requests N   warm-up puts for each member (40000); requests of a row (100000)
+  --runs N           repeats everything, and shows medians (1)
+  --shards N         shards (128)
+  --profile D        writes a CPU profile of each member into this folder
+  --dir D --record   as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory

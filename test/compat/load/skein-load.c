@@ -33,6 +33,7 @@ struct options {
   bool check_rise;
   struct tls_files tls;
   const char *token;
+  const char *routes; /* a digit for each key: its position in `to`; or NULL */
 };
 
 /* One pass of load: a workload, driven until its time or its requests are over. */
@@ -55,8 +56,18 @@ static int64_t clock_ns(void) {
   return t.tv_sec * 1000000000ll + t.tv_nsec;
 }
 
+/* The connection for the next key, or NULL if enough calls are in flight. Each member has one
+ * connection in each round of `members` connections, and the result is in the round of `c`. */
+static struct conn *routed(struct run *r, const struct conn *c) {
+  const struct options *o = r->o;
+  if (r->started - r->finished >= (uint64_t)o->conns * (uint64_t)o->inflight) return NULL;
+  int member = o->routes[work_peek(r->work) - r->work->first] - '0';
+  return &r->conns[c->index - c->index % o->members + member];
+}
+
 static bool start_call(struct run *r, struct conn *c, int64_t start_ns) {
   static uint8_t buffer[BODY_MAX + 8], *const body = buffer + 8;
+  if (r->o->routes != NULL && (c = routed(r, c)) == NULL) return false;
   struct call *call = h2_slot(c);
   size_t n;
   int path;
@@ -77,6 +88,8 @@ static void on_done(void *ctx, struct conn *c, struct call *call, int status) {
   struct run *r = ctx;
   if (status == STATUS_CONN && r->abandoned) status = STATUS_UNFINISHED;
   if (status == STATUS_OK && !work_check(r->work, call)) status = STATUS_WRONG;
+  /* The key's revision is unknown now, so the run cannot go on. */
+  if (status != STATUS_OK && call->kind == UPDATE) r->exhausted = true;
   r->finished++;
   r->by_status[status]++;
   if (r->measuring && status == STATUS_OK) {
@@ -95,7 +108,8 @@ static void watch(struct run *r, struct conn *c, int op) {
 
 static bool open_conn(struct run *r, int i) {
   struct conn *c = &r->conns[i];
-  if (!h2_open(c, &r->o->to[i % r->o->members], r->o->inflight, &r->h2)) return false;
+  int slots = r->o->inflight * (r->o->routes != NULL ? r->o->members : 1);
+  if (!h2_open(c, &r->o->to[i % r->o->members], slots, &r->h2)) return false;
   c->index = i;
   for (int s = 0; s < c->slots && r->work->kind == REREAD; s++)
     c->calls[s].reply.kept = malloc(PB_CAPTURE_MAX);
@@ -133,7 +147,7 @@ static void start_due(struct run *r) {
 
 static void fill(struct run *r, struct conn *c) {
   r->now = clock_ns();
-  while (!r->throttled && start_call(r, c, r->now)) {}
+  for (int n = 0; n < r->o->inflight && !r->throttled && start_call(r, c, r->now); n++) {}
   flush(r, c);
 }
 
@@ -212,6 +226,7 @@ static void loop(struct run *r, struct window *w) {
       struct itimerspec at = {.it_value = {wake_ns / 1000000000, wake_ns % 1000000000}};
       timerfd_settime(timer, TFD_TIMER_ABSTIME, &at, NULL);
     }
+    for (int i = 0; i < r->nconns && r->o->routes != NULL; i++) flush(r, &r->conns[i]);
     int n = epoll_wait(r->epoll, events, EVENTS, 20);
     for (int i = 0; i < n; i++) {
       uint64_t ticks;
@@ -260,6 +275,7 @@ static bool side_run(const struct options *o, struct work *work, int inflight, u
   struct window w;
   struct options side = *o;
   side.conns = 1;
+  side.routes = NULL;
   side.inflight = inflight;
   side.count = count;
   side.rate = side.warmup_s = 0;
@@ -322,6 +338,8 @@ static void print_result(const struct run *r, const struct window *w, const stru
 static void usage(void) {
   fputs("skein-load --addr 127.0.0.1:2379[,...] --workload W [options]\n"
         "  W: put range srange list stream txn mixed insert query delete preload compact snapshot\n"
+        "     update (compare-and-put of unused keys, at least twice as many as are in flight)\n"
+        "  --routes DIGITS          for each key, the position of its address (put, range, update)\n"
         "  --conns N --inflight N   shape (16, 8)\n"
         "  --seconds S --warmup S   measured and unmeasured time (5, 0.5); SIGUSR1 ends it\n"
         "  --count N                stop after N calls instead\n"
@@ -400,6 +418,7 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
     else if (strcmp(k, "shared") == 0) w->shared = n;
     else if (strcmp(k, "revision") == 0) w->compact_revision = n;
     else if (strcmp(k, "seed") == 0) o->seed = n;
+    else if (strcmp(k, "routes") == 0) o->routes = v;
     else if (strcmp(k, "cacert") == 0) o->tls.ca = v;
     else if (strcmp(k, "cert") == 0) o->tls.cert = v;
     else if (strcmp(k, "key") == 0) o->tls.key = v;
@@ -408,6 +427,10 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
   }
   if (!o->tls.ca != !o->tls.cert || !o->tls.ca != !o->tls.key) usage();
   if (w->kind >= PROBE || o->members == 0) usage();
+  if (w->kind == UPDATE && w->keys < 2 * (uint64_t)o->conns * (uint64_t)o->inflight) usage();
+  if (o->routes != NULL && (strlen(o->routes) != w->keys || o->conns % o->members != 0)) usage();
+  for (const char *at = o->routes; at != NULL && *at != 0; at++)
+    if (*at < '0' || *at >= '0' + o->members) usage();
   if (w->kind == INSERT || w->kind == QUERY || w->kind == DELETE) w->uuid = true;
   if (o->stall != STALL_NONE) o->stream_window = o->conn_window = 65535;
   bool list = w->kind == LIST || w->kind == STREAM;
@@ -460,5 +483,6 @@ int main(int argc, char **argv) {
   print_result(&r, &window, &v);
   free(w.wrote_revision);
   free(w.wrote_seq);
+  free(w.updating);
   return 0;
 }

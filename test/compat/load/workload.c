@@ -4,7 +4,7 @@
 
 const char *const WORKLOAD_NAMES[WORKLOADS] = {
     "put",   "range", "srange",  "list",    "stream", "txn",   "mixed",
-    "insert", "query", "delete", "preload", "compact", "snapshot", "probe", "reread"};
+    "insert", "query", "delete", "preload", "update", "compact", "snapshot", "probe", "reread"};
 const char *const PATH_NAMES[PATHS] = {
     "/etcdserverpb.KV/Range",       "/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn",         "/etcdserverpb.KV/Compact",
@@ -33,6 +33,10 @@ void work_init(struct work *w, uint64_t seed) {
   w->next = w->first;
   bool unbounded = w->kind == INSERT;
   w->wrote_cap = unbounded ? 1 << 22 : w->keys;
+  if (w->kind == UPDATE) {
+    w->updating = calloc(w->keys, sizeof *w->updating);
+    w->track = true;
+  }
   if (!w->track) return;
   w->wrote_revision = calloc(w->wrote_cap, 8);
   w->wrote_seq = calloc(w->wrote_cap, 8);
@@ -96,6 +100,16 @@ static uint8_t *range_request(const struct work *w, uint8_t *o, uint64_t i, uint
   return serializable ? pb_uint(o, 7, 1) : o;
 }
 
+/* As Kubernetes writes: put the key if it has the revision that we know, or else read it. */
+static uint8_t *update_request(const struct work *w, uint8_t *o, uint64_t i, uint64_t seq) {
+  uint8_t part[KEY_BYTES_MAX + 24], op[KEY_BYTES_MAX + 8];
+  uint8_t *p = key_field(w, pb_uint(part, 2, 2), 3, i); /* Compare.target: MOD */
+  p = pb_uint(p, 6, w->wrote_revision[i - w->first]);
+  o = txn_put(w, pb_bytes(o, 1, part, (size_t)(p - part)), i, seq);
+  p = pb_bytes(op, 1, part, (size_t)(key_field(w, part, 1, i) - part));
+  return pb_bytes(o, 3, op, (size_t)(p - op));
+}
+
 static uint8_t *write_request(struct work *w, struct call *call, uint8_t *o) {
   if (call->kind == PUT || call->kind == INSERT) return put_request(w, o, call->key[0], call->seq);
   for (uint32_t k = 0; k < call->keys; k++) {
@@ -103,6 +117,14 @@ static uint8_t *write_request(struct work *w, struct call *call, uint8_t *o) {
     o = txn_put(w, o, i, call->seq + k);
   }
   return o;
+}
+
+uint64_t work_peek(struct work *w) {
+  while (!w->has_drawn) {
+    w->drawn = w->first + below(w, w->keys);
+    w->has_drawn = w->kind != UPDATE || !w->updating[w->drawn - w->first];
+  }
+  return w->drawn;
 }
 
 /* Indexes of the call's keys; false when none are left. */
@@ -141,7 +163,10 @@ static bool choose(struct work *w, struct call *call) {
         return true;
       }
       return false;
-    default: call->key[0] = w->first + below(w, w->keys); return true;
+    default:
+      call->key[0] = work_peek(w);
+      w->has_drawn = false;
+      return true;
   }
 }
 
@@ -165,6 +190,12 @@ bool work_next(struct work *w, struct call *call, uint8_t *body, size_t *n, int 
       w->seq += call->keys;
       *path = PATH_TXN;
       o = write_request(w, call, o);
+      break;
+    case UPDATE:
+      w->seq++;
+      w->updating[call->key[0] - w->first] = true;
+      *path = PATH_TXN;
+      o = update_request(w, o, call->key[0], call->seq);
       break;
     case DELETE:
       *path = PATH_DELETE;
@@ -254,6 +285,12 @@ bool work_check(struct work *w, struct call *call) {
         note(w, i, r->revision, call->seq + k);
       }
       if (call->kind == TXN || call->kind == PRELOAD) ok = r->counts[3] == call->keys;
+      break;
+    case UPDATE:
+      w->rise++;
+      w->updating[call->key[0] - w->first] = false;
+      note(w, call->key[0], r->revision, call->seq);
+      ok = r->values[2] == 1;
       break;
     case DELETE:
       w->rise++;

@@ -5,7 +5,7 @@
 #include "h2.h"
 
 enum workload { PUT, RANGE, SRANGE, LIST, STREAM, TXN, MIXED, INSERT, QUERY, DELETE, PRELOAD,
-                COMPACT, SNAPSHOT, PROBE, REREAD, WORKLOADS };
+                UPDATE, COMPACT, SNAPSHOT, PROBE, REREAD, WORKLOADS };
 extern const char *const WORKLOAD_NAMES[WORKLOADS];
 
 enum { PATH_RANGE, PATH_STREAM, PATH_PUT, PATH_DELETE, PATH_TXN, PATH_COMPACT, PATH_SNAPSHOT,
@@ -28,6 +28,9 @@ struct work {
   /* written by us: newest revision and its sequence number, by index - first */
   uint64_t *wrote_revision, *wrote_seq, wrote_cap, wrote_n;
   bool track;
+  bool *updating; /* UPDATE: the key has a call in flight, by index - first */
+  bool has_drawn; /* `drawn` is the index of the next random key */
+  uint64_t drawn;
   /* results */
   uint64_t rise;         /* by how much our successes must raise the revision */
   uint64_t last_revision; /* highest header.revision seen */
@@ -35,6 +38,8 @@ struct work {
 };
 
 void work_init(struct work *w, uint64_t seed);
+/* The index of the key that the next call for one random key will have. */
+uint64_t work_peek(struct work *w);
 /* Builds the next request; false when there is none left. Returns its path number in *path. */
 bool work_next(struct work *w, struct call *call, uint8_t *body, size_t *n, int *path);
 /* Judges a reply that came with status 0, and notes what it wrote. False: a wrong answer. */
