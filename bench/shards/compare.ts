@@ -10,12 +10,13 @@ import { Figures, nameOf, ROWS } from "./figures.ts";
 import { type Settings, type Shape, Subject, type Workload } from "./subject.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-const METHOD = `All members share one machine, so CPU time is measured, with 512 requests in flight for each member.
+const METHOD = `All members share one machine, so CPU time is measured, with 512 requests
+in flight for each member.
 A member uses one core. With a machine for each, the capacity is therefore one second divided by the
 CPU time per request of the busiest member. Values have 256 bytes, and groups have three replicas.
 
-- A routed request goes to the leader of its key's group, as with the client library or the gRPC proxy.
-  The other requests go to all members alike, as with etcd's clients.
+- A routed write goes to the leader of its key's group, and a routed get to one of its replicas, as
+  with the client library or the gRPC proxy. etcd's clients do not route, and use all members alike.
 - An update is a compare-and-put, as Kubernetes sends it. Three watchers get each event with its
   previous value; 36 watches of 12 ranges are spread over the members.
 - Garbage is what all members allocate on their JavaScript heaps, without the contents of buffers.`;
@@ -93,7 +94,8 @@ export async function runShards(argv: readonly string[]): Promise<number> {
   console.log([machine, ...shown].join("\n\n"));
   if (values.record) {
     const command = ["npm run bench -- shards", ...argv].join(" ");
-    const about = `\`${command}\`, commit ${commit}: ${runs === 1 ? "one run" : `medians of ${runs} runs`},
+    const basis = runs === 1 ? "one run" : `medians of ${runs} runs`;
+    const about = `\`${command}\`, commit ${commit}: ${basis},
 with ${requests} requests in each row, after a warm-up of ${warmup} puts for each member.`;
     const parts = tables.map(
       (each) => `${each.caption}\n\n${markdownTable(each.headings, each.rows)}`,

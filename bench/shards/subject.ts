@@ -4,7 +4,7 @@ import net from "node:net";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { Client } from "../../src/client/index.ts";
-import { Routing } from "../../src/shards/protocol/routing.ts";
+import { shardOf } from "../../src/proto/shard-hash.ts";
 import { until } from "../../test/compat/cluster/raft-snapshots.ts";
 import { type ClusterTarget, startCluster } from "../cluster/members.ts";
 import { load, type LoadFlags, type LoadResult } from "../loader.ts";
@@ -99,7 +99,7 @@ export class Subject implements AsyncDisposable {
     await this.#run("put", false, half);
   }
 
-  /** If `isRouted`, each request goes to the leader of its key's group. */
+  /** If `isRouted`, each request goes where `ShardRouter` would send it. */
   async measure(workload: Workload, isRouted: boolean): Promise<Cost> {
     const { warmup, requests } = this.#settings;
     if (!this.#warm.has(workload)) {
@@ -149,7 +149,7 @@ export class Subject implements AsyncDisposable {
       count,
       conns: CONNECTIONS_PER_MEMBER * this.#shape.members,
       inflight: IN_FLIGHT_PER_CONNECTION,
-      ...(isRouted && { routes: await this.#routes(first, keys) }),
+      ...(isRouted && { routes: await this.#routes(workload, first, keys) }),
     };
     if (workload !== "update") return this.#costOf(count, () => this.#load(flags));
     this.#unusedKey += keys;
@@ -189,14 +189,15 @@ export class Subject implements AsyncDisposable {
   }
 
   /** The value of skein-load's `--routes`. */
-  async #routes(first: number, keys: number): Promise<string> {
+  async #routes(workload: Workload, first: number, keys: number): Promise<string> {
     await this.#settle();
     const statuses = await Promise.all(this.#clients.map((each) => each.maintenance.status()));
     const ids = statuses.map(({ header }) => header.memberId);
     const { shards } = await this.#clients[0]!.shards.status({ all: true });
-    const routing = Routing.even(shards.length, 1);
     return Array.from({ length: keys }, (_, at) => {
-      return ids.indexOf(shards[routing.shardOf(Buffer.from(keyOf(first + at)))]!.leader);
+      const shard = shardOf(Buffer.from(keyOf(first + at)), [], shards.length);
+      const { leader, members } = shards[shard]!;
+      return ids.indexOf(workload === "get" ? members[at % members.length]! : leader);
     }).join("");
   }
 

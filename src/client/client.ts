@@ -38,6 +38,8 @@ import type { ClientView } from "./view.ts";
 import { Changes } from "./changes.ts";
 import { Federation } from "./federation.ts";
 import { Settings } from "./settings.ts";
+import { type Method, METHODS } from "./transport/method.ts";
+import { ANSWER_LIFE_MS, ShardRouter } from "./shards/router.ts";
 import { Shards } from "./shards/shards.ts";
 import { checkOptions, type OptionTypes } from "./transport/options.ts";
 
@@ -95,6 +97,11 @@ export interface ClientOptions {
   readonly retriesMax?: number;
   /** Called for every attempt that failed and is followed by another. */
   readonly onRetry?: (notice: RetryNotice) => void;
+  /**
+   * In a sharded cluster, a busy client sends each request to an endpoint whose member has the key.
+   * False turns that off, and so does `clusters`. Default: true.
+   */
+  readonly shardRouting?: boolean;
   /** Sockets and timers; for tests. */
   readonly platform?: ClientPlatform;
 }
@@ -112,6 +119,7 @@ const CLIENT_OPTIONS: OptionTypes<ClientOptions> = {
   maxReceiveBytes: "number",
   retriesMax: "number",
   onRetry: "function",
+  shardRouting: "boolean",
   platform: "other",
 };
 
@@ -243,7 +251,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     // Watches have no time limit.
     const longLived = this.#openChannel({ ...channel, timeoutMs: Infinity });
     this.#watches = new Watches(longLived, platform, shared.startingWatches);
-    pool.watchdog = this.#newWatchdog(channel, options.keepalive !== null);
+    this.#superviseConnections(channel, options);
     const keepAlives = new KeepAlives(this.#rpc, platform);
     const parts = {
       rpc: this.#rpc,
@@ -289,15 +297,21 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     return login;
   }
 
-  #newWatchdog(channel: ChannelOptions, hasKeepalive: boolean): Watchdog {
+  #superviseConnections(channel: ChannelOptions, options: ClientOptions): void {
+    const { platform, pool, credentials } = channel;
     // A probe uses the current token, but never logs in: the login may be the call that is stuck.
     const probes = this.#openChannel({ ...channel, credentials: null, retriesMax: 1 });
-    return new Watchdog({
-      platform: this.platform,
-      pool: this.#pool,
-      hasKeepalive,
-      call: (method, request, timeoutMs) =>
-        probes.unary(method, request, { timeoutMs, token: channel.credentials?.token }),
+    const call = (method: Method, request: Uint8Array, timeoutMs: number) =>
+      probes.unary(method, request, { timeoutMs, token: credentials?.token });
+    const hasKeepalive = options.keepalive !== null;
+    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, call });
+    // A federation has no shards, and only the history guard may choose among its connections.
+    if (options.shardRouting === false || options.clusters !== undefined) return;
+    pool.router = new ShardRouter({
+      clock: platform,
+      pool,
+      ask: (connection) =>
+        call({ ...METHODS.shardRoutes, connection }, new Uint8Array(0), ANSWER_LIFE_MS),
     });
   }
 

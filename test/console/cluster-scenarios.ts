@@ -237,7 +237,9 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   for (let at = 0; at < shards; at++) await eventually(() => cluster.client.kv.put(`k${at}`, "v"));
   const page = await world.open("overview", null);
   await page.goto(`${cluster.endpoints[0]}/console/`);
-  await eventually(async () => assert.equal(await page.locator("td i.leader").count(), shards));
+  await eventually(async () => assert.equal(await page.locator("td i.leader").count(), size));
+  const title = await page.locator("td.shard-cells i").first().getAttribute("title");
+  assert.match(title!, /^Group 0, shards 0–\d+: \d+ key/u);
   await page.setViewportSize({ width: 1280, height: 1200 });
   await see(page, "Healthy");
   if (isFull) await page.locator("td i.follower").first().waitFor();

@@ -39,9 +39,16 @@ test("the status follows the loss of members, also without a quorum", async (t) 
   await shows(endpoint, /^Shards: +6 \(all healthy\)(?:[^]*? up │ +6 │ +\d │ +20 │){3}/u);
   await shows(endpoint, /^(?![^]*MISSING)/u);
   const { shards } = JSON.parse(await status(endpoint, "--all", "-w", "json")) as {
-    shards: { keys: number }[];
+    shards: { group: number; groupKeys: number }[];
   };
-  assert.deepEqual([shards.length, shards.reduce((sum, { keys }) => sum + keys, 0)], [6, 20]);
+  const keys = [...new Map(shards.map((each) => [each.group, each.groupKeys])).values()];
+  assert.deepEqual([shards.length, keys.reduce((sum, count) => sum + count)], [6, 20]);
+  const rows = (await status(endpoint, "--all")).matchAll(/(\d) │ +(\d-\d) │.* (\d+) │$/gmu);
+  assert.deepEqual(
+    [...rows].map((row) => row.slice(1).join(" ")),
+    [`0 0-1 ${keys[0]}`, `1 2-3 ${keys[1]}`, `2 4-5 ${keys[2]}`],
+  );
+  await measures(endpoint, { skein_shards: 6, skein_shard_groups: 3 });
   // The gateway must convert packed lists.
   const request = { method: "POST", body: '{"all":true}' };
   const json = await (await fetch(`${endpoint}/v3/skein/shards/status`, request)).text();

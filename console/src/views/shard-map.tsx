@@ -1,17 +1,23 @@
-/** A row for each member, and a column for each shard. */
+/** A row for each member, and a column for each group, as wide as its range of shards. */
 import { memberName } from "../api/cluster.ts";
-import type { Shard, ShardMember, ShardStatus } from "../api/shards.ts";
+import {
+  groupsOf,
+  type Shard,
+  type ShardGroup,
+  type ShardMember,
+  type ShardStatus,
+} from "../api/shards.ts";
 import { number, t, type Text } from "../lib/i18n.ts";
 import { Badge, Card, Notice, Table } from "../ui/parts.tsx";
 
-/** What a member can be to a shard. The names are CSS classes. */
+/** What a member can be to a group. The names are CSS classes. */
 const ROLES = {
   leader: "Leader",
   follower: "Follower",
   moving: "Moving",
   missing: "Missing",
 } as const satisfies Record<string, Text>;
-/** A notice names at most this many shards. */
+/** A notice names at most this many ranges of shards. */
 const NAMED_MAX = 20;
 
 function roleOf(shard: Shard, id: string): keyof typeof ROLES | null {
@@ -29,13 +35,14 @@ export function leaderless({ shards }: ShardStatus): readonly Shard[] {
 
 /** Says which shards accept no writes, if there are any. */
 export function ShardNotice({ status }: { status: ShardStatus }) {
-  const numbers = leaderless(status).map(({ shard = 0 }) => shard);
-  if (numbers.length === 0) return null;
-  const list = numbers.slice(0, NAMED_MAX).join(", ") + (numbers.length > NAMED_MAX ? ", …" : "");
+  const shards = leaderless(status);
+  if (shards.length === 0) return null;
+  const ranges = groupsOf(shards).map(({ range }) => range);
+  const list = ranges.slice(0, NAMED_MAX).join(", ") + (ranges.length > NAMED_MAX ? ", …" : "");
   return (
     <Notice
       tone="bad"
-      title={t("{count|shard has|shards have} no leader", { count: numbers.length })}
+      title={t("{count|shard has|shards have} no leader", { count: shards.length })}
     >
       {t("Writes to these shards fail until most of their members are up: {list}", { list })}
     </Notice>
@@ -46,7 +53,7 @@ function byName(a: ShardMember, b: ShardMember): number {
   return memberName(a).localeCompare(memberName(b), "en", { numeric: true });
 }
 
-function Row({ member, shards }: { member: ShardMember; shards: readonly Shard[] }) {
+function Row({ member, groups }: { member: ShardMember; groups: readonly ShardGroup[] }) {
   const figure = (value = 0): string => (member.reachable ? number(value) : "–");
   return (
     <tr>
@@ -59,11 +66,21 @@ function Row({ member, shards }: { member: ShardMember; shards: readonly Shard[]
       <td class="right">{figure(Number(member.keys ?? 0))}</td>
       <td class="shard-cells">
         <div aria-hidden="true">
-          {shards.map((each) => {
+          {groups.map((each) => {
             const role = roleOf(each, member.ID);
-            const values = { shard: String(each.shard ?? 0), keys: Number(each.keys ?? 0) };
-            const title = t("Shard {shard}: {keys|key|keys}", values);
-            return <i class={role ?? ""} title={role ? `${title} · ${t(ROLES[role])}` : title} />;
+            const values = {
+              group: String(each.group ?? 0),
+              range: each.range,
+              keys: Number(each.group_keys ?? 0),
+            };
+            const title = t("Group {group}, shards {range}: {keys|key|keys}", values);
+            return (
+              <i
+                class={role ?? ""}
+                style={{ flexGrow: String(each.shardCount) }}
+                title={role ? `${title} · ${t(ROLES[role])}` : title}
+              />
+            );
           })}
         </div>
       </td>
@@ -84,12 +101,13 @@ export function ShardMap({ status }: { status: ShardStatus }) {
       ))}
     </>
   );
+  const groups = groupsOf(shards);
   const figures = [t("Replicas"), t("Leaders"), t("Keys")].map((text) => `>${text}`);
   return (
     <Card title={t("{count|shard|shards}", { count: shards.length })} tools={tools}>
       <Table head={[t("Member"), ...figures, t("Shard map")]}>
         {members.toSorted(byName).map((member) => (
-          <Row key={member.ID} member={member} shards={shards} />
+          <Row key={member.ID} member={member} groups={groups} />
         ))}
       </Table>
     </Card>

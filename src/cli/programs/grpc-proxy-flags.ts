@@ -16,6 +16,7 @@ export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
   flag("resolver-prefix", "string", "", "key prefix under which proxies register"),
   flag("resolver-ttl", "int", "0", "lease time of the registration, in seconds"),
   flag("namespace", "string", "", "prefix for the keys of all requests"),
+  flag("shard-routing", "bool", "true", "with shards, send requests to members that have the key"),
   flag("cache-entries", "int", "2048", "most responses in the cache; 0 turns it off"),
   flag("cache-max-staleness", "duration", "0", "how long hits need no new check by a member"),
   flag("max-send-bytes", "int", "1572864", "largest request to send to the cluster"),

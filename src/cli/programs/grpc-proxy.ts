@@ -3,6 +3,7 @@
 import { hostname } from "node:os";
 import { nodePlatform } from "../../client/node-socket.ts";
 import type { TlsOptions } from "../../client/platform.ts";
+import { ShardRouter } from "../../client/shards/router.ts";
 import { TlsConfigError } from "../../client/tls.ts";
 import { parseEndpoint } from "../../client/transport/endpoint.ts";
 import { Pool } from "../../client/transport/pool.ts";
@@ -55,7 +56,7 @@ export const COMMAND: ProgramCommand = {
   children: [
     {
       name: "start",
-      summary: "Start the proxy. --user is only for its registration and the member list.",
+      summary: "Start the proxy. --user is only for its registration, the members and the routes.",
       argCount: 0,
       run: ({ flags }) => runUntilSignal(flags, (context) => start(context, flags)),
     },
@@ -83,6 +84,10 @@ async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
     login: clientOptions(flags).auth,
   });
   dispatcher.attach(proxy);
+  if (flags.flag("shard-routing")) {
+    const ask = proxy.own.routes.bind(proxy.own);
+    pool.router = new ShardRouter({ clock: platform.clock, pool, ask });
+  }
   if (flags.flag("experimental-enable-grpc-logging")) {
     dispatcher.intercept({
       ended({ method, caller }, code, error) {

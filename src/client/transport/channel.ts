@@ -125,12 +125,16 @@ export class Channel {
       readonly hasBackpressure: boolean;
       /** See `LiveCall.moves`. Null for the last attempt, which cannot move. */
       readonly moves: number | null;
+      /** True for the first attempt of a unary call. Later attempts try the other members. */
+      readonly isRouted?: boolean;
       readonly token?: string | undefined;
       readonly forwardedFor?: string | undefined;
     },
     handler: CallHandler,
   ): LiveCall | null {
-    const connection = this.options.pool.pick(method);
+    const { pool } = this.options;
+    const routed = how.isRouted === true ? pool.router?.pick(method.path, message!) : null;
+    const connection = routed ?? pool.pick(method);
     if (connection === null) return null;
     const extraFields: [string, string][] = [];
     if (how.deadlineMs !== null) {
@@ -144,7 +148,7 @@ export class Channel {
     const isOpen = method.isOpen ?? false;
     const call = connection.start(
       { path: method.path, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
-      this.options.pool.guard?.observe(method, handler) ?? handler,
+      pool.guard?.observe(method, handler) ?? handler,
     );
     if (call === null) return null;
     call.endpoint = connection.endpoint.text;
@@ -152,7 +156,7 @@ export class Channel {
       call.movable = method;
       call.moves = how.moves;
     }
-    this.options.pool.watchdog?.wake();
+    pool.watchdog?.wake();
     return call;
   }
 

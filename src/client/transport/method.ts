@@ -26,7 +26,7 @@ export interface Method {
   readonly isSerializable?: boolean;
   /** The call is needed to check or to repair a cluster, so `HistoryGuard` never blocks it. */
   readonly isUnguarded?: boolean;
-  /** For the calls of `HistoryGuard` and `Watchdog`: the connection that is being checked. */
+  /** For `HistoryGuard`, `Watchdog` and `ShardRouter`: the connection that is being checked. */
   readonly connection?: object;
 }
 
@@ -97,5 +97,6 @@ export const METHODS = {
   memberPromote: method("/etcdserverpb.Cluster/MemberPromote", "write"),
   memberDemote: method("/skeinpb.Members/Demote", "write"),
   memberList: method("/etcdserverpb.Cluster/MemberList", "read", { serializable: "boolean" }),
+  shardRoutes: { path: "/skeinpb.Shards/Routes", policy: "read", needsLeader: true },
   authenticate: { path: "/etcdserverpb.Auth/Authenticate", policy: "read", isUnguarded: true },
 } as const;

@@ -55,6 +55,8 @@ export class Pool {
   guard: HistoryGuard | null = null;
   /** The `Watchdog`, without which no connection is ever set aside. */
   watchdog: { wake(): void; close(): void } | null = null;
+  /** The `ShardRouter`. Null if routing is turned off, and always with a `guard`. */
+  router: { pick(path: string, request: Uint8Array): Connection | null } | null = null;
   #options: PoolOptions;
   #slots: Slot[];
   #next = 0;

@@ -139,6 +139,7 @@ export class UnaryCall implements CallHandler {
       deadlineMs: this.#deadlineMs,
       hasBackpressure: false,
       moves,
+      isRouted: this.#attempt === 0,
       token,
       forwardedFor,
     };

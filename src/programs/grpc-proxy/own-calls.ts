@@ -1,20 +1,25 @@
-// What the proxy does on its own behalf: health checks, registration, and endpoint updates.
+// What the proxy does on its own behalf: health checks, registration, endpoints and routes.
 
 import { EtcdError, isTokenError } from "../../client/errors.ts";
 import { prefixEnd, toBytes } from "../../client/keys.ts";
+import type { Connection } from "../../client/transport/connection.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { decodeShardRoutes } from "../../proto/gen/skeinpb.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
 import { pause } from "../common/pause.ts";
-import type { Upstream } from "./upstream.ts";
+import type { Metadata, Upstream } from "./upstream.ts";
 
 const CALL_TIMEOUT_MS = 5000;
 /** The time limit of a health check, as in etcd. */
 const HEALTH_TIMEOUT_MS = 1000;
 /** These errors prove that a member has handled the call. */
 const HEALTHY_ERRORS = ["PermissionDenied", "UserEmpty"];
+/** With these errors the proxy will never get routes: it has no login, or the cluster is etcd. */
+const NO_ROUTES_ERRORS = ["UserEmpty", "AuthFailed", "Unimplemented"];
+const EMPTY = new Uint8Array(0);
 
 /** The proxy's own user. */
 export interface Login {
@@ -36,6 +41,8 @@ export class OwnCalls {
   readonly #login: Login | undefined;
   readonly #logger: Logger;
   #token: string | undefined;
+  /** The login in flight, which concurrent calls share. */
+  #nextToken: Promise<string | undefined> | null = null;
 
   constructor(upstream: Upstream, login: Login | undefined, logger: Logger) {
     this.#upstream = upstream;
@@ -49,7 +56,7 @@ export class OwnCalls {
     const { username: name, password } = this.#login;
     const request = pb.encodeAuthenticateRequestToBytes({ name, password });
     try {
-      const reply = await this.#send("etcdserverpb.Auth/Authenticate", request, undefined);
+      const reply = await this.#send("etcdserverpb.Auth/Authenticate", request, {});
       return pb.decodeAuthenticateResponse(reply, 0, reply.length).token;
     } catch (error) {
       if ((error as EtcdError).code === "AuthNotEnabled") return undefined;
@@ -61,7 +68,7 @@ export class OwnCalls {
   async health(): Promise<string | null> {
     const request = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: toBytes("a") });
     try {
-      await this.#send("etcdserverpb.KV/Range", request, undefined, HEALTH_TIMEOUT_MS);
+      await this.#send("etcdserverpb.KV/Range", request, {}, HEALTH_TIMEOUT_MS);
       return null;
     } catch (error) {
       const { code, message } = error as EtcdError;
@@ -69,18 +76,37 @@ export class OwnCalls {
     }
   }
 
-  /** Passes the client URLs of the voting members to `use`, at every interval until `signal`. */
+  /** See `ShardRouterOptions.ask`. Without a connection, it asks any member. */
+  async routes(connection: Connection | null): Promise<Uint8Array> {
+    try {
+      return await this.#call("skeinpb.Shards/Routes", EMPTY, { connection, needsLeader: true });
+    } catch (error) {
+      if (NO_ROUTES_ERRORS.includes((error as EtcdError).code)) return EMPTY;
+      throw error;
+    }
+  }
+
+  /**
+   * Passes the client URLs of the members that vote or hold shards to `use`, at every interval
+   * until `signal`.
+   */
   async followMembers(
     intervalMs: number,
     use: (urls: readonly string[]) => void,
     signal: AbortSignal,
   ): Promise<void> {
+    let mayHaveShards = true;
     while (await pause(intervalMs, signal)) {
       try {
         const request = pb.encodeMemberListRequestToBytes({ linearizable: true });
         const reply = await this.#call("etcdserverpb.Cluster/MemberList", request);
         const { members } = pb.decodeMemberListResponse(reply, 0, reply.length);
         const urls = members.flatMap((member) => (member.isLearner ? [] : member.clientURLs));
+        if (mayHaveShards && members.some(({ isLearner }) => isLearner)) {
+          const holders = holderUrls(await this.routes(null));
+          mayHaveShards = holders.length > 0;
+          urls.push(...holders);
+        }
         if (urls.length > 0) use(urls);
       } catch (error) {
         this.#warn("cannot update the endpoints", error);
@@ -142,21 +168,26 @@ export class OwnCalls {
   }
 
   /** Logs in when the cluster asks for it. Rejects with EtcdError. */
-  async #call(path: MethodPath, request: Uint8Array): Promise<Uint8Array> {
+  async #call(
+    path: MethodPath,
+    request: Uint8Array,
+    metadata: Partial<Metadata> = {},
+  ): Promise<Uint8Array> {
     try {
-      return await this.#send(path, request, this.#token);
+      return await this.#send(path, request, { ...metadata, token: this.#token });
     } catch (error) {
       if (this.#login === undefined || !isTokenError(error)) throw error;
     }
     this.#token = undefined;
-    this.#token = await this.logIn();
-    return this.#send(path, request, this.#token);
+    this.#nextToken ??= this.logIn().finally(() => (this.#nextToken = null));
+    this.#token = await this.#nextToken;
+    return this.#send(path, request, { ...metadata, token: this.#token });
   }
 
   #send(
     path: MethodPath,
     request: Uint8Array,
-    token: string | undefined,
+    metadata: Partial<Metadata>,
     timeoutMs = CALL_TIMEOUT_MS,
   ): Promise<Uint8Array> {
     const { clock } = this.#upstream.options;
@@ -167,7 +198,7 @@ export class OwnCalls {
       });
       const cancel = this.#upstream.responder(path)(
         request,
-        { token, needsLeader: false },
+        { token: undefined, needsLeader: false, ...metadata },
         (reply) => {
           clock.cancelTimer(timer);
           if (reply instanceof Uint8Array) resolve(reply);
@@ -176,6 +207,13 @@ export class OwnCalls {
       );
     });
   }
+}
+
+/** The client URLs of the members that hold shards. Only five of them vote in the control group. */
+function holderUrls(routes: Uint8Array): string[] {
+  const { groups, members } = decodeShardRoutes(routes, 0, routes.length);
+  const holders = new Set(groups.flatMap(({ replicas }) => replicas));
+  return members.flatMap(({ id, clientUrls }) => (holders.has(id) ? clientUrls : []));
 }
 
 /** Reads a registration in etcd's format. Other values are skipped. */

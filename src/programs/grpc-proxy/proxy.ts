@@ -3,6 +3,7 @@
 import type { Pool } from "../../client/transport/pool.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { createShardRoutes, encodeShardRoutesToBytes } from "../../proto/gen/skeinpb.ts";
 import type { Call, Handler, RpcService } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
@@ -14,7 +15,14 @@ import { Namespace } from "./namespace.ts";
 import { ResponseQueues } from "./response-queue.ts";
 import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
-import { isRead, isReadOnlyTxn, metadataOf, type Responder, Upstream } from "./upstream.ts";
+import {
+  isRead,
+  isReadOnlyTxn,
+  type Metadata,
+  metadataOf,
+  type Responder,
+  Upstream,
+} from "./upstream.ts";
 import { ProxyWatchHub } from "./watch-hub.ts";
 import { ProxyWatchStream } from "./watch-stream.ts";
 import { ResponseMemory } from "./response-memory.ts";
@@ -48,6 +56,15 @@ export interface GrpcProxyOptions {
   readonly login: Login | undefined;
   /** See `UpstreamOptions`. */
   readonly lendsCertificate?: boolean;
+}
+
+/** A proxy is no member, so its clients have nothing to choose. A member still checks the token. */
+function withoutRoutes(forward: Responder): Responder {
+  return (request, metadata, done) =>
+    forward(request, metadata, (reply) => {
+      if (!(reply instanceof Uint8Array)) return done(reply);
+      done(encodeShardRoutesToBytes({ ...createShardRoutes(), header: headerOf(reply) }));
+    });
 }
 
 /** Serves etcd's API from a cluster. Attach it to the dispatcher that it was created with. */
@@ -163,6 +180,7 @@ export class GrpcProxy implements RpcService {
       return this.#ordered(this.#cache?.respond ?? forward, () => true);
     }
     if (path === "etcdserverpb.Auth/Authenticate") return this.#notingUsers(forward);
+    if (path === "skeinpb.Shards/Routes") return withoutRoutes(forward);
     if (isRead(path)) return forward;
     const write: Responder = (request, metadata, done) =>
       forward(request, metadata, (reply) => {
@@ -191,16 +209,16 @@ export class GrpcProxy implements RpcService {
     return (request, metadata, done) => {
       const least = this.#readRevision;
       let attemptsLeft = ORDERING_ATTEMPTS_PER_ENDPOINT * this.#options.pool.size;
-      const attempt = (): (() => void) =>
-        respond(request, metadata, (reply) => {
+      const attempt = (sent: Metadata): (() => void) =>
+        respond(request, sent, (reply) => {
           if (!(reply instanceof Uint8Array)) return done(reply);
           const { revision } = headerOf(reply);
           this.#readRevision = Math.max(this.#readRevision, revision);
           if (revision >= least || !mayRepeat(request)) done(reply);
           else if (--attemptsLeft === 0) done(NO_GREATER_REVISION);
-          else cancel = attempt();
+          else cancel = attempt({ ...metadata, connection: this.#options.pool.pick() });
         });
-      let cancel = attempt();
+      let cancel = attempt(metadata);
       return () => cancel();
     };
   }

@@ -1,5 +1,6 @@
 // The proxy's calls to the cluster. Each carries the token of the client that it is made for.
 
+import type { Connection } from "../../client/transport/connection.ts";
 import type { CallHandler, CallStatus, LiveCall } from "../../client/transport/live-call.ts";
 import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -75,6 +76,8 @@ export interface Metadata {
   readonly needsLeader: boolean;
   /** Absent in a call of the proxy itself. */
   readonly caller?: Party | undefined;
+  /** The connection for the first attempt, if it is ready. It overrides the routing. */
+  readonly connection?: Connection | null;
 }
 
 /** Reads the metadata of a call. A token that cannot be valid becomes a short invalid one. */
@@ -174,9 +177,16 @@ export class Upstream {
     };
   }
 
-  /** Starts one attempt; null if no connection is ready. */
-  attempt({ path, request, metadata }: Request, handler: CallHandler): LiveCall | null {
-    const connection = this.options.pool.pick();
+  /** Starts one attempt; null if no connection is ready. Only a call's first attempt is routed. */
+  attempt(
+    { path, request, metadata }: Request,
+    handler: CallHandler,
+    isFirst: boolean,
+  ): LiveCall | null {
+    const { pool } = this.options;
+    const [fullPath, message] = [`/${path}`, request as Uint8Array];
+    const chosen = isFirst ? (metadata.connection ?? pool.router?.pick(fullPath, message)) : null;
+    const connection = chosen?.ready === true ? chosen : pool.pick();
     if (connection === null) return null;
     const extraFields: [string, string][] = [];
     // With this field, a member never takes the name in the proxy's certificate for the user.
@@ -185,8 +195,7 @@ export class Upstream {
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
-    const message = request as Uint8Array;
-    const start = { path: `/${path}`, extraFields, message, isOpen, hasBackpressure: true };
+    const start = { path: fullPath, extraFields, message, isOpen, hasBackpressure: true };
     return connection.start(start, handler);
   }
 
@@ -270,7 +279,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   begin(): void {
     try {
-      this.#live = this.#upstream.attempt(this.#request, this);
+      this.#live = this.#upstream.attempt(this.#request, this, this.#attempts === 0);
       if (this.#live === null) this.#awaitConnection();
     } catch (error) {
       this.#upstream.options.clock.defer(() => this.#abort(this.#upstream.fault(error)));

@@ -580,6 +580,25 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "skeinpb.PeerMessage": [
     { name: "payload", jsonName: "payload", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
+  "skeinpb.ShardRoutesRequest": [
+  ],
+  "skeinpb.ShardRoutes": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "rules", jsonName: "rules", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.ShardRule", values: undefined },
+    { name: "groups", jsonName: "groups", number: 3, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.GroupRoute", values: undefined },
+    { name: "members", jsonName: "members", number: 4, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberRoute", values: undefined },
+  ],
+  "skeinpb.GroupRoute": [
+    { name: "group", jsonName: "group", number: 1, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "first", jsonName: "first", number: 2, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "end", jsonName: "end", number: 3, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "leader", jsonName: "leader", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "replicas", jsonName: "replicas", number: 5, kind: "uint64", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.MemberRoute": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "client_urls", jsonName: "clientUrls", number: 2, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
   "skeinpb.ShardRulesRequest": [
   ],
   "skeinpb.ShardRule": [

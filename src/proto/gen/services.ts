@@ -573,6 +573,14 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/shards/set-rule"],
   },
   {
+    service: "skeinpb.Shards",
+    name: "Routes",
+    kind: "unary",
+    request: "skeinpb.ShardRoutesRequest",
+    response: "skeinpb.ShardRoutes",
+    paths: ["/v3/skein/shards/routes"],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

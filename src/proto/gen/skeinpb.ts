@@ -3649,6 +3649,350 @@ export function encodePeerMessageToBytes(m: PeerMessage): Uint8Array {
   return into;
 }
 
+/** skeinpb.ShardRoutesRequest */
+export interface ShardRoutesRequest {
+}
+
+export function createShardRoutesRequest(): ShardRoutesRequest {
+  return {};
+}
+
+export function decodeShardRoutesRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRoutesRequest {
+  const m = createShardRoutesRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRoutesRequest(m, c);
+  return m;
+}
+
+export function mergeShardRoutesRequest(_m: ShardRoutesRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    skipField(c, tag);
+  }
+}
+
+export function sizeShardRoutesRequest(_m: ShardRoutesRequest): number {
+  return 0;
+}
+
+export function encodeShardRoutesRequest(_m: ShardRoutesRequest, _into: Uint8Array, at: number): number {
+  return at;
+}
+
+export function encodeShardRoutesRequestToBytes(_m: ShardRoutesRequest): Uint8Array {
+  return new Uint8Array(0);
+}
+
+/** skeinpb.ShardRoutes */
+export interface ShardRoutes {
+  header: ResponseHeader | undefined;
+  rules: ShardRule[];
+  groups: GroupRoute[];
+  members: MemberRoute[];
+}
+
+export function createShardRoutes(): ShardRoutes {
+  return {
+    header: undefined,
+    rules: [],
+    groups: [],
+    members: [],
+  };
+}
+
+export function decodeShardRoutes(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRoutes {
+  const m = createShardRoutes();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRoutes(m, c);
+  return m;
+}
+
+export function mergeShardRoutes(m: ShardRoutes, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createShardRule();
+        m.rules.push(value);
+        mergeShardRule(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = createGroupRoute();
+        m.groups.push(value);
+        mergeGroupRoute(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createMemberRoute();
+        m.members.push(value);
+        mergeMemberRoute(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardRoutes(m: ShardRoutes): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  for (const v of m.rules) {
+    n += 1 + delimitedSize(sizeShardRule(v));
+  }
+  for (const v of m.groups) {
+    n += 1 + delimitedSize(sizeGroupRoute(v));
+  }
+  for (const v of m.members) {
+    n += 1 + delimitedSize(sizeMemberRoute(v));
+  }
+  return n;
+}
+
+export function encodeShardRoutes(m: ShardRoutes, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  for (const v of m.rules) {
+    into[at++] = 18;
+    at = writeVarint(sizeShardRule(v), into, at);
+    at = encodeShardRule(v, into, at);
+  }
+  for (const v of m.groups) {
+    into[at++] = 26;
+    at = writeVarint(sizeGroupRoute(v), into, at);
+    at = encodeGroupRoute(v, into, at);
+  }
+  for (const v of m.members) {
+    into[at++] = 34;
+    at = writeVarint(sizeMemberRoute(v), into, at);
+    at = encodeMemberRoute(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardRoutesToBytes(m: ShardRoutes): Uint8Array {
+  const into = new Uint8Array(sizeShardRoutes(m));
+  encodeShardRoutes(m, into, 0);
+  return into;
+}
+
+/** skeinpb.GroupRoute */
+export interface GroupRoute {
+  group: number;
+  first: number;
+  end: number;
+  leader: bigint;
+  replicas: bigint[];
+}
+
+export function createGroupRoute(): GroupRoute {
+  return {
+    group: 0,
+    first: 0,
+    end: 0,
+    leader: 0n,
+    replicas: [],
+  };
+}
+
+export function decodeGroupRoute(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): GroupRoute {
+  const m = createGroupRoute();
+  const c = new Cursor(bytes, start, end);
+  mergeGroupRoute(m, c);
+  return m;
+}
+
+export function mergeGroupRoute(m: GroupRoute, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.group = readUint32(c);
+        break;
+      case 16:
+        m.first = readUint32(c);
+        break;
+      case 24:
+        m.end = readUint32(c);
+        break;
+      case 32:
+        m.leader = readUint64(c);
+        break;
+      case 40:
+        m.replicas.push(readUint64(c));
+        break;
+      case 42: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.replicas.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeGroupRoute(m: GroupRoute): number {
+  let n = 0;
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  if (m.first !== 0) {
+    n += 1 + varintSize(m.first);
+  }
+  if (m.end !== 0) {
+    n += 1 + varintSize(m.end);
+  }
+  if (m.leader !== 0n) {
+    n += 1 + varint64Size(m.leader);
+  }
+  if (m.replicas.length !== 0) {
+    let packed = 0;
+    for (const v of m.replicas) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  return n;
+}
+
+export function encodeGroupRoute(m: GroupRoute, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.group !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.group, into, at);
+  }
+  if (m.first !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.first, into, at);
+  }
+  if (m.end !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.end, into, at);
+  }
+  if (m.leader !== 0n) {
+    into[at++] = 32;
+    at = writeVarint64(m.leader, into, at);
+  }
+  if (m.replicas.length !== 0) {
+    into[at++] = 42;
+    let packed = 0;
+    for (const v of m.replicas) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.replicas) at = writeVarint64(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeGroupRouteToBytes(m: GroupRoute): Uint8Array {
+  const into = new Uint8Array(sizeGroupRoute(m));
+  encodeGroupRoute(m, into, 0);
+  return into;
+}
+
+/** skeinpb.MemberRoute */
+export interface MemberRoute {
+  id: bigint;
+  clientUrls: string[];
+}
+
+export function createMemberRoute(): MemberRoute {
+  return {
+    id: 0n,
+    clientUrls: [],
+  };
+}
+
+export function decodeMemberRoute(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): MemberRoute {
+  const m = createMemberRoute();
+  const c = new Cursor(bytes, start, end);
+  mergeMemberRoute(m, c);
+  return m;
+}
+
+export function mergeMemberRoute(m: MemberRoute, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint64(c);
+        break;
+      case 18:
+        m.clientUrls.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeMemberRoute(m: MemberRoute): number {
+  let n = 0;
+  if (m.id !== 0n) {
+    n += 1 + varint64Size(m.id);
+  }
+  for (const v of m.clientUrls) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodeMemberRoute(m: MemberRoute, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.id, into, at);
+  }
+  for (const v of m.clientUrls) {
+    into[at++] = 18;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeMemberRouteToBytes(m: MemberRoute): Uint8Array {
+  const into = new Uint8Array(sizeMemberRoute(m));
+  encodeMemberRoute(m, into, 0);
+  return into;
+}
+
 /** skeinpb.ShardRulesRequest */
 export interface ShardRulesRequest {
 }

@@ -70,6 +70,9 @@ export class LocalKeySpace implements KeySpace {
       "skeinpb.Shards/Status": this.#answering(() =>
         pb.encodeShardStatusToBytes({ ...pb.createShardStatus(), header: header() }),
       ),
+      "skeinpb.Shards/Routes": this.#answering(() =>
+        pb.encodeShardRoutesToBytes({ ...pb.createShardRoutes(), header: header() }),
+      ),
       "skeinpb.Shards/Rules": notSharded,
       "skeinpb.Shards/SetRule": notSharded,
       "skeinpb.Shards/Drain": notSharded,

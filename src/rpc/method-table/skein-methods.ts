@@ -193,6 +193,15 @@ export const SKEIN_METHODS = {
     onShards: "usual",
     withoutData: "refused",
   },
+  "skeinpb.Shards/Routes": {
+    decode: skein.decodeShardRoutesRequest,
+    access: "authenticated",
+    lane: "liveness",
+    isLongLived: false,
+    onLearner: "allowed",
+    onShards: "own",
+    withoutData: "refused",
+  },
   "skeinpb.Shards/Rules": {
     decode: skein.decodeShardRulesRequest,
     access: "root",

@@ -132,7 +132,7 @@ export class RuleCalls {
 }
 
 /** The first key after all that begin with `prefix`; null if there is none. */
-function endOfPrefix(prefix: Uint8Array): Uint8Array | null {
+export function endOfPrefix(prefix: Uint8Array): Uint8Array | null {
   const last = prefix.findLastIndex((byte) => byte < 0xff);
   return last < 0 ? null : Uint8Array.of(...prefix.subarray(0, last), prefix[last]! + 1);
 }

@@ -39,6 +39,7 @@ import { LeaseChecks } from "./lease-checks.ts";
 import { Permissions } from "./permissions.ts";
 import { RangeStreams } from "./range-streams.ts";
 import { Revocations } from "./revocations.ts";
+import { routeCalls } from "./route-calls.ts";
 import { RuleCalls } from "./rule-calls.ts";
 import { Sequencer } from "./sequencer.ts";
 import { GroupClient } from "./group-client.ts";
@@ -295,6 +296,7 @@ export class ShardedKeySpace implements KeySpace {
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/Hash": history.hash,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
+      "skeinpb.Shards/Routes": routeCalls(host, sequencer),
       "skeinpb.Shards/Rules": rules.list,
       "skeinpb.Shards/SetRule": rules.set,
       "skeinpb.Settings/FeatureEnable": this.#withoutFederation(

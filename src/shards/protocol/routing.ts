@@ -1,12 +1,11 @@
 // Which group holds a key. A hash of the key, or by a rule of its first path segments, chooses a
 // shard. Each group has a range of shards.
 
-import { crc32c } from "../../base/crc32c.ts";
 import { compareBytes } from "../../base/text.ts";
 import type { RoutingTable, Rule, ShardRange } from "../../proto/gen/shardpb.ts";
+import { directoryEnd, ruleOf, shardOf, startsWith } from "../../proto/shard-hash.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 
-const SLASH = 0x2f;
 /** Every key is compared with all rules, and each change stores them all. */
 const RULES_MAX = 100;
 const PREFIX_BYTES_MAX = 1024;
@@ -89,10 +88,7 @@ export class Routing {
   }
 
   shardOf(key: Uint8Array): number {
-    const end = directoryEnd(key, this.#ruleOf(key));
-    // A CRC is linear, so similar keys would share its low bits. The product mixes all of them.
-    const hash = Math.imul(crc32c(end < 0 ? key : key.subarray(0, end)), 0x9e3779b1) >>> 0;
-    return Math.floor((hash / 2 ** 32) * this.shards);
+    return shardOf(key, this.table.rules, this.shards);
   }
 
   /** The groups that may hold any of `keys`, or changes of them from `revision` on; ascending. */
@@ -142,13 +138,8 @@ export class Routing {
     return this.table.rules.filter((each) => compareBytes(each.prefix, prefix) !== 0);
   }
 
-  #ruleOf(key: Uint8Array): Rule | undefined {
-    for (const rule of this.table.rules) if (startsWith(key, rule.prefix)) return rule;
-    return undefined;
-  }
-
   #isInDirectory({ key, rangeEnd }: Keys): boolean {
-    const rule = this.#ruleOf(key);
+    const rule = ruleOf(key, this.table.rules);
     const end = directoryEnd(key, rule);
     if (end < 0) return false;
     // All keys that begin with these bytes have the same rule and the same hash.
@@ -157,16 +148,4 @@ export class Routing {
     const isNext = rangeEnd!.length === common.length && rangeEnd!.at(-1) === common.at(-1)! + 1;
     return isNext && startsWith(rangeEnd!, common.subarray(0, -1));
   }
-}
-
-/** The position of the slash after the rule's segments; -1 if there is none. */
-function directoryEnd(key: Uint8Array, rule: Rule | undefined): number {
-  if (rule === undefined) return -1;
-  let at = 0;
-  for (let left = rule.segments; left > 0 && at >= 0; left -= 1) at = key.indexOf(SLASH, at + 1);
-  return at;
-}
-
-function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
-  return bytes.length >= prefix.length && prefix.every((byte, at) => byte === bytes[at]);
 }

@@ -58,6 +58,7 @@ test("only the listed methods answer a caller without a user, or without permiss
     "LeaseRevoke",
     "LeaseTimeToLive",
     "MemberList",
+    "Routes",
     // Of Maintenance, Federation and Shards.
     "Status",
     "Status",

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
-import { encodeShardRuleToBytes } from "../../../src/proto/gen/skeinpb.ts";
+import { decodeShardRoutes, encodeShardRuleToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { type Exchange, range, rangeBytes, received, watchBytes } from "../auth/world.ts";
-import { AuthWorld } from "../auth/world.ts";
+import { AuthWorld, NO_USER } from "../auth/world.ts";
 import { shardingOf, groupsOf } from "./world.ts";
 
 const rule = (segments: number): Uint8Array =>
@@ -57,4 +57,20 @@ test("a rule is fixed while its prefix has keys or history", () => {
   root.put("d/1");
   root.must("SetRule", rule(1));
   assert.match(root.call("SetRule", rule(0)), /has keys or history/u);
+});
+
+test("the routes show a rule only to users that may read a key under its prefix", () => {
+  const world = new AuthWorld(3, 1, { shards: 2 });
+  for (const prefix of ["a/", "b/", "c/"]) {
+    world.root.must("SetRule", encodeShardRuleToBytes({ prefix: utf8(prefix), segments: 2 }));
+  }
+  const ann = world.newUser("ann");
+  world.grant("ann", 0, "c/1", "c/2");
+  const seen = [world.root, ann].map((user) => {
+    const reply = user.must("Routes");
+    const { rules } = decodeShardRoutes(reply, 0, reply.length);
+    return rules.map(({ prefix }) => String(Buffer.from(prefix))).join();
+  });
+  assert.deepEqual(seen, ["a/,b/,c/", "a/,c/"]);
+  assert.equal(world.nobody.call("Routes"), NO_USER);
 });

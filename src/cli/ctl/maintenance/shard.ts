@@ -36,6 +36,10 @@ function conditionsOf({ leader, available, moving }: ShardInfo, replicaCount: nu
   ];
 }
 
+function shardRange(first: number, last: number): string {
+  return first === last ? String(first) : `${first}-${last}`;
+}
+
 function describe({ shardCount, replicaCount, members, shards }: ShardStatus): string {
   if (shardCount === 0) return NOT_SHARDED;
   const conditions = shards.flatMap((shard) => conditionsOf(shard, replicaCount));
@@ -52,8 +56,10 @@ function describe({ shardCount, replicaCount, members, shards }: ShardStatus): s
     const figures = reachable ? [leaders, keys, humanBytes(dbSize)] : ["", "", ""];
     return [id.toString(16), name, state, replicas, ...figures];
   });
-  const shardRows = shards.map((each) => [
-    each.shard,
+  const firsts = shards.filter(({ group }, at) => group !== shards[at - 1]?.group);
+  const groupRows = firsts.map((each) => [
+    each.group,
+    shardRange(each.shard, shards.findLast(({ group }) => group === each.group)!.shard),
     conditionsOf(each, replicaCount).join(", ") || "healthy",
     each.leader === 0n ? "" : nameOf(each.leader),
     each.available.map(nameOf).join(","),
@@ -64,7 +70,7 @@ function describe({ shardCount, replicaCount, members, shards }: ShardStatus): s
     `Shards:   ${shardCount} (${counts.join(", ") || "all healthy"})`,
     `Replicas: ${replicaCount} of each`,
     ...table(["ID", "NAME", "STATE", "REPLICAS", "LEADERS", "KEYS", "DB SIZE"], memberRows),
-    ...table(["SHARD", "STATE", "LEADER", "REPLICAS", "MISSING", "KEYS"], shardRows),
+    ...table(["GROUP", "SHARDS", "STATE", "LEADER", "REPLICAS", "MISSING", "KEYS"], groupRows),
   ].join("\n");
 }
 
@@ -165,8 +171,8 @@ export const SHARD: Command = {
     RULE,
     {
       name: "status",
-      summary: "Shows what each member holds, and the shards that lack a leader or replicas",
-      flags: [{ name: "all", type: "bool", fallback: "false", usage: "list all shards" }],
+      summary: "Shows what each member holds, and the groups that lack a leader or replicas",
+      flags: [{ name: "all", type: "bool", fallback: "false", usage: "list all groups" }],
       run: runStatus,
     },
     {
