@@ -238,6 +238,10 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   const page = await world.open("overview", null);
   await page.goto(`${cluster.endpoints[0]}/console/`);
   await eventually(async () => assert.equal(await page.locator("td i.leader").count(), size));
+  assert.match(
+    await page.locator("body").innerText(),
+    RegExp(`Keys\\s+${shards}\\s+Revision`, "u"),
+  );
   const title = await page.locator("td.shard-cells i").first().getAttribute("title");
   assert.match(title!, /^Group 0, shards 0–\d+: \d+ key/u);
   await page.setViewportSize({ width: 1280, height: 1200 });

@@ -12,7 +12,7 @@ import {
 import { type FederationStatus, federationStatus } from "../api/federation.ts";
 import { call, consoleRoute } from "../api/gateway.ts";
 import { isReadOnly } from "../api/server.ts";
-import { type ShardStatus, shardStatus } from "../api/shards.ts";
+import { groupsOf, type ShardStatus, shardStatus } from "../api/shards.ts";
 import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
 import { link } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
@@ -151,8 +151,9 @@ export function Overview() {
     term: own.raftTerm ?? "0",
   });
   const { keys: ownKeys, watchers, memoryBytes } = (!activity.error && activity.data?.gauges) || {};
+  const groups = shards && groupsOf(shards.shards);
   // The metric counts only the keys in this member's shards.
-  const keys = shards?.shards.reduce((sum, each) => sum + Number(each.keys ?? 0), 0) ?? ownKeys;
+  const keys = groups?.reduce((sum, each) => sum + Number(each.group_keys ?? 0), 0) ?? ownKeys;
   const isKnown = isConnected.value && !cluster.error && members.length > 0;
   const health = isKnown && <Health members={members} shards={shards} />;
   return (

@@ -108,14 +108,15 @@ test("a dead or frozen leader is avoided before its answer has expired", async (
 });
 
 test("a retry is not routed, and a member without a leader loses its routed calls", async () => {
-  const { cluster, targets, load } = await sharded();
+  const { cluster, put, targets, load } = await sharded();
   await load(800);
   const leader = cluster.servers[0]!;
   const REFUSED_STREAM = 7;
   leader.behaviour = ({ connection, streamId }) => connection.reset(streamId, REFUSED_STREAM);
   assert.match(await targets(), /^1,2,3/u);
   leader.behaviour = unavailable;
-  await load(2000);
+  // The last answer expires between two rounds.
+  await load(1800, put, 300);
   assert.equal(await targets(), "1,2,3; 4 failed");
 });
 
