@@ -145,7 +145,8 @@ export class Figures {
     const needed = (row: string): number =>
       Math.ceil((members * RATE_WANTED) / this.#capacity(`${members} sharded`, row));
     return {
-      caption: `**An extrapolation, not a measurement:** the members for a million requests a second,
+      caption: `**An extrapolation, not a measurement:**
+the members for a million requests a second,
 if each member adds as much capacity as each of the ${members} measured ones has. A real cluster
 needs more, because the work of the control group grows with the members.`,
       headings: ["row", "members"],
