@@ -72,7 +72,6 @@ npm run bench -- shards [options]: the capacity of sharded clusters of several s
   --warmup N --requests N   warm-up puts for each member (40000); requests of a row (100000)
   --runs N           repeats everything, and shows medians (1)
   --shards N         shards (128)
-  --profile D        writes a CPU profile of each member into this folder
   --dir D --record   as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again

@@ -60,7 +60,6 @@ export async function runShards(argv: readonly string[]): Promise<number> {
       requests: { type: "string", default: "100000" },
       runs: { type: "string", default: "1" },
       shards: { type: "string", default: "128" },
-      profile: { type: "string" },
       dir: { type: "string", default: chooseDir() },
       record: { type: "boolean", default: false },
     },
@@ -80,7 +79,6 @@ export async function runShards(argv: readonly string[]): Promise<number> {
   const settings = {
     baseDir: values.dir,
     packageDir,
-    profileDir: values.profile,
     warmup,
     requests,
   };

@@ -24,6 +24,8 @@ const SECOND_WARMUP_PART = 1 / 8;
 const LONE_PUTS = 1000;
 /** Members that wait for a core of this machine must not cause elections or time-outs. */
 const [ELECTION_TIMEOUT_MS, CALL_TIMEOUT_MS] = [3000, 60_000];
+/** A load ends by its count. One that takes much longer than this is killed. */
+const LOAD_SECONDS_MAX = 300;
 /** The voters of the control group. */
 const VOTERS_MAX = 5;
 
@@ -33,7 +35,6 @@ export type Workload = "put" | "get" | "update";
 export interface Settings {
   readonly baseDir: string;
   readonly packageDir: string;
-  readonly profileDir: string | undefined;
   /** Puts for each member. */
   readonly warmup: number;
   readonly requests: number;
@@ -74,11 +75,10 @@ export class Subject implements AsyncDisposable {
   #unusedKey = PUT_KEYS;
 
   static async start(settings: Settings, shape: Shape): Promise<Subject> {
-    const { baseDir, packageDir, profileDir } = settings;
+    const { baseDir, packageDir } = settings;
     const env: Record<string, string> = { ETCD_ELECTION_TIMEOUT: String(ELECTION_TIMEOUT_MS) };
     if (shape.shards > 0) env["ETCD_SHARDS"] = String(shape.shards);
     const nodeArgs = ["--require", path.join(import.meta.dirname, "allocation.cjs")];
-    if (profileDir !== undefined) nodeArgs.push("--cpu-prof", `--cpu-prof-dir=${profileDir}`);
     const options = { name: "skein", baseDir, packageDir, env, nodeArgs } as const;
     return new Subject(await startCluster(options, shape.members), settings, shape);
   }
@@ -105,7 +105,8 @@ export class Subject implements AsyncDisposable {
     if (!this.#warm.has(workload)) {
       this.#warm.add(workload);
       if (workload === "get") {
-        await this.#load({ workload: "preload", keys: OTHER_KEYS, conns: 1, inflight: 1 });
+        // A transaction with several keys would freeze the groups.
+        await this.#load({ workload: "preload", keys: OTHER_KEYS, limit: 1, inflight: 64 });
       }
       const count = Math.ceil(this.#shape.members * warmup * SECOND_WARMUP_PART);
       await this.#run(workload, isRouted, count);
@@ -203,7 +204,9 @@ export class Subject implements AsyncDisposable {
 
   async #load(flags: LoadFlags): Promise<LoadResult> {
     const shared = { addr: this.#cluster.address, "timeout-ms": CALL_TIMEOUT_MS, verify: 16 };
-    return requireVerified(await load({ ...shared, seed: ++this.#loads, ...flags }));
+    return requireVerified(
+      await load({ ...shared, seconds: LOAD_SECONDS_MAX, seed: ++this.#loads, ...flags }),
+    );
   }
 
   async #costOf(count: number, work: () => Promise<unknown>): Promise<Cost> {

@@ -347,7 +347,7 @@ static void usage(void) {
         "  --first I --keys N       key indexes in play (0, 1000000)\n"
         "  --uuid 1                 uuid/… keys (always for insert, query, delete)\n"
         "  --value BYTES            value size, at least 16 (256)\n"
-        "  --limit K                keys of a list (1000)\n"
+        "  --limit K                keys of a list; most keys of a call of preload (1000)\n"
         "  --range-percent P        ranges in mixed (80)\n"
         "  --pid P[,...]            server processes whose CPU time is counted\n"
         "  --cacert F --cert F --key F  mutual TLS (needs a build with -DWITH_TLS)\n"

@@ -135,6 +135,7 @@ static bool choose(struct work *w, struct call *call) {
       uint64_t left = w->first + w->keys - w->next;
       uint32_t most = PRELOAD_BODY_BYTES / (w->value_bytes + KEY_BYTES_MAX + 16);
       if (most > PRELOAD_OPS_MAX) most = PRELOAD_OPS_MAX;
+      if (most > w->limit) most = w->limit;
       if (most == 0) most = 1;
       call->keys = left < most ? (uint32_t)left : most;
       call->key[0] = w->next;
