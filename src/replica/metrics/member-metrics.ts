@@ -241,7 +241,7 @@ function watchMetrics(metrics: MetricsRegistry, replica: Replica): void {
     "gauge",
     "pending_events_total",
     "Events that wait to go out to watchers.",
-    () => replica.store.currentRevision - watch.hub.position,
+    () => watch.hub.pendingRevisions,
   );
 }
 

@@ -1,5 +1,4 @@
 import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
-import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
@@ -17,22 +16,14 @@ const WATCHERS_PER_STEP = 64;
 export interface ProgressOptions {
   readonly clock: Clock;
   readonly random: Random;
-  readonly store: KvStore;
   readonly hub: WatcherHub;
   readonly scheduler: Scheduler;
   readonly intervalMs: number;
 }
 
-/** Something to do once all events up to a revision have been sent. */
-interface Due {
-  readonly revision: number;
-  readonly run: () => void;
-}
-
 /** Sends progress notifications, on request and periodically. */
 export class WatchProgress {
   readonly #options: ProgressOptions;
-  readonly #due: Due[] = [];
 
   constructor(options: ProgressOptions) {
     this.#options = options;
@@ -42,44 +33,17 @@ export class WatchProgress {
   requested(stream: WatchStream): void {
     // The reader does not keep up: answers that it does not read could pile up without limit.
     if (!stream.hasCapacity) return;
-    const { hub } = this.#options;
-    this.#whenDelivered(() => {
-      if (stream.isClosed || !stream.hasCapacity || !stream.isCaughtUp(hub.position)) return;
-      stream.sendProgress(hub.position, null);
+    this.#options.hub.whenDelivered(stream, (revision) => {
+      if (revision === null || stream.isClosed || !stream.hasCapacity) return;
+      if (stream.isCaughtUp(revision)) stream.sendProgress(revision, null);
     });
-  }
-
-  /** To be called after live watchers have got events. */
-  advanced(): void {
-    const due = this.#due;
-    if (due.length === 0) return;
-    const { position, isDelivering } = this.#options.hub;
-    // A watcher that has just got newer events must not be told of an older revision.
-    if (isDelivering) return;
-    let done = 0;
-    while (done < due.length && due[done]!.revision <= position) done += 1;
-    for (const { run } of due.splice(0, done)) run();
   }
 
   /** Makes the timer of a stream; it counts as if it had run since the stream began. */
   timer(stream: WatchStream): ProgressTimer {
     const { random, intervalMs } = this.#options;
     const share = random.uint32() / 0x1_0000_0000;
-    const whenDelivered = (run: () => void): void => this.#whenDelivered(run);
-    return new ProgressTimer(
-      this.#options,
-      stream,
-      intervalMs * (1 + JITTER_SHARE * share),
-      whenDelivered,
-    );
-  }
-
-  /** Calls `run` when all events up to the present revision have been sent. */
-  #whenDelivered(run: () => void): void {
-    const { hub, store } = this.#options;
-    const revision = store.currentRevision;
-    if (hub.position >= revision) run();
-    else this.#due.push({ revision, run });
+    return new ProgressTimer(this.#options, stream, intervalMs * (1 + JITTER_SHARE * share));
   }
 }
 
@@ -88,7 +52,6 @@ export class ProgressTimer implements Task {
   readonly #options: ProgressOptions;
   readonly #stream: WatchStream;
   readonly #intervalMs: number;
-  readonly #whenDelivered: (run: () => void) => void;
   readonly #startMs: number;
   #timer: TimerHandle = 0;
   #watchers: Iterator<StreamWatcher> | null = null;
@@ -97,12 +60,10 @@ export class ProgressTimer implements Task {
     options: ProgressOptions,
     stream: WatchStream,
     intervalMs: number,
-    whenDelivered: (run: () => void) => void,
   ) {
     this.#options = options;
     this.#stream = stream;
     this.#intervalMs = intervalMs;
-    this.#whenDelivered = whenDelivered;
     this.#startMs = options.clock.monotonicMs();
   }
 
@@ -129,7 +90,7 @@ export class ProgressTimer implements Task {
     this.start();
     // The last reports are still being sent: a reader that slow needs no more of them.
     if (this.#watchers !== null) return;
-    this.#whenDelivered(() => {
+    this.#options.hub.whenDelivered(stream, () => {
       if (stream.isClosed || this.#watchers !== null) return;
       this.#watchers = stream.watchers[Symbol.iterator]();
       this.#options.scheduler.add(this);
@@ -147,10 +108,11 @@ export class ProgressTimer implements Task {
       }
       const watcher = next.value;
       if (!watcher.progressNotify) continue;
-      const { position } = hub;
       const isDue = watcher.isQuiet && watcher.state === "live" && stream.hasCapacity;
       watcher.isQuiet = true;
-      if (isDue && watcher.startRevision <= position) stream.sendProgress(position, watcher);
+      if (!isDue) continue;
+      const position = hub.positionOf(watcher);
+      if (watcher.startRevision <= position) stream.sendProgress(position, watcher);
     }
     return false;
   }

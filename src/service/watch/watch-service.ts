@@ -63,7 +63,6 @@ export class WatchService implements Handler {
     this.#progress = new WatchProgress({
       clock,
       random,
-      store,
       hub,
       scheduler,
       intervalMs: progressIntervalMs,
@@ -168,12 +167,10 @@ export class WatchService implements Handler {
     const step = (deadlineMs: number, startMs: number): boolean => {
       let isBusy = work(startMs);
       if (isBusy) afterWork();
-      this.#progress.advanced();
       while (isBusy) {
         const nowMs = this.#options.clock.monotonicMs();
         if (nowMs >= deadlineMs) break;
         isBusy = work(nowMs);
-        this.#progress.advanced();
       }
       this.#context.batch.flush();
       return !isBusy;

@@ -196,7 +196,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const watchers = Array.from(this.#watchers.values(), (watcher) => {
       const { id, spec, startRevision, fragment, progressNotify, isCompacted } = watcher;
       // The hub does not advance `from` while a watcher is in a group.
-      const scanned = watcher.state === "live" ? hub.position : 0;
+      const scanned = watcher.state === "live" ? hub.positionOf(watcher) : 0;
       const from = Math.max(watcher.from, watcher.deliveredRevision + 1, scanned + 1);
       return { id, spec, startRevision, fragment, progressNotify, isCompacted, from };
     });

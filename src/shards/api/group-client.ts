@@ -61,7 +61,7 @@ export class GroupClient {
       // Ever more slowly, so that a read that is merely large is not repeated many times.
       yield* flows.wait(Math.min(untilMs, flows.nowMs + heartbeatMs * (tries + 1)), (done) => {
         first.wake = () => done(null);
-        link().ask(this.#replica(group, tries), request, onAnswer);
+        link().ask(this.replica(group, tries), request, onAnswer);
       });
       while (first.answer === null && flows.nowMs < Math.min(untilMs, busyUntilMs)) {
         yield* flows.wait(Math.min(untilMs, busyUntilMs), (done) => {
@@ -93,14 +93,14 @@ export class GroupClient {
     const { ledger, link } = this.#options;
     if (!ledger.has(group)) return onAnswer(answerOf({ status: pb.AnswerStatus.REFUSED }));
     const kind = { case: "freeze", value: { fence: ledger.count(group).fence } } as const;
-    link().ask(this.#replica(group, tries), { group, slots: 0, kind }, onAnswer);
+    link().ask(this.replica(group, tries), { group, slots: 0, kind }, onAnswer);
   }
 
   /**
    * The reachable holders in turn, beginning with the preferred leader. This member comes first,
    * unless the group is moving: a replica that leaves would drop the requests in flight.
    */
-  #replica(group: number, tries: number): bigint {
+  replica(group: number, tries: number): bigint {
     const { memberId, placement, isUp } = this.#options;
     const all = placement.holdersOf(group);
     const usable = all.filter(isUp);

@@ -124,7 +124,7 @@ export class RuleCalls {
         yield* this.#options.client.query(group, { case: "scan", value }, untilMs),
       );
       if (answer.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
-      if (answer.events.length > 0) throw new Failure("shardRuleInUse");
+      if (answer.hasEvent) throw new Failure("shardRuleInUse");
       if (!answer.more) return;
       value = { ...scan, first: answer.revision, firstSub: answer.sub };
     }

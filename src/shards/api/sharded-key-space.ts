@@ -308,16 +308,24 @@ export class ShardedKeySpace implements KeySpace {
   }
 
   #newHub({ store, hashSeed, onWork }: WatchHubOptions): ShardHub {
-    const { platform, config } = this.#options.host;
+    const { host, node, isReachable } = this.#options;
+    const { memory, random } = host.platform;
     return new ShardHub({
       store,
       hashSeed,
       onWork,
+      memory,
+      feeds: {
       ledger: this.sequencer.ledger,
       flows: this.#flows,
       client: this.#client,
-      memory: platform.memory,
-      patienceMs: config.electionTimeoutMs,
+      link: () => node().link,
+      isReachable,
+      random,
+      eventMemory: memory.account("replies"),
+      heartbeatMs: host.config.heartbeatIntervalMs,
+      electionTimeoutMs: host.config.electionTimeoutMs,
+      },
     });
   }
 

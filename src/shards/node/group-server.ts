@@ -10,6 +10,7 @@ import { answerOf } from "../protocol/group-reader.ts";
 import type { GroupState } from "../protocol/group-state.ts";
 import { readHistory } from "../snapshot/history-page.ts";
 import type { GroupFiles } from "../store/group-files.ts";
+import { FeedServer } from "../watch/feed-server.ts";
 import type { Control } from "./control.ts";
 import type { Epochs } from "./epochs.ts";
 import type { OnAnswer } from "./link.ts";
@@ -37,6 +38,9 @@ export interface GroupServerOptions {
   readonly patienceMs: number;
   readonly control: () => Control;
   readonly epochs: Epochs;
+  /** For the ranges that members watch. */
+  readonly hashSeed: number;
+  readonly feedMemory: MemoryAccount;
   /** For long reads. */
   readonly memory: MemoryAccount;
 }
@@ -51,12 +55,22 @@ export class GroupServer {
   readonly #early = new Map<number, Received[]>();
   #earlyCount = 0;
   readonly #longReads: LongReads;
+  readonly #feeds: FeedServer;
   /** For the groups that this member leads, or has led. */
   readonly #writes = new Map<number, WriteQueue>();
 
   constructor(options: GroupServerOptions) {
     this.#options = options;
     this.#longReads = new LongReads(options);
+    this.#feeds = new FeedServer({
+      clock: options.clock,
+      scheduler: options.scheduler,
+      memory: options.feedMemory,
+      hashSeed: options.hashSeed,
+      electionTimeoutMs: options.patienceMs,
+      control: options.control,
+      stateOf: (group) => this.#stateOf(group),
+    });
   }
 
   /** Each request is one step of a task, since one range may ask all groups of a member. */
@@ -66,12 +80,15 @@ export class GroupServer {
     if (kind?.case === "hold") return files.holds.update(kind.value);
     if (kind?.case === "reports") return epochs.add(kind.value.reports);
     if (kind?.case === "writes") return this.#write(group, kind.value, onAnswer);
+    if (kind?.case === "poll") return this.#feeds.poll(request, kind.value, onAnswer);
+    if (kind?.case === "flush") return this.#feeds.flush(request, kind.value);
     if (this.#inbox.size + this.#earlyCount >= REQUESTS_MAX) return refuse(onAnswer);
     this.#enqueue({ request, onAnswer, untilMs: clock.monotonicMs() + patienceMs });
   }
 
   /** The group has executed more slots. */
   advanced(group: number, executed: number): void {
+    this.#feeds.advanced(group);
     for (const read of this.#takeEarly(group, ({ request }) => request.slots <= executed)) {
       this.#enqueue(read);
     }
@@ -80,6 +97,7 @@ export class GroupServer {
   /** Call at every heartbeat. */
   expire(nowMs: number): void {
     this.#longReads.tick();
+    this.#feeds.expire(nowMs);
     for (const [group, queue] of this.#writes) {
       const isCurrent = this.#stateOf(group) === queue.state;
       const isServed = isCurrent && this.#takesWrites(group);

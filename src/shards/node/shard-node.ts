@@ -92,6 +92,8 @@ export class ShardNode {
       control,
       epochs: this.#epochs,
       patienceMs: config.electionTimeoutMs,
+      hashSeed: platform.random.uint32(),
+      feedMemory: platform.memory.account("watchers"),
       memory: platform.memory.account("replies"),
     });
     this.driver = new GroupDriver({

@@ -24,17 +24,14 @@ import {
 import { type KeyLookup, LOOKUP_KEYS_MAX } from "../../state/mvcc/store/key-lookup.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
-import { NO_END, WatchFlag } from "../../state/mvcc/watch/watcher.ts";
+import { NO_END } from "../../state/mvcc/watch/watcher.ts";
 import { ByteSlab } from "./byte-slab.ts";
 import { keysOf, returnsKeys } from "./footprint.ts";
 import type { LeaseKeys } from "./group-index.ts";
 import type { Keys } from "./routing.ts";
 
-/** The memory of a decoded event besides its bytes. */
-export const DECODED_EVENT_BYTES = 600;
-/** A scan stops after this many events or runs of other changes: a few milliseconds. */
-const SCAN_STEPS = 1000;
-const SKIP_STEPS = 100;
+/** A scan stops after this many runs of other changes: a few milliseconds. */
+const SCAN_STEPS = 10;
 
 /** A batch of gets leaves out larger values, and all values beyond the total. */
 const GET_VALUE_BYTES_MAX = 64 * 1024;
@@ -138,29 +135,22 @@ export class GroupReader {
   }
 
   /** The caller has waited until every write up to `scan.last` was executed. */
-  scan({ key, rangeEnd, first, firstSub, last, prevKv, bytesMax }: pb.Scan): pb.Answer {
+  scan({ key, rangeEnd, first, firstSub, last }: pb.Scan): pb.Answer {
     const { store } = this;
     if (first < store.compactRevision) return answerOf({ status: pb.AnswerStatus.COMPACTED });
     const end = rangeEnd.length === 0 ? NO_END : rangeEnd;
-    const spec = { key, end, flags: prevKv ? WatchFlag.prevKv : 0 };
+    const spec = { key, end, flags: 0 };
     const scan = new EventScan(store, spec, {
       first,
       firstSub,
       last,
       prevFrom: store.compactRevision,
     });
-    const events: pb.ScannedEvent[] = [];
-    for (let bytes = 0, steps = 0; bytes <= bytesMax && steps < SCAN_STEPS;) {
+    for (let steps = 0; steps < SCAN_STEPS; steps += 1) {
       const state = scan.next();
-      if (state === "end") return answerOf({ events });
-      steps += state === "paused" ? SKIP_STEPS : 1;
-      if (state === "paused") continue;
-      const framed = new Uint8Array(scan.size());
-      bytes += scan.copyPart(0, { into: framed, at: 0, maxBytes: framed.length });
-      bytes += DECODED_EVENT_BYTES;
-      events.push({ sub: scan.sub, framed });
+      if (state !== "paused") return answerOf({ hasEvent: state === "event" });
     }
-    return answerOf({ events, more: true, revision: scan.revision, sub: scan.sub + 1 });
+    return answerOf({ more: true, revision: scan.revision, sub: scan.sub + 1 });
   }
 
   /** Every revision in `read` is one of this store, and stays readable. */

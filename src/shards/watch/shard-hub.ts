@@ -1,102 +1,127 @@
-// The watch hub of a sharded cluster. Streams, progress and backpressure are the usual ones.
+// The watch hub of a sharded cluster (ADR 0052). Streams and backpressure are the usual ones.
+//
+//     FeedServer ──▶ GroupFeed ──▶ WatchLane ──▶ streams
+//     on a replica   one for each  live, near and far: for each group,
+//                    group         and for all groups together
 
+import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import { joinBytes, newSpan } from "../../base/span.ts";
-import type { MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
-import { RETRY_MS } from "../../platform/sched/retry.ts";
-import type { WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
-import { Subscriptions } from "../../state/mvcc/watch/subscriptions.ts";
-import { type Subscription, type Watcher, WatchFlag } from "../../state/mvcc/watch/watcher.ts";
-import type { WatcherState } from "../../state/mvcc/watch/watcher.ts";
-import { Coverage, type EventFetchOptions, type Fetched, fetchEvents } from "./event-fetch.ts";
-import { mergeEvents, type ShardEvent } from "./event-fetch.ts";
-import { Failure, type Flow } from "../api/flows.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { EMPTY_BYTES } from "../../proto/wire.ts";
+import { NEAR_REVISIONS } from "../../state/mvcc/watch/catch-up.ts";
+import type { OnDelivered, WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
+import { NO_END, setState, type Watcher, type WatcherState, type WatchOwner } from "../../state/mvcc/watch/watcher.ts";
+import type { Flow } from "../api/flows.ts";
+import type { Ledger } from "../protocol/ledger.ts";
+import type { Routing } from "../protocol/routing.ts";
+import type { GroupFeedOptions } from "./group-feed.ts";
+import { LaneCatchUp } from "./lane-catch-up.ts";
+import { LaneProgress } from "./lane-progress.ts";
+import { WatchLane, type WatchLaneOptions } from "./watch-lane.ts";
 
-/** Watchers at most this many revisions behind have their own lane, as in an unsharded member. */
-const NEAR_REVISIONS = 10_000;
-/** A response with history ends at a revision after this many bytes, or etcd's 1,000 revisions. */
-const BATCH_BYTES = 2 * 1024 * 1024;
-const BATCH_REVISIONS = 1000;
-/** Events that one step matches or delivers: less than a millisecond. */
-const MATCHES_PER_STEP = 500;
+const ALL_GROUPS = -1;
+/** A progress request is ignored after so many election timeouts: enough to try every replica. */
+const PROGRESS_TIMEOUTS = 3;
 
-export interface ShardHubOptions extends EventFetchOptions, WatchHubOptions {
+export interface ShardHubOptions extends WatchHubOptions {
+  readonly feeds: GroupFeedOptions;
   readonly memory: MemoryBudget;
 }
 
-/** Watchers that are served together, in rounds: fetch, then deliver. */
-interface Lane {
-  readonly watchers: Set<Watcher>;
-  readonly subscriptions: Subscriptions;
-  /** Holds the events of the round. */
-  readonly memory: MemoryAccount;
-  isFetching: boolean;
-  delivering: Sliced<void> | null;
+/** The lanes of the watchers that need the same groups. */
+interface Lanes {
+  readonly live: WatchLane;
+  readonly near: LaneCatchUp;
+  readonly far: LaneCatchUp;
 }
 
 /**
- * Live watchers share one round for each batch of new revisions. A watcher whose group does not
- * answer, or has too much, leaves them and catches up in another lane.
+ * Assigns watchers to lanes. A watcher needs either one group or all of them, and shares a lane
+ * only with watchers that need the same. So a dead group delays no others.
  *
- * A round visits only the live watchers that have events in it, so their `from` may be old.
- *
- * Invariant: a watcher that is not live has had exactly its events below `from`, in order.
- * Invariant: a live watcher has also had all its events up to `position`, which never decreases.
- * Invariant: between rounds, `#coverage` covers all live watchers.
+ * Invariant: a watcher outside a lane has had exactly its events below `from`.
+ * Invariant: a lane delivers no revision that was written under a later routing than its own.
  */
 export class ShardHub implements WatcherHub {
   watchers = 0;
-  slowWatchers = 0;
   readonly #options: ShardHubOptions;
-  readonly #live: Lane;
-  readonly #near: Lane;
-  readonly #far: Lane;
-  #position = 0;
-  /** The watchers of the live lane that are not live yet. */
-  readonly #joiners = new Set<Watcher>();
-  #coverage: Coverage;
-  /** How many of the watchers in `#coverage` are no longer live. */
-  #departures = 0;
+  readonly #laneOptions: WatchLaneOptions;
+  readonly #ledger: Ledger;
+  readonly #progress: LaneProgress;
+  #routing: Routing;
+  /** By group, or ALL_GROUPS. */
+  readonly #lanes = new Map<number, Lanes>();
+  /** With those of an earlier routing, until their watchers have moved. */
+  readonly #live = new Set<WatchLane>();
+  readonly #dueLive = new Set<WatchLane>();
+  readonly #dueCatchUps = new Set<LaneCatchUp>();
+  /** Each adds, moves or removes one watcher per step. */
+  readonly #jobs = new Queue<Sliced<void>>();
+  #slow = 0;
+  #isTicking = false;
 
   constructor(options: ShardHubOptions) {
+    const { feeds, store, hashSeed, memory } = options;
     this.#options = options;
-    [this.#live, this.#near, this.#far] = [newLane(options), newLane(options), newLane(options)];
-    this.#coverage = new Coverage(options.ledger.routing);
+    this.#ledger = feeds.ledger;
+    this.#routing = feeds.ledger.routing;
+    this.#progress = new LaneProgress(feeds.ledger, this.#live, memory.account("watchers"));
+    this.#laneOptions = {
+      feeds,
+      store,
+      hashSeed,
+      rangeMemory: memory.account("watchers"),
+      onRefused: (watcher) => this.#detach(watcher, "parked"),
+      onCompacted: (watcher) => this.#cancel(watcher),
+    };
   }
 
-  get position(): number {
-    return this.#live.watchers.size === 0 ? this.#options.ledger.revision : this.#position;
+  get slowWatchers(): number {
+    return this.#live.values().reduce((sum, lane) => sum + lane.stalledWatchers, this.#slow);
   }
 
-  get isDelivering(): boolean {
-    return this.#live.delivering !== null;
+  get pendingRevisions(): number {
+    const behind = [...this.#live].filter((lane) => lane.isBehind);
+    return Math.max(0, ...behind.map((lane) => this.#ledger.revision - lane.position));
+  }
+
+  positionOf({ group, from }: Watcher): number {
+    return Math.max((group as WatchLane).position, Math.min(from - 1, this.#ledger.revision));
+  }
+
+  whenDelivered(owner: WatchOwner, done: OnDelivered): void {
+    const { flows, electionTimeoutMs } = this.#options.feeds;
+    this.#progress.add(owner, flows.nowMs + PROGRESS_TIMEOUTS * electionTimeoutMs, done);
   }
 
   published(): void {
-    if (this.#live.watchers.size > 0) this.#options.onWork();
+    if (this.#routing !== this.#ledger.routing) this.#reroute();
+    for (const lane of this.#live) if (!lane.isUnused) lane.wake();
   }
 
   add(watcher: Watcher, from: number): void {
     watcher.from = from;
     this.watchers += 1;
-    if (from > this.#options.ledger.revision) this.#move(watcher, this.#live, "live");
-    else this.#fallBehind(watcher);
+    if (from > this.#ledger.revision) this.#place(watcher, this.#ledger.revision);
+    else {
+      this.#detach(watcher, "waiting");
+      this.#start(this.#admitting([watcher], "waiting"));
+    }
+    if (!this.#isTicking) this.#options.feeds.flows.run(this.#ticking(), () => {});
   }
 
   remove(watcher: Watcher): void {
     if (watcher.state === "gone") return;
-    this.#move(watcher, null, "gone");
+    this.#detach(watcher, "gone");
     this.watchers -= 1;
   }
 
   removeAll(watchers: Iterator<Watcher>): void {
-    for (const watcher of { [Symbol.iterator]: () => watchers }) this.remove(watcher);
+    this.#start(this.#removing(Iterator.from(watchers)));
   }
 
   resumeAll(watchers: Iterator<Watcher>): void {
-    for (const watcher of { [Symbol.iterator]: () => watchers }) {
-      if (watcher.state === "parked") this.#fallBehind(watcher);
-    }
+    this.#start(this.#admitting(Iterator.from(watchers), "parked"));
   }
 
   advanceParked(watcher: Watcher, revision: number): void {
@@ -106,204 +131,140 @@ export class ShardHub implements WatcherHub {
   /** Only a federation skips revisions, and a sharded cluster cannot be part of one. */
   bumped(): void {}
 
-  stepLive(): boolean {
-    const isCurrent = this.position >= this.#options.ledger.revision && this.#joiners.size === 0;
-    return (!isCurrent || this.isDelivering) && this.#step(this.#live);
+  stepLive(nowMs: number): boolean {
+    return stepNext(this.#dueLive, nowMs);
   }
 
-  stepOthers(): boolean {
-    const isNearBusy = this.#step(this.#near);
-    return this.#step(this.#far) || isNearBusy;
+  stepOthers(nowMs: number): boolean {
+    const job = this.#jobs.shift();
+    if (job?.next().done === false) this.#jobs.push(job);
+    return stepNext(this.#dueCatchUps, nowMs) || job !== undefined;
   }
 
-  #step(lane: Lane): boolean {
-    if (lane.delivering !== null) {
-      if (lane.delivering.next().done === true) lane.delivering = null;
-      return true;
-    }
-    if (lane.isFetching || lane.watchers.size === 0) return false;
-    if (lane !== this.#live) this.#dropCompacted(lane);
-    const watchers = [...(lane === this.#live ? this.#joiners : lane.watchers)];
-    lane.isFetching = true;
-    this.#options.flows.run(this.#fetch(lane, watchers), (fetched) => {
-      if (fetched instanceof Failure) return;
-      lane.isFetching = false;
-      lane.delivering = this.#deliverAll(lane, watchers, fetched);
-      this.#options.onWork();
-    });
-    return true;
-  }
-
-  /** Fetches for `watchers`, and in the live lane also for all live ones. */
-  *#fetch(lane: Lane, watchers: readonly Watcher[]): Flow<Fetched> {
-    const fetched = yield* fetchEvents(this.#options, this.#covering(lane, watchers), lane.memory);
-    const isStuck = (watcher: Watcher): boolean =>
-      watcher.state === "waiting" && fetched.completeFor(watcher) < watcher.from;
-    if (watchers.length > 0 && watchers.every(isStuck))
-      yield* this.#options.flows.sleep(RETRY_MS.request);
-    return fetched;
-  }
-
-  *#covering(lane: Lane, watchers: readonly Watcher[]): Sliced<Coverage> {
-    const { routing } = this.#options.ledger;
-    const coverage = new Coverage(routing);
-    if (lane === this.#live) {
-      const first = this.#position + 1;
-      // A coverage only widens, so it is rebuilt when most of its watchers have left.
-      if (this.#coverage.routing !== routing || this.#departures > lane.watchers.size) {
-        this.#coverage = new Coverage(routing);
-        // Events from before a new rule may be in any group, so the next round narrows it again.
-        this.#departures = first < routing.table.since ? Infinity : 0;
-        const live = [...lane.watchers].filter(({ state }) => state === "live");
-        for (const watcher of live) this.#updateFrom(watcher);
-        yield* this.#coverage.addAll(live);
+  *#ticking(): Flow<void> {
+    const { flows, heartbeatMs } = this.#options.feeds;
+    this.#isTicking = true;
+    while (this.watchers > 0) {
+      yield* flows.sleep(heartbeatMs);
+      this.#progress.expire(flows.nowMs);
+      for (const { live, near, far } of this.#lanes.values()) {
+        for (const lane of [live, near.lane, far.lane]) if (!lane.isUnused) lane.wake();
       }
-      coverage.include(this.#coverage, first);
     }
-    yield* coverage.addAll(watchers);
-    return coverage;
+    this.#isTicking = false;
   }
 
-  #dropCompacted(lane: Lane): void {
-    const { compactRevision } = this.#options.store;
-    for (const watcher of lane.watchers) {
-      if (watcher.from >= compactRevision) continue;
-      this.#move(watcher, null, "compacted");
-      watcher.owner.compacted(watcher, compactRevision);
-    }
+  #start(job: Sliced<void>): void {
+    this.#jobs.push(job);
+    this.#options.onWork();
   }
 
-  *#deliverAll(lane: Lane, fetchedFor: readonly Watcher[], fetched: Fetched): Sliced<void> {
-    const isLive = lane === this.#live;
-    const matched = yield* matchEvents(lane.subscriptions, yield* mergeEvents(fetched.events));
-    const live = isLive ? this.#affected(matched, fetched) : [];
-    let matches = 0;
-    for (const watcher of live.concat(fetchedFor)) {
-      if (!lane.watchers.has(watcher)) continue;
-      this.#updateFrom(watcher);
-      const [first, last] = [watcher.from, fetched.completeFor(watcher)];
-      const all = matched.get(watcher.subscription!) ?? [];
-      const events = all.filter(({ revision }) => revision >= first && revision <= last);
-      const isTaken = events.length === 0 || (yield* this.#deliver(watcher, events, lane));
-      if (isTaken) watcher.from = Math.max(watcher.from, last + 1);
-      // Delivering may have ended the stream.
-      if (!lane.watchers.has(watcher)) continue;
-      if (!isTaken) this.#move(watcher, null, "parked");
-      else if (watcher.from <= fetched.target) this.#fallBehind(watcher);
-      else if (!isLive) this.#move(watcher, this.#live, "behind");
-      else if (watcher.state !== "live") this.#move(watcher, this.#live, "live");
-      matches += 1 + all.length;
-      if (matches < MATCHES_PER_STEP) continue;
-      matches = 0;
+  *#removing(watchers: Iterable<Watcher>): Sliced<void> {
+    for (const watcher of watchers) {
+      this.remove(watcher);
       yield;
     }
-    if (isLive) this.#position = Math.max(this.#position, fetched.target);
-    lane.memory.set(0);
   }
 
-  /** The live watchers that have events in a round, or may have missed some. */
-  #affected(matched: ReadonlyMap<Subscription, unknown>, { isComplete }: Fetched): Watcher[] {
-    const watchers = isComplete
-      ? [...matched.keys()].flatMap((subscription) => subscription.watchers)
-      : [...this.#live.watchers];
-    return watchers.filter((watcher): watcher is Watcher => watcher?.state === "live");
-  }
-
-  #updateFrom(watcher: Watcher): void {
-    if (watcher.state === "live") watcher.from = Math.max(watcher.from, this.#position + 1);
-  }
-
-  /** Returns false if the stream is full. `from` is then the first revision that it has refused. */
-  *#deliver(watcher: Watcher, events: readonly ShardEvent[], lane: Lane): Sliced<boolean> {
-    const isLive = lane === this.#live;
-    // The groups compact later than the control group. History must not show the difference.
-    const prevFrom = isLive ? 0 : this.#options.store.compactRevision;
-    const withPrev = (watcher.spec.flags & WatchFlag.prevKv) !== 0;
-    const revisionsMax = isLive ? 1 : BATCH_REVISIONS;
-    let [parts, eventBytes, revisions]: [Uint8Array[], number, number] = [[], 0, 0];
-    for (const [at, event] of events.entries()) {
-      if (at % MATCHES_PER_STEP === MATCHES_PER_STEP - 1) yield;
-      if (!lane.watchers.has(watcher)) return false;
-      const { revision: last } = event;
-      parts.push(event.framed(withPrev && last - 1 >= prevFrom));
-      eventBytes += parts.at(-1)!.length;
-      const next = events[at + 1];
-      if (next?.revision === last) continue;
-      revisions += 1;
-      if (next !== undefined && revisions < revisionsMax && eventBytes < BATCH_BYTES) continue;
-      const { revision: eventMain, sub: eventSub } = events[at + 1 - parts.length]!;
-      const delivery = { first: watcher.from, last, eventMain, eventSub, eventBytes, isLive };
-      const body = joinBytes(parts);
-      if (
-        !watcher.owner.deliver(watcher, { ...delivery, events: parts.length, body, view: null })
-      ) {
-        return false;
-      }
-      watcher.from = last + 1;
-      [parts, eventBytes, revisions] = [[], 0, 0];
+  /** Lets the watchers that are still in `state` catch up. */
+  *#admitting(watchers: Iterable<Watcher>, state: WatcherState): Sliced<void> {
+    for (const watcher of watchers) {
+      if (watcher.state !== state) continue;
+      if (watcher.from < this.#options.store.compactRevision) this.#cancel(watcher);
+      else this.#catchUp(watcher);
+      yield;
     }
-    return true;
   }
 
-  #fallBehind(watcher: Watcher): void {
-    const isNear = this.#options.ledger.revision - watcher.from <= NEAR_REVISIONS;
-    this.#move(watcher, isNear ? this.#near : this.#far, "waiting");
-  }
-
-  /** In the live lane, "behind" marks a watcher that becomes live with the next round. */
-  #move(watcher: Watcher, to: Lane | null, state: WatcherState): void {
-    this.#position = this.position;
-    this.#updateFrom(watcher);
-    const lane = [this.#live, this.#near, this.#far].find(({ watchers }) => watchers.has(watcher));
-    if (lane !== to) {
-      lane?.watchers.delete(watcher);
-      lane?.subscriptions.leave(watcher);
-      to?.watchers.add(watcher);
-      to?.subscriptions.join(watcher);
+  /** After a split or a new rule, all watchers continue in new lanes. */
+  #reroute(): void {
+    this.#routing = this.#ledger.routing;
+    for (const { live, near, far } of this.#lanes.values()) {
+      live.close();
+      this.#start(this.#moving(live, near.close().concat(far.close())));
     }
-    if (watcher.state === "live") this.#departures += 1;
-    if (state === "live") this.#coverage.add(watcher);
-    watcher.owner.liveWatchers += Number(state === "live") - Number(watcher.state === "live");
-    this.slowWatchers += Number(isSlow(state)) - Number(isSlow(watcher.state));
-    watcher.state = state;
-    if (state === "behind") this.#joiners.add(watcher);
-    else this.#joiners.delete(watcher);
-    if (to !== null && state !== "live") this.#options.onWork();
+    this.#lanes.clear();
+  }
+
+  *#moving(live: WatchLane, behind: readonly Watcher[]): Sliced<void> {
+    for (const watcher of live.watchers()) {
+      this.#place(watcher, live.position);
+      yield;
+    }
+    this.#live.delete(live);
+    for (const watcher of behind) {
+      if (watcher.state === "behind") this.#catchUp(watcher);
+      yield;
+    }
+  }
+
+  /** Makes a watcher live if it can. It has had its events up to `position` at least. */
+  #place(watcher: Watcher, position: number): void {
+    this.#detach(watcher, "live");
+    const { live } = this.#lanesOf(watcher);
+    const fits = live.isUnused ? this.#isNear(position) : watcher.from > live.reached;
+    // Events from before a new rule may be in any group, but later ones need only their own.
+    if (fits && watcher.from >= this.#routing.table.since) live.join(watcher, position);
+    else this.#catchUp(watcher);
+  }
+
+  #catchUp(watcher: Watcher): void {
+    this.#detach(watcher, "behind");
+    const { near, far } = this.#lanesOf(watcher);
+    (this.#isNear(watcher.from) ? near : far).add(watcher);
+  }
+
+  #isNear(revision: number): boolean {
+    return this.#ledger.revision - revision <= NEAR_REVISIONS;
+  }
+
+  #cancel(watcher: Watcher): void {
+    this.#detach(watcher, "compacted");
+    watcher.owner.compacted(watcher, this.#options.store.compactRevision);
+  }
+
+  #detach(watcher: Watcher, state: WatcherState): void {
+    watcher.group?.leave(watcher);
+    this.#slow += setState(watcher, state);
+  }
+
+  #lanesOf({ spec: { key, end }, from }: Watcher): Lanes {
+    const routing = this.#routing;
+    const keys = { key, rangeEnd: end ?? EMPTY_BYTES };
+    const groups = end === NO_END ? routing.all : routing.groupsOf(keys, from);
+    const name = groups.length === 1 ? groups[0]! : ALL_GROUPS;
+    if (!this.#lanes.has(name)) this.#lanes.set(name, this.#newLanes(groups));
+    return this.#lanes.get(name)!;
+  }
+
+  #newLanes(groups: readonly number[]): Lanes {
+    const live: WatchLane = new WatchLane(this.#laneOptions, groups, true, () => {
+      this.#dueLive.add(live);
+      this.#options.onWork();
+    });
+    this.#live.add(live);
+    return { live, near: this.#newCatchUp(groups, live), far: this.#newCatchUp(groups, live) };
+  }
+
+  #newCatchUp(groups: readonly number[], live: WatchLane): LaneCatchUp {
+    const catchUp: LaneCatchUp = new LaneCatchUp({
+      ledger: this.#ledger,
+      lane: new WatchLane(this.#laneOptions, groups, false, () => {
+        this.#dueCatchUps.add(catchUp);
+        this.#options.onWork();
+      }),
+      live,
+      onReplayed: (watcher, position) => this.#place(watcher, position),
+    });
+    return catchUp;
   }
 }
 
-function newLane({ hashSeed, memory }: ShardHubOptions): Lane {
-  return {
-    watchers: new Set(),
-    subscriptions: new Subscriptions(hashSeed),
-    memory: memory.account("replies"),
-    isFetching: false,
-    delivering: null,
-  };
-}
-
-/** The events of each subscription that has any, in order. */
-function* matchEvents(
-  subscriptions: Subscriptions,
-  events: readonly ShardEvent[],
-): Sliced<Map<Subscription, ShardEvent[]>> {
-  const matched = new Map<Subscription, ShardEvent[]>();
-  const found: Subscription[] = [];
-  let matches = 0;
-  for (const event of events) {
-    subscriptions.match(newSpan(event.key), found);
-    for (const subscription of found) {
-      if (!event.passes(subscription.spec.flags)) continue;
-      if (matched.get(subscription)?.push(event) === undefined) matched.set(subscription, [event]);
-    }
-    matches += 1 + found.length;
-    if (matches < MATCHES_PER_STEP) continue;
-    matches = 0;
-    yield;
-  }
-  return matched;
-}
-
-function isSlow(state: WatcherState): boolean {
-  return state === "behind" || state === "waiting" || state === "parked";
+/** Runs one step, round robin. Returns false if nothing was due. */
+function stepNext<T extends { step(nowMs: number): boolean }>(due: Set<T>, nowMs: number): boolean {
+  const [next] = due;
+  if (next === undefined) return false;
+  due.delete(next);
+  if (next.step(nowMs)) due.add(next);
+  return true;
 }

@@ -6,7 +6,7 @@ import type { Watcher } from "./watcher.ts";
  * Watchers at most this many revisions behind get their own lane, so long replays do not delay
  * them.
  */
-const NEAR_REVISIONS = 10_000;
+export const NEAR_REVISIONS = 10_000;
 /** Groups per lane: one running, and one for watchers that need revisions it has already passed. */
 const GROUPS_PER_LANE = 2;
 /** Watchers that are moved in one step: 0.1 ms. */

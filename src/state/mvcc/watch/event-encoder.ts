@@ -6,9 +6,9 @@ import type { KvStore } from "../store/store.ts";
 import { newKeyState } from "../types.ts";
 
 /** WatchResponse.events, field 11, length delimited. */
-const TAG_EVENTS = 0x5a;
+export const TAG_EVENTS = 0x5a;
 /** mvccpb.Event: 1 type, 2 kv, 3 prev_kv. */
-const TAG_TYPE = 0x08;
+export const TAG_TYPE = 0x08;
 const TYPE_DELETE = 1;
 const TAG_KV = 0x12;
 const TAG_PREV_KV = 0x1a;

@@ -3,7 +3,7 @@ import { Queue } from "../../../base/queue.ts";
 import type { KvStore } from "../store/store.ts";
 import { CatchUp } from "./catch-up.ts";
 import { WatcherGroup } from "./watcher-group.ts";
-import type { Watcher, WatcherState } from "./watcher.ts";
+import { setState, type Watcher, type WatcherState, type WatchOwner } from "./watcher.ts";
 
 /** Watchers that are added or removed in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
@@ -19,7 +19,10 @@ export interface WatchHubOptions {
 }
 
 /** What streams need of a hub. A sharded cluster has another one, which reads other members. */
-export type WatcherHub = Pick<WatchHub, keyof WatchHub>;
+export type WatcherHub = Omit<WatchHub, "position">;
+
+/** Gets the revision at which the live watchers stand; null if a sharded hub has given up. */
+export type OnDelivered = (revision: number | null) => void;
 
 /**
  * All watchers of a store (etcd: watchableStore). Live watchers receive new changes. Watchers that
@@ -44,6 +47,8 @@ export class WatchHub {
   readonly #resumeOne = (watcher: Watcher): void => {
     if (watcher.state === "parked") this.#arrive(watcher);
   };
+  /** The calls of `whenDelivered` that wait, oldest first. */
+  readonly #due = new Queue<{ readonly revision: number; readonly done: OnDelivered }>();
   #nextWork = 0;
   #watchers = 0;
   #slow = 0;
@@ -96,9 +101,21 @@ export class WatchHub {
     return this.#live.isEmpty ? this.#store.currentRevision : this.#live.position;
   }
 
-  /** True when some live watchers may have had later events than `position`. */
-  get isDelivering(): boolean {
-    return this.#live.isFlushing;
+  /** Revisions whose events wait to go out to live watchers. */
+  get pendingRevisions(): number {
+    return this.#store.currentRevision - this.position;
+  }
+
+  /** This live watcher has had all events up to the returned revision. */
+  positionOf(_watcher: Watcher): number {
+    return this.position;
+  }
+
+  /** Calls `done` when the owner's live watchers have had all events up to the present revision. */
+  whenDelivered(_owner: WatchOwner, done: OnDelivered): void {
+    const revision = this.#store.currentRevision;
+    if (this.position >= revision) done(this.position);
+    else this.#due.push({ revision, done });
   }
 
   /** The store has a new revision. */
@@ -162,11 +179,15 @@ export class WatchHub {
   stepLive(nowMs: number): boolean {
     const live = this.#live;
     if (live.checkHistoryLost()) this.#evictLive();
-    if (live.isEmpty && live.isIdle) {
-      live.close();
-      return false;
+    let isBusy = false;
+    if (live.isEmpty && live.isIdle) live.close();
+    else isBusy = live.step(this.#store.currentRevision, nowMs);
+    const due = this.#due;
+    // A watcher that has just got newer events must not be told of an older revision.
+    while (due.size > 0 && !live.isFlushing && due.peek()!.revision <= this.position) {
+      due.shift()!.done(this.position);
     }
-    return live.step(this.#store.currentRevision, nowMs);
+    return isBusy;
   }
 
   /** Runs one step of assignment, catch-up, resumption or removal. Returns false if idle. */
@@ -255,15 +276,6 @@ export class WatchHub {
   }
 
   #setState(watcher: Watcher, state: WatcherState): void {
-    const { owner } = watcher;
-    if (watcher.state === "live") owner.liveWatchers -= 1;
-    if (isSlow(watcher.state)) this.#slow -= 1;
-    if (state === "live") owner.liveWatchers += 1;
-    if (isSlow(state)) this.#slow += 1;
-    watcher.state = state;
+    this.#slow += setState(watcher, state);
   }
-}
-
-function isSlow(state: WatcherState): boolean {
-  return state === "behind" || state === "waiting" || state === "parked";
 }

@@ -103,6 +103,18 @@ export class Watcher {
   }
 }
 
+/** Changes a watcher's state. Returns by how much that changes the number of slow watchers. */
+export function setState(watcher: Watcher, state: WatcherState): number {
+  const before = watcher.state;
+  watcher.state = state;
+  watcher.owner.liveWatchers += Number(state === "live") - Number(before === "live");
+  return Number(isSlow(state)) - Number(isSlow(before));
+}
+
+function isSlow(state: WatcherState): boolean {
+  return state === "behind" || state === "waiting" || state === "parked";
+}
+
 /** The watchers of a group that have the same spec. Their events are matched and built once. */
 export class Subscription {
   readonly spec: WatchSpec;
