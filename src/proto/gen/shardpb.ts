@@ -3804,6 +3804,8 @@ export type RequestKind =
   | { case: "inventory"; value: boolean }
   | { case: "history"; value: History }
   | { case: "hold"; value: Hold }
+  | { case: "poll"; value: Poll }
+  | { case: "flush"; value: Flush }
   | undefined;
 
 /** shardpb.Request */
@@ -3948,6 +3950,28 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 242: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "poll") {
+          m.kind = o = { case: "poll", value: createPoll() };
+        }
+        const value = o.value;
+        mergePoll(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 250: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "flush") {
+          m.kind = o = { case: "flush", value: createFlush() };
+        }
+        const value = o.value;
+        mergeFlush(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -4025,6 +4049,14 @@ export function measureRequest(m: Request, tape: SizeTape): number {
       }
       case "hold": {
         n += 2 + delimitedSize(sizeHold(o0.value));
+        break;
+      }
+      case "poll": {
+        n += 2 + delimitedSize(sizePoll(o0.value));
+        break;
+      }
+      case "flush": {
+        n += 2 + delimitedSize(sizeFlush(o0.value));
         break;
       }
     }
@@ -4114,6 +4146,20 @@ export function putRequest(
         into[at++] = 1;
         at = writeVarint(sizeHold(o0.value), into, at);
         at = encodeHold(o0.value, into, at);
+        break;
+      }
+      case "poll": {
+        into[at++] = 242;
+        into[at++] = 1;
+        at = writeVarint(sizePoll(o0.value), into, at);
+        at = encodePoll(o0.value, into, at);
+        break;
+      }
+      case "flush": {
+        into[at++] = 250;
+        into[at++] = 1;
+        at = writeVarint(sizeFlush(o0.value), into, at);
+        at = encodeFlush(o0.value, into, at);
         break;
       }
     }
@@ -4490,8 +4536,6 @@ export interface Scan {
   first: number;
   firstSub: number;
   last: number;
-  prevKv: boolean;
-  bytesMax: number;
 }
 
 export function createScan(): Scan {
@@ -4501,8 +4545,6 @@ export function createScan(): Scan {
     first: 0,
     firstSub: 0,
     last: 0,
-    prevKv: false,
-    bytesMax: 0,
   };
 }
 
@@ -4536,12 +4578,6 @@ export function mergeScan(m: Scan, c: Cursor): void {
       case 40:
         m.last = readInt(c);
         break;
-      case 48:
-        m.prevKv = readBool(c);
-        break;
-      case 56:
-        m.bytesMax = readUint(c);
-        break;
       default:
         skipField(c, tag);
     }
@@ -4564,12 +4600,6 @@ export function sizeScan(m: Scan): number {
   }
   if (m.last !== 0) {
     n += 1 + varintSize(m.last);
-  }
-  if (m.prevKv) {
-    n += 1 + 1;
-  }
-  if (m.bytesMax !== 0) {
-    n += 1 + varintSize(m.bytesMax);
   }
   return n;
 }
@@ -4596,20 +4626,385 @@ export function encodeScan(m: Scan, into: Uint8Array, start: number): number {
     into[at++] = 40;
     at = writeVarint(m.last, into, at);
   }
-  if (m.prevKv) {
-    into[at++] = 48;
-    into[at++] = m.prevKv ? 1 : 0;
-  }
-  if (m.bytesMax !== 0) {
-    into[at++] = 56;
-    at = writeVarint(m.bytesMax, into, at);
-  }
   return finish(into, at);
 }
 
 export function encodeScanToBytes(m: Scan): Uint8Array {
   const into = new Uint8Array(sizeScan(m));
   encodeScan(m, into, 0);
+  return into;
+}
+
+/** shardpb.Poll */
+export interface Poll {
+  feed: number;
+  serial: number;
+  isNew: boolean;
+  added: WatchedRange[];
+  removed: number[];
+  first: number;
+  firstSub: number;
+  last: number;
+  isUrgent: boolean;
+  bytesMax: number;
+}
+
+export function createPoll(): Poll {
+  return {
+    feed: 0,
+    serial: 0,
+    isNew: false,
+    added: [],
+    removed: [],
+    first: 0,
+    firstSub: 0,
+    last: 0,
+    isUrgent: false,
+    bytesMax: 0,
+  };
+}
+
+export function decodePoll(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Poll {
+  const m = createPoll();
+  const c = new Cursor(bytes, start, end);
+  mergePoll(m, c);
+  return m;
+}
+
+export function mergePoll(m: Poll, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.feed = readUint(c);
+        break;
+      case 16:
+        m.serial = readUint(c);
+        break;
+      case 24:
+        m.isNew = readBool(c);
+        break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createWatchedRange();
+        m.added.push(value);
+        mergeWatchedRange(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 40:
+        m.removed.push(readUint(c));
+        break;
+      case 42: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.removed.push(readUint(c));
+        c.end = outer;
+        break;
+      }
+      case 48:
+        m.first = readUint(c);
+        break;
+      case 56:
+        m.firstSub = readUint32(c);
+        break;
+      case 64:
+        m.last = readUint(c);
+        break;
+      case 72:
+        m.isUrgent = readBool(c);
+        break;
+      case 80:
+        m.bytesMax = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePoll(m: Poll): number {
+  let n = 0;
+  if (m.feed !== 0) {
+    n += 1 + varintSize(m.feed);
+  }
+  if (m.serial !== 0) {
+    n += 1 + varintSize(m.serial);
+  }
+  if (m.isNew) {
+    n += 1 + 1;
+  }
+  for (const v of m.added) {
+    n += 1 + delimitedSize(sizeWatchedRange(v));
+  }
+  if (m.removed.length !== 0) {
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.first !== 0) {
+    n += 1 + varintSize(m.first);
+  }
+  if (m.firstSub !== 0) {
+    n += 1 + varintSize(m.firstSub);
+  }
+  if (m.last !== 0) {
+    n += 1 + varintSize(m.last);
+  }
+  if (m.isUrgent) {
+    n += 1 + 1;
+  }
+  if (m.bytesMax !== 0) {
+    n += 1 + varintSize(m.bytesMax);
+  }
+  return n;
+}
+
+export function encodePoll(m: Poll, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.feed !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.feed, into, at);
+  }
+  if (m.serial !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.serial, into, at);
+  }
+  if (m.isNew) {
+    into[at++] = 24;
+    into[at++] = m.isNew ? 1 : 0;
+  }
+  for (const v of m.added) {
+    into[at++] = 34;
+    at = writeVarint(sizeWatchedRange(v), into, at);
+    at = encodeWatchedRange(v, into, at);
+  }
+  if (m.removed.length !== 0) {
+    into[at++] = 42;
+    let packed = 0;
+    for (const v of m.removed) packed += varintSize(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.removed) at = writeVarint(v, into, at);
+  }
+  if (m.first !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.first, into, at);
+  }
+  if (m.firstSub !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.firstSub, into, at);
+  }
+  if (m.last !== 0) {
+    into[at++] = 64;
+    at = writeVarint(m.last, into, at);
+  }
+  if (m.isUrgent) {
+    into[at++] = 72;
+    into[at++] = m.isUrgent ? 1 : 0;
+  }
+  if (m.bytesMax !== 0) {
+    into[at++] = 80;
+    at = writeVarint(m.bytesMax, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePollToBytes(m: Poll): Uint8Array {
+  const into = new Uint8Array(sizePoll(m));
+  encodePoll(m, into, 0);
+  return into;
+}
+
+/** shardpb.WatchedRange */
+export interface WatchedRange {
+  id: number;
+  key: Uint8Array;
+  rangeEnd: Uint8Array;
+  isOneKey: boolean;
+  flags: number;
+}
+
+export function createWatchedRange(): WatchedRange {
+  return {
+    id: 0,
+    key: EMPTY_BYTES,
+    rangeEnd: EMPTY_BYTES,
+    isOneKey: false,
+    flags: 0,
+  };
+}
+
+export function decodeWatchedRange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): WatchedRange {
+  const m = createWatchedRange();
+  const c = new Cursor(bytes, start, end);
+  mergeWatchedRange(m, c);
+  return m;
+}
+
+export function mergeWatchedRange(m: WatchedRange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint(c);
+        break;
+      case 18:
+        m.key = readBytes(c);
+        break;
+      case 26:
+        m.rangeEnd = readBytes(c);
+        break;
+      case 32:
+        m.isOneKey = readBool(c);
+        break;
+      case 40:
+        m.flags = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeWatchedRange(m: WatchedRange): number {
+  let n = 0;
+  if (m.id !== 0) {
+    n += 1 + varintSize(m.id);
+  }
+  if (m.key.length !== 0) {
+    n += 1 + delimitedSize(m.key.length);
+  }
+  if (m.rangeEnd.length !== 0) {
+    n += 1 + delimitedSize(m.rangeEnd.length);
+  }
+  if (m.isOneKey) {
+    n += 1 + 1;
+  }
+  if (m.flags !== 0) {
+    n += 1 + varintSize(m.flags);
+  }
+  return n;
+}
+
+export function encodeWatchedRange(m: WatchedRange, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.id, into, at);
+  }
+  if (m.key.length !== 0) {
+    into[at++] = 18;
+    at = writeBytes(m.key, into, at);
+  }
+  if (m.rangeEnd.length !== 0) {
+    into[at++] = 26;
+    at = writeBytes(m.rangeEnd, into, at);
+  }
+  if (m.isOneKey) {
+    into[at++] = 32;
+    into[at++] = m.isOneKey ? 1 : 0;
+  }
+  if (m.flags !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.flags, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeWatchedRangeToBytes(m: WatchedRange): Uint8Array {
+  const into = new Uint8Array(sizeWatchedRange(m));
+  encodeWatchedRange(m, into, 0);
+  return into;
+}
+
+/** shardpb.Flush */
+export interface Flush {
+  feed: number;
+  serial: number;
+  last: number;
+}
+
+export function createFlush(): Flush {
+  return {
+    feed: 0,
+    serial: 0,
+    last: 0,
+  };
+}
+
+export function decodeFlush(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Flush {
+  const m = createFlush();
+  const c = new Cursor(bytes, start, end);
+  mergeFlush(m, c);
+  return m;
+}
+
+export function mergeFlush(m: Flush, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.feed = readUint(c);
+        break;
+      case 16:
+        m.serial = readUint(c);
+        break;
+      case 24:
+        m.last = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeFlush(m: Flush): number {
+  let n = 0;
+  if (m.feed !== 0) {
+    n += 1 + varintSize(m.feed);
+  }
+  if (m.serial !== 0) {
+    n += 1 + varintSize(m.serial);
+  }
+  if (m.last !== 0) {
+    n += 1 + varintSize(m.last);
+  }
+  return n;
+}
+
+export function encodeFlush(m: Flush, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.feed !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.feed, into, at);
+  }
+  if (m.serial !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.serial, into, at);
+  }
+  if (m.last !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.last, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeFlushToBytes(m: Flush): Uint8Array {
+  const into = new Uint8Array(sizeFlush(m));
+  encodeFlush(m, into, 0);
   return into;
 }
 
@@ -4940,7 +5335,6 @@ export interface Answer {
   result: Uint8Array;
   probes: Probed[];
   leaseKeys: Uint8Array[];
-  events: ScannedEvent[];
   more: boolean;
   sub: number;
   results: WriteResult[];
@@ -4950,6 +5344,8 @@ export interface Answer {
   resultBytes: number;
   inventory: Inventory | undefined;
   changes: StoredChange[];
+  events: Uint8Array;
+  hasEvent: boolean;
 }
 
 export function createAnswer(): Answer {
@@ -4960,7 +5356,6 @@ export function createAnswer(): Answer {
     result: EMPTY_BYTES,
     probes: [],
     leaseKeys: [],
-    events: [],
     more: false,
     sub: 0,
     results: [],
@@ -4970,6 +5365,8 @@ export function createAnswer(): Answer {
     resultBytes: 0,
     inventory: undefined,
     changes: [],
+    events: EMPTY_BYTES,
+    hasEvent: false,
   };
 }
 
@@ -5011,14 +5408,6 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
       case 50:
         m.leaseKeys.push(readBytes(c));
         break;
-      case 58: {
-        const outer = enter(c, readUint(c));
-        const value = createScannedEvent();
-        m.events.push(value);
-        mergeScannedEvent(value, c);
-        leave(c, outer);
-        break;
-      }
       case 64:
         m.more = readBool(c);
         break;
@@ -5076,6 +5465,12 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 242:
+        m.events = readBytes(c);
+        break;
+      case 248:
+        m.hasEvent = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -5101,9 +5496,6 @@ export function sizeAnswer(m: Answer): number {
   }
   for (const v of m.leaseKeys) {
     n += 1 + delimitedSize(v.length);
-  }
-  for (const v of m.events) {
-    n += 1 + delimitedSize(sizeScannedEvent(v));
   }
   if (m.more) {
     n += 1 + 1;
@@ -5136,6 +5528,12 @@ export function sizeAnswer(m: Answer): number {
   for (const v of m.changes) {
     n += 2 + delimitedSize(sizeStoredChange(v));
   }
+  if (m.events.length !== 0) {
+    n += 2 + delimitedSize(m.events.length);
+  }
+  if (m.hasEvent) {
+    n += 2 + 1;
+  }
   return n;
 }
 
@@ -5165,11 +5563,6 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
   for (const v of m.leaseKeys) {
     into[at++] = 50;
     at = writeBytes(v, into, at);
-  }
-  for (const v of m.events) {
-    into[at++] = 58;
-    at = writeVarint(sizeScannedEvent(v), into, at);
-    at = encodeScannedEvent(v, into, at);
   }
   if (m.more) {
     into[at++] = 64;
@@ -5216,6 +5609,16 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
     into[at++] = 1;
     at = writeVarint(sizeStoredChange(v), into, at);
     at = encodeStoredChange(v, into, at);
+  }
+  if (m.events.length !== 0) {
+    into[at++] = 242;
+    into[at++] = 1;
+    at = writeBytes(m.events, into, at);
+  }
+  if (m.hasEvent) {
+    into[at++] = 248;
+    into[at++] = 1;
+    into[at++] = m.hasEvent ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -5593,75 +5996,5 @@ export function encodeProbed(m: Probed, into: Uint8Array, start: number): number
 export function encodeProbedToBytes(m: Probed): Uint8Array {
   const into = new Uint8Array(sizeProbed(m));
   encodeProbed(m, into, 0);
-  return into;
-}
-
-/** shardpb.ScannedEvent */
-export interface ScannedEvent {
-  sub: number;
-  framed: Uint8Array;
-}
-
-export function createScannedEvent(): ScannedEvent {
-  return {
-    sub: 0,
-    framed: EMPTY_BYTES,
-  };
-}
-
-export function decodeScannedEvent(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): ScannedEvent {
-  const m = createScannedEvent();
-  const c = new Cursor(bytes, start, end);
-  mergeScannedEvent(m, c);
-  return m;
-}
-
-export function mergeScannedEvent(m: ScannedEvent, c: Cursor): void {
-  while (c.pos < c.end) {
-    const tag = readTag(c);
-    switch (tag) {
-      case 8:
-        m.sub = readUint32(c);
-        break;
-      case 18:
-        m.framed = readBytes(c);
-        break;
-      default:
-        skipField(c, tag);
-    }
-  }
-}
-
-export function sizeScannedEvent(m: ScannedEvent): number {
-  let n = 0;
-  if (m.sub !== 0) {
-    n += 1 + varintSize(m.sub);
-  }
-  if (m.framed.length !== 0) {
-    n += 1 + delimitedSize(m.framed.length);
-  }
-  return n;
-}
-
-export function encodeScannedEvent(m: ScannedEvent, into: Uint8Array, start: number): number {
-  let at = start;
-  if (m.sub !== 0) {
-    into[at++] = 8;
-    at = writeVarint(m.sub, into, at);
-  }
-  if (m.framed.length !== 0) {
-    into[at++] = 18;
-    at = writeBytes(m.framed, into, at);
-  }
-  return finish(into, at);
-}
-
-export function encodeScannedEventToBytes(m: ScannedEvent): Uint8Array {
-  const into = new Uint8Array(sizeScannedEvent(m));
-  encodeScannedEvent(m, into, 0);
   return into;
 }

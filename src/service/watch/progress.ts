@@ -56,11 +56,7 @@ export class ProgressTimer implements Task {
   #timer: TimerHandle = 0;
   #watchers: Iterator<StreamWatcher> | null = null;
 
-  constructor(
-    options: ProgressOptions,
-    stream: WatchStream,
-    intervalMs: number,
-  ) {
+  constructor(options: ProgressOptions, stream: WatchStream, intervalMs: number) {
     this.#options = options;
     this.#stream = stream;
     this.#intervalMs = intervalMs;

@@ -26,7 +26,11 @@ export class EventDelivery {
   #work = 0;
 
   /** `onRefused` must remove the watcher from `subscriptions`. */
-  constructor(subscriptions: Subscriptions, isLive: boolean, onRefused: (watcher: Watcher) => void) {
+  constructor(
+    subscriptions: Subscriptions,
+    isLive: boolean,
+    onRefused: (watcher: Watcher) => void,
+  ) {
     this.#subscriptions = subscriptions;
     this.#isLive = isLive;
     this.#onRefused = onRefused;
@@ -42,7 +46,7 @@ export class EventDelivery {
         if (this.#isStepOver(1 + (event.memoryBytes >>> 10))) yield;
       }
       for (const watcher of subscription.watchers.slice() as Watcher[]) {
-        for (let at = 0; at < events.length && watcher.subscription === subscription; ) {
+        for (let at = 0; at < events.length && watcher.subscription === subscription;) {
           at = events[at]!.revision < watcher.from ? at + 1 : this.#respond(watcher, events, at);
           if (this.#isStepOver(1)) yield;
         }
@@ -62,7 +66,8 @@ export class EventDelivery {
       this.#subscriptions.match(event, found);
       for (const subscription of found) {
         if ((subscription.spec.flags & unwanted) !== 0) continue;
-        if (matched.get(subscription)?.push(event) === undefined) matched.set(subscription, [event]);
+        if (matched.get(subscription)?.push(event) === undefined)
+          matched.set(subscription, [event]);
       }
       if (this.#isStepOver(1 + found.length)) yield;
     }

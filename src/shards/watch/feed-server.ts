@@ -9,7 +9,14 @@ import * as pb from "../../proto/gen/shardpb.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { EventEncoder } from "../../state/mvcc/watch/event-encoder.ts";
 import { Subscriptions } from "../../state/mvcc/watch/subscriptions.ts";
-import { NO_END, type Subscription, Watcher, WatchFlag, type WatchOwner, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
+import {
+  NO_END,
+  type Subscription,
+  Watcher,
+  WatchFlag,
+  type WatchOwner,
+  type WatchSpec,
+} from "../../state/mvcc/watch/watcher.ts";
 import type { Control } from "../node/control.ts";
 import type { OnAnswer } from "../node/link.ts";
 import { answerOf } from "../protocol/group-reader.ts";
@@ -156,7 +163,11 @@ export class FeedServer implements Task {
     }
     const { bytes, length } = this.#page;
     if (length > 0 || poll.isUrgent) {
-      return answerOf({ events: copyOf(bytes, 0, length), revision: poll.first, sub: poll.firstSub });
+      return answerOf({
+        events: copyOf(bytes, 0, length),
+        revision: poll.first,
+        sub: poll.firstSub,
+      });
     }
     const { ledger } = this.#options.control();
     const { resolved } = ledger.count(feed.group);
@@ -172,7 +183,7 @@ export class FeedServer implements Task {
     this.#encoders.set(store, encoder);
     encoder.prevFrom = store.compactRevision;
     cursor.seek(poll.first, poll.firstSub);
-    for (let work = 0, events = 0; cursor.next() && cursor.main <= poll.last; ) {
+    for (let work = 0, events = 0; cursor.next() && cursor.main <= poll.last;) {
       if (work >= CHANGES_PER_STEP || page.length + events * EVENT_BYTES > poll.bytesMax) {
         [poll.first, poll.firstSub] = [cursor.main, cursor.sub];
         return;
@@ -198,7 +209,16 @@ export class FeedServer implements Task {
 
   #open(id: number, group: number): ServedFeed {
     const subscriptions = new Subscriptions(this.#options.hashSeed);
-    const feed = { id, group, subscriptions, ranges: new Map(), bytes: 0, serial: 0, poll: null, untilMs: 0 };
+    const feed = {
+      id,
+      group,
+      subscriptions,
+      ranges: new Map(),
+      bytes: 0,
+      serial: 0,
+      poll: null,
+      untilMs: 0,
+    };
     this.#feeds.set(id, feed);
     this.#charge(feed, FEED_BYTES);
     return feed;

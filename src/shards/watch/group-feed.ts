@@ -118,7 +118,8 @@ export class GroupFeed {
 
   /** The replica learns of it with the next poll. */
   remove(range: pb.WatchedRange): void {
-    if (this.#registration?.added.delete(range) === false) this.#registration.removed.push(range.id);
+    if (this.#registration?.added.delete(range) === false)
+      this.#registration.removed.push(range.id);
   }
 
   /** Forgets what it has, or is about to get, of the revisions after `revision`. */
@@ -158,7 +159,8 @@ export class GroupFeed {
     const poll = this.#poll;
     if (poll === null) {
       // A revision is delivered whole, however many pages it has.
-      const isFull = this.#bytes >= this.#pageBytes() && this.#events[0]!.revision <= this.#complete;
+      const isFull =
+        this.#bytes >= this.#pageBytes() && this.#events[0]!.revision <= this.#complete;
       if ((isLive || isNeeded) && !isFull && nowMs >= this.#retryMs) this.#send(isNeeded, nowMs);
     } else if (!poll.isUrgent) {
       const { ledger, link, electionTimeoutMs } = this.#options;
@@ -174,7 +176,10 @@ export class GroupFeed {
     const { isReachable, heartbeatMs } = this.#options;
     const { replica, wasReachable } = this.#registration!;
     const heartbeats = Math.min(ANSWER_HEARTBEATS * (1 + this.failures), ANSWER_HEARTBEATS_MAX);
-    return (wasReachable && !isReachable(replica)) || (isUrgent && nowMs - sinceMs >= heartbeats * heartbeatMs);
+    return (
+      (wasReachable && !isReachable(replica)) ||
+      (isUrgent && nowMs - sinceMs >= heartbeats * heartbeatMs)
+    );
   }
 
   #send(isNeeded: boolean, nowMs: number): void {
@@ -202,13 +207,22 @@ export class GroupFeed {
       bytesMax: this.#pageBytes(),
     };
     const poll = (this.#poll = { validUpTo: Infinity, isUrgent, sinceMs: nowMs });
-    link().ask(registration.replica, this.#request({ case: "poll", value }), this.#receive.bind(this, poll));
+    link().ask(
+      registration.replica,
+      this.#request({ case: "poll", value }),
+      this.#receive.bind(this, poll),
+    );
   }
 
   #newRegistration(): Registration {
     const { client, isReachable } = this.#options;
     const replica = client.replica(this.#group, this.#tries);
-    return { replica, wasReachable: isReachable(replica), added: new Set(this.#reader.ranges()), removed: [] };
+    return {
+      replica,
+      wasReachable: isReachable(replica),
+      added: new Set(this.#reader.ranges()),
+      removed: [],
+    };
   }
 
   #request(kind: pb.RequestKind): pb.Request {

@@ -84,7 +84,7 @@ export class LaneCatchUp implements GroupHandle {
     const { lane } = this;
     const goal = { revision };
     lane.seek(goal);
-    for (let isBusy = true; lane.position < revision && !lane.isUnused; ) {
+    for (let isBusy = true; lane.position < revision && !lane.isUnused;) {
       isBusy = lane.step(yield isBusy);
     }
     lane.release(goal);

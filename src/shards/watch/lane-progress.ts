@@ -42,7 +42,14 @@ export class LaneProgress {
   /** Calls `done` with null at `untilMs`, and at once if memory is short. */
   add(owner: WatchOwner, untilMs: number, done: OnDelivered): void {
     if (!this.#memory.tryTake(REQUEST_BYTES)) return done(null);
-    const request = { owner, done, revision: this.#ledger.revision, untilMs, goal: null, lanes: [] };
+    const request = {
+      owner,
+      done,
+      revision: this.#ledger.revision,
+      untilMs,
+      goal: null,
+      lanes: [],
+    };
     this.#requests.add(request);
     this.#attempt(request);
   }

@@ -10,7 +10,13 @@ import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { NEAR_REVISIONS } from "../../state/mvcc/watch/catch-up.ts";
 import type { OnDelivered, WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
-import { NO_END, setState, type Watcher, type WatcherState, type WatchOwner } from "../../state/mvcc/watch/watcher.ts";
+import {
+  NO_END,
+  setState,
+  type Watcher,
+  type WatcherState,
+  type WatchOwner,
+} from "../../state/mvcc/watch/watcher.ts";
 import type { Flow } from "../api/flows.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import type { Routing } from "../protocol/routing.ts";
@@ -77,7 +83,7 @@ export class ShardHub implements WatcherHub {
   }
 
   get slowWatchers(): number {
-    return this.#live.values().reduce((sum, lane) => sum + lane.stalledWatchers, this.#slow);
+    return [...this.#live].reduce((sum, lane) => sum + lane.stalledWatchers, this.#slow);
   }
 
   get pendingRevisions(): number {
@@ -117,11 +123,11 @@ export class ShardHub implements WatcherHub {
   }
 
   removeAll(watchers: Iterator<Watcher>): void {
-    this.#start(this.#removing(Iterator.from(watchers)));
+    this.#start(this.#removing({ [Symbol.iterator]: () => watchers }));
   }
 
   resumeAll(watchers: Iterator<Watcher>): void {
-    this.#start(this.#admitting(Iterator.from(watchers), "parked"));
+    this.#start(this.#admitting({ [Symbol.iterator]: () => watchers }, "parked"));
   }
 
   advanceParked(watcher: Watcher, revision: number): void {

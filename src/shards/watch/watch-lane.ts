@@ -6,7 +6,13 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type * as pb from "../../proto/gen/shardpb.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { Subscriptions } from "../../state/mvcc/watch/subscriptions.ts";
-import { type GroupHandle, NO_END, type Subscription, type Watcher, type WatchOwner } from "../../state/mvcc/watch/watcher.ts";
+import {
+  type GroupHandle,
+  NO_END,
+  type Subscription,
+  type Watcher,
+  type WatchOwner,
+} from "../../state/mvcc/watch/watcher.ts";
 import { EventDelivery } from "./event-delivery.ts";
 import { type FeedReader, GroupFeed, type GroupFeedOptions, memoryOf } from "./group-feed.ts";
 
@@ -64,7 +70,12 @@ export class WatchLane implements GroupHandle, FeedReader {
   #isClosed = false;
 
   /** `wake` must schedule calls of `step`. */
-  constructor(options: WatchLaneOptions, groups: readonly number[], isLive: boolean, wake: () => void) {
+  constructor(
+    options: WatchLaneOptions,
+    groups: readonly number[],
+    isLive: boolean,
+    wake: () => void,
+  ) {
     this.#options = options;
     this.#isLive = isLive;
     this.wake = wake;
@@ -187,7 +198,8 @@ export class WatchLane implements GroupHandle, FeedReader {
       // A quiet lane must pass the compaction point before the groups compact.
       this.#needed = Math.max(this.#needed, feed.newest, compactRevision);
     }
-    for (const feed of this.#feeds) feed.drive(Math.min(this.#needed, revision), this.#isLive, nowMs);
+    for (const feed of this.#feeds)
+      feed.drive(Math.min(this.#needed, revision), this.#isLive, nowMs);
     if (last > this.position) return this.#delivering(last);
     return lostBelow > 0 && lostBelow <= compactRevision ? this.#skipping(lostBelow - 1) : null;
   }

@@ -154,14 +154,13 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
   assert.ok(
     world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS),
   );
-  // The first round after a split looks at every watcher.
   bytesOf(world.put(machine, "other", "v"));
   world.clock.runFor(100);
   const routed = t.mock.method(shardingOf(member.host).ledger.routing, "shardOf");
   const scans = t.mock.method(GroupReader.prototype, "scan");
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
   assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
-  assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() <= 10);
+  assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() === 0);
   assert.equal(usedBytes(machine, "replies"), 0);
 });
 

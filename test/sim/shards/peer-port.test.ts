@@ -47,7 +47,17 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
     world.clock.runFor(2);
   };
   for (const message of samples("Message")) send(message);
-  const kinds = { WriteBatch: 3, Read: 4, Scan: 5, Import: 7, Gets: 8, History: 20, Hold: 21 };
+  const kinds = {
+    WriteBatch: 3,
+    Read: 4,
+    Scan: 5,
+    Import: 7,
+    Gets: 8,
+    History: 20,
+    Hold: 21,
+    Poll: 30,
+    Flush: 31,
+  };
   for (const [name, number] of Object.entries(kinds)) {
     for (const bytes of samples(name)) send(requestWith(number, bytes));
   }

@@ -27,6 +27,7 @@ import { LeaseRaces } from "./lease-races.ts";
 import { ShardOperator } from "./operator.ts";
 import { placementProblem } from "./placement-check.ts";
 import { Snapshots } from "./snapshots.ts";
+import { SharedStreams } from "./watch/shared-streams.ts";
 import { groupsOf, keySpaceOf, shardedWorld, shardingOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -117,6 +118,9 @@ class ShardSimulation {
     const [clients, holders] = [new Clients(this.#around()), new Holders(this.#around())];
     const [bank, races] = [new Bank(this.#around()), new LeaseRaces(this.#around())];
     const watchers = new Watchers(this.#around());
+    const streams = new SharedStreams(this.#around());
+    streams.start();
+    streams.start();
     clients.start(3);
     bank.start(2);
     races.start();
@@ -150,14 +154,14 @@ class ShardSimulation {
     for (const host of faultTarget.machines) host.mendDisk();
     const transfers = this.#tally.counts.get("transfer") ?? 0;
     this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
-    for (const each of [clients, holders, bank, races, bursts, snapshots]) each.stop();
+    for (const each of [clients, holders, bank, races, bursts, snapshots, streams]) each.stop();
     this.#run(STRAGGLERS_MS);
     this.#until("end of the operator's task", () => operator.isIdle);
     this.#until("state at rest", () => this.#isAtRest() && this.#placementProblem() === null);
     this.#executions.publish(faultTarget.machines[0]!.running!.replica.store.currentRevision);
     snapshots.check(this.#executions.history);
     this.#until("watchers that know all", () => watchers.areThrough);
-    this.#judge(watchers);
+    this.#judge(watchers, streams);
   }
 
   #around(): ClientContext {
@@ -243,8 +247,8 @@ class ShardSimulation {
     return placementProblem(members);
   }
 
-  #judge(watchers: Watchers): void {
-    const problems = [...this.#checker.check(), ...watchers.check()];
+  #judge(watchers: Watchers, streams: SharedStreams): void {
+    const problems = [...this.#checker.check(), ...watchers.check(), ...streams.check()];
     const keyCounts = new Map<number, number>();
     for (const { name, running } of this.#faultTarget.machines) {
       if (running!.replica.alarms.list(AlarmType.corrupt).length > 0)

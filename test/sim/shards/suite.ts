@@ -20,6 +20,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["audit", "transfer", "transfer refused", "attached in time", "attached too late"],
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
+      "progress request answered",
       ...["member added", "member drained", "member removed", "replica of a moved shard"],
       ...[
         "early abort",

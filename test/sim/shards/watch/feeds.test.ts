@@ -20,7 +20,11 @@ const KEYS = Array.from({ length: 20 }, (_, at) => `k${at}`);
 /** Three members with one group each. */
 function started(config: Partial<MemberConfig> = {}): [ClusterWorld, Machine] {
   const diskMs = { min: 0.2, max: 0.5 };
-  const world = shardedWorld(1, { members: 3, diskMs, config: { shards: 3, shardReplicas: 1, ...config } });
+  const world = shardedWorld(1, {
+    members: 3,
+    diskMs,
+    config: { shards: 3, shardReplicas: 1, ...config },
+  });
   world.start();
   const leader = world.newLeader();
   for (const key of KEYS) assert.ok(world.put(leader, key, "v").ok);
@@ -84,13 +88,21 @@ const revisionOf = ({ member }: Machine): number => member!.replica.store.curren
 const usedBytes = ({ member }: Machine, name: "watchers" | "replies"): number =>
   member!.platform.memory.account(name).usedBytes;
 
-for (const [inFlight, puts] of [[3 * 512, 8000], [1, 30]] as const) {
+for (const [inFlight, puts] of [
+  [3 * 512, 8000],
+  [1, 30],
+] as const) {
   test(`a watch that matches nothing causes no message, with ${inFlight} puts in flight`, (t) => {
     // Quiet feeds are checked twice per election timeout, with or without puts.
     const [world, machine] = started({ electionTimeoutMs: 4000 });
     const stream = openStream(machine);
     // One range that covered these would match every put.
-    for (const [key, end] of [["a", "b"], ["x", "y"], ["k1x", ""]]) stream.watch(key!, end);
+    for (const [key, end] of [
+      ["a", "b"],
+      ["x", "y"],
+      ["k1x", ""],
+    ])
+      stream.watch(key!, end);
     world.clock.runFor(PROMPT_MS);
     const requests = feedRequests(t, machine);
     load(world, inFlight, puts);
@@ -116,7 +128,10 @@ test("under load, a group sends its events once per cut", (t) => {
   const cuts = t.mock.method(shardingOf(machine.member!.host).ledger, "apply");
   load(world, 3 * 512, 5000);
   world.clock.runFor(PROMPT_MS);
-  assert.deepEqual(stream.events, Array.from({ length: 5000 }, (_, at) => 22 + at));
+  assert.deepEqual(
+    stream.events,
+    Array.from({ length: 5000 }, (_, at) => 22 + at),
+  );
   const polls = requests.filter(({ kind }) => kind!.case === "poll");
   assert.ok(polls.length <= 3 * cuts.mock.callCount() && requests.length < 100);
 });
@@ -159,7 +174,10 @@ test("a dead group delays neither the events nor the progress of watchers of oth
   assert.ok(world.clock.runUntil(() => ofBoth.events.length === 2, LIMIT_MS));
 });
 
-for (const [name, config] of [["enough", {}], ["too little", SMALL_MEMORY]] as const) {
+for (const [name, config] of [
+  ["enough", {}],
+  ["too little", SMALL_MEMORY],
+] as const) {
   test(`each range is registered once, and freed, where replicas have ${name} memory`, (t) => {
     const [world, machine] = started(config);
     const requests = feedRequests(t, machine);
@@ -179,7 +197,8 @@ for (const [name, config] of [["enough", {}], ["too little", SMALL_MEMORY]] as c
     const other = world.machines.find((each) => each !== machine)!;
     assert.equal(usedBytes(other, "watchers") > count * 100, name === "enough");
     stream.close();
-    const isFree = (each: Machine) => usedBytes(each, "watchers") + usedBytes(each, "replies") === 0;
+    const isFree = (each: Machine) =>
+      usedBytes(each, "watchers") + usedBytes(each, "replies") === 0;
     assert.ok(world.clock.runUntil(() => world.machines.every(isFree), 2 * LIMIT_MS));
   });
 }
@@ -226,6 +245,7 @@ test("slow readers get each event once, although pages are small and messages ar
     nextOf.set(watcher, prng.chance(0.3) ? 2 : revisionOf(machine) + 1);
     hub.add(watcher, nextOf.get(watcher)!);
   });
-  const isDone = () => owner.liveWatchers === 10 && nextOf.values().every((next) => next === 6022);
+  const isDone = () =>
+    owner.liveWatchers === 10 && [...nextOf.values()].every((next) => next === 6022);
   assert.ok(world.clock.runUntil(isDone, LIMIT_MS));
 });
