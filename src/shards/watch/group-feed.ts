@@ -150,7 +150,7 @@ export class GroupFeed {
   }
 
   /**
-   * Sends what is due. The lane waits for the revisions up to `needed`, which the ledger has. A live
+   * Sends what is due. The lane waits for revisions up to `needed`, which the ledger has. A live
    * lane also wants later events. Call it at least once per heartbeat.
    */
   drive(needed: number, isLive: boolean, nowMs: number): void {
