@@ -249,3 +249,21 @@ test("slow readers get each event once, although pages are small and messages ar
     owner.liveWatchers === 10 && [...nextOf.values()].every((next) => next === 6022);
   assert.ok(world.clock.runUntil(isDone, LIMIT_MS));
 });
+
+test("a new watcher gets the events that a replica passed before it knew the range", (t) => {
+  const [world, machine] = started();
+  const stream = openStream(machine);
+  stream.watch("a", "b");
+  world.clock.runFor(PROMPT_MS);
+  const { link } = shardingOf(machine.member!.host).node;
+  const ask = link.ask.bind(link);
+  t.mock.method(link, "ask", (...args: Parameters<typeof ask>) => {
+    if (args[1].kind!.case === "flush") world.clock.startTimer(PROMPT_MS, () => ask(...args));
+    else ask(...args);
+  });
+  stream.watch("k", "l");
+  world.clock.runFor(10);
+  load(world, 3, 3);
+  world.clock.runFor(4 * PROMPT_MS);
+  assert.deepEqual(stream.events, [22, 23, 24]);
+});
