@@ -52,6 +52,10 @@ export function isValidRequest({ kind }: pb.Request): boolean {
       const isFlat = estimate?.success.concat(estimate.failure).every(isSimple) !== false;
       return revision > 0 && isFlat && ranges.every((each) => checkRange(each) === null);
     }
+    case "poll":
+    case "flush":
+      // Beyond that, a poll's position could never pass `last`.
+      return kind.value.last < Number.MAX_SAFE_INTEGER;
     case "scan":
     case "history":
       return kind.value.first >= 0;
