@@ -3,6 +3,7 @@ import { id64 } from "./arguments.ts";
 import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import type { Method } from "./transport/method.ts";
+import { callOptionsOf } from "./transport/options.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { Id, ResponseHeader } from "./types.ts";
 
@@ -26,12 +27,25 @@ export interface CommittedEntry {
   readonly data: Uint8Array;
 }
 
+/** What an entry of a sharded cluster did to keys and leases, or a part of that. */
+export interface EntryEffect {
+  readonly index: number;
+  /** Counted from 0. The last part is in the same batch as the entry. */
+  readonly part: number;
+  /** The revision after the entry. */
+  readonly revision: number;
+  /** A `skeinpb.EffectData`. */
+  readonly data: Uint8Array;
+}
+
 /** One message of a change stream. Times are the member's, in ms since the Unix epoch. */
 export interface ChangeBatch {
   /** Its revision is the one at `appliedIndex`, or 0 while the next entry is half applied. */
   readonly header: ResponseHeader;
   /** They follow those of the previous batch without a gap. Empty in a progress message. */
   readonly entries: readonly CommittedEntry[];
+  /** Empty unless the cluster is sharded. A replay applies them instead of their entries. */
+  readonly effects: readonly EntryEffect[];
   /** Where to continue after this batch. */
   readonly position: ChangePosition;
   /** The last entry that the member has applied. */
@@ -49,6 +63,7 @@ export interface PositionedSnapshot {
   readonly position: ChangePosition;
   /** The member's clock when it opened the snapshot, in ms since the Unix epoch. */
   readonly timeMs: number;
+  readonly isSharded: boolean;
   /** The size of the database. Its SHA-256 follows it. */
   readonly totalBytes: number;
   /** The same bytes as from `maintenance.snapshot`. Read them, or abort the call's signal. */
@@ -71,7 +86,7 @@ export class Changes {
     const call = this.#rpc.stream(SNAPSHOT, new Uint8Array(0), options);
     const { value: message = new Uint8Array(0) } = await call.next();
     const first = pb.decodeSeedResponse(message, 0, message.length);
-    const { header, position, timeMs, remainingBytes: totalBytes } = first;
+    const { header, position, timeMs, isSharded, remainingBytes: totalBytes } = first;
     if (header === undefined || position === undefined) {
       await call.return();
       throw new TypeError("the server sent a snapshot without a position");
@@ -79,7 +94,7 @@ export class Changes {
     async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
       for await (const each of call) yield pb.decodeSeedResponse(each, 0, each.length).blob;
     }
-    return withJson({ header, position, timeMs, totalBytes, chunks: chunks() });
+    return withJson({ header, position, timeMs, isSharded, totalBytes, chunks: chunks() });
   }
 
   /**
@@ -91,11 +106,16 @@ export class Changes {
    */
   async *stream(
     after: Omit<ChangePosition, "clusterId"> & { readonly clusterId: Id },
-    options: CallOptions = {},
+    options: CallOptions & { readonly withoutEffects?: boolean } = {},
   ): AsyncGenerator<ChangeBatch, void, undefined> {
     const clusterId = id64(after.clusterId, "clusterId");
-    const request = pb.encodeChangesRequestToBytes({ after: { ...after, clusterId } });
-    for await (const message of this.#rpc.stream(STREAM, request, options)) {
+    const callOptions = callOptionsOf(options, { withoutEffects: "boolean" });
+    const { withoutEffects = false } = options;
+    const request = pb.encodeChangesRequestToBytes({
+      after: { ...after, clusterId },
+      withoutEffects,
+    });
+    for await (const message of this.#rpc.stream(STREAM, request, callOptions)) {
       yield withJson(pb.decodeChangesResponse(message, 0, message.length) as ChangeBatch);
     }
   }

@@ -16,6 +16,7 @@ export type {
   ChangePosition,
   Changes,
   CommittedEntry,
+  EntryEffect,
   PositionedSnapshot,
 } from "./changes.ts";
 export { Client } from "./client.ts";

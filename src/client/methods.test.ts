@@ -69,6 +69,7 @@ const WRITES: Row[] = [
   ["federation", "removeWitness promote"],
   ["federation", "setSynchronous remove switchover", "a"],
   ["federation", "setWitness rejoin", URLS],
+  ["shards", "keyHash"],
   ["shards", "setRule", "a", 1],
   ["api", "transact", CLIENT, write],
 ];

@@ -177,7 +177,7 @@ export class Follower {
   #stream(session: Session): void {
     let after = this.#context.state.stored!.cursor;
     session.idleMaxMs = STREAM_IDLE_MAX_MS;
-    const request = pb.encodeChangesRequestToBytes({ after });
+    const request = pb.encodeChangesRequestToBytes({ after, withoutEffects: false });
     this.#open(session, { path: "/skeinpb.Changes/Stream", request }, (message) => {
       const { entries, position } = pb.decodeChangesResponse(message, 0, message.length);
       this.#misses = 0;

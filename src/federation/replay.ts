@@ -14,8 +14,7 @@ const ignore = (): void => {};
  * many requests, so those after `lastRevision` are left out. The federation's record is not saved,
  * as a restored cluster is in none.
  */
-export class ReplayRouter implements ApplyHook {
-  readonly isBlocked = false;
+export class ReplayRouter implements Pick<ApplyHook, "applyEntry"> {
   readonly #stores: Stores;
   readonly #state: FederatedState;
   readonly #lastRevision: number;
@@ -41,10 +40,6 @@ export class ReplayRouter implements ApplyHook {
   /** True once the cluster has replaced its database by a seed. The replay cannot go on then. */
   get wasSeeded(): boolean {
     return this.#state.isBlocked;
-  }
-
-  applyRequest(): boolean {
-    return false;
   }
 
   *applyEntry(entry: Entry, run: RunEntry): Sliced<void> {

@@ -14,6 +14,7 @@ import type { SizedBackend } from "../state/apply/quota.ts";
 import type { ApplyHook } from "../state/apply/results.ts";
 import type { OperationCounts } from "../state/mvcc/store/store.ts";
 import type { WatcherHub, WatchHubOptions } from "../state/mvcc/watch/hub.ts";
+import type { NewChangeSource } from "./changes/change-source.ts";
 import type { KeyConsensus } from "./consensus.ts";
 import type { ServiceHandlers } from "./handlers.ts";
 import type { RenewalCheck } from "./lease/keep-alives.ts";
@@ -39,6 +40,7 @@ export interface KeyStorage {
   /** More checks below `/readyz/`, by name. Each returns its problem, or null. */
   readonly healthChecks: ReadonlyMap<string, () => string | null>;
   readonly newHub: (options: WatchHubOptions) => WatcherHub;
+  readonly newChangeSource: NewChangeSource;
   /** Registers the storage's own metrics, and returns the figures for etcd's. */
   readonly registerMetrics: (metrics: Metrics) => KeyFigures;
 }

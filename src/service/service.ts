@@ -445,12 +445,13 @@ export class Service implements RpcService {
   }
 
   #newChanges(): ChangeStreams {
-    const { platform, dispatcher, log, clusterId } = this.#options;
+    const { platform, dispatcher, log, clusterId, keySpace } = this.#options;
     const { scheduler, sink, access, clusterReads, keyReads } = this.shared;
     return new ChangeStreams({
       clock: platform.clock,
       clusterId,
       log,
+      newSource: keySpace().storage.newChangeSource,
       clusterReads,
       keyReads,
       scheduler,

@@ -82,6 +82,7 @@ export class SharedParts {
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   readonly header: HeaderWriter;
+  readonly log: CommittedLog;
   readonly clusterConsensus: ClusterConsensus;
   readonly clusterReads: PendingReads<"cluster">;
   /** Passes each call on to the current key space. */
@@ -112,6 +113,7 @@ export class SharedParts {
     const sink = (this.sink = dispatcher.sink);
     const term = (): number => clusterConsensus.appliedTerm();
     this.header = new HeaderWriter({ clusterId, memberId, term });
+    this.log = options.log;
 
     // Reads.
     this.clusterConsensus = clusterConsensus;

@@ -1,3 +1,4 @@
+import { decodeHashKVResponse } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
 import { id64 } from "../arguments.ts";
 import { withJson } from "../json.ts";
@@ -6,7 +7,7 @@ import { headerOf } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Policy } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
-import type { Bytes, Id, ResponseHeader } from "../types.ts";
+import type { Bytes, HashKvResult, Id, ResponseHeader } from "../types.ts";
 import { callOptionsOf } from "../transport/options.ts";
 
 /** What one member holds. */
@@ -115,6 +116,13 @@ export class Shards {
     if (segments !== segments >>> 0) throw new RangeError("segments must be an integer from 0 up");
     const request = pb.encodeShardRuleToBytes({ prefix: toBytes(prefix, "prefix"), segments });
     return rulesOf(await this.#call("SetRule", "write", request, options));
+  }
+
+  /** A hash of all current keys, with their values, revisions and leases. It checks a backup. */
+  async keyHash(options: CallOptions = {}): Promise<HashKvResult> {
+    const reply = await this.#call("KeyHash", "read", new Uint8Array(0), options);
+    const response = decodeHashKVResponse(reply, 0, reply.length);
+    return withJson({ ...response, header: headerOf(response) });
   }
 
   /** Begins to move all replicas off a member. Fails if no other member could take them. */

@@ -11,6 +11,7 @@ import { CATALOG, type Repository } from "./repository.ts";
 import {
   BadSnapshotError,
   fetchHash,
+  fetchKeyHash,
   openEtcdSnapshot,
   openSkeinSnapshot,
   type OpenSnapshot,
@@ -214,7 +215,7 @@ export class BackupService {
     });
     if (stored === null && withoutStream.length > 0) {
       const loss = "A restore loses the writes since the last snapshot; see --snapshot-interval.";
-      const text = "etcd and sharded clusters have no change stream; taking snapshots only";
+      const text = "etcd has no change stream; taking snapshots only";
       logger.log("warn", text, { loss });
       const store = async (session: Session, member: Member): Promise<StoredSnapshot> =>
         this.#store(session, member, await openEtcdSnapshot(session), previous);
@@ -305,7 +306,7 @@ export class BackupService {
     const recorder = this.#current?.recorder;
     if (this.#options.hashIntervalMs === 0 || recorder === undefined) return;
     await this.#onAnyMember("hash", async (session) => {
-      const hash = await fetchHash(session);
+      const hash = await (recorder.backup.isSharded ? fetchKeyHash(session) : fetchHash(session));
       const relation = await relationUpTo(session, recorder.backup.clusterId, recorder.received, 0);
       if (hash !== null && relation === "same") recorder.addHash(hash);
     });
@@ -388,8 +389,19 @@ function retainedSinceMs({ retentionMs }: BackupServiceOptions): number {
   return retentionMs === 0 ? 0 : Date.now() - retentionMs;
 }
 
-function newBackup({ clusterId, hasChanges, start }: OpenSnapshot, followsGap: boolean): Backup {
+function newBackup(snapshot: OpenSnapshot, followsGap: boolean): Backup {
+  const { clusterId, hasChanges, isSharded, start } = snapshot;
   const id = newBackupId(start.completeMs);
   const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [], hashes: [] };
-  return { id, history: id, clusterId, hasChanges, followsGap, start, end: start, ...empty };
+  return {
+    id,
+    history: id,
+    clusterId,
+    hasChanges,
+    isSharded,
+    followsGap,
+    start,
+    end: start,
+    ...empty,
+  };
 }

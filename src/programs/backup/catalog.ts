@@ -24,8 +24,10 @@ export interface Backup {
   history: string;
   /** The id of the first backup that it is proven to continue. Older catalogs have none. */
   chain?: string;
-  /** False for a snapshot of etcd or of a sharded cluster, which have no change stream. */
+  /** False for a snapshot of etcd, which has no change stream. */
   readonly hasChanges: boolean;
+  /** True if the changes are those of a sharded cluster. Its `hashes` are from Shards.KeyHash. */
+  readonly isSharded?: boolean;
   /** True if the previous backup could not be continued. */
   readonly followsGap: boolean;
   /** The state in the snapshot. */
@@ -66,7 +68,7 @@ export interface Point {
   readonly completeMs: number;
 }
 
-/** A result of HashKV. */
+/** A result of HashKV or of Shards.KeyHash. */
 export interface SourceHash {
   readonly revision: number;
   readonly compactRevision: number;

@@ -37,10 +37,10 @@ function memberWith(log: string): Session {
         "the position is not in this cluster's history",
       );
     }
-    yield { entries: [], position: own, completeMs: 0 };
+    yield { entries: [], effects: [], position: own, completeMs: 0 };
     for (const each of entries.slice(after.index))
-      yield { entries: [each], position: each, completeMs: 0 };
-    yield { entries: [], position: entries.at(-1), completeMs: 1 };
+      yield { entries: [each], effects: [], position: each, completeMs: 0 };
+    yield { entries: [], effects: [], position: entries.at(-1), completeMs: 1 };
   }
   return { client: { changes: { stream } }, progressed() {} } as unknown as Session;
 }

@@ -46,10 +46,10 @@ export async function* changesAfter(
   { client, signal, progressed }: Session,
   clusterId: string,
   point: Point,
-  isFresh = false,
+  { isFresh = false, withoutEffects = false },
 ): AsyncGenerator<ChangeBatch, never, undefined> {
   const after = { ...anchorAfter(point, []), clusterId: BigInt(`0x${clusterId}`) };
-  for await (const batch of client.changes.stream(after, { signal })) {
+  for await (const batch of client.changes.stream(after, { signal, withoutEffects })) {
     const { position, completeMs } = batch;
     if (
       position.index === after.index &&
@@ -59,7 +59,7 @@ export async function* changesAfter(
       const text = `nothing proves that the member has the same history up to entry ${after.index}`;
       throw new EtcdError(GrpcCode.outOfRange, text);
     }
-    if (batch.entries.length > 0 || completeMs > 0) progressed();
+    if (batch.entries.length + batch.effects.length > 0 || completeMs > 0) progressed();
     // Between the anchor and `point`, the backup has only entries without a request.
     const differing = batch.entries.find((each) => each.index <= point.index && hasRequest(each));
     if (differing !== undefined) throw otherHistory(`entry ${differing.index} is a different one`);
@@ -84,7 +84,8 @@ export async function relationUpTo(
   index: number,
 ): Promise<Relation> {
   try {
-    for await (const { position } of changesAfter(session, clusterId, point)) {
+    const batches = changesAfter(session, clusterId, point, { withoutEffects: true });
+    for await (const { position } of batches) {
       if (position.index >= index) break;
     }
     return "same";

@@ -143,7 +143,7 @@ export class Recorder {
     try {
       await members.attempt(member, signal, async (session) => {
         const { clusterId } = this.backup;
-        for await (const batch of changesAfter(session, clusterId, this.#received, isFresh)) {
+        for await (const batch of changesAfter(session, clusterId, this.#received, { isFresh })) {
           this.#take(batch);
           if (batch.position.index >= this.#finalIndex) return;
           while (this.#batchBytes >= FILE_BYTES && !signal.aborted) {
@@ -163,12 +163,21 @@ export class Recorder {
     }
   }
 
-  #take({ entries, position, header, appliedIndex, timeMs, completeMs }: ChangeBatch): void {
+  #take(batch: ChangeBatch): void {
+    const { entries, effects, position, header, appliedIndex, timeMs, completeMs } = batch;
     const before = this.#received;
     const { index, term, checksum } = position;
-    const revision = index === appliedIndex ? header.revision : 0;
-    if (entries.length > 0) {
-      const encoded = encodeBatch({ entries, revision, timeMs, completeMs: before.completeMs });
+    // A busy sharded member has applied more entries by the time it has fetched the effects.
+    const lastEffect = effects.findLast((effect) => effect.index <= index);
+    const revision = index === appliedIndex ? header.revision : (lastEffect?.revision ?? 0);
+    if (entries.length + effects.length > 0) {
+      const encoded = encodeBatch({
+        entries,
+        effects,
+        revision,
+        timeMs,
+        completeMs: before.completeMs,
+      });
       this.#batches.push(encoded);
       this.#batchBytes += encoded.length;
     }

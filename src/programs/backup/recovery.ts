@@ -12,8 +12,8 @@ interface Tail {
   readonly listed: number;
   /** The index of the entry before the first one. */
   readonly after: number;
-  /** The state after each file. */
-  readonly ends: readonly Point[];
+  /** The state after each file, by its place in the tail. A file within a large effect has none. */
+  readonly ends: ReadonlyMap<number, Point>;
 }
 
 /**
@@ -81,7 +81,7 @@ async function extend(repository: Repository, backup: Backup): Promise<Backup> {
     const base = chains.get(after);
     if (base === undefined) continue;
     const earlier = base.runs.filter(({ id }) => id !== runId);
-    for (const [at, { revision, ...end }] of ends.entries()) {
+    for (const [at, { revision, ...end }] of ends) {
       const runs = [...earlier, { id: runId, files: listed + at + 1 }];
       const chain = { runs, end: { ...end, revision: Math.max(revision, base.end.revision) } };
       if (!chains.has(end.index)) chains.set(end.index, chain);
@@ -111,16 +111,18 @@ async function readTails(repository: Repository, backup: Backup): Promise<Tail[]
 
 /** Stops before the first damaged file. */
 async function readEnds(repository: Repository, names: readonly string[]) {
-  const ends: Point[] = [];
-  let [after, revision] = [-1, 0];
+  const ends = new Map<number, Point>();
+  let [after, revision, at] = [-1, 0, -1];
   try {
     for await (const [, content] of repository.readEach(names)) {
-      const batches = [...decodeBatches(content)];
-      if (ends.length === 0) after = batches[0]!.entries[0]!.index - 1;
+      const batches = [...decodeBatches(content)].filter(({ entries }) => entries.length > 0);
+      at += 1;
+      if (batches.length === 0) continue;
+      if (ends.size === 0) after = batches[0]!.entries[0]!.index - 1;
       for (const batch of batches) revision = Math.max(revision, batch.revision);
       const { entries, timeMs, completeMs } = batches.at(-1)!;
       const { index, term, data } = entries.at(-1)!;
-      ends.push({ index, term, checksum: crc32c(data), revision, timeMs, completeMs });
+      ends.set(at, { index, term, checksum: crc32c(data), revision, timeMs, completeMs });
     }
   } catch (error) {
     ifDamaged(error);

@@ -1,4 +1,4 @@
-import type { CommittedEntry } from "../../client/changes.ts";
+import type { CommittedEntry, EntryEffect } from "../../client/changes.ts";
 import { KeyError, loadKeys } from "../../platform/node/encryption-key.ts";
 import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
@@ -29,6 +29,8 @@ export const BACKUP_KEY_FLAGS = (
 /** Entries that the cluster sent together. Times are as in `Point`. */
 export interface StoredBatch {
   readonly entries: readonly CommittedEntry[];
+  /** The last one may belong to the next entry. The batch then need not have any entry. */
+  readonly effects: readonly EntryEffect[];
   /** The revision after the entries; 0 if it is unknown. */
   readonly revision: number;
   readonly timeMs: number;
@@ -37,11 +39,13 @@ export interface StoredBatch {
 }
 
 /** A file of changes is a sequence of these: a length, and a skeinpb.ChangesResponse. */
-export function encodeBatch({ entries, revision, timeMs, completeMs }: StoredBatch): Buffer {
+export function encodeBatch(batch: StoredBatch): Buffer {
+  const { entries, effects, revision, timeMs, completeMs } = batch;
   const message = pb.encodeChangesResponseToBytes({
     ...pb.createChangesResponse(),
     header: { ...createResponseHeader(), revision },
     entries: entries as pb.ChangesResponse["entries"],
+    effects: [...effects],
     timeMs,
     completeMs,
   });

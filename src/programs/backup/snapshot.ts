@@ -18,6 +18,7 @@ export class BadSnapshotError extends BackupError {
 
 /** A snapshot that a member has begun to send. */
 export interface OpenSnapshot extends Pick<Backup, "clusterId" | "hasChanges" | "start"> {
+  readonly isSharded: boolean;
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
@@ -40,15 +41,23 @@ export async function fetchHash(
   }
 }
 
+/** The hash of a sharded cluster's current keys. @throws EtcdError */
+export async function fetchKeyHash({ client, signal }: Session): Promise<SourceHash> {
+  const reply = await client.shards.keyHash({ signal, timeoutMs: HASH_TIMEOUT_MS });
+  return { revision: reply.hashRevision, compactRevision: reply.compactRevision, hash: reply.hash };
+}
+
 /** Begins a snapshot with a position; null if the member runs etcd. @throws EtcdError */
 export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot | null> {
   const { client, signal } = session;
   const { clusterId, start } = await confirmedState(session);
   try {
-    const { header, position, timeMs, chunks } = await client.changes.snapshot({ signal });
+    const { header, position, timeMs, isSharded, chunks } = await client.changes.snapshot({
+      signal,
+    });
     const { index, term, checksum } = position;
     const exact = { ...start, index, term, checksum, revision: header.revision, timeMs };
-    return { clusterId, hasChanges: true, start: exact, chunks };
+    return { clusterId, hasChanges: true, isSharded, start: exact, chunks };
   } catch (error) {
     if (error instanceof EtcdError && error.code === "Unimplemented") return null;
     throw error;
@@ -67,6 +76,7 @@ export async function openEtcdSnapshot(session: Session): Promise<OpenSnapshot> 
   return {
     clusterId,
     hasChanges: false,
+    isSharded: false,
     start: { ...start, timeMs: Date.now() },
     chunks: chunks(),
   };

@@ -514,6 +514,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   ],
   "skeinpb.ChangesRequest": [
     { name: "after", jsonName: "after", number: 1, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
+    { name: "without_effects", jsonName: "withoutEffects", number: 40, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.SeedRequest": [
   ],

@@ -573,6 +573,14 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/shards/set-rule"],
   },
   {
+    service: "skeinpb.Shards",
+    name: "KeyHash",
+    kind: "unary",
+    request: "etcdserverpb.HashRequest",
+    response: "etcdserverpb.HashKVResponse",
+    paths: [],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

@@ -23,6 +23,13 @@ import {
   sizeRangeRequest,
 } from "./etcdserverpb.ts";
 import {
+  type LeaseEnd,
+  createLeaseEnd,
+  encodeLeaseEnd,
+  mergeLeaseEnd,
+  sizeLeaseEnd,
+} from "./skeinpb.ts";
+import {
   Cursor,
   EMPTY_BYTES,
   SizeTape,
@@ -1906,6 +1913,170 @@ export function encodeLeaseShards(m: LeaseShards, into: Uint8Array, start: numbe
 export function encodeLeaseShardsToBytes(m: LeaseShards): Uint8Array {
   const into = new Uint8Array(sizeLeaseShards(m));
   encodeLeaseShards(m, into, 0);
+  return into;
+}
+
+/** shardpb.Outcomes */
+export interface Outcomes {
+  list: Outcome[];
+}
+
+export function createOutcomes(): Outcomes {
+  return {
+    list: [],
+  };
+}
+
+export function decodeOutcomes(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Outcomes {
+  const m = createOutcomes();
+  const c = new Cursor(bytes, start, end);
+  mergeOutcomes(m, c);
+  return m;
+}
+
+export function mergeOutcomes(m: Outcomes, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = createOutcome();
+        m.list.push(value);
+        mergeOutcome(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeOutcomes(m: Outcomes): number {
+  let n = 0;
+  for (const v of m.list) {
+    n += 1 + delimitedSize(sizeOutcome(v));
+  }
+  return n;
+}
+
+export function encodeOutcomes(m: Outcomes, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.list) {
+    into[at++] = 10;
+    at = writeVarint(sizeOutcome(v), into, at);
+    at = encodeOutcome(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeOutcomesToBytes(m: Outcomes): Uint8Array {
+  const into = new Uint8Array(sizeOutcomes(m));
+  encodeOutcomes(m, into, 0);
+  return into;
+}
+
+/** shardpb.Outcome */
+export interface Outcome {
+  index: number;
+  revision: number;
+  taken: number;
+  ended: LeaseEnd[];
+}
+
+export function createOutcome(): Outcome {
+  return {
+    index: 0,
+    revision: 0,
+    taken: 0,
+    ended: [],
+  };
+}
+
+export function decodeOutcome(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Outcome {
+  const m = createOutcome();
+  const c = new Cursor(bytes, start, end);
+  mergeOutcome(m, c);
+  return m;
+}
+
+export function mergeOutcome(m: Outcome, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.index = readUint(c);
+        break;
+      case 16:
+        m.revision = readInt(c);
+        break;
+      case 24:
+        m.taken = readUint(c);
+        break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createLeaseEnd();
+        m.ended.push(value);
+        mergeLeaseEnd(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeOutcome(m: Outcome): number {
+  let n = 0;
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.taken !== 0) {
+    n += 1 + varintSize(m.taken);
+  }
+  for (const v of m.ended) {
+    n += 1 + delimitedSize(sizeLeaseEnd(v));
+  }
+  return n;
+}
+
+export function encodeOutcome(m: Outcome, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.index !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.taken !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.taken, into, at);
+  }
+  for (const v of m.ended) {
+    into[at++] = 34;
+    at = writeVarint(sizeLeaseEnd(v), into, at);
+    at = encodeLeaseEnd(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeOutcomeToBytes(m: Outcome): Uint8Array {
+  const into = new Uint8Array(sizeOutcome(m));
+  encodeOutcome(m, into, 0);
   return into;
 }
 

@@ -35,6 +35,7 @@ import {
   readBytes,
   readInt,
   readInt32,
+  readInt64,
   readLength,
   readString,
   readTag,
@@ -2025,11 +2026,13 @@ export function encodePositionToBytes(m: Position): Uint8Array {
 /** skeinpb.ChangesRequest */
 export interface ChangesRequest {
   after: Position | undefined;
+  withoutEffects: boolean;
 }
 
 export function createChangesRequest(): ChangesRequest {
   return {
     after: undefined,
+    withoutEffects: false,
   };
 }
 
@@ -2055,6 +2058,9 @@ export function mergeChangesRequest(m: ChangesRequest, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 320:
+        m.withoutEffects = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2066,6 +2072,9 @@ export function sizeChangesRequest(m: ChangesRequest): number {
   if (m.after !== undefined) {
     n += 1 + delimitedSize(sizePosition(m.after));
   }
+  if (m.withoutEffects) {
+    n += 2 + 1;
+  }
   return n;
 }
 
@@ -2075,6 +2084,11 @@ export function encodeChangesRequest(m: ChangesRequest, into: Uint8Array, start:
     into[at++] = 10;
     at = writeVarint(sizePosition(m.after), into, at);
     at = encodePosition(m.after, into, at);
+  }
+  if (m.withoutEffects) {
+    into[at++] = 192;
+    into[at++] = 2;
+    into[at++] = m.withoutEffects ? 1 : 0;
   }
   return finish(into, at);
 }
@@ -2093,6 +2107,7 @@ export interface ChangesResponse {
   appliedIndex: number;
   timeMs: number;
   completeMs: number;
+  effects: Effect[];
 }
 
 export function createChangesResponse(): ChangesResponse {
@@ -2103,6 +2118,7 @@ export function createChangesResponse(): ChangesResponse {
     appliedIndex: 0,
     timeMs: 0,
     completeMs: 0,
+    effects: [],
   };
 }
 
@@ -2152,6 +2168,14 @@ export function mergeChangesResponse(m: ChangesResponse, c: Cursor): void {
       case 48:
         m.completeMs = readInt(c);
         break;
+      case 322: {
+        const outer = enter(c, readUint(c));
+        const value = createEffect();
+        m.effects.push(value);
+        mergeEffect(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2177,6 +2201,9 @@ export function sizeChangesResponse(m: ChangesResponse): number {
   }
   if (m.completeMs !== 0) {
     n += 1 + varintSize(m.completeMs);
+  }
+  for (const v of m.effects) {
+    n += 2 + delimitedSize(sizeEffect(v));
   }
   return n;
 }
@@ -2210,12 +2237,358 @@ export function encodeChangesResponse(m: ChangesResponse, into: Uint8Array, star
     into[at++] = 48;
     at = writeVarint(m.completeMs, into, at);
   }
+  for (const v of m.effects) {
+    into[at++] = 194;
+    into[at++] = 2;
+    at = writeVarint(sizeEffect(v), into, at);
+    at = encodeEffect(v, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeChangesResponseToBytes(m: ChangesResponse): Uint8Array {
   const into = new Uint8Array(sizeChangesResponse(m));
   encodeChangesResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.Effect */
+export interface Effect {
+  index: number;
+  part: number;
+  revision: number;
+  data: Uint8Array;
+}
+
+export function createEffect(): Effect {
+  return {
+    index: 0,
+    part: 0,
+    revision: 0,
+    data: EMPTY_BYTES,
+  };
+}
+
+export function decodeEffect(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Effect {
+  const m = createEffect();
+  const c = new Cursor(bytes, start, end);
+  mergeEffect(m, c);
+  return m;
+}
+
+export function mergeEffect(m: Effect, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.index = readUint(c);
+        break;
+      case 16:
+        m.part = readUint32(c);
+        break;
+      case 24:
+        m.revision = readInt(c);
+        break;
+      case 34:
+        m.data = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeEffect(m: Effect): number {
+  let n = 0;
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.part !== 0) {
+    n += 1 + varintSize(m.part);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.data.length !== 0) {
+    n += 1 + delimitedSize(m.data.length);
+  }
+  return n;
+}
+
+export function encodeEffect(m: Effect, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.index !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.part !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.part, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.data.length !== 0) {
+    into[at++] = 34;
+    at = writeBytes(m.data, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeEffectToBytes(m: Effect): Uint8Array {
+  const into = new Uint8Array(sizeEffect(m));
+  encodeEffect(m, into, 0);
+  return into;
+}
+
+/** skeinpb.EffectData */
+export interface EffectData {
+  changes: KeyChange[];
+  ended: LeaseEnd[];
+}
+
+export function createEffectData(): EffectData {
+  return {
+    changes: [],
+    ended: [],
+  };
+}
+
+export function decodeEffectData(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): EffectData {
+  const m = createEffectData();
+  const c = new Cursor(bytes, start, end);
+  mergeEffectData(m, c);
+  return m;
+}
+
+export function mergeEffectData(m: EffectData, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = createKeyChange();
+        m.changes.push(value);
+        mergeKeyChange(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createLeaseEnd();
+        m.ended.push(value);
+        mergeLeaseEnd(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeEffectData(m: EffectData): number {
+  let n = 0;
+  for (const v of m.changes) {
+    n += 1 + delimitedSize(sizeKeyChange(v));
+  }
+  for (const v of m.ended) {
+    n += 1 + delimitedSize(sizeLeaseEnd(v));
+  }
+  return n;
+}
+
+export function encodeEffectData(m: EffectData, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.changes) {
+    into[at++] = 10;
+    at = writeVarint(sizeKeyChange(v), into, at);
+    at = encodeKeyChange(v, into, at);
+  }
+  for (const v of m.ended) {
+    into[at++] = 18;
+    at = writeVarint(sizeLeaseEnd(v), into, at);
+    at = encodeLeaseEnd(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeEffectDataToBytes(m: EffectData): Uint8Array {
+  const into = new Uint8Array(sizeEffectData(m));
+  encodeEffectData(m, into, 0);
+  return into;
+}
+
+/** skeinpb.KeyChange */
+export interface KeyChange {
+  revision: number;
+  sub: number;
+  isTombstone: boolean;
+  value: Uint8Array;
+}
+
+export function createKeyChange(): KeyChange {
+  return {
+    revision: 0,
+    sub: 0,
+    isTombstone: false,
+    value: EMPTY_BYTES,
+  };
+}
+
+export function decodeKeyChange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): KeyChange {
+  const m = createKeyChange();
+  const c = new Cursor(bytes, start, end);
+  mergeKeyChange(m, c);
+  return m;
+}
+
+export function mergeKeyChange(m: KeyChange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.revision = readInt(c);
+        break;
+      case 16:
+        m.sub = readUint32(c);
+        break;
+      case 24:
+        m.isTombstone = readBool(c);
+        break;
+      case 34:
+        m.value = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeKeyChange(m: KeyChange): number {
+  let n = 0;
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.sub !== 0) {
+    n += 1 + varintSize(m.sub);
+  }
+  if (m.isTombstone) {
+    n += 1 + 1;
+  }
+  if (m.value.length !== 0) {
+    n += 1 + delimitedSize(m.value.length);
+  }
+  return n;
+}
+
+export function encodeKeyChange(m: KeyChange, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.revision !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.sub !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.sub, into, at);
+  }
+  if (m.isTombstone) {
+    into[at++] = 24;
+    into[at++] = m.isTombstone ? 1 : 0;
+  }
+  if (m.value.length !== 0) {
+    into[at++] = 34;
+    at = writeBytes(m.value, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeKeyChangeToBytes(m: KeyChange): Uint8Array {
+  const into = new Uint8Array(sizeKeyChange(m));
+  encodeKeyChange(m, into, 0);
+  return into;
+}
+
+/** skeinpb.LeaseEnd */
+export interface LeaseEnd {
+  lease: bigint;
+  revision: number;
+}
+
+export function createLeaseEnd(): LeaseEnd {
+  return {
+    lease: 0n,
+    revision: 0,
+  };
+}
+
+export function decodeLeaseEnd(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): LeaseEnd {
+  const m = createLeaseEnd();
+  const c = new Cursor(bytes, start, end);
+  mergeLeaseEnd(m, c);
+  return m;
+}
+
+export function mergeLeaseEnd(m: LeaseEnd, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.lease = readInt64(c);
+        break;
+      case 16:
+        m.revision = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeLeaseEnd(m: LeaseEnd): number {
+  let n = 0;
+  if (m.lease !== 0n) {
+    n += 1 + varint64Size(m.lease);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  return n;
+}
+
+export function encodeLeaseEnd(m: LeaseEnd, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.lease !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.lease, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.revision, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeLeaseEndToBytes(m: LeaseEnd): Uint8Array {
+  const into = new Uint8Array(sizeLeaseEnd(m));
+  encodeLeaseEnd(m, into, 0);
   return into;
 }
 
@@ -2265,6 +2638,7 @@ export interface SeedResponse {
   version: string;
   position: Position | undefined;
   timeMs: number;
+  isSharded: boolean;
 }
 
 export function createSeedResponse(): SeedResponse {
@@ -2275,6 +2649,7 @@ export function createSeedResponse(): SeedResponse {
     version: "",
     position: undefined,
     timeMs: 0,
+    isSharded: false,
   };
 }
 
@@ -2319,6 +2694,9 @@ export function mergeSeedResponse(m: SeedResponse, c: Cursor): void {
       case 808:
         m.timeMs = readInt(c);
         break;
+      case 816:
+        m.isSharded = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2344,6 +2722,9 @@ export function sizeSeedResponse(m: SeedResponse): number {
   }
   if (m.timeMs !== 0) {
     n += 2 + varintSize(m.timeMs);
+  }
+  if (m.isSharded) {
+    n += 2 + 1;
   }
   return n;
 }
@@ -2377,6 +2758,11 @@ export function encodeSeedResponse(m: SeedResponse, into: Uint8Array, start: num
     into[at++] = 168;
     into[at++] = 6;
     at = writeVarint(m.timeMs, into, at);
+  }
+  if (m.isSharded) {
+    into[at++] = 176;
+    into[at++] = 6;
+    into[at++] = m.isSharded ? 1 : 0;
   }
   return finish(into, at);
 }

@@ -6,6 +6,7 @@ import type { Handler } from "../../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { KeySpaceMethod } from "../../rpc/methods.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
+import { logSource } from "../../service/changes/change-source.ts";
 import type { KeyConsensus } from "../../service/consensus.ts";
 import type { ServiceHandlers } from "../../service/handlers.ts";
 import type { KeySpace, KeyStorage } from "../../service/key-space.ts";
@@ -38,6 +39,7 @@ export class LocalKeySpace implements KeySpace {
       renewalCheck: null,
       healthChecks: new Map(),
       newHub: (options) => new WatchHub(options),
+      newChangeSource: logSource,
       registerMetrics: () => ({
         keyCount: () => store.keyCount,
         count: (name) => store.counts[name],
@@ -71,6 +73,7 @@ export class LocalKeySpace implements KeySpace {
         pb.encodeShardStatusToBytes({ ...pb.createShardStatus(), header: header() }),
       ),
       "skeinpb.Shards/Rules": notSharded,
+      "skeinpb.Shards/KeyHash": notSharded,
       "skeinpb.Shards/SetRule": notSharded,
       "skeinpb.Shards/Drain": notSharded,
     };

@@ -136,6 +136,7 @@ const SUMMARIES: {
   "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
   "skeinpb.Members/Statuses": () => read(),
   "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
+  "skeinpb.Shards/KeyHash": () => read(),
   "skeinpb.Shards/Rules": () => read(),
   "skeinpb.Shards/SetRule": (r) =>
     write({ ...bytesField("prefix", r.prefix), segments: r.segments }),

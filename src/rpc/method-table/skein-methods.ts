@@ -10,7 +10,7 @@ export const SKEIN_METHODS = {
     lane: "normal",
     isLongLived: true,
     onLearner: "allowed",
-    onShards: "refused",
+    onShards: "usual",
     withoutData: "refused",
   },
   "skeinpb.Changes/Snapshot": {
@@ -19,7 +19,7 @@ export const SKEIN_METHODS = {
     lane: "bulk",
     isLongLived: false,
     onLearner: "allowed",
-    onShards: "refused",
+    onShards: "own",
     withoutData: "refused",
   },
   "skeinpb.Federation/Status": {
@@ -208,6 +208,15 @@ export const SKEIN_METHODS = {
     lane: "normal",
     isLongLived: false,
     onLearner: "refused",
+    onShards: "own",
+    withoutData: "refused",
+  },
+  "skeinpb.Shards/KeyHash": {
+    decode: pb.decodeHashRequest,
+    access: "root",
+    lane: "bulk",
+    isLongLived: false,
+    onLearner: "withReads",
     onShards: "own",
     withoutData: "refused",
   },

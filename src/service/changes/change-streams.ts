@@ -24,6 +24,7 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 import type { PendingReads } from "../reads.ts";
+import { type ChangeSource, logSource, type NewChangeSource } from "./change-source.ts";
 
 /** Each stream holds about 1 MB for reading the WAL, and one unread message. */
 export const CHANGE_STREAMS_MAX = 32;
@@ -48,6 +49,7 @@ export interface ChangeStreamsOptions {
   readonly clusterReads: PendingReads<"cluster">;
   readonly keyReads: PendingReads<"keys">;
   readonly log: CommittedLog;
+  readonly newSource: NewChangeSource;
   readonly clusterId: bigint;
   readonly header: (revision?: number) => ResponseHeader;
 }
@@ -71,7 +73,7 @@ export class ChangeStreams {
   }
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { after } = pb.decodeChangesRequest(bytes, start, end);
+    const { after, withoutEffects } = pb.decodeChangesRequest(bytes, start, end);
     const { dispatcher, clusterId } = this.#options;
     const refuse = (error: WireError): void => dispatcher.calls.abort(callId, error);
     if (after === undefined || after.index < 1) return refuse(NO_POSITION);
@@ -80,7 +82,8 @@ export class ChangeStreams {
       return refuse(otherHistory(`it is of ${ids}`));
     }
     if (this.#streams.size >= CHANGE_STREAMS_MAX) return refuse(TOO_MANY);
-    const stream = new ChangeStream(this.#options, callId, after, this.#wakeAll);
+    const options = withoutEffects ? { ...this.#options, newSource: logSource } : this.#options;
+    const stream = new ChangeStream(options, callId, after, this.#wakeAll);
     this.#streams.set(callId, stream);
     stream.wake();
     this.#confirmedMs = Number.NEGATIVE_INFINITY;
@@ -151,6 +154,7 @@ class ChangeStream implements Task {
   readonly #options: ChangeStreamsOptions;
   readonly #callId: CallId;
   readonly #cursor: LogCursor;
+  readonly #source: ChangeSource;
   readonly #onApplied: () => void;
   #position: pb.Position;
   /** Checks the first position; null once it has passed. */
@@ -169,6 +173,7 @@ class ChangeStream implements Task {
     this.#options = options;
     this.#callId = callId;
     this.#cursor = options.log.open();
+    this.#source = options.newSource(this.#cursor, () => this.wake());
     this.#onApplied = onApplied;
     this.#position = after;
     this.#opening = this.#open(after);
@@ -226,13 +231,17 @@ class ChangeStream implements Task {
     this.#position = own;
     if (own.term !== after.term || (areKnown && own.checksum !== after.checksum)) {
       this.#fail(otherHistory(`entry ${after.index} is a different one here`));
-    } else this.#send(NO_ENTRIES);
+    } else this.#send(NO_ENTRIES, []);
   }
 
   #sendNext(): boolean {
-    const entries = this.#cursor.read();
-    if (entries.length > 0 || this.#isConfirmed) this.#send(entries.map(withoutToken));
-    if (this.#isClosed || !this.#cursor.isAtEnd) return false;
+    const batch = this.#source.read();
+    if (batch === null) return true;
+    if ("code" in batch) this.#fail(batch);
+    else if (batch.entries.length + batch.effects.length > 0 || this.#isConfirmed) {
+      this.#send(batch.entries.map(withoutToken), batch.effects);
+    }
+    if (this.#isClosed || !this.#source.isAtEnd) return false;
     this.#options.log.onceApplied(this.#onApplied);
     return true;
   }
@@ -241,7 +250,7 @@ class ChangeStream implements Task {
     return this.#confirmation !== null && this.#confirmation.index <= this.#position.index;
   }
 
-  #send(entries: readonly Entry[]): void {
+  #send(entries: readonly Entry[], effects: pb.Effect[]): void {
     const { access, sink, header, clock, log, clusterId } = this.#options;
     // The stream has no end, so the permission is checked for each message.
     const refusal = access.checkRoot(this.#callId);
@@ -252,6 +261,7 @@ class ChangeStream implements Task {
     const message = pb.encodeChangesResponseToBytes({
       header: log.isMidEntry ? header(0) : header(),
       entries: entries as Entry[],
+      effects,
       position: this.#position,
       appliedIndex: log.appliedIndex,
       timeMs: Math.ceil(clock.wallMs()),
@@ -272,7 +282,8 @@ function otherHistory(reason: string): WireError {
   return { code: Code.failedPrecondition, message };
 }
 
-function positionOf(clusterId: bigint, { index, term, data }: KnownEntry): pb.Position {
+/** The position of an applied entry. */
+export function positionOf(clusterId: bigint, { index, term, data }: KnownEntry): pb.Position {
   return { clusterId, index, term, checksum: data === null ? 0 : crc32c(publicData(data)) };
 }
 

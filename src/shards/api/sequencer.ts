@@ -11,6 +11,7 @@ import type { Quota } from "../../state/apply/quota.ts";
 import type { Stores } from "../../state/apply/stores.ts";
 import { AlarmType } from "../../state/membership/alarms.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
+import { Journal } from "../changes/journal.ts";
 import type { Control } from "../node/control.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
@@ -98,11 +99,13 @@ export class RecordApplier {
 
 /** The ledger of a running member: it also proposes records, and waits for them. */
 export class Sequencer extends RecordApplier implements Control {
+  readonly journal: Journal;
   readonly #options: SequencerOptions;
   readonly #waiting = new Set<() => void>();
 
   constructor(options: SequencerOptions) {
     super(options.host, options.backend, options.layout);
+    this.journal = new Journal(options.backend);
     this.#options = options;
   }
 
@@ -115,7 +118,13 @@ export class Sequencer extends RecordApplier implements Control {
   }
 
   apply(entry: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
+    const before = this.ledger.revision;
     const revoked = this.applyRecord(entry, pb.decodeRecord(record, 0, record.length), leases);
+    const taken = this.ledger.revision - before;
+    if (taken > 0 || revoked.size > 0) {
+      const ended = Array.from(revoked, ([{ lease }, revision]) => ({ lease, revision }));
+      this.journal.add({ index: entry.index, revision: before + taken, taken, ended });
+    }
     for (const [revocation, revision] of revoked) this.#options.onRevoked(revocation, revision);
     for (const check of this.#waiting) check();
   }

@@ -24,6 +24,7 @@ import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
+import { EffectSource } from "../changes/effect-source.ts";
 import type { Link } from "../node/link.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import { DrainCalls } from "../placement/drain-calls.ts";
@@ -105,7 +106,7 @@ export class ShardedKeySpace implements KeySpace {
       flows,
       onRevoked: (revocation, revision) => this.#revocations.revoked(revocation, revision),
     }));
-    const { ledger, placement } = sequencer;
+    const { ledger, placement, journal } = sequencer;
     const client = new GroupClient({ isUp, heartbeatMs, memberId, ledger, placement, flows, link });
     this.#client = client;
     this.#batches = new WriteBatches({
@@ -142,6 +143,8 @@ export class ShardedKeySpace implements KeySpace {
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
       newHub: (hubOptions) => this.#newHub(hubOptions),
+      newChangeSource: (cursor, wake) =>
+        new EffectSource({ host, ledger, journal, flows, client, node }, cursor, wake),
       registerMetrics: (metrics) => this.#monitor.registerMetrics(metrics),
     };
   }
@@ -171,6 +174,8 @@ export class ShardedKeySpace implements KeySpace {
     const registered = this.sequencer.ledger.leaseGroups(lease);
     if (registered === null) return false;
     // The entry itself changes nothing. The member that waits for it has the groups commit.
+    const { journal, ledger } = this.sequencer;
+    journal.add({ index: entry.index, revision: ledger.revision, taken: 0, ended: [] });
     if (host.service.proposer.proposedMs(requestId) < Infinity) {
       const [{ since }, { term, index }] = [registered, entry];
       this.#revocations.add(requestId, { ...createRevocation(), lease, since, term, index }, user);
@@ -295,6 +300,8 @@ export class ShardedKeySpace implements KeySpace {
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/Hash": history.hash,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
+      "skeinpb.Changes/Snapshot": history.seed,
+      "skeinpb.Shards/KeyHash": history.keyHash,
       "skeinpb.Shards/Rules": rules.list,
       "skeinpb.Shards/SetRule": rules.set,
       "skeinpb.Settings/FeatureEnable": this.#withoutFederation(

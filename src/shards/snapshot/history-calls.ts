@@ -1,14 +1,15 @@
 // Snapshot and HashKV of a sharded cluster. Both read the history of all groups at one revision.
 
 import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
-import { joinBytes } from "../../base/span.ts";
+import { joinBytes, newSpan } from "../../base/span.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { AnswerStatus } from "../../proto/gen/shardpb.ts";
+import * as skein from "../../proto/gen/skeinpb.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import type { Handler } from "../../rpc/call.ts";
-import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
+import { positionOf } from "../../service/changes/change-streams.ts";
 import { CallQueue } from "../../service/maintenance/call-queue.ts";
 import { SNAPSHOT_CHUNK_BYTES } from "../../service/maintenance/snapshot-streams.ts";
 import { SNAPSHOT_IDLE_MAX_MS } from "../../service/maintenance/snapshot-streams.ts";
@@ -18,8 +19,10 @@ import { KEY_BUCKET_NAME } from "../../state/mvcc/store/revision-key.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import { Failure, type Flow, type Flows } from "../api/flows.ts";
 import type { GroupClient } from "../api/group-client.ts";
+import { addToKeyHash } from "../changes/key-hash.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import type { Ledger } from "../protocol/ledger.ts";
+import { CallFailure, groupIsDown, wireErrorOf } from "./call-failure.ts";
 import { DatabaseStream, metaPages, revisionKeyOf } from "./database-stream.ts";
 import { holdHistory } from "./history-hold.ts";
 import { MergedHistory, type HistorySource, keyOf } from "./history.ts";
@@ -35,16 +38,6 @@ export interface HistoryCallsOptions {
   readonly flows: Flows;
   readonly client: GroupClient;
   readonly node: () => ShardNode;
-}
-
-/** Ends a call with an error that only these calls have. */
-class CallFailure extends Failure {
-  readonly wire: WireError;
-
-  constructor(wire: WireError) {
-    super("timeout");
-    this.wire = wire;
-  }
 }
 
 /** One call. Compaction is held back on all members from `hold` until `release`. */
@@ -75,10 +68,8 @@ class HistoryCall {
       const answer = yield* client.query(group, { case: "history", value }, untilMs);
       failIfCancelled();
       if (answer?.status === AnswerStatus.DONE) return answer;
-      const message =
-        answer === null
-          ? `skein: no replica of group ${group} answers; start one of its members`
-          : `skein: group ${group} was compacted while it was read; try again`;
+      if (answer === null) throw groupIsDown(group);
+      const message = `skein: group ${group} was compacted while it was read; try again`;
       throw new CallFailure({ code: Code.unavailable, message });
     };
     return { groups, compactRevision, last, fetch };
@@ -117,9 +108,12 @@ class HistoryCall {
   }
 }
 
-/** As in etcd, both calls use this member's revision, and so need no leader. */
+/** As in etcd, these calls use this member's revision, and so need no leader. */
 export class HistoryCalls {
   readonly snapshot: Handler;
+  /** Changes.Snapshot, which sends its position first. */
+  readonly seed: Handler;
+  readonly keyHash: Handler;
   readonly hashKv: Handler;
   /** No member has the whole database, so this is HashKV of the newest revision. */
   readonly hash: Handler;
@@ -127,7 +121,9 @@ export class HistoryCalls {
 
   constructor(options: HistoryCallsOptions) {
     this.#options = options;
-    this.snapshot = this.#handler(pb.decodeSnapshotRequest, (call) => this.#snapshot(call));
+    this.snapshot = this.#handler(pb.decodeSnapshotRequest, (call) => this.#snapshot(call, false));
+    this.seed = this.#handler(skein.decodeSeedRequest, (call) => this.#snapshot(call, true));
+    this.keyHash = this.#handler(pb.decodeHashRequest, (call) => this.#keyHash(call));
     this.hashKv = this.#handler(pb.decodeHashKVRequest, (call, { revision }) => {
       return this.#hashKv(call, revision, pb.encodeHashKVResponseToBytes);
     });
@@ -151,7 +147,7 @@ export class HistoryCalls {
       flows.run(flow(), (outcome) => {
         call.release();
         if (calls.delete(call.id) && outcome instanceof Failure) {
-          const error = outcome instanceof CallFailure ? outcome.wire : WIRE_ERRORS[outcome.code];
+          const error = wireErrorOf(outcome);
           host.service.sink.finish(call.id, error.code, error.message);
         }
         queue.finished(call.id);
@@ -178,7 +174,7 @@ export class HistoryCalls {
    * The file begins with its size and its root page, so the history is read twice: once to measure
    * it, and once to send it. That needs no disk space, of which a member has only its share.
    */
-  *#snapshot(call: HistoryCall): Flow<void> {
+  *#snapshot(call: HistoryCall, sendsPosition: boolean): Flow<void> {
     const { host } = this.#options;
     const { backend, committer } = host.storage;
     while (committer.hasPartialEntry) yield* call.pause();
@@ -187,11 +183,13 @@ export class HistoryCalls {
     const control = backend.openRoot();
     try {
       const source = call.hold(host.store.currentRevision);
+      const seed = seedOf(host);
       const meta = yield* new DatabaseStream(() => call.pause()).write(
         control,
         new MergedHistory(source),
       );
       const sender = new SnapshotSender(host, call, meta.endPage * meta.pageBytes);
+      if (sendsPosition) sender.begin(seed);
       yield* sender.send(metaPages(meta));
       const stream = new DatabaseStream((pages) => sender.send(pages));
       const { endPage, rootPage } = yield* stream.write(control, new MergedHistory(source));
@@ -200,6 +198,22 @@ export class HistoryCalls {
     } finally {
       control.close();
     }
+  }
+
+  *#keyHash(call: HistoryCall): Flow<void> {
+    const { store, service } = this.#options.host;
+    const { currentRevision: hashRevision, compactRevision } = store;
+    // The groups need not send the values that have been replaced.
+    const source = { ...call.hold(hashRevision), compactRevision: hashRevision };
+    const history = new MergedHistory(source);
+    let hash = 0;
+    for (let count = 1, change; (change = yield* history.next()) !== null; count += 1) {
+      if (count % STEP_CHANGES === 0) yield* call.pause();
+      if (change.isCurrent) hash = addToKeyHash(hash, newSpan(change.value));
+    }
+    const header = service.header.toObject(store.currentRevision);
+    const reply = pb.encodeHashKVResponseToBytes({ header, hash, hashRevision, compactRevision });
+    service.sink.reply(call.id, reply, 0, reply.length);
   }
 
   /**
@@ -260,6 +274,14 @@ class SnapshotSender {
     this.#remainingBytes = totalBytes;
   }
 
+  begin(seed: skein.SeedResponse): void {
+    const message = skein.encodeSeedResponseToBytes({
+      ...seed,
+      remainingBytes: this.#remainingBytes,
+    });
+    this.#host.service.sink.send(this.#call.id, message, 0, message.length);
+  }
+
   *send(pages: readonly Uint8Array[]): Flow<void> {
     let rest = joinBytes([this.#rest, ...pages]);
     if (rest.length > this.#remainingBytes) throw replicasDiffer();
@@ -301,6 +323,17 @@ class SnapshotSender {
     });
     return sink.send(this.#call.id, message, 0, message.length);
   }
+}
+
+/** The first message of Changes.Snapshot for the present state, without the size. */
+function seedOf({ service, store, clusterId, platform }: KeySpaceHost): skein.SeedResponse {
+  return {
+    ...skein.createSeedResponse(),
+    header: service.header.toObject(store.currentRevision),
+    position: positionOf(clusterId, service.log.last()),
+    timeMs: Math.ceil(platform.clock.wallMs()),
+    isSharded: true,
+  };
 }
 
 function replicasDiffer(): CallFailure {

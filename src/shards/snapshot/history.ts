@@ -16,6 +16,8 @@ const PAGE_BYTES_MAX = 256 * 1024;
 /** Which history to read, and how to ask a group for a page of it. */
 export interface HistorySource extends Pick<pb.History, "compactRevision" | "last"> {
   readonly groups: readonly number[];
+  /** Leaves out the changes before this revision. */
+  readonly first?: number;
   /** Returns an answer with the status DONE. @throws Failure */
   readonly fetch: (group: number, request: pb.History) => Flow<pb.Answer>;
 }
@@ -41,7 +43,7 @@ export class MergedHistory {
 
   constructor(source: HistorySource) {
     this.#source = source;
-    const page = { changes: [], more: true, revision: 0, sub: 0 };
+    const page = { changes: [], more: true, revision: source.first ?? 0, sub: 0 };
     for (const group of source.groups) this.#parts.push({ group, page, at: 0 });
   }
 

@@ -364,19 +364,3 @@ test("against etcd it takes snapshots only, and says so", async (t) => {
     assert.deepEqual(await stateOf(restored), expected),
   );
 });
-
-test("a sharded cluster gets snapshots only, which restore with shards and without", async (t) => {
-  const rig = new Rig(t);
-  const { client, endpoints } = await testMember(t, { flags: { shards: 3 } });
-  await write(client, new Prng(SEED), 30);
-  await rig.start(endpoints);
-  await rig.stop();
-  assert.match(rig.log, /no change stream; taking snapshots only/);
-  const expected = await stateOf(client);
-  for (const shards of [0, 2]) {
-    await rig.restored(["--no-bump", `--shards=${shards}`], async (restored) => {
-      assert.deepEqual(await stateOf(restored), expected);
-      if (shards > 0) assert.equal((await restored.shards.status()).shardCount, shards);
-    });
-  }
-});

@@ -1,7 +1,9 @@
 /** Single events of operators. `npm run long -- backup --only events` combines them at random. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ops } from "../../../src/client/index.ts";
+import { Changes } from "../../../src/client/changes.ts";
+import { GrpcCode } from "../../../src/client/errors.ts";
+import { EtcdError, ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { TargetError } from "../../../src/programs/backup/target.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
@@ -117,8 +119,10 @@ for (const when of ["at the start", "later"]) {
 
 test("without a change stream, a hash shows that the history is another one", async (t) => {
   const rig = new Rig(t);
+  const refusal = new EtcdError(GrpcCode.unimplemented, "unknown service, as in etcd");
+  t.mock.method(Changes.prototype, "snapshot", () => Promise.reject(refusal));
   for (const keys of [["old"], ["new", "newer"]]) {
-    const { client, endpoints } = await testMember(t, { flags: { shards: 2 } });
+    const { client, endpoints } = await testMember(t);
     let revision = 0;
     for (const key of keys) revision = (await client.kv.put(key, "")).header.revision;
     await rig.start(endpoints, { snapshotIntervalMs: 50 });

@@ -30,7 +30,7 @@ class Follower {
     let isCurrent = true;
     const callId = member!.call(
       "skeinpb.Changes/Stream",
-      pb.encodeChangesRequestToBytes({ after: this.position }),
+      pb.encodeChangesRequestToBytes({ after: this.position, withoutEffects: false }),
       (outcome) => void (this.failure = outcome.ok ? null : outcome),
       (bytes) => isCurrent && this.#take(pb.decodeChangesResponse(bytes, 0, bytes.length)),
     );

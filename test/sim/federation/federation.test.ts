@@ -386,7 +386,10 @@ test("a backup of either cluster replays to the same keys, and stops within an e
     let isSent = false;
     member!.call("skeinpb.Changes/Snapshot", new Uint8Array(0), () => (isSent = true), receive);
     world.until("the snapshot", () => isSent);
-    const request = pb.encodeChangesRequestToBytes({ after: seed[0]!.position });
+    const request = pb.encodeChangesRequestToBytes({
+      after: seed[0]!.position,
+      withoutEffects: false,
+    });
     member!.call(
       "skeinpb.Changes/Stream",
       request,

@@ -20,6 +20,7 @@ import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import type { SimMember } from "../sim-member.ts";
+import { Backups } from "./backups.ts";
 import { Bank } from "./bank.ts";
 import { Bursts } from "./bursts.ts";
 import { Executions } from "./executions.ts";
@@ -124,6 +125,9 @@ class ShardSimulation {
     bursts.start();
     const snapshots = new Snapshots(this.#world, this.#around());
     snapshots.start();
+    const backups = new Backups(this.#world, this.#around());
+    using _states = backups.observeControl();
+    backups.start();
     const operator = new ShardOperator(faultTarget, this.#around());
     if (!prng.chance(OPERATOR_SHARE) || this.#plan.without.includes("operator")) operator.stop();
     operator.start();
@@ -156,6 +160,9 @@ class ShardSimulation {
     this.#until("state at rest", () => this.#isAtRest() && this.#placementProblem() === null);
     this.#executions.publish(faultTarget.machines[0]!.running!.replica.store.currentRevision);
     snapshots.check(this.#executions.history);
+    const { appliedIndex } = faultTarget.machines[0]!.running!.replica.group;
+    this.#until("complete backup", () => backups.has(appliedIndex));
+    backups.check(this.#executions.history);
     this.#until("watchers that know all", () => watchers.areThrough);
     this.#judge(watchers);
   }

@@ -31,6 +31,9 @@ export function run(options: LongOptions): Promise<LongResult> {
         "shard snapshot",
         "stopped by its disk",
         "snapshot saved",
+        "backup continued",
+        "backup restored",
+        "backup hashed",
       ],
     ],
   };

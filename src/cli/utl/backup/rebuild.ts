@@ -131,9 +131,10 @@ class ChangeReader {
   }
 
   #applyFile(name: string, content: Buffer): boolean {
-    for (const { entries, revision, timeMs, completeMs } of decodeBatches(content)) {
+    for (const { entries, effects, revision, timeMs, completeMs } of decodeBatches(content)) {
       this.#completeMs = completeMs;
       if (timeMs > this.#work.goal.timeMs) return false;
+      this.#replay.effects.beginBatch(effects);
       for (const entry of entries) {
         if (entry.index !== this.#index + 1) {
           throw new BackupError(`${name} has entry ${entry.index} after entry ${this.#index}`);
@@ -173,7 +174,9 @@ class ChangeReader {
     const { currentRevision, compactRevision } = this.#replay.store;
     for (const each of this.#unchecked) {
       if (each.revision > currentRevision || each.compactRevision !== compactRevision) continue;
-      const found = this.#replay.hash(each.revision);
+      const found = this.#work.backup.isSharded
+        ? this.#replay.keyHash(each.revision)
+        : this.#replay.hash(each.revision);
       if (found !== each.hash) {
         const hashes = `has the hash ${found}, but the cluster had ${each.hash}`;
         throw new BackupError(

@@ -1,18 +1,27 @@
+import { assert } from "../../../base/assert.ts";
+import { newSpan } from "../../../base/span.ts";
 import type { Entry } from "../../../raft/types.ts";
 import { ReplayRouter } from "../../../federation/replay.ts";
+import { addToKeyHash } from "../../../shards/changes/key-hash.ts";
 import type { Applier } from "../../../state/apply/applier.ts";
 import { type Committer, MAINTAIN_BYTES } from "../../../state/apply/committer.ts";
 import { OfflineState } from "../../../state/apply/offline-state.ts";
+import type { ApplyHook } from "../../../state/apply/results.ts";
+import type { Lessor } from "../../../state/lease/lessor.ts";
+import { allKeys } from "../../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import type { BoltBackend } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import type { World } from "../world.ts";
+import { EffectReplay } from "./effect-replay.ts";
 
 /** Stored changes that one step of a compaction or hash handles. */
 const STEP_CHANGES = 10_000;
 /** raftpb.EntryType of a request. */
 const NORMAL = 0;
+
+type ReplayWorld = Pick<World, "disk" | "clock" | "hashSeed">;
 
 /**
  * Applies log entries to a database file, with the state machine of a member. It ignores the
@@ -20,7 +29,9 @@ const NORMAL = 0;
  */
 export class Replay implements Disposable {
   readonly store: KvStore;
-  readonly #world: World;
+  readonly lessor: Lessor;
+  readonly effects: EffectReplay;
+  readonly #world: ReplayWorld;
   readonly #disk: BlockingDisk;
   readonly #backend: BoltBackend;
   readonly #committer: Committer;
@@ -28,15 +39,22 @@ export class Replay implements Disposable {
   readonly #router: ReplayRouter;
 
   /** Stops at `lastRevision`. @throws BoltError, SchemaError, DamagedStoreError. */
-  constructor(world: World, path: string, lastRevision = Infinity) {
+  constructor(world: ReplayWorld, path: string, lastRevision = Infinity) {
     this.#world = world;
     this.#disk = new BlockingDisk(world.disk);
     const state = new OfflineState({ disk: this.#disk, path }, world.hashSeed);
     this.store = state.store;
+    this.lessor = state.lessor;
     this.#backend = state.backend;
     this.#committer = state.committer;
     this.#router = new ReplayRouter(state, state.backend, lastRevision);
-    this.#applier = state.newApplier(world.clock, this.#router, 0);
+    this.effects = new EffectReplay(state.store, lastRevision);
+    const hook: ApplyHook = {
+      isBlocked: false,
+      applyEntry: (entry, run) => this.#router.applyEntry(entry, run),
+      applyRequest: ({ index }, _id, request, leases) => this.effects.apply(index, request, leases),
+    };
+    this.#applier = state.newApplier(world.clock, hook, 0);
   }
 
   /** Applies the next entry of the log. */
@@ -68,6 +86,17 @@ export class Replay implements Disposable {
     const job = this.store.newHash(revision, clock.monotonicMs());
     while (!job.step(STEP_CHANGES, clock.monotonicMs()));
     return job.hash;
+  }
+
+  /** Shards.KeyHash at a revision that the store has. */
+  keyHash(revision: number): number {
+    const [cursor, stored] = [this.store.newCursor(), newSpan()];
+    let hash = 0;
+    for (cursor.open(allKeys(), revision); cursor.next();) {
+      assert(this.store.readKeyValue(cursor, stored), "the revision is not compacted");
+      hash = addToKeyHash(hash, stored);
+    }
+    return hash;
   }
 
   /** Writes the applied entries to the file. */

@@ -187,10 +187,10 @@ async function run(invocation: Invocation): Promise<number> {
   const bumpRevision = isExact ? bump : bumpBeyond(revisionMax, backup, bump);
   const destination = { ...place, bumpRevision };
   // Members that were restored to different states get different cluster ids, and so cannot join.
-  const cluster = ({ index }: Rebuilt) =>
+  const cluster = ({ index, revision }: Rebuilt) =>
     clusterOfFlags(
       invocation,
-      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${bumpRevision}`,
+      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpRevision}`,
     );
   const progress = newProgress(world);
   const checked = flags.flag("skip-hash-check") ? { ...backup, hashes: [] } : backup;

@@ -35,7 +35,8 @@ export function openStore(options: KvStoreOptions): KvStore {
 }
 
 /** The range of all keys. */
-function allKeys(): KeyRange {
+/** The range of all keys that a request can name. */
+export function allKeys(): KeyRange {
   return { key: newSpan(Uint8Array.of(0)), end: newSpan(Uint8Array.of(0)) };
 }
 
