@@ -106,7 +106,7 @@ export class ShardedKeySpace implements KeySpace {
       flows,
       onRevoked: (revocation, revision) => this.#revocations.revoked(revocation, revision),
     }));
-    const { ledger, placement, journal } = sequencer;
+    const { ledger, placement } = sequencer;
     const client = new GroupClient({ isUp, heartbeatMs, memberId, ledger, placement, flows, link });
     this.#client = client;
     this.#batches = new WriteBatches({
@@ -148,8 +148,7 @@ export class ShardedKeySpace implements KeySpace {
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
       newHub: (hubOptions) => this.#newHub(hubOptions),
-      newChangeSource: (cursor, wake) =>
-        new EffectSource({ host, ledger, journal, flows, client, node }, cursor, wake),
+      newChangeSource: this.#newChangeSource,
       registerMetrics: (metrics) => this.#monitor.registerMetrics(metrics),
     };
   }
@@ -315,6 +314,12 @@ export class ShardedKeySpace implements KeySpace {
       }),
     };
   }
+
+  readonly #newChangeSource: KeyStorage["newChangeSource"] = (cursor, wake) => {
+    const [{ host, node }, { ledger, journal }] = [this.#options, this.sequencer];
+    const [flows, client] = [this.#flows, this.#client];
+    return new EffectSource({ host, ledger, journal, flows, client, node }, cursor, wake);
+  };
 
   #newHub({ store, hashSeed, onWork }: WatchHubOptions): ShardHub {
     const { platform, config } = this.#options.host;

@@ -150,6 +150,7 @@ test("revisions without an event are restored from a backup, and from a snapshot
   if (command === undefined) return;
   assert.equal((await etcdutl()(into(`${rig.dir}/etcd`))).error, "");
   const etcd = await startServer({ label: "etcd", command, prefix: [] }, [], `${rig.dir}/etcd`);
+  await using _ = { [Symbol.asyncDispose]: () => etcd.kill() };
   using ofEtcd = new Client({ endpoints: etcd.endpoint, timeoutMs: 60_000 });
-  await check(ofEtcd).finally(() => etcd.kill());
+  await check(ofEtcd);
 });
