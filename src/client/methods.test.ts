@@ -34,7 +34,7 @@ const READS: Row[] = [
   ["changes", "stream", { clusterId: ID, index: 1, term: 1, checksum: 1 }],
   ["federation", "status"],
   ["federation", "divergence", 1],
-  ["shards", "status rules"],
+  ["shards", "status rules keyHash"],
   ["shards", "drainStatus", ID],
   ["election", "leader observe"],
   ["queue", "size"],
@@ -69,7 +69,6 @@ const WRITES: Row[] = [
   ["federation", "removeWitness promote"],
   ["federation", "setSynchronous remove switchover", "a"],
   ["federation", "setWitness rejoin", URLS],
-  ["shards", "keyHash"],
   ["shards", "setRule", "a", 1],
   ["api", "transact", CLIENT, write],
 ];
