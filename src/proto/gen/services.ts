@@ -574,6 +574,14 @@ export const methodEntries: readonly MethodEntry[] = [
   },
   {
     service: "skeinpb.Shards",
+    name: "KeyHash",
+    kind: "unary",
+    request: "etcdserverpb.HashRequest",
+    response: "etcdserverpb.HashKVResponse",
+    paths: [],
+  },
+  {
+    service: "skeinpb.Shards",
     name: "Routes",
     kind: "unary",
     request: "skeinpb.ShardRoutesRequest",

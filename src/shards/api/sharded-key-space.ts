@@ -24,6 +24,7 @@ import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
+import { EffectSource } from "../changes/effect-source.ts";
 import type { Link } from "../node/link.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import { DrainCalls } from "../placement/drain-calls.ts";
@@ -148,6 +149,7 @@ export class ShardedKeySpace implements KeySpace {
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
       newHub: (hubOptions) => this.#newHub(hubOptions),
+      newChangeSource: this.#newChangeSource,
       registerMetrics: (metrics) => this.#monitor.registerMetrics(metrics),
     };
   }
@@ -177,6 +179,8 @@ export class ShardedKeySpace implements KeySpace {
     const registered = this.sequencer.ledger.leaseGroups(lease);
     if (registered === null) return false;
     // The entry itself changes nothing. The member that waits for it has the groups commit.
+    const { journal, ledger } = this.sequencer;
+    journal.add({ index: entry.index, revision: ledger.revision, taken: 0, ended: [] });
     if (host.service.proposer.proposedMs(requestId) < Infinity) {
       const [{ since }, { term, index }] = [registered, entry];
       this.#revocations.add(requestId, { ...createRevocation(), lease, since, term, index }, user);
@@ -299,6 +303,8 @@ export class ShardedKeySpace implements KeySpace {
       "etcdserverpb.Maintenance/Hash": history.hash,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
       "skeinpb.Shards/Routes": routeCalls(host, sequencer),
+      "skeinpb.Changes/Snapshot": history.seed,
+      "skeinpb.Shards/KeyHash": history.keyHash,
       "skeinpb.Shards/Rules": rules.list,
       "skeinpb.Shards/SetRule": rules.set,
       "skeinpb.Settings/FeatureEnable": this.#withoutFederation(
@@ -310,6 +316,12 @@ export class ShardedKeySpace implements KeySpace {
       }),
     };
   }
+
+  readonly #newChangeSource: KeyStorage["newChangeSource"] = (cursor, wake) => {
+    const [{ host, node }, { ledger, journal }] = [this.#options, this.sequencer];
+    const [flows, client] = [this.#flows, this.#client];
+    return new EffectSource({ host, ledger, journal, flows, client, node }, cursor, wake);
+  };
 
   #newHub({ store, hashSeed, onWork }: WatchHubOptions): ShardHub {
     const { host, node, isReachable } = this.#options;
