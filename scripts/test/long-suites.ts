@@ -107,6 +107,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "sharded clusters in virtual time: order, watches, a bank, lease races; --from --to",
     inCi: true,
   },
+  "shard-repair-sim": {
+    module: "test/sim/shards/damage/suite.ts",
+    what: "sharded clusters in virtual time meet damaged, old and foreign files; --from --to",
+    inCi: true,
+  },
   "shard-policy-sim": {
     module: "test/sim/shards/policy/suite.ts",
     what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",

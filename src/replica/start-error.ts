@@ -45,7 +45,7 @@ export const OLDER_DATA_REMEDY =
   "all members before you start any. To give this member the cluster's data instead, move its " +
   "data directory aside, and start it once with --rejoin.";
 
-/** A running member has found a damaged WAL segment. A start shows whether it is needed. */
+/** A running member has found a damaged WAL segment or group file. The next start handles it. */
 export class RecheckError extends StartError {
   constructor(message: string) {
     super(message, "Check the disk, and start the member again.");

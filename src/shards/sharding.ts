@@ -7,7 +7,7 @@ import { scopeResources } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
-import { type DamageError, StartError, UnknownClusterError } from "../replica/start-error.ts";
+import { StartError, UnknownClusterError } from "../replica/start-error.ts";
 import type { KeySpace } from "../service/key-space.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { Exchange, Serve } from "../wire/http1/server.ts";
@@ -81,11 +81,7 @@ export class Sharding implements KeySpaceProvider {
     claimFiles(platform.disk, config);
     const dir = `${sharedDirOf(config)}/groups`;
     this.#groups ??= new GroupFiles({ platform, config, dir, onFailure: this.#options.onFatal });
-    try {
-      yield* this.#groups.openingAll();
-    } catch (error) {
-      throw shardDamage(config, error) ?? error;
-    }
+    yield* this.#groups.openingAll();
     this.#files = { config, ...layout, groups: this.#groups };
   }
 
@@ -120,8 +116,8 @@ export class Sharding implements KeySpaceProvider {
   }
 
   /** The error for self-repair if `error` shows damage of the shards' files; otherwise null. */
-  damageOf(error: unknown): DamageError | null {
-    return this.#files === null ? null : shardDamage(this.#files.config, error);
+  damageOf(error: unknown): StartError | null {
+    return this.#files === null ? null : shardDamage(this.#files.config, this.files, error);
   }
 
   /** Begins a graceful shutdown: transfers the leaderships of shards. `done` is always called. */

@@ -43,6 +43,8 @@ export class GroupApplier {
   /** The index of the machine's last `apply` or `restore`. */
   machineIndex: number;
   membership: Membership;
+  /** While true, commands are skipped. See `OwnStorage.isLost`. */
+  isLost: boolean;
   /** Work that reads the machine's state. Each is called before that state is replaced. */
   readonly interrupts = new Set<() => void>();
   readonly #options: ApplierOptions;
@@ -58,6 +60,7 @@ export class GroupApplier {
     this.membership = base.membership;
     this.#term = base.term;
     this.machineIndex = storedIndex;
+    this.isLost = options.machine.storage?.isLost === true;
     if (base.file === 0 || base.index <= storedIndex) this.applied = base.index;
     else this.expect(base);
   }
@@ -70,6 +73,7 @@ export class GroupApplier {
 
   /** What a snapshot of the machine would cover now; null if none can be taken. */
   position(): Position | null {
+    if (this.isLost) return null;
     if (this.#restore !== null || this.applied < this.#options.storedIndex) return null;
     return { index: this.applied, term: this.#term, membership: this.membership };
   }
@@ -99,6 +103,7 @@ export class GroupApplier {
     this.#acknowledge(dropped);
     const reader = new SnapshotReader(this.#options.context.dir, base.file);
     this.#restore = { base, reader, sink: null, isRead: false };
+    this.isLost = false;
     this.#isPaused = false;
     this.#options.requests.skipped(base.term);
     this.#setMembership(base.membership);
@@ -159,11 +164,11 @@ export class GroupApplier {
       if (epoch >= membership.epoch) {
         membership = { ...membership, version: membership.version + 1, target, epoch };
       }
-    } else if (data.length > 0 && index > storedIndex) {
+    } else if (data.length > 0 && index > storedIndex && !this.isLost) {
       const command = data.subarray(TAG_BYTES);
       this.#isPaused = machine.canApply?.(command, index) === false;
       if (this.#isPaused) return false;
-      result = machine.apply(command, index);
+      result = machine.apply(command, index, term);
       this.machineIndex = index;
     }
     this.applied = index;

@@ -5,7 +5,7 @@ import type { TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import { NONE } from "../../raft/types.ts";
+import { EntryType, NONE } from "../../raft/types.ts";
 import { type Context, Tags } from "./context.ts";
 import { damaged, Directory, StateLostError } from "./files.ts";
 import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
@@ -34,6 +34,7 @@ export class Host implements ReplicaEvents {
   /** The nodes that share a group with this one; null if that must be computed again. */
   #peers: Set<bigint> | null = null;
   #timer: TimerHandle = 0;
+  #incarnation = UNKNOWN;
   /** Called when the node has stopped and its files are closed; null after that. */
   #stopWaiters: (() => void)[] | null = [];
   /** The callbacks of `whenDurable` that are pending. */
@@ -85,6 +86,12 @@ export class Host implements ReplicaEvents {
   onChange({ group }: GroupReplica): void {
     this.#peers = null;
     this.#options.onChange?.(group);
+  }
+
+  onFork({ group }: GroupReplica): void {
+    if (this.#options.onFork !== undefined) this.#options.onFork(group);
+    else
+      this.context.logger.log("error", "refusing a leader that lacks committed entries", { group });
   }
 
   onRemoved(replica: GroupReplica, membership: Membership): void {
@@ -146,6 +153,7 @@ export class Host implements ReplicaEvents {
     const log = new SharedLog(dir, clock, tuning.segmentBytes);
     const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
     const incarnations = new Incarnations(dir, id, random);
+    this.#incarnation = incarnations.of(id);
     const links = new NodeLinks({
       id,
       clock,
@@ -182,9 +190,10 @@ export class Host implements ReplicaEvents {
     const { base, group } = log;
     const owner = base.membership.nodes.get(log.replicaId);
     if (owner !== id) throw new Error(`${dir.path} belongs to node ${owner}, not to node ${id}`);
-    const machine = this.#options.createStateMachine(group);
+    const machine = this.#newMachine(log, false);
     const stored = machine.storage?.appliedIndex ?? 0;
-    if (stored < base.flushedIndex || stored > log.lastIndex()) {
+    const isTooOld = stored < base.flushedIndex && machine.storage?.isLost !== true;
+    if (isTooOld || stored > log.lastIndex()) {
       machine.close?.();
       const range = `the log covers ${base.index} to ${log.lastIndex()}`;
       throw damaged(dir.path, `the state of group ${group} is at index ${stored}, but ${range}`);
@@ -200,10 +209,21 @@ export class Host implements ReplicaEvents {
     assert(replicaId > lastId, "host: the id of a replica is used again");
     const hardState = { term: base.term, vote: NONE, commit: base.index };
     const log = new GroupLog(group, replicaId, base, hardState);
-    const replica = this.#open(log, this.#options.createStateMachine(group), 0);
+    const replica = this.#open(log, this.#newMachine(log, true), 0);
     this.context.log.put(log);
     replica.loadWhenDurable();
     return replica;
+  }
+
+  #newMachine({ group, base, live }: GroupLog, isNew: boolean): StateMachine {
+    return this.#options.createStateMachine(group, {
+      directory: this.#incarnation,
+      isNew,
+      neededIndex: base.flushedIndex,
+      hasSnapshot: base.file !== 0,
+      isAlone:
+        base.membership.nodes.size === 1 && live.every(({ type }) => type === EntryType.normal),
+    });
   }
 
   #open(log: GroupLog, machine: StateMachine, storedIndex: number): GroupReplica {
@@ -296,11 +316,33 @@ export class Host implements ReplicaEvents {
   #install(node: bigint, route: Route, term: number, base: Base): boolean {
     const { group, from, to } = route;
     const replica = this.replicas.get(group);
-    if (replica?.id === to) return replica.install(node, from, term, base);
+    if (replica?.id === to) {
+      return replica.install(node, from, term, base) || this.#replaceLostState(replica, base);
+    }
     // Only a learner may begin without state. A voter without state has forgotten its votes.
     if (!this.#isNew(route) || !base.membership.conf.learners.includes(to)) return false;
     if (this.context.dir.attempt(() => this.#add(group, to, base)) === undefined) return false;
     this.context.logger.log("info", "added a replica", { group, index: base.index });
+    return true;
+  }
+
+  /**
+   * Raft ignores a snapshot whose last entry is in the log, but a lost state needs it. The replica
+   * opens again, as after a restart, with that snapshot as its base and with all later entries.
+   */
+  #replaceLostState(replica: GroupReplica, base: Base): boolean {
+    const { log, applier, id } = replica;
+    if (!applier.isLost) return false;
+    // This passes the core's newest entries and hard state to the log.
+    replica.step(0);
+    const isCommitted = base.index <= log.hardState.commit && log.term(base.index) === base.term;
+    if (replica.isClosed || !isCommitted || !base.membership.nodes.has(id)) return false;
+    replica.rebase(base, "advance");
+    log.trim(base.index);
+    replica.close("interrupted");
+    const reopened = this.#open(log, this.#newMachine(log, false), 0);
+    reopened.loadWhenDurable();
+    reopened.probe();
     return true;
   }
 

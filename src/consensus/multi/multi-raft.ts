@@ -71,7 +71,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
   /** The term in which this node leads the group; 0 if it does not. It costs less than `status`. */
   leadingTerm(group: number): number {
     const replica = this.#host.replicas.get(group);
-    return replica?.isLeader === true ? replica.node.core.term : 0;
+    return replica?.isLeader === true && !replica.applier.isLost ? replica.node.core.term : 0;
   }
 
   /**
@@ -240,7 +240,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
     return this.#request(done, (end) => {
       const { usage, tuning } = this.#host.context;
       const replica = this.#host.replicas.get(group);
-      if (replica === undefined) return new MultiRaftError("no-replica");
+      if (replica === undefined || replica.applier.isLost) return new MultiRaftError("no-replica");
       if (usage.pendingBytes >= tuning.pendingBytesMax) return new MultiRaftError("overloaded");
       replica.schedule();
       return start(replica, end);

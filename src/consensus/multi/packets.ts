@@ -33,6 +33,8 @@ export const Kind = {
   blockAck: 8,
   /** A message of the application. It belongs to no group. */
   application: 9,
+  /** The sender's state machine has lost its files, and needs a snapshot. */
+  lost: 10,
 } as const;
 type Kinds = typeof Kind;
 
@@ -40,7 +42,7 @@ type Kinds = typeof Kind;
 export type Body =
   | { readonly kind: Kinds["raft" | "invite" | "sleep"]; readonly message: Message }
   | { readonly kind: Kinds["refusal"]; readonly term: number; readonly ids: readonly number[] }
-  | { readonly kind: Kinds["probe"] }
+  | { readonly kind: Kinds["probe" | "lost"] }
   | Notice
   | { readonly kind: Kinds["transfer"]; readonly transferee: bigint }
   | Block
@@ -113,6 +115,7 @@ export function writePacket(out: ByteWriter, { group, from, to }: Route, body: B
       for (const id of body.ids) out.varint(id);
       return;
     case Kind.probe:
+    case Kind.lost:
       return;
     case Kind.notice:
       writeMembership(out, body.membership);
@@ -152,6 +155,7 @@ function readBody(input: Reader, from: bigint, to: bigint): Body {
     case Kind.refusal:
       return { kind, term: input.number(), ids: input.list(() => input.number()) };
     case Kind.probe:
+    case Kind.lost:
       return { kind };
     case Kind.notice: {
       const membership = readMembership(input);

@@ -13,8 +13,10 @@ import { type Entry, NONE, StateType } from "../../raft/types.ts";
 import { needsDurability } from "../group/durable-log.ts";
 import { GroupApplier } from "./applier.ts";
 import { type Context, serialOf } from "./context.ts";
+import { ForkedLeader } from "./forked-leader.ts";
 import { type Base, FIRST_TERM, type GroupLog, snapshotAt } from "./group-log.ts";
 import { continueMove, isQuiet, replicatedIndex } from "./leader.ts";
+import { LostStates } from "./lost-states.ts";
 import { ascending, hasRemoved, isMoving, type Membership } from "./membership.ts";
 import { type Body, Kind, type Notice, type Packet } from "./packets.ts";
 import { IN_FLIGHT_BYTES_MAX, MESSAGE_BYTES, GroupRequests } from "./requests.ts";
@@ -28,6 +30,7 @@ const LOG_FULL_FACTOR = 2;
 /** What a replica asks of its node. */
 export interface ReplicaEvents {
   onChange(replica: GroupReplica): void;
+  onFork(replica: GroupReplica): void;
   onRemoved(replica: GroupReplica, membership: Membership): void;
   onSnapshotNeeded(replica: GroupReplica, to: bigint): void;
   /** This node has less state than a peer remembers of it, and must stop. */
@@ -52,6 +55,7 @@ export class GroupReplica implements Task {
   readonly node: RawNode;
   readonly requests: GroupRequests;
   readonly applier: GroupApplier;
+  readonly lost: LostStates;
   /** The newest membership known, which may come from a peer and not be applied yet. */
   newest: Membership;
   /** Campaigns without waiting for a timeout, while the group has never had an election. */
@@ -59,6 +63,7 @@ export class GroupReplica implements Task {
   isClosed = false;
   readonly #context: Context;
   readonly #events: ReplicaEvents;
+  readonly #forkedLeader = new ForkedLeader(() => this.#events.onFork(this));
   /** The node of each replica: members, and senders that a later membership has added. */
   #nodes: Map<bigint, bigint>;
   /** The snapshot that the core has just accepted. */
@@ -76,6 +81,7 @@ export class GroupReplica implements Task {
     this.id = log.replicaId;
     this.log = log;
     this.machine = machine;
+    this.lost = new LostStates(this, context.tuning.electionTicks);
     this.newest = log.base.membership;
     this.#nodes = new Map(this.newest.nodes);
     // The commit index is written only along with other changes, so it may be behind.
@@ -130,12 +136,13 @@ export class GroupReplica implements Task {
     const nodesOf = (ids: Iterable<bigint>): bigint[] =>
       ascending(Array.from(ids, (id) => nodes.get(id)!));
     return {
-      leader: this.nodeOf(lead) ?? null,
+      leader: this.lost.has(lead) ? null : (this.nodeOf(lead) ?? null),
       term,
       commit: log.committed,
       applied: this.applier.applied,
       voters: nodesOf(new Set([...conf.voters, ...conf.votersOutgoing])),
       learners: nodesOf(conf.learners),
+      lost: nodesOf([...nodes.keys()].filter((id) => this.lost.has(id))),
       target,
       epoch,
       isMoving: isMoving(this.membership),
@@ -170,6 +177,7 @@ export class GroupReplica implements Task {
   }
 
   tick(): void {
+    this.lost.tick();
     if (this.#isAsleep && this.requests.isEmpty) return;
     this.requests.tick();
     this.schedule();
@@ -203,7 +211,7 @@ export class GroupReplica implements Task {
     const { lead } = this.node.core;
     if (!this.isLeader) return this.send(lead, { kind: Kind.transfer, transferee });
     // A transfer stops proposals for up to an election timeout, so it must be likely to succeed.
-    if (!this.isUp(transferee)) return;
+    if (!this.lost.isUsable(transferee)) return;
     this.#wake();
     const { tracker, log } = this.node.core;
     const match = tracker.progress(transferee)?.match ?? 0;
@@ -227,6 +235,10 @@ export class GroupReplica implements Task {
         return this.requests.refused(body.term, body.ids);
       case Kind.probe:
         return this.#wake();
+      case Kind.lost:
+        this.lost.add(from);
+        if (this.isLeader) this.#events.onSnapshotNeeded(this, from);
+        return;
       case Kind.notice:
         return this.#receiveNotice(body);
       case Kind.transfer:
@@ -238,6 +250,7 @@ export class GroupReplica implements Task {
 
   /** Offers the core a snapshot that is on the disk. Returns false if it is not needed. */
   install(node: bigint, from: bigint, term: number, base: Base): boolean {
+    if (term === this.#forkedLeader.term) return false;
     const message = new Message(MessageType.snap, this.id);
     message.from = from;
     message.term = term;
@@ -300,7 +313,7 @@ export class GroupReplica implements Task {
     const { node, membership } = this;
     const { term, log, tracker } = node.core;
     if (isMoving(membership)) {
-      continueMove(node, membership, this.isUp, this.#recentCommit);
+      continueMove(node, membership, this.lost.isUsable, this.#recentCommit);
     } else if (this.#idleTicks >= this.#context.tuning.sleepTicks && isQuiet(node, this.isUp)) {
       this.#isAsleep = true;
       for (const { id, match } of tracker.peers) {
@@ -339,6 +352,7 @@ export class GroupReplica implements Task {
     const { node } = this;
     const { type, term, from } = message;
     if (type === MessageType.prop) return this.#receiveProposals(message);
+    if (type === MessageType.app && this.#forkedLeader.hasSent(node, message)) return;
     if (!this.#accepts(message)) return;
     node.step(message);
     const isResponse = type === MessageType.heartbeatResp || type === MessageType.appResp;

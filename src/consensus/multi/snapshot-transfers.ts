@@ -123,7 +123,7 @@ export class GroupSnapshotSender {
 function isNeeded({ replica, to, term }: Send): boolean {
   const { core } = replica.node;
   if (replica.isClosed || !replica.isLeader || core.term !== term) return false;
-  return core.tracker.progress(to)?.state === ProgressState.snapshot;
+  return replica.lost.has(to) || core.tracker.progress(to)?.state === ProgressState.snapshot;
 }
 
 function report({ replica, to }: Send, isDelivered: boolean): void {

@@ -15,7 +15,7 @@ export interface StateMachine<Result = unknown> {
    * Applies a committed command, with the same effect on every replica. Indexes rise, with gaps.
    * `command` may be kept but not changed. The result goes to the proposer, if that is this node.
    */
-  apply(command: Uint8Array, index: number): Result;
+  apply(command: Uint8Array, index: number, term: number): Result;
   /**
    * The state as of this call, in chunks of at most 16 MiB. The first chunk is taken at once, the
    * others while later commands are applied. So capture the state before the first `yield`.
@@ -50,8 +50,27 @@ export interface OwnStorage {
    * reflect, 0 for none. It must be stored atomically with the state.
    */
   readonly appliedIndex: number;
+  /**
+   * Read once, at the start: the files are lost, and the log cannot rebuild them. The replica then
+   * votes and stores entries, but applies none until it has restored a snapshot of the leader.
+   */
+  readonly isLost?: boolean;
   /** Makes everything applied so far durable. The log is then truncated. */
   flush(done: () => void): void;
+}
+
+/** What a state machine with files of its own needs to check them. */
+export interface ReplicaInfo {
+  /** A positive random number that identifies this node's directory. */
+  readonly directory: number;
+  /** False if the replica has existed before this call. */
+  readonly isNew: boolean;
+  /** The log continues only a state whose `appliedIndex` is at least this. */
+  readonly neededIndex: number;
+  /** The log begins with a snapshot, which is restored unless `appliedIndex` covers it. */
+  readonly hasSnapshot: boolean;
+  /** The log shows no other replica of the group. */
+  readonly isAlone: boolean;
 }
 
 /** Carries frames between nodes. It decides who may connect: the library trusts every frame. */
@@ -98,7 +117,7 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
   /** The scheduler of the process, if it has one. */
   readonly scheduler?: Scheduler;
   /** Called for each local replica: at the start, by `createGroup`, and when one moves here. */
-  readonly createStateMachine: (group: number) => Machine;
+  readonly createStateMachine: (group: number, info: ReplicaInfo) => Machine;
   /**
    * Deletes the files of a state machine with `storage`. Called when the removal of the local
    * replica is durable, and again at every start.
@@ -106,6 +125,11 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
   readonly deleteStorage?: (group: number) => void;
   /** The group's leader or replicas have changed, or the local replica was added or removed. */
   readonly onChange?: (group: number) => void;
+  /**
+   * The group's leader lacks entries that are committed here, because a majority was rolled back.
+   * The local replica refuses its entries and snapshots. Called every few election timeouts.
+   */
+  readonly onFork?: (group: number) => void;
   /** Receives what another node passed to `send`. `message` may be kept. */
   readonly onMessage?: (from: bigint, message: Uint8Array) => void;
   /** The node has stopped: its disk has failed, or it has lost state. By default, this throws. */
@@ -124,7 +148,7 @@ export interface Target {
 
 /** A group as the local replica knows it. Nodes are ascending. */
 export interface GroupStatus {
-  /** The leader's node; null if none is known. */
+  /** The leader's node; null if none is known, or if the leader is among `lost`. */
   readonly leader: bigint | null;
   readonly term: number;
   readonly commit: number;
@@ -132,6 +156,8 @@ export interface GroupStatus {
   /** During joint consensus, both the old and the new voters. */
   readonly voters: readonly bigint[];
   readonly learners: readonly bigint[];
+  /** The nodes whose replicas wait for a snapshot. See `OwnStorage.isLost`. */
+  readonly lost: readonly bigint[];
   /** The nodes of the last `setReplicas` or of `createGroup`. */
   readonly target: readonly bigint[];
   /** The epoch of `target`. */

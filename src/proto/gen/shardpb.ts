@@ -3398,6 +3398,194 @@ export function encodeProgressToBytes(m: Progress): Uint8Array {
   return into;
 }
 
+/** shardpb.Origin */
+export interface Origin {
+  group: number;
+  directory: number;
+  isCopy: boolean;
+  term: number;
+  history: number;
+}
+
+export function createOrigin(): Origin {
+  return {
+    group: 0,
+    directory: 0,
+    isCopy: false,
+    term: 0,
+    history: 0,
+  };
+}
+
+export function decodeOrigin(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Origin {
+  const m = createOrigin();
+  const c = new Cursor(bytes, start, end);
+  mergeOrigin(m, c);
+  return m;
+}
+
+export function mergeOrigin(m: Origin, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.group = readUint32(c);
+        break;
+      case 16:
+        m.directory = readUint32(c);
+        break;
+      case 24:
+        m.isCopy = readBool(c);
+        break;
+      case 32:
+        m.term = readUint(c);
+        break;
+      case 40:
+        m.history = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeOrigin(m: Origin): number {
+  let n = 0;
+  if (m.group !== 0) {
+    n += 1 + varintSize(m.group);
+  }
+  if (m.directory !== 0) {
+    n += 1 + varintSize(m.directory);
+  }
+  if (m.isCopy) {
+    n += 1 + 1;
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  if (m.history !== 0) {
+    n += 1 + varintSize(m.history);
+  }
+  return n;
+}
+
+export function encodeOrigin(m: Origin, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.group !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.group, into, at);
+  }
+  if (m.directory !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.directory, into, at);
+  }
+  if (m.isCopy) {
+    into[at++] = 24;
+    into[at++] = m.isCopy ? 1 : 0;
+  }
+  if (m.term !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.term, into, at);
+  }
+  if (m.history !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.history, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeOriginToBytes(m: Origin): Uint8Array {
+  const into = new Uint8Array(sizeOrigin(m));
+  encodeOrigin(m, into, 0);
+  return into;
+}
+
+/** shardpb.ReplicaHash */
+export interface ReplicaHash {
+  hash: number;
+  isCopy: boolean;
+  history: number;
+}
+
+export function createReplicaHash(): ReplicaHash {
+  return {
+    hash: 0,
+    isCopy: false,
+    history: 0,
+  };
+}
+
+export function decodeReplicaHash(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ReplicaHash {
+  const m = createReplicaHash();
+  const c = new Cursor(bytes, start, end);
+  mergeReplicaHash(m, c);
+  return m;
+}
+
+export function mergeReplicaHash(m: ReplicaHash, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.hash = readUint32(c);
+        break;
+      case 16:
+        m.isCopy = readBool(c);
+        break;
+      case 24:
+        m.history = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeReplicaHash(m: ReplicaHash): number {
+  let n = 0;
+  if (m.hash !== 0) {
+    n += 1 + varintSize(m.hash);
+  }
+  if (m.isCopy) {
+    n += 1 + 1;
+  }
+  if (m.history !== 0) {
+    n += 1 + varintSize(m.history);
+  }
+  return n;
+}
+
+export function encodeReplicaHash(m: ReplicaHash, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.hash !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.hash, into, at);
+  }
+  if (m.isCopy) {
+    into[at++] = 16;
+    into[at++] = m.isCopy ? 1 : 0;
+  }
+  if (m.history !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.history, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeReplicaHashToBytes(m: ReplicaHash): Uint8Array {
+  const into = new Uint8Array(sizeReplicaHash(m));
+  encodeReplicaHash(m, into, 0);
+  return into;
+}
+
 /** shardpb.Revoked */
 export interface Revoked {
   forgotten: number;
@@ -3804,6 +3992,7 @@ export type RequestKind =
   | { case: "inventory"; value: boolean }
   | { case: "history"; value: History }
   | { case: "hold"; value: Hold }
+  | { case: "hash"; value: number }
   | undefined;
 
 /** shardpb.Request */
@@ -3948,6 +4137,9 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 400:
+        m.kind = { case: "hash", value: readInt(c) };
+        break;
       default:
         skipField(c, tag);
     }
@@ -4025,6 +4217,10 @@ export function measureRequest(m: Request, tape: SizeTape): number {
       }
       case "hold": {
         n += 2 + delimitedSize(sizeHold(o0.value));
+        break;
+      }
+      case "hash": {
+        n += 2 + varintSize(o0.value);
         break;
       }
     }
@@ -4114,6 +4310,12 @@ export function putRequest(
         into[at++] = 1;
         at = writeVarint(sizeHold(o0.value), into, at);
         at = encodeHold(o0.value, into, at);
+        break;
+      }
+      case "hash": {
+        into[at++] = 144;
+        into[at++] = 3;
+        at = writeVarint(o0.value, into, at);
         break;
       }
     }
@@ -4950,6 +5152,7 @@ export interface Answer {
   resultBytes: number;
   inventory: Inventory | undefined;
   changes: StoredChange[];
+  hash: ReplicaHash | undefined;
 }
 
 export function createAnswer(): Answer {
@@ -4970,6 +5173,7 @@ export function createAnswer(): Answer {
     resultBytes: 0,
     inventory: undefined,
     changes: [],
+    hash: undefined,
   };
 }
 
@@ -5076,6 +5280,13 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 402: {
+        const outer = enter(c, readUint(c));
+        const value = (m.hash ??= createReplicaHash());
+        mergeReplicaHash(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -5135,6 +5346,9 @@ export function sizeAnswer(m: Answer): number {
   }
   for (const v of m.changes) {
     n += 2 + delimitedSize(sizeStoredChange(v));
+  }
+  if (m.hash !== undefined) {
+    n += 2 + delimitedSize(sizeReplicaHash(m.hash));
   }
   return n;
 }
@@ -5216,6 +5430,12 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
     into[at++] = 1;
     at = writeVarint(sizeStoredChange(v), into, at);
     at = encodeStoredChange(v, into, at);
+  }
+  if (m.hash !== undefined) {
+    into[at++] = 146;
+    into[at++] = 3;
+    at = writeVarint(sizeReplicaHash(m.hash), into, at);
+    at = encodeReplicaHash(m.hash, into, at);
   }
   return finish(into, at);
 }

@@ -107,7 +107,12 @@ export class CorruptionMonitor {
 }
 
 /** Proposes the CORRUPT alarm for member `id`, or for WHOLE_CLUSTER. */
-export function raiseCorrupt(logger: Logger, service: Service, id: bigint, reason: string): void {
+export function raiseCorrupt(
+  logger: Logger,
+  service: Pick<Service, "proposer">,
+  id: bigint,
+  reason: string,
+): void {
   const member = id === WHOLE_CLUSTER ? "unknown" : id.toString(16);
   logger.log("error", "members differ; raising alarm CORRUPT", { member, reason });
   const alarm = encodeAlarmRequestToBytes({

@@ -15,7 +15,7 @@ import type { Routine, Steps } from "./routine.ts";
  * The database bytes that one round verifies. They cost 50 ms of CPU. At the default interval, 1
  * GiB takes 80 minutes.
  */
-const ROUND_BYTES = 64 * 1024 * 1024;
+export const ROUND_BYTES = 64 * 1024 * 1024;
 
 export interface ScrubberOptions {
   readonly platform: ProcessPlatform;

@@ -32,19 +32,19 @@ import {
 } from "./member-hashes.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
-const FIRST_CHECK_MS = 15_000;
+export const FIRST_CHECK_MS = 15_000;
 /**
  * The delay of the first comparison if the database is a copy from another member. Until a
  * comparison confirms the copy, this member does not count towards a healthy majority.
  */
-const COPY_CHECK_MS = 2000;
+export const COPY_CHECK_MS = 2000;
 /**
  * The time between comparisons grows by one interval for this many bytes of the database. At the
  * default interval, hashing then takes less than 1 % of a core.
  */
-const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
+export const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
-const ATTEMPTS = 3;
+export const ATTEMPTS = 3;
 
 export interface SelfCheckOptions {
   readonly start: StartState;
@@ -261,12 +261,10 @@ export class SelfCheck implements RepairHelper {
    * cluster has etcd members, operators expect the alarm instead, unless they set `--self-repair`.
    */
   #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
-    const { selfRepair, corruptCheckTimeMs, featureGates } = this.#options.config;
+    const { config } = this.#options;
     if (!provesCommonPast(this.#options.history, majority)) return false;
-    if (selfRepair === "on") return true;
-    const { CompactHashCheck, InitialCorruptCheck } = featureGates;
-    const hasEtcdChecks = corruptCheckTimeMs > 0 || CompactHashCheck || InitialCorruptCheck;
-    return !hasEtcdChecks && answers.every(({ reporter }) => reporter !== null);
+    if (config.selfRepair === "on") return true;
+    return !hasEtcdChecks(config) && answers.every(({ reporter }) => reporter !== null);
   }
 
   *#scrub(): Steps<void> {
@@ -309,4 +307,11 @@ function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
   return verdict.outsiders
     .filter(({ reporter }) => reporter === null)
     .map(({ member }) => member.id);
+}
+
+/** True if one of etcd's corruption checks is on. Operators then expect an alarm, not a repair. */
+export function hasEtcdChecks({ corruptCheckTimeMs, featureGates }: MemberConfig): boolean {
+  return (
+    corruptCheckTimeMs > 0 || featureGates.CompactHashCheck || featureGates.InitialCorruptCheck
+  );
 }

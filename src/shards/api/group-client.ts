@@ -45,8 +45,13 @@ export class GroupClient {
     const request = { group, slots: ledger.count(group).resolved, kind };
     const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
     let busyUntilMs = 0;
+    let refusals = 0;
     const onAnswer: OnAnswer = (answer) => {
-      if (answer.status === pb.AnswerStatus.REFUSED) return;
+      if (answer.status === pb.AnswerStatus.REFUSED) {
+        // A replica that is being rebuilt refuses every read. The next is then asked at once.
+        if (++refusals === 1) first.wake();
+        return;
+      }
       if (answer.status === pb.AnswerStatus.QUEUED) {
         busyUntilMs = flows.nowMs + SILENT_HEARTBEATS_MAX * heartbeatMs;
         return;

@@ -101,9 +101,10 @@ export class ShardMonitor {
   }
 
   #lacksReplicas(group: number): boolean {
-    const { host, placement } = this.#options;
+    const { host, placement, node } = this.#options;
     const wanted = Math.min(placement.replicasWanted, host.membership.list().length);
-    return this.#reachableReplicas(group) < wanted;
+    const lost = node().raft.status(group)?.lost.length ?? 0;
+    return this.#reachableReplicas(group) - lost < wanted;
   }
 
   #stores(): KvStore[] {

@@ -33,6 +33,7 @@ import { Layout } from "../protocol/layout.ts";
 import { appliedIndexOf } from "../protocol/group-state.ts";
 import { OfflineDatabase } from "../store/offline-database.ts";
 import { RESTORED_KEY } from "../store/group-files.ts";
+import { readOrigin } from "../store/origin.ts";
 import { type LogEnd, logEndOf } from "./logs.ts";
 
 /** Bytes per read and write of a copy. */
@@ -177,6 +178,8 @@ export class StoppedMember implements Disposable {
     const { base, live: entries, group, hardState } = log;
     const path = this.#pathOf(group);
     return readDatabase(this.#disk, path, (backend) => {
+      const owner = readOrigin(backend)?.group ?? group;
+      if (owner !== group) throw damaged(path, `it belongs to group ${owner}`);
       const hasKeys = base.file !== 0 || backend.get("meta", RESTORED_KEY, newSpan());
       if (this.layout.beginsWithKeys(group) && !hasKeys) {
         throw damaged(path, "it lacks the keys of the restored snapshot");

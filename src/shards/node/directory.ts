@@ -6,7 +6,7 @@
 //   shards/log/      the log of all other groups
 //   shards/groups/   a database file for each of them, with its page checksums
 //   shards/owner     for a member that has joined: the member id to which these two belong
-//   shards/damaged/  these two of an earlier member id, after a repair
+//   shards/damaged/  what repairs have set aside: files of groups, or these two folders
 
 import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";

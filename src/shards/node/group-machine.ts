@@ -6,11 +6,15 @@ import { isValidCommand } from "../protocol/peer-checks.ts";
 import type { GroupFile } from "../store/group-file.ts";
 import type { GroupFiles, IncomingFile } from "../store/group-files.ts";
 
+/** Where a replica gets its state: from its file, from a Raft snapshot in its log, or from neither. */
+export type MachineStart = "file" | "snapshot" | "lost";
+
 export interface GroupMachineOptions {
   readonly group: number;
   readonly files: GroupFiles;
-  /** The replica is added by a move. */
-  readonly needsSnapshot: boolean;
+  readonly start: MachineStart;
+  /** See `ReplicaInfo.directory`. */
+  readonly directory: number;
   /** The state has new entries, or was replaced. */
   readonly onChange: (group: number) => void;
   /** The group waits for `MultiRaft.resume`. */
@@ -33,11 +37,14 @@ export class GroupMachine implements StateMachine<Ticket | null> {
 
   /** @throws DiskError */
   constructor(options: GroupMachineOptions) {
+    const { group, directory, start } = options;
     this.#options = options;
-    this.file = options.files.open(options.group);
-    this.needsSnapshot = options.needsSnapshot;
+    this.file = options.files.open(group);
+    this.needsSnapshot = start !== "file";
+    if (start === "file") this.file.origin.update({ group, directory });
     this.storage = {
-      appliedIndex: this.state.progress.index,
+      appliedIndex: this.needsSnapshot ? 0 : this.state.progress.index,
+      isLost: start === "lost",
       flush: (done) => this.file.flush(done),
     };
   }
@@ -67,7 +74,8 @@ export class GroupMachine implements StateMachine<Ticket | null> {
     return isIdle;
   }
 
-  apply(command: Uint8Array, index: number): Ticket | null {
+  apply(command: Uint8Array, index: number, term: number): Ticket | null {
+    this.file.origin.applied(command, index, term);
     const ticket = this.state.apply(command, index);
     this.#options.onChange(this.#options.group);
     return ticket;
@@ -78,7 +86,7 @@ export class GroupMachine implements StateMachine<Ticket | null> {
   }
 
   restore(index: number): SnapshotSink {
-    const { group, files, onChange } = this.#options;
+    const { group, directory, files, onChange } = this.#options;
     this.#incoming?.discard();
     const incoming = (this.#incoming = files.receive(group));
     return {
@@ -89,6 +97,7 @@ export class GroupMachine implements StateMachine<Ticket | null> {
         this.#incoming = null;
         this.file = files.open(group);
         this.state.setIndex(index);
+        this.file.origin.update({ group, directory, isCopy: true });
         this.needsSnapshot = false;
         this.restores += 1;
         onChange(group);

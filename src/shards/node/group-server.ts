@@ -174,8 +174,10 @@ export class GroupServer {
     );
     const replicas = raft.groups().map((group) => {
       const { term, leader, voters, isMoving } = raft.status(group)!;
-      const keys = raft.stateMachine(group)!.state.keys.store.keyCount;
-      const [isLeader, isVoter] = [leader === raft.id, voters.includes(raft.id)];
+      const state = this.#stateOf(group);
+      const keys = state?.keys.store.keyCount ?? 0;
+      // A replica that waits for its keys does not count as available.
+      const [isLeader, isVoter] = [leader === raft.id, !!state && voters.includes(raft.id)];
       return { group, term, isLeader, isVoter, isMoving, keys };
     });
     return { replicas, dbSize, dbSizeInUse };

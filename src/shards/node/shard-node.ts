@@ -1,6 +1,5 @@
 // The shards that one process holds, and its connections to those of the others.
 
-import { newSpan } from "../../base/span.ts";
 import { damaged } from "../../consensus/multi/files.ts";
 import { MultiRaft, SEGMENT_BYTES } from "../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
@@ -12,7 +11,9 @@ import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { Balancer, type GroupSplits } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
 import type { Layout } from "../protocol/layout.ts";
-import { type GroupFiles, RESTORED_KEY } from "../store/group-files.ts";
+import { GroupChecks } from "../repair/group-checks.ts";
+import { Rebuilds } from "../repair/rebuilds.ts";
+import type { GroupFiles } from "../store/group-files.ts";
 import type { Control } from "./control.ts";
 import { memberError } from "./damage.ts";
 import { sharedDirOf } from "./directory.ts";
@@ -60,11 +61,11 @@ export class ShardNode {
   readonly #memory: MemoryAccount;
   readonly #mover: Mover;
   readonly #balancer: Balancer;
+  readonly #rebuilds: Rebuilds;
+  readonly #checks: GroupChecks;
   /** Groups that wait for their files to catch up. */
   readonly #paused = new Set<number>();
   #timer: TimerHandle = 0;
-  /** Unless the node is opening or creating groups, a new replica begins with a Raft snapshot. */
-  #isCreating = true;
   /** This process has created its replicas of the groups below this id. */
   #createdBelow = 0;
 
@@ -127,7 +128,9 @@ export class ShardNode {
       isReachable: options.isReachable,
     });
     this.#memory = platform.memory.account("multiRaft");
+    this.#rebuilds = new Rebuilds(options);
     this.raft = this.#newRaft(electionTicks, requestTimeoutMs);
+    this.#checks = new GroupChecks(options, this, this.#rebuilds);
   }
 
   #newLink(requestTimeoutMs: number): Link {
@@ -142,7 +145,11 @@ export class ShardNode {
       onOrphanedFreeze: (group, slot) => {
         control().propose({ case: "abort", value: { parts: [{ group, slot, steps: [] }] } });
       },
-      serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
+      serve: (request, onAnswer) => {
+        if (request.kind?.case === "hash")
+          onAnswer(this.#checks.answer(request.group, request.kind.value));
+        else this.#server.serve(request, onAnswer);
+      },
     });
   }
 
@@ -165,13 +172,14 @@ export class ShardNode {
       electionTicks,
       requestTimeoutMs,
       transport: this.streams.transport,
-      createStateMachine: (group) => {
-        const needsSnapshot = !this.#isCreating;
-        return new GroupMachine({ group, files, onChange, onPause, needsSnapshot });
+      createStateMachine: (group, info) => {
+        const [start, { directory }] = [this.#rebuilds.check(group, info), info];
+        return new GroupMachine({ group, files, onChange, onPause, start, directory });
       },
       deleteStorage: (group) => files.delete(group),
       // Coordinators learn of a new leader from its report.
       onChange: () => this.driver.report(),
+      onFork: (group) => this.#checks.forked(group),
       onMessage: (from, message) => this.link.receive(from, message),
       onFailure: (error) => options.onFatal(memberError(config, error)),
     });
@@ -179,33 +187,26 @@ export class ShardNode {
 
   /** At the first start, creates the groups of the first placement. @throws DamagedFileError */
   start(): void {
-    const { platform, config, layout, files } = this.#options;
-    for (const [group, { state }] of files.all) {
-      if (this.raft.status(group) !== undefined || state.progress.index === 0) continue;
+    const { platform, config, files } = this.#options;
+    for (const group of [...files.all.keys(), ...files.damaged.keys()]) {
+      const isUnused = files.all.get(group)?.state.progress.index === 0;
+      if (this.raft.status(group) !== undefined || isUnused) continue;
       throw damaged(`${sharedDirOf(config)}/log`, `it has lost group ${group}`);
     }
     this.#createGroups();
-    for (const group of this.raft.groups()) {
-      const { backend, path } = files.open(group);
-      // An empty replica would apply the log as if the restored keys had never existed.
-      if (layout.beginsWithKeys(group) && !backend.get("meta", RESTORED_KEY, newSpan())) {
-        throw damaged(path, "it lacks the keys of the restored snapshot");
-      }
-      this.driver.changed(group);
-    }
+    files.deleteSuperseded();
+    for (const group of this.raft.groups()) this.driver.changed(group);
     this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
   }
 
   /** Creates this member's replicas of new groups, unless it has or had them. */
   #createGroups(): void {
     const { placement } = this.#options.control();
-    this.#isCreating = true;
     for (; this.#createdBelow < placement.nextGroup; this.#createdBelow += 1) {
       const creation = placement.creationOf(this.#createdBelow);
       // A failure of the disk is reported through `onFailure`.
       if (creation !== undefined) this.raft.createGroup(creation.group, creation.members, () => {});
     }
-    this.#isCreating = false;
   }
 
   /** Sends new writes to other members, and transfers all leaderships. */
@@ -241,5 +242,7 @@ export class ShardNode {
     this.#paused.clear();
     for (const group of paused) this.raft.resume(group);
     this.#createGroups();
+    this.#checks.tick(nowMs);
+    this.#rebuilds.tick(this.raft, nowMs);
   };
 }

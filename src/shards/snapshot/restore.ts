@@ -31,6 +31,7 @@ import { Routing } from "../protocol/routing.ts";
 import { RANK_MAX, SUBS_PER_RANK } from "../protocol/group-keys.ts";
 import { OfflineDatabase } from "../store/offline-database.ts";
 import { RESTORED_KEY } from "../store/group-files.ts";
+import { FileOrigin } from "../store/origin.ts";
 
 /** What all members of the new cluster must agree on. */
 export interface RestoredShards {
@@ -162,7 +163,8 @@ function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
     append(routing.groupOf(EMPTY_BYTES), change, EMPTY_BYTES);
   }
   ledger.beginAt(revision);
-  for (const file of keys.values()) {
+  for (const [group, file] of keys) {
+    new FileOrigin(file.backend).update({ group });
     file.backend.put("meta", RESTORED_KEY, EMPTY_BYTES);
     file.commit();
   }

@@ -7,6 +7,7 @@ import { type CommitLimits, Committer } from "../../state/apply/committer.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { GroupIndex } from "../protocol/group-index.ts";
 import { GroupState } from "../protocol/group-state.ts";
+import { FileOrigin } from "./origin.ts";
 
 /** A Raft snapshot is sent in chunks of this size. */
 const CHUNK_BYTES = 256 * 1024;
@@ -24,6 +25,7 @@ export class GroupFile {
   readonly path: string;
   readonly backend: BoltBackend;
   readonly state: GroupState;
+  readonly origin: FileOrigin;
   /** The backend's size after the last `changed`. The quota asks for it at every put. */
   sizeBytes: number;
   readonly #clock: Clock;
@@ -40,6 +42,7 @@ export class GroupFile {
     this.path = path;
     this.backend = backend;
     this.state = state;
+    this.origin = new FileOrigin(backend);
     this.sizeBytes = backend.sizeBytes;
     this.#clock = clock;
     this.#committer = committer;

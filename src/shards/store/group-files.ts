@@ -1,14 +1,18 @@
 // The database files of all replicas of a member. `member-dirs.ts` explains their names.
+import { parentOf } from "../../base/parent-of.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import type { SnapshotSink } from "../../consensus/multi/types.ts";
-import type { FileId } from "../../platform/disk.ts";
+import { DiskError, type FileId } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
+import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
+import { ProtoError } from "../../proto/wire.ts";
 import type { MemberConfig } from "../../replica/config.ts";
+import { damagedPart, reasonOf, setAside } from "../../replica/repair/damage.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import type { CommitLimits } from "../../state/apply/committer.ts";
 import type { SizedBackend } from "../../state/apply/quota.ts";
-import { IndexBuilder } from "../../state/mvcc/store/restore.ts";
+import { DamagedStoreError, IndexBuilder } from "../../state/mvcc/store/restore.ts";
 import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
 import { openingBolt } from "../../storage/bolt/tree/bolt-backend.ts";
 import { checksumsPathOf, groupFilePath, listGroupFiles } from "../../storage/member-dirs.ts";
@@ -20,6 +24,8 @@ import { GroupFile } from "./group-file.ts";
 export const RESTORED_KEY = new TextEncoder().encode("restored");
 /** A received file is synced after this much, because each sync blocks the event loop. */
 const UNSYNCED_BYTES_MAX = 1024 * 1024;
+/** The suffix of the file in which `markDamaged` stores its reason. */
+const MARK = ".needs-repair";
 
 export interface GroupFilesOptions {
   readonly platform: ProcessPlatform;
@@ -42,12 +48,16 @@ export interface IncomingFile extends Required<SnapshotSink> {
  */
 export class GroupFiles {
   readonly holds: CompactionHolds;
+  /** The groups whose files `openingAll` has found damaged, each with the reason. */
+  readonly damaged = new Map<number, string>();
   readonly #options: GroupFilesOptions;
   readonly #files = new Map<number, GroupFile>();
   /** The memory of one file. A member holds about as many groups as a group has replicas. */
   readonly #frameBytesMax: number;
   readonly #limits: CommitLimits;
   #lastGeneration = 0;
+  /** The databases at the start that are not the newest of their groups. */
+  #superseded: string[] = [];
   /** Files that are being closed. */
   #closing = 0;
 
@@ -91,7 +101,7 @@ export class GroupFiles {
   /**
    * At the start: opens the newest file of each group, and deletes what a crash has left. After an
    * error no file is open.
-   * @throws BoltError, DamagedStoreError, DiskError
+   * @throws BoltError if a file is locked or has a newer format, DiskError
    */
   *openingAll(): Sliced<void> {
     const { platform, dir } = this.#options;
@@ -100,10 +110,14 @@ export class GroupFiles {
     try {
       for (const { group, generation, path } of newest) {
         this.#lastGeneration = Math.max(this.#lastGeneration, generation);
-        this.#files.set(group, yield* this.#opening(path));
+        const file = yield* this.#openingUnlessDamaged(path);
+        if (typeof file === "string") this.damaged.set(group, file);
+        else this.#files.set(group, file);
       }
       for (const found of this.#pathsWith(dir)) {
-        if (!newest.some(({ path }) => found.startsWith(path))) platform.disk.unlinkSync(found);
+        if (newest.some(({ path }) => found.startsWith(path))) continue;
+        if (found.endsWith(".db")) this.#superseded.push(found);
+        else platform.disk.unlinkSync(found);
       }
       // A deleted file must not come back under a name that is in use again.
       platform.disk.syncDirSync(dir);
@@ -112,6 +126,31 @@ export class GroupFiles {
       this.#files.clear();
       throw error;
     }
+  }
+
+  /** Call when the replicas have accepted the newest files: a foreign one may hide the right one. */
+  deleteSuperseded(): void {
+    for (const path of this.#superseded.splice(0)) this.#unlink(path);
+  }
+
+  /** Makes the next start count the file at `path` as damaged. */
+  markDamaged(path: string, reason: string): void {
+    try {
+      writeTextFile(this.#options.platform.disk, path + MARK, reason);
+    } catch (error) {
+      // Without the mark, the damage is found again.
+      if (!(error instanceof DiskError)) throw error;
+    }
+  }
+
+  /** Moves the files of `group`, which no replica has used, to `shards/damaged`. @throws DiskError */
+  setAside(group: number): void {
+    const { platform, dir } = this.#options;
+    this.#files.get(group)?.backend.close();
+    this.#files.delete(group);
+    this.damaged.delete(group);
+    // A database goes first: without its checksums and its mark, a start could take it for intact.
+    setAside(platform.disk, parentOf(dir), this.#pathsWith(`${dir}/${group}-`).sort());
   }
 
   /** The file of `group`; an empty one if it has none yet. @throws DiskError */
@@ -161,6 +200,7 @@ export class GroupFiles {
 
   /** Deletes the file of `group` in the background, if it has one. */
   delete(group: number): void {
+    if (this.damaged.has(group)) this.setAside(group);
     const file = this.#files.get(group);
     if (file === undefined) return;
     file.seal();
@@ -182,6 +222,22 @@ export class GroupFiles {
   close(done: () => void): void {
     for (const group of this.#files.keys()) this.#close(group, () => {});
     pollUntil(this.#options.platform.clock, POLL_MS.disk, () => this.#closing === 0, done);
+  }
+
+  /** Returns the file, or the reason why it counts as damaged. */
+  *#openingUnlessDamaged(path: string): Sliced<GroupFile | string> {
+    const { platform, config } = this.#options;
+    if (platform.disk.existsSync(path + MARK)) {
+      if (config.selfRepair !== "off") return readTextFile(platform.disk, path + MARK);
+      platform.disk.unlinkSync(path + MARK);
+    }
+    try {
+      return yield* this.#opening(path);
+    } catch (error) {
+      if (damagedPart(error) !== null) return reasonOf(error as Error);
+      if (!(error instanceof DamagedStoreError || error instanceof ProtoError)) throw error;
+      return `${path}: ${reasonOf(error)}`;
+    }
   }
 
   *#opening(path: string): Sliced<GroupFile> {

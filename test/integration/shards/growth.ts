@@ -3,7 +3,7 @@
  * good, another is drained, and two are damaged. Nothing acknowledged may be lost or unwatched.
  */
 import assert from "node:assert/strict";
-import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, type ShardStatus } from "../../../src/client/index.ts";
@@ -71,13 +71,20 @@ class Growth {
     await cluster.exited(drained);
     await this.#voters(3);
 
-    await this.#damage(added[0]!, (dir) => {
+    const ids = async (): Promise<bigint[]> =>
+      (await this.#client.cluster.memberList()).members.map(({ id }) => id);
+    const before = new Set(await ids());
+    await this.#damage(added[0]!, "repaired a replica of this member", (dir) => {
       const [{ path }] = listGroupFiles({ listSync: readdirSync }, `${dir}/shards/groups`) as [
         GroupFileName,
       ];
       writeFileSync(path, "x".repeat(65_536));
     });
-    await this.#damage(added[1]!, (dir) => rmSync(dir, { recursive: true }));
+    assert.deepEqual(new Set(await ids()), before);
+    assert.ok(existsSync(`${added[0]!.dataDir}/shards/damaged`));
+    await this.#damage(added[1]!, "repaired this member", (dir) =>
+      rmSync(dir, { recursive: true }),
+    );
     console.log(`  ${await this.#load.check()}`);
   }
 
@@ -86,12 +93,16 @@ class Growth {
     this.#client.close();
   }
 
-  async #damage(member: Process, damage: (dataDir: string) => void): Promise<void> {
+  async #damage(
+    member: Process,
+    message: string,
+    damage: (dataDir: string) => void,
+  ): Promise<void> {
     await this.#cluster.end(member, "SIGTERM");
     damage(member.dataDir);
     const isRunning = ({ child }: Process): boolean => child !== null;
     this.#cluster.join(member, this.#cluster.members.filter(isRunning));
-    await this.#until("repair", async () => member.log.includes("repaired this member"));
+    await this.#until("repair", async () => member.log.includes(message));
     await this.#settled(`${member.id} damaged`, 4);
   }
 

@@ -15,7 +15,7 @@ const META_BYTES = 2 * 4096;
 export const CANARY = { key: "z", value: "canary-0123456789" } as const;
 
 /** Flips a bit in one of the bytes from `start` on that are not zero; false if there is none. */
-function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boolean {
+export function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boolean {
   const bytes = contentOf(disk, path);
   const end = bytes.findLastIndex((byte) => byte !== 0) + 1;
   if (end <= start) return false;
@@ -26,10 +26,10 @@ function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boo
 }
 
 /** Flips a few bits of the database, some of them in free pages. */
-export function flipDatabase(host: RepairHost, prng: Prng): void {
+export function flipDatabase(host: RepairHost, prng: Prng, path = DATABASE): void {
   const { disk } = host.machine;
   const start = META_BYTES + (host.disk === disk ? 0 : HEADER_BYTES);
-  for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, DATABASE, start, prng);
+  for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, path, start, prng);
 }
 
 /** Flips a bit of a WAL segment. `isComplete` leaves out the segment that is being written. */

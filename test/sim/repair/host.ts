@@ -7,10 +7,11 @@ import { RecheckError, StartError } from "../../../src/replica/start-error.ts";
 import type { Victim } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
+import { replicaDirsOf } from "../../../src/storage/member-dirs.ts";
 import { readWal, validSnapshots, WalError } from "../../../src/storage/wal/wal.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Tally } from "../seeds/tally.ts";
-import { contentOf, DIRECTORIES, WAL } from "./files.ts";
+import { contentOf, DIRECTORIES } from "./files.ts";
 
 /** A supervisor starts a member this long after its process has exited. */
 const RESTART_MS = 1000;
@@ -165,7 +166,7 @@ export class RepairHost implements Victim<object> {
   }
 
   #readPromises(): Promises | null {
-    const place = { disk: this.disk, dir: WAL };
+    const place = { disk: this.disk, dir: replicaDirsOf(this.disk, DIRECTORIES).walDir };
     try {
       const start = validSnapshots(place).at(-1);
       if (start === undefined) return null;

@@ -111,7 +111,8 @@ export class Operator {
   }
 }
 
-function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
+/** Writes `bytes` at the start of a file, and syncs it. */
+export function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   const file = disk.openSync(path, { write: true, create: true });
   if (bytes.length > 0) disk.writeSync(file, bytes, 0);
   disk.syncSync(file);
