@@ -66,6 +66,8 @@ groups:
         expr: |
           (skein_self_repairs_total > 0 unless skein_self_repairs_total == skein_self_repairs_total offset 1h)
             or increase(skein_scrub_failures_total[1h]) > 0
+            or (skein_shard_repairs_total > 0 unless skein_shard_repairs_total == skein_shard_repairs_total offset 1h)
+            or skein_shard_damaged_files > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has found damaged data."

@@ -1,21 +1,34 @@
 // Replicas that have their log, but whose state machine has lost its files.
 //
-// Such a replica votes and acknowledges entries as before, so the group keeps its quorum. It applies
+// Such a replica votes and acknowledges entries as before, so the quorum stays. It applies
 // no command until the leader has sent it a snapshot. It may win an election, because it may have
 // the longest log. It then brings another replica up to date, and transfers the leadership.
 
+import type { RawNode } from "../../raft/raw-node.ts";
 import { NONE } from "../../raft/types.ts";
-import { Kind } from "./packets.ts";
-import type { GroupReplica } from "./replica.ts";
+import type { Membership } from "./membership.ts";
+import { type Body, Kind } from "./packets.ts";
+
+/** The part of a `GroupReplica` that is needed here. */
+interface Owner {
+  readonly id: bigint;
+  readonly node: RawNode;
+  readonly applier: { readonly isLost: boolean };
+  readonly newest: Membership;
+  readonly isLeader: boolean;
+  isUp(id: bigint): boolean;
+  send(to: bigint, body: Body, node: bigint): void;
+  transferTo(id: bigint): void;
+}
 
 /** What one replica knows about the lost states in its group. */
 export class LostStates {
-  readonly #replica: GroupReplica;
+  readonly #replica: Owner;
   readonly #electionTicks: number;
   /** By replica id: for how many more ticks its last `lost` packet counts. */
   readonly #ticksLeft = new Map<bigint, number>();
 
-  constructor(replica: GroupReplica, electionTicks: number) {
+  constructor(replica: Owner, electionTicks: number) {
     this.#replica = replica;
     this.#electionTicks = electionTicks;
   }

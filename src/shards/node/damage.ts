@@ -20,8 +20,8 @@ const REMEDY =
   "them or use a backup, and restore it with skeinutl snapshot restore --shards.";
 
 /**
- * The error for self-repair if `error` shows damage of the shards' files; otherwise null. A replica's
- * file is marked for the next start.
+ * The error for self-repair if `error` shows damage of the shards' files; otherwise null.
+ * A replica's file is marked for the next start.
  */
 export function shardDamage(
   config: MemberConfig,

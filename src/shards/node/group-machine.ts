@@ -6,7 +6,7 @@ import { isValidCommand } from "../protocol/peer-checks.ts";
 import type { GroupFile } from "../store/group-file.ts";
 import type { GroupFiles, IncomingFile } from "../store/group-files.ts";
 
-/** Where a replica gets its state: from its file, from a Raft snapshot in its log, or from neither. */
+/** Where a replica gets its state: its file, a Raft snapshot in its log, or neither. */
 export type MachineStart = "file" | "snapshot" | "lost";
 
 export interface GroupMachineOptions {

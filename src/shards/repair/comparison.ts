@@ -12,8 +12,8 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 const ALL_KEYS = { key: newSpan(Uint8Array.of(0)), end: newSpan(Uint8Array.of(0)) };
 
 /**
- * The CRC-32C of the keys that exist at `revision`, with their values, revisions and leases. It does
- * not depend on compaction. Null if `revision` is compacted. @throws BoltError, DiskError
+ * The CRC-32C of the keys that exist at `revision`, with their values, revisions and leases.
+ * It does not depend on compaction. Null if `revision` is compacted. @throws BoltError, DiskError
  */
 export function* hashingKeys(
   store: KvStore,

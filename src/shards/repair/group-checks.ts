@@ -1,14 +1,16 @@
-// Runs the checks of all replicas of a member, and restarts the member for the damage that they find.
+// Runs the checks of all replicas of a member, and restarts the member if they find damage.
 
 import * as pb from "../../proto/gen/shardpb.ts";
 import { raiseCorrupt } from "../../replica/corruption/monitor.ts";
 import { forkRemedy, RecheckError } from "../../replica/start-error.ts";
-import type { ShardNode, ShardNodeOptions } from "../node/shard-node.ts";
 import { answerOf } from "../protocol/group-reader.ts";
 import type { Rebuilds } from "./rebuilds.ts";
 import { type CheckContext, ReplicaCheck } from "./replica-check.ts";
+import type { GroupRepairOptions } from "./options.ts";
 
-type Node = Pick<ShardNode, "raft" | "link" | "handOver">;
+interface Node extends Pick<CheckContext, "raft" | "link"> {
+  handOver(done: () => void): void;
+}
 
 /** With `--self-repair=false` it checks nothing, and gives no hashes. */
 export class GroupChecks {
@@ -19,7 +21,7 @@ export class GroupChecks {
   #isRestarting = false;
   #restartReason: string | null = null;
 
-  constructor(options: ShardNodeOptions, node: Node, rebuilds: Rebuilds) {
+  constructor(options: GroupRepairOptions, node: Node, rebuilds: Rebuilds) {
     const { metrics, logger } = options.platform;
     const comparisons = metrics.counters({
       name: "skein_shard_hash_comparisons_total",
@@ -84,7 +86,7 @@ export class GroupChecks {
     return areUp && this.#rebuilds.hasSource(raft, group);
   }
 
-  /** Transfers the leaderships first. The restart follows at a tick, unless the member has stopped. */
+  /** Transfers the leaderships. The restart follows at a tick, unless the member has stopped. */
   #prepareRestart(reason: string): void {
     this.#isRestarting = true;
     this.#node.handOver(() => (this.#restartReason = reason));

@@ -8,9 +8,9 @@ import type { Counter } from "../../platform/metrics.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { sharedDirOf } from "../node/directory.ts";
 import type { GroupMachine, MachineStart } from "../node/group-machine.ts";
-import type { ShardNodeOptions } from "../node/shard-node.ts";
 import type { GroupFile } from "../store/group-file.ts";
 import { RESTORED_KEY } from "../store/group-files.ts";
+import type { GroupRepairOptions } from "./options.ts";
 
 /** Election timeouts without an intact replica after which the member stops, as without shards. */
 const PATIENCE_TIMEOUTS = 20;
@@ -29,11 +29,11 @@ interface Rebuild {
 
 /** Invariant: a replica uses only a file that it has written itself, and that its log continues. */
 export class Rebuilds {
-  readonly #options: ShardNodeOptions;
+  readonly #options: GroupRepairOptions;
   readonly #running = new Map<number, Rebuild>();
   readonly #completed: Counter;
 
-  constructor(options: ShardNodeOptions) {
+  constructor(options: GroupRepairOptions) {
     const { metrics } = options.platform;
     this.#options = options;
     this.#completed = metrics.counter({

@@ -20,12 +20,12 @@ import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { PageScrub } from "../../storage/bolt/checksums/page-scrub.ts";
 import type { GroupMachine } from "../node/group-machine.ts";
 import type { Link } from "../node/link.ts";
-import type { ShardNodeOptions } from "../node/shard-node.ts";
 import type { GroupFile } from "../store/group-file.ts";
 import { hashingKeys, verdictOf } from "./comparison.ts";
+import type { GroupRepairOptions } from "./options.ts";
 
 /** What the checks of one member share. */
-export interface CheckContext extends ShardNodeOptions {
+export interface CheckContext extends GroupRepairOptions {
   readonly raft: MultiRaft<GroupMachine>;
   readonly link: Link;
   readonly onVerdict: (kind: Verdict["kind"]) => void;
@@ -140,7 +140,7 @@ export class ReplicaCheck {
     };
     for (const id of awaited) {
       link.ask(id, request, ({ status, hash }) => {
-        if (status !== pb.AnswerStatus.IN_DOUBT) hashes.set(id, hash ?? null);
+        if (status !== pb.AnswerStatus.IN_DOUBT && !hashes.has(id)) hashes.set(id, hash ?? null);
       });
     }
   }
@@ -175,7 +175,7 @@ export class ReplicaCheck {
   /** Other keys prove damage only after the same log. Otherwise they may be the only copy. */
   #differs({ revision, hashes }: Comparison, verdict: Verdict): void {
     const { config, memberId, onAlarm } = this.#context;
-    const reason = `the replicas of group ${this.#group} have different keys at revision ${revision}`;
+    const reason = `the replicas of group ${this.#group} differ at revision ${revision}`;
     const majority = verdict.kind === "outvoted" ? verdict.majority : [];
     const { history } = hashes.get(memberId)!;
     const isProven = majority.some(({ member }) => hashes.get(member.id)!.history === history);

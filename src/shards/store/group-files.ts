@@ -128,7 +128,7 @@ export class GroupFiles {
     }
   }
 
-  /** Call when the replicas have accepted the newest files: a foreign one may hide the right one. */
+  /** Call when the newest files have been checked: a foreign one may hide the right one. */
   deleteSuperseded(): void {
     for (const path of this.#superseded.splice(0)) this.#unlink(path);
   }
@@ -143,7 +143,7 @@ export class GroupFiles {
     }
   }
 
-  /** Moves the files of `group`, which no replica has used, to `shards/damaged`. @throws DiskError */
+  /** At the start: moves the files of `group` to `shards/damaged`. @throws DiskError */
   setAside(group: number): void {
     const { platform, dir } = this.#options;
     this.#files.get(group)?.backend.close();

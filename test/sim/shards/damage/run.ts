@@ -196,8 +196,8 @@ class DamageSimulation {
       const groups = raftOf(host)
         .groups()
         .map((group) => {
-          const { applied, commit, term, leader, lost } = raftOf(host).status(group)!;
-          return `${group}: ${applied}/${commit} term ${term} led ${leader !== null} lost ${lost.length}`;
+          const { applied, commit, leader, lost } = raftOf(host).status(group)!;
+          return `${group}: ${applied}/${commit} led ${leader !== null} lost ${lost.length}`;
         });
       return `${host.name}: ${groups.join("; ")}`;
     });
