@@ -119,9 +119,9 @@ export class ProcessCluster {
   }
 
   /** Starts a newcomer that was already added to the cluster of `others`. */
-  join(newcomer: Process, others: readonly Process[]): void {
+  join(newcomer: Process, others: readonly Process[], more: readonly string[] = []): void {
     newcomer.initialCluster = initialClusterOf([...others, newcomer]);
-    this.launch(newcomer, ["--initial-cluster-state", "existing"]);
+    this.launch(newcomer, ["--initial-cluster-state", "existing", ...more]);
   }
 
   launch(member: Process, more: readonly string[] = []): void {

@@ -101,7 +101,8 @@ class Growth {
     await this.#cluster.end(member, "SIGTERM");
     damage(member.dataDir);
     const isRunning = ({ child }: Process): boolean => child !== null;
-    this.#cluster.join(member, this.#cluster.members.filter(isRunning));
+    const flags = existsSync(member.dataDir) ? [] : ["--rejoin"];
+    this.#cluster.join(member, this.#cluster.members.filter(isRunning), flags);
     await this.#until("repair", async () => member.log.includes(message));
     await this.#settled(`${member.id} damaged`, 4);
   }
