@@ -47,7 +47,7 @@ test("the status follows the loss of members, also without a quorum", async (t) 
   const json = await (await fetch(`${endpoint}/v3/skein/shards/status`, request)).text();
   assert.match(json, /"members":\["\d+","\d+","\d+"\],"available":\["\d+","\d+","\d+"\]/u);
   // A misspelt metric would make an alert rule silent for ever.
-  const alerted = readFileSync(ALERTS, "utf8").match(/skein_shards_\w+/gu)!;
+  const alerted = readFileSync(ALERTS, "utf8").match(/skein_shards?_\w+/gu)!;
   await measures(endpoint, Object.fromEntries(alerted.map((name) => [name, 0])));
   await measures(endpoint, { etcd_debugging_mvcc_keys_total: 20, etcd_mvcc_put_total: "[2-9]\\d" });
 

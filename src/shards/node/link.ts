@@ -77,7 +77,7 @@ export class Link {
     if (body?.case === "answer") this.#deliver(id, group, body.value);
     else if (body?.case === "fragment") this.#collect(from, id, body.value);
     else if (body?.case === "pull") this.#sendFragment(from, id, body.value);
-    else if (body?.case === "request" && isValidRequest(body.value)) {
+    else if (body?.case === "request" && isValidRequest(body.value, from)) {
       const about = body.value.group;
       this.#options.serve(body.value, (value) => {
         this.#answer(from, { id, group: about, body: { case: "answer", value } });

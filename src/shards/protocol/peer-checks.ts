@@ -41,8 +41,11 @@ function isSimple({ request }: RequestOp): boolean {
 }
 
 /** True if a replica can answer the request. The leader checks the requests of a WriteBatch. */
-export function isValidRequest({ kind }: pb.Request): boolean {
+export function isValidRequest({ kind }: pb.Request, from: bigint): boolean {
   switch (kind?.case) {
+    case "reports":
+      // A leader names only itself.
+      return kind.value.reports.every(({ leader, term }) => leader === (term > 0 ? from : 0n));
     case "import":
       return isValidImport(kind.value);
     case "gets":

@@ -75,7 +75,7 @@ export async function prometheus(harness: Harness): Promise<void> {
     assert.equal(health, "ok", name);
     for (const metric of query.match(/\b(etcd|skein|process|grpc_server)_\w+/g) ?? []) {
       // federation-tools.test.ts and shard-tools.test.ts check these names.
-      if (/^skein_(federation|shards)_/u.test(metric)) continue;
+      if (/^skein_(federation|shards?)_/u.test(metric)) continue;
       assert.ok(await hasData(metric), `${name} reads ${metric}`);
     }
   }
