@@ -3,7 +3,7 @@
 import type { Random } from "../../platform/random.ts";
 import { decodeTxnResponse, encodeRequestOpToBytes } from "../../proto/gen/etcdserverpb.ts";
 import type { RequestOp, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb.ts";
-import * as pb from "../../proto/gen/shardpb.ts";
+import type * as pb from "../../proto/gen/shardpb.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
 import { type Footprint, keysOf, operationsOf, returnsKeys } from "../protocol/footprint.ts";
 import type { CallMemory } from "./call-memory.ts";

@@ -66,7 +66,7 @@ export class ShardReplay {
 
   /** `holders` are all given replicas of the group. */
   run(holders: readonly Holder[]): Reach {
-    const [state, { group: group, live }] = [this.#state, this.#log];
+    const [state, { group, live }] = [this.#state, this.#log];
     const { committed, last } = this.#ledgers;
     const ledgers = this.#agreesWithLast() ? [...committed, last] : committed;
     const entries = splitAtCommit(live, holders);
@@ -142,7 +142,7 @@ export class ShardReplay {
    * control log knows to be committed, its end must have the same ones.
    */
   #agreesWithLast(): boolean {
-    const { group: group, live } = this.#log;
+    const { group, live } = this.#log;
     const { committed, last } = this.#ledgers;
     const { resolved } = committed.at(-1)!.counts[group]!;
     const logged = live.flatMap(resolutionsOf).filter(({ slot }) => slot > resolved);
