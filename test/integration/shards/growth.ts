@@ -16,8 +16,8 @@ import { CheckedLoad } from "./checked-load.ts";
 /** The election timeout leaves room for six busy members on two cores. */
 const FLAGS = ["--shard-replace-after", "15s", "--election-timeout", "2000"];
 const POLL_MS = 500;
-/** For one phase: hundreds of moves on a busy machine. */
-const PATIENCE_MS = 600_000;
+/** For one phase: a dozen splits and moves on a busy machine. */
+const PATIENCE_MS = 240_000;
 const SHARE_MAX = 0.6;
 
 class Growth {
@@ -107,16 +107,19 @@ class Growth {
     await this.#settled(`${member.id} damaged`, 4);
   }
 
-  /** Waits until all shards have a leader and three replicas, evenly on `holders` members. */
+  /** Waits until all groups have a leader and three replicas, evenly on `holders` members. */
   async #settled(phase: string, holders: number): Promise<ShardStatus> {
     const status = await this.#until(phase, async () => {
       const found = await this.#client.shards.status({ all: true });
-      const loads = found.members.map(({ replicas }) => replicas).filter((count) => count > 0);
+      const groups = [...new Map(found.shards.map((shard) => [shard.group, shard])).values()];
+      const loads = found.members
+        .filter(({ replicas }) => replicas > 0)
+        .map(({ id }) => groups.filter(({ members }) => members.includes(id)).length);
       const isEven = loads.length === holders && Math.max(...loads) - Math.min(...loads) <= 1;
       const isWhole = found.shards.every(({ leader, available, moving }) => {
         return leader !== 0n && available.length === 3 && !moving;
       });
-      return isEven && isWhole && found;
+      return groups.length >= holders && isEven && isWhole && found;
     });
     await this.#load.progress();
     const loads = status.members.map(({ name, replicas }) => `${name} ${replicas}`).sort();

@@ -99,7 +99,7 @@ test("contended compares take one entry, and hold up no other key", () => {
 });
 
 for (const how of ["kill", "power"] as const) {
-  test(`a group without a majority (${how}) delays neither other keys nor the end of a lease`, () => {
+  test(`a group without a majority (${how}) delays neither other keys nor a lease's end`, () => {
     const world = started(5, { shards: 16 });
     const up = world.newLeader();
     const { ledger, placement } = shardingOf(up.member!.host);
