@@ -219,5 +219,5 @@ test("a member that has lost all files of its shards does not start with empty o
   world.kill(machine, "kill");
   machine.disk.removeTreeSync("data/shards/log");
   machine.disk.removeTreeSync("data/shards/groups");
-  assert.throws(() => world.start([machine]), /shards\/groups is missing/u);
+  assert.throws(() => world.start([machine]), /shards\/groups are missing/u);
 });
