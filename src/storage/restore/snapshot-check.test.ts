@@ -136,3 +136,11 @@ test("malformed member JSON is reported", () => {
   );
   assert.match(check(rig).problems.join(), /^bucket members, key a1: /);
 });
+
+test("the tombstone of the empty key, which a sharded cluster may store, is no problem", () => {
+  const { key, value } = change(2, Uint8Array.of(0x0a, 0));
+  const rig = newRig();
+  const buckets = new Map([["key", [{ key: Uint8Array.of(...key, 0x74), value }]]]);
+  writeFile(rig.disk, "/snap", buildDatabase({ pageBytes: 4096, buckets }));
+  assert.deepEqual(check(rig).problems, []);
+});

@@ -151,6 +151,8 @@ class Contents {
     const { bytes, start, end } = tree.value;
     // `--bump-revision` writes a change with an empty value.
     if (start === end) return null;
+    // A sharded cluster marks a revision without an event by a tombstone of the empty key.
+    if (id.isTombstone && end - start === 2 && bytes[start + 1] === 0) return null;
     try {
       const { key, modRevision } = decodeKeyValue(bytes, start, end);
       if (key.length === 0) return `revision ${main}.${sub} has no user key`;

@@ -1,3 +1,4 @@
+import { readOrigin } from "../../../shards/store/origin.ts";
 import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
 import { checkSnapshot, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
@@ -13,6 +14,11 @@ const STAGE_TEXTS: Readonly<Record<CheckStage, string>> = {
   contents: "reading revisions",
 };
 
+/** The file of a group lacks the revisions of the other groups, so its gaps are not damage. */
+function compactedOf(reader: BackendReader): number {
+  return readOrigin(reader) === null ? readCompactionMarks(reader).scheduled : Infinity;
+}
+
 async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
@@ -22,7 +28,6 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   try {
     const onProgress = (stage: CheckStage, done: number, total: number): void =>
       progress.show(STAGE_TEXTS[stage], done, total);
-    const compactedOf = (reader: BackendReader): number => readCompactionMarks(reader).scheduled;
     const report = checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
     progress.end();
     world.out(reportText(path, report, format));

@@ -47,8 +47,8 @@ export const MUTANTS: readonly Mutant[] = [
   mutant(
     "a put without lease does not detach the key",
     "state/mvcc/store/key-writer.ts",
-    "if (hadLease || lease !== NO_LEASE)",
-    "if (lease !== NO_LEASE)",
+    "numbers);\n    if (hadLease || lease !== NO_LEASE)",
+    "numbers);\n    if (lease !== NO_LEASE)",
   ),
   mutant(
     "a revocation that takes two revisions",
