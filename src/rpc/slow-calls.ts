@@ -16,6 +16,8 @@ const KEYS_MAX = 4096;
 
 /** Slow calls that are remembered for Insight: one screen. */
 const RECENT_MAX = 20;
+/** Under overload every call is slow. The log's sampler would drop nearly all further lines. */
+const LINES_PER_SECOND_MAX = 100;
 
 /** The key of a Range, Put or DeleteRange, and a compare of a Txn. */
 const TAG_FIRST_FIELD = 0x0a;
@@ -45,6 +47,8 @@ export class SlowCalls implements Interceptor {
   readonly #keys = new Uint8Array(KEYS_MAX * KEY_BYTES_MAX);
   readonly #keyLengths = new Uint16Array(KEYS_MAX);
   readonly #keyCallIds = new Float64Array(KEYS_MAX);
+  #linesLeft = 0;
+  #refillMs = 0;
 
   constructor(
     platform: Pick<Platform, "clock" | "logger">,
@@ -68,9 +72,15 @@ export class SlowCalls implements Interceptor {
 
   ended(call: Call, _code: Code, message: string): void {
     if (call.receivedMs < 0) return;
-    const tookMs = this.#platform.clock.monotonicMs() - call.receivedMs;
+    const nowMs = this.#platform.clock.monotonicMs();
+    const tookMs = nowMs - call.receivedMs;
     call.receivedMs = -1;
-    if (tookMs > this.#thresholdMs) this.#log(call, tookMs, message);
+    if (tookMs <= this.#thresholdMs) return;
+    if (nowMs >= this.#refillMs) {
+      this.#linesLeft = LINES_PER_SECOND_MAX;
+      this.#refillMs = nowMs + 1000;
+    }
+    if (this.#linesLeft-- > 0) this.#log(call, tookMs, message);
   }
 
   /** Copies the key, or that of a Txn's first compare, if fields come in the usual order. */
