@@ -112,6 +112,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "sharded clusters in virtual time meet damaged, old and foreign files; --from --to",
     inCi: true,
   },
+  "shard-events": {
+    module: "test/sim/shards/events/suite.ts",
+    what: "the majority of a group is wiped, rolled back or on wrong directories; --from --to",
+    inCi: true,
+  },
   "shard-policy-sim": {
     module: "test/sim/shards/policy/suite.ts",
     what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",

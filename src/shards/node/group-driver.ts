@@ -33,6 +33,8 @@ export interface GroupDriverOptions {
   readonly electionTicks: number;
   readonly raft: () => MultiRaft<GroupMachine>;
   readonly control: () => Control;
+  /** See `RollbackGuard`. */
+  readonly mayPropose: (group: number) => boolean;
   readonly onExecuted: (group: number, executed: number) => void;
 }
 
@@ -69,6 +71,11 @@ export class GroupDriver {
     this.#options.scheduler.add(this.#advancing, "apply");
   }
 
+  /** True if the group has evaluated and executed all that it can. */
+  isIdle(group: number): boolean {
+    return !this.#due.has(group);
+  }
+
   /** The control group has applied a record. */
   ledgerChanged(): void {
     const { ledger } = this.#options.control();
@@ -85,7 +92,7 @@ export class GroupDriver {
     const all = groups.map((group): pb.Report => {
       const { slots, progress, policy } = this.#stateOf(group);
       const { logged, barrier } = progress;
-      const term = raft().leadingTerm(group);
+      const term = this.#leads(group) ? raft().leadingTerm(group) : 0;
       this.#reported.set(group, slots);
       return { group, slots, logged, policy, barrier, term, leader: term > 0 ? memberId : 0n };
     });
@@ -231,7 +238,8 @@ export class GroupDriver {
   }
 
   #leads(group: number): boolean {
-    return this.#options.raft().leadingTerm(group) > 0;
+    const { raft, mayPropose } = this.#options;
+    return raft().leadingTerm(group) > 0 && mayPropose(group);
   }
 
   #stateOf(group: number): GroupState {

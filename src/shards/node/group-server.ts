@@ -38,6 +38,8 @@ export interface GroupServerOptions {
   readonly patienceMs: number;
   readonly control: () => Control;
   readonly epochs: Epochs;
+  /** See `RollbackGuard`. */
+  readonly mayPropose: (group: number) => boolean;
   /** For the ranges that members watch. */
   readonly hashSeed: number;
   readonly feedMemory: MemoryAccount;
@@ -152,7 +154,8 @@ export class GroupServer {
   }
 
   #takesWrites(group: number): boolean {
-    return !this.isLeaving && this.#options.raft().leadingTerm(group) > 0;
+    const { raft, mayPropose } = this.#options;
+    return !this.isLeaving && raft().leadingTerm(group) > 0 && mayPropose(group);
   }
 
   #write(group: number, batch: pb.WriteBatch, onAnswer: OnAnswer): void {
@@ -202,8 +205,8 @@ export class GroupServer {
   }
 
   #propose(group: number, command: pb.CommandCommand, onAnswer: OnAnswer): void {
-    const { raft, control } = this.#options;
-    if (this.isLeaving) return refuse(onAnswer);
+    const { raft, control, mayPropose } = this.#options;
+    if (this.isLeaving || !mayPropose(group)) return refuse(onAnswer);
     if (command?.case === "import" && control().isDiskShort) {
       return onAnswer(answerOf({ status: pb.AnswerStatus.DISK_FULL }));
     }

@@ -12,6 +12,7 @@ import { Balancer, type GroupSplits } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { GroupChecks } from "../repair/group-checks.ts";
+import { RollbackGuard } from "../repair/rollback-guard.ts";
 import { Rebuilds } from "../repair/rebuilds.ts";
 import type { GroupFiles } from "../store/group-files.ts";
 import type { Control } from "./control.ts";
@@ -63,6 +64,7 @@ export class ShardNode {
   readonly #balancer: Balancer;
   readonly #rebuilds: Rebuilds;
   readonly #checks: GroupChecks;
+  readonly #rollbacks: RollbackGuard;
   /** Groups that wait for their files to catch up. */
   readonly #paused = new Set<number>();
   #timer: TimerHandle = 0;
@@ -85,18 +87,8 @@ export class ShardNode {
       forks: () => options.host().forks,
     });
     this.#epochs = new Epochs(clock, control);
-    this.#server = new GroupServer({
-      clock,
-      scheduler,
-      files,
-      raft,
-      control,
-      epochs: this.#epochs,
-      patienceMs: config.electionTimeoutMs,
-      hashSeed: platform.random.uint32(),
-      feedMemory: platform.memory.account("watchers"),
-      memory: platform.memory.account("replies"),
-    });
+    this.#rollbacks = new RollbackGuard(options, this);
+    this.#server = this.#newServer();
     this.driver = new GroupDriver({
       memberId,
       clock,
@@ -106,6 +98,7 @@ export class ShardNode {
       electionTicks,
       raft,
       control,
+      mayPropose: this.#rollbacks.mayPropose,
       onExecuted: (group, executed) => this.#server.advanced(group, executed),
     });
     this.link = this.#newLink(requestTimeoutMs);
@@ -133,6 +126,24 @@ export class ShardNode {
     this.#rebuilds = new Rebuilds(options);
     this.raft = this.#newRaft(electionTicks, requestTimeoutMs);
     this.#checks = new GroupChecks(options, this, this.#rebuilds);
+  }
+
+  #newServer(): GroupServer {
+    const { platform, config, files, control } = this.#options;
+    const { clock, scheduler } = platform;
+    return new GroupServer({
+      clock,
+      scheduler,
+      files,
+      raft: () => this.raft,
+      control,
+      epochs: this.#epochs,
+      mayPropose: this.#rollbacks.mayPropose,
+      patienceMs: config.electionTimeoutMs,
+      hashSeed: platform.random.uint32(),
+      feedMemory: platform.memory.account("watchers"),
+      memory: platform.memory.account("replies"),
+    });
   }
 
   #newLink(requestTimeoutMs: number): Link {
@@ -198,6 +209,7 @@ export class ShardNode {
     this.#createGroups();
     files.deleteSuperseded();
     for (const group of this.raft.groups()) this.driver.changed(group);
+    this.#rollbacks.tick(platform.clock.monotonicMs());
     this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
   }
 
@@ -244,6 +256,7 @@ export class ShardNode {
     this.#paused.clear();
     for (const group of paused) this.raft.resume(group);
     this.#createGroups();
+    this.#rollbacks.tick(nowMs);
     this.#checks.tick(nowMs);
     this.#rebuilds.tick(this.raft, nowMs);
   };

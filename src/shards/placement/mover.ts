@@ -46,6 +46,7 @@ export class Mover {
     if (this.#ticks % this.#options.electionTicks !== 0) return;
     this.#removeStale();
     this.#returnLeaderships();
+    this.#raiseTerms();
   }
 
   /** Transfers all leaderships before a shutdown. Takes at most about one election timeout. */
@@ -121,6 +122,21 @@ export class Mover {
         transfers += 1;
         raft().transferLeader(group, preferred, () => {});
       }
+    }
+  }
+
+  /**
+   * The ledger ignores a leader unless its term is new, but a rollback repeats terms. Each transfer
+   * takes the next one. The others ignore the transfer of a leader that was merely deposed.
+   */
+  #raiseTerms(): void {
+    const { memberId, raft, control, isReachable } = this.#options;
+    for (const group of raft().groups()) {
+      const { leader, term } = control().ledger.count(group);
+      if (leader === memberId || !this.#leads(group) || raft().leadingTerm(group) > term) continue;
+      const { voters } = raft().status(group)!;
+      const next = voters.find((id) => id !== memberId && isReachable(id));
+      if (next !== undefined) raft().transferLeader(group, next, () => {});
     }
   }
 

@@ -206,23 +206,48 @@ test("without self-repair, a member with a foreign file stops and keeps it", () 
   }
 });
 
+/** Copies the directories. Returns a function that restarts `hosts` with the copies' groups. */
+function rollingBack(cluster: RepairCluster, hosts: readonly RepairHost[]): () => void {
+  const operator = new Operator(cluster);
+  const older = hosts.map((host) => operator.copy(host));
+  return () => {
+    for (const [at, host] of hosts.entries()) {
+      // The control group keeps its history, as if the intact member had won its election.
+      const { path } = operator.mount(host, older[at]);
+      host.disk.removeTreeSync("data/shards/control");
+      host.disk.renameSync(`${path}/shards/control`, "data/shards/control");
+    }
+    for (const host of hosts) host.start();
+  };
+}
+
 test("a majority whose groups were rolled back does not overwrite the intact replica", () => {
   const { cluster, a, b, c, until, write, expectValues } = started();
-  const operator = new Operator(cluster);
-  const older = [b, c].map((host) => operator.copy(host));
+  const rollBack = rollingBack(cluster, [b, c]);
   write(a, "newer");
   cluster.run(1000);
   a.crash("kill");
-  for (const [at, host] of [b, c].entries()) {
-    // The control group keeps its history, as if the intact member had won its election.
-    const { path } = operator.mount(host, older[at]);
-    host.disk.removeTreeSync("data/shards/control");
-    host.disk.renameSync(`${path}/shards/control`, "data/shards/control");
-  }
-  for (const host of [b, c]) host.start();
-  cluster.run(4000);
+  rollBack();
+  until(() => alarms(b).length === 2);
+  assert.deepEqual(new Set(alarms(b)), new Set([b.id, c.id]));
   a.start();
-  until(() => alarms(b).length > 0);
-  assert.deepEqual(alarms(b), [a.id]);
+  until(() => alarms(b).includes(a.id));
   expectValues(a, "newer");
+});
+
+test("a majority that has lost only terms takes writes again", () => {
+  const { cluster, a, b, c, write } = started();
+  const rollBack = rollingBack(cluster, [b, c]);
+  for (const [from, to] of [
+    [a, b],
+    [b, c],
+    [c, a],
+  ] as const) {
+    raftOf(from).transferLeader(0, to.id, () => {});
+    cluster.run(300);
+  }
+  a.crash("kill");
+  rollBack();
+  cluster.run(8000);
+  write(b, "newer");
 });

@@ -208,18 +208,22 @@ class DamageSimulation {
 /** Runs one simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
   const simulation = new DamageSimulation(plan);
-  const { clock, tally } = simulation.cluster;
+  const { cluster, executions } = simulation;
+  const nowMs = (): number => cluster.clock.monotonicMs();
+  return outcomeOf(cluster, () => executions.during(nowMs, () => simulation.live()));
+}
+
+/** Runs `live`, and reports its violation or its exception. */
+export function outcomeOf(cluster: RepairCluster, live: () => void): Outcome {
+  const { clock, tally } = cluster;
   let wrong: ViolationKind | null = null;
   let message = "";
   try {
-    simulation.executions.during(
-      () => clock.monotonicMs(),
-      () => simulation.live(),
-    );
+    live();
   } catch (error) {
     wrong = error instanceof Violation ? error.wrong : "crash";
     message = error instanceof Violation ? error.message : String((error as Error).stack);
   }
-  const { hash } = simulation.cluster;
+  const { hash } = cluster;
   return { wrong, message, atMs: clock.monotonicMs(), counts: [...tally.counts], hash };
 }
