@@ -112,3 +112,19 @@ test("a dead group stops the stream only if it has changes that were not sent", 
   assert.equal(follow(world, recording, machine), Code.ok);
   assert.equal(recording.restore().store.currentRevision, 4);
 });
+
+test("a stream asks all groups at once, since they also take writes at once", () => {
+  const { world, machine, recording } = started(3);
+  for (let at = 0; at < 6; at += 1) putAll(world, KEYS, "x".repeat(50_000));
+  const { link } = shardingOf(machine.member!.host).node;
+  const ask = link.ask.bind(link);
+  const asked: number[] = [];
+  link.ask = (member, request, onAnswer) => {
+    if (request.kind?.case === "history") asked.push(world.clock.monotonicMs());
+    ask(member, request, onAnswer);
+  };
+  world.network.latencyMs = { min: 10, max: 10 };
+  assert.equal(follow(world, recording, machine), Code.ok);
+  assert.ok(asked[2]! - asked[0]! < 10 && asked.at(-1)! - asked[0]! < 150, String(asked));
+  assert.equal(recording.restore().store.currentRevision, 8);
+});

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { AnswerStatus } from "../../../src/proto/gen/shardpb.ts";
+import { answerOf } from "../../../src/shards/protocol/group-reader.ts";
 import { type ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
 import { placementProblem } from "./placement-check.ts";
-import { shardedWorld, groupsOf, shardingOf } from "./world.ts";
+import { shardedWorld, groupsOf, shardingOf, splitAll } from "./world.ts";
 
 const LIMIT_MS = 60_000;
 
@@ -94,4 +96,26 @@ test("a member that does not know of the shards joins a cluster with several lea
     disk.existsSync("data/shards") ? shards.controlConfig(disk, config) : config;
   world.tuning = { ...world.tuning, shards: { ...shards, controlConfig } };
   assert.equal(world.join(added[1]!), undefined);
+});
+
+test("a split on slow disks proposes each page once, and repeats only a page in doubt", () => {
+  const world = shardedWorld(1, { members: 1, config: { shards: 2 } });
+  world.start();
+  const machine = world.newLeader();
+  assert.ok(world.put(machine, "k", "v").ok);
+  Object.assign(machine.diskMs, { min: 100, max: 100 });
+  const { node, ledger } = shardingOf(machine.member!.host);
+  const ask = node.link.ask.bind(node.link);
+  const pages: string[] = [];
+  node.link.ask = (member, request, onAnswer) => {
+    const { group, kind } = request;
+    const page = kind?.case === "import" ? `${group}/${kind.value.slot}` : "";
+    const isLost = page === "1/2" && !pages.includes(page);
+    pages.push(page);
+    if (isLost) onAnswer!(answerOf({ status: AnswerStatus.IN_DOUBT }));
+    else ask(member, request, onAnswer);
+  };
+  splitAll(world);
+  assert.deepEqual([ledger.routing.all, world.get(machine, "k")], [[1, 2], "v"]);
+  assert.deepEqual(pages.filter((page) => page.endsWith("/3")), ["1/3", "2/3"]);
 });
