@@ -84,7 +84,7 @@ export class Rebuilds {
       if (!machine.needsSnapshot && machine.state.progress.executed >= rebuild.slots) {
         this.#running.delete(group);
         this.#completed.add(1);
-        platform.logger.log("info", "repaired a replica of this member", { group });
+        platform.logger.log("warn", "repaired a replica of this member; check its disk", { group });
         continue;
       }
       const { lost, leader } = raft.status(group)!;
