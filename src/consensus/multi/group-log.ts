@@ -4,13 +4,21 @@
 //        |---- tail ----|---- also in the shared log ----|
 //
 // The tail is covered by the state machine's snapshot. A leader keeps it while a follower needs it.
+// What does not fit into memory moves to the backlog, which ends at `offset`.
 
 import { assert } from "../../base/assert.ts";
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Storage, TERM_UNKNOWN } from "../../raft/log/storage.ts";
 import { type ConfState, type Entry, type HardState, NO_DATA } from "../../raft/types.ts";
 import type { Snapshot } from "../../raft/types.ts";
+import type { Backlog } from "./backlog.ts";
 import type { Membership, Position } from "./membership.ts";
+import type { SnapshotFiles } from "./snapshot-files.ts";
+
+/** A backlog grows to this many times the size of a snapshot. Another snapshot is then cheaper. */
+const BACKLOG_SNAPSHOTS_MAX = 2;
+/** A frame of the backlog fits into one message. */
+const BACKLOG_FRAME_BYTES = 256 * 1024;
 
 /** The memory of an entry besides its data: the object, a Uint8Array and its ArrayBuffer. */
 export const ENTRY_OVERHEAD_BYTES = 256;
@@ -53,10 +61,13 @@ export class GroupLog implements Storage {
   /** The memory of the entries after the base, and of the tail. */
   bytes = 0;
   tailBytes = 0;
+  /** The most that this replica has sent of one snapshot. */
+  snapshotBytes = 0;
   /** The position of a snapshot that could be taken now. */
   current: () => Position | null = () => null;
   #base: Base;
   #entries: Entry[] = [];
+  #backlog: Backlog | null = null;
   #offset: number;
   #offsetTerm: number;
 
@@ -103,9 +114,28 @@ export class GroupLog implements Storage {
     this.#base = base;
   }
 
-  /** Drops the tail up to `index`. */
+  /** Drops the tail up to `index`. The backlog is dropped only as a whole. */
   trim(index: number): void {
-    const offset = Math.min(index, this.#base.index);
+    if (index >= this.#offset) this.#dropBacklog();
+    this.#forget(Math.min(index, this.#base.index));
+  }
+
+  /** Moves the oldest entries of the tail to the backlog. If that is full or fails, drops both. */
+  spill(files: SnapshotFiles): void {
+    const backlog = (this.#backlog ??= files.createBacklog(this.#offsetTerm));
+    const oldest = this.entries(this.#offset + 1, this.#base.index + 1, BACKLOG_FRAME_BYTES)!;
+    const frame = oldest.filter(({ term }) => term === oldest[0]!.term);
+    const hasRoom = backlog.bytes < BACKLOG_SNAPSHOTS_MAX * this.snapshotBytes;
+    if (hasRoom && backlog.append(frame)) this.#forget(this.#offset + frame.length);
+    else this.trim(Infinity);
+  }
+
+  #dropBacklog(): void {
+    this.#backlog?.delete();
+    this.#backlog = null;
+  }
+
+  #forget(offset: number): void {
     if (offset <= this.#offset) return;
     this.#offsetTerm = this.term(offset);
     this.tailBytes -= bytesOf(this.#entries.splice(0, offset - this.#offset));
@@ -114,6 +144,7 @@ export class GroupLog implements Storage {
 
   /** Replaces the log by the leader's snapshot. */
   reset(base: Base): void {
+    this.#dropBacklog();
     this.#base = base;
     this.#entries = [];
     this.#offset = base.index;
@@ -127,7 +158,7 @@ export class GroupLog implements Storage {
   }
 
   entries(low: number, high: number, maxBytes: number): readonly Entry[] | null {
-    if (low <= this.#offset) return null;
+    if (low <= this.#offset) return this.#fromBacklog(low, high, maxBytes);
     assert(high <= this.lastIndex() + 1, "group log: entries are within the log");
     const start = low - this.#offset - 1;
     return this.#entries.slice(
@@ -136,15 +167,23 @@ export class GroupLog implements Storage {
     );
   }
 
+  #fromBacklog(low: number, high: number, maxBytes: number): readonly Entry[] | null {
+    if (low < this.firstIndex()) return null;
+    const frame = this.#backlog!.read(low)?.slice(0, high - low);
+    if (frame === undefined) this.#dropBacklog();
+    return frame?.slice(0, endWithin(frame, 0, frame.length, maxBytes)) ?? null;
+  }
+
   term(index: number): number {
-    if (index < this.#offset || index > this.lastIndex()) return TERM_UNKNOWN;
+    if (index < this.firstIndex() - 1 || index > this.lastIndex()) return TERM_UNKNOWN;
+    if (index < this.#offset) return this.#backlog!.term(index);
     return index === this.#offset
       ? this.#offsetTerm
       : this.#entries[index - this.#offset - 1]!.term;
   }
 
   firstIndex(): number {
-    return this.#offset + 1;
+    return this.#backlog?.firstIndex ?? this.#offset + 1;
   }
 
   lastIndex(): number {

@@ -187,9 +187,9 @@ export class GroupReplica implements Task {
     else this.#tickFollower();
   }
 
-  /** Drops the part of the log's tail that no follower needs, or all of it. */
-  trim(isAll: boolean): void {
-    this.log.trim(this.isLeader && !isAll ? replicatedIndex(this.node, this.isUp) : Infinity);
+  /** Drops the part of the log's tail that no follower needs. */
+  trim(): void {
+    this.log.trim(this.isLeader ? replicatedIndex(this.node, this.isUp) : Infinity);
   }
 
   send(to: bigint, body: Body, node = this.nodeOf(to)): void {
@@ -292,6 +292,7 @@ export class GroupReplica implements Task {
     this.#context.scheduler.drop(this);
     this.requests.close(code);
     this.applier.close();
+    this.log.trim(Infinity);
   }
 
   /** Asks the other replicas what they know. This also wakes them. */

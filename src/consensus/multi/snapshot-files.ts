@@ -4,6 +4,7 @@
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { DiskOp, FileId } from "../../platform/disk.ts";
+import { Backlog } from "./backlog.ts";
 import { Reader, writeBytes, written } from "./encoding.ts";
 import { damaged, type Directory, HEADER_BYTES, readFrame, sealFrame } from "./files.ts";
 import { PAYLOAD_BYTES_MAX, type SnapshotSink } from "./types.ts";
@@ -150,6 +151,11 @@ export class SnapshotFiles {
 
   create(): SnapshotWriter {
     return new SnapshotWriter(this.#dir, ++this.#last);
+  }
+
+  /** A backlog is named like a snapshot that no record names, so a start deletes it. */
+  createBacklog(termBefore: number): Backlog {
+    return new Backlog(this.#dir, ++this.#last, termBefore);
   }
 
   /** Does nothing for number 0. */

@@ -28,6 +28,7 @@ interface ActiveSend extends Send {
   readonly source: BlockSource;
   readonly interrupt: () => void;
   serial: number;
+  bytes: number;
   isComplete: boolean;
   idleTicks: number;
 }
@@ -90,6 +91,7 @@ export class GroupSnapshotSender {
       source: new BlockSource(send.replica.machine.snapshot()),
       interrupt: () => this.#end(active, false),
       serial: 0,
+      bytes: 0,
       isComplete: false,
       idleTicks: 0,
     };
@@ -101,6 +103,8 @@ export class GroupSnapshotSender {
   #sendBlock(send: ActiveSend): void {
     const { replica, to, node, transfer, term, position } = send;
     const data = send.source.next();
+    send.bytes += data.length;
+    replica.log.snapshotBytes = Math.max(replica.log.snapshotBytes, send.bytes);
     send.isComplete = isLastBlock(data);
     send.idleTicks = 0;
     const serial = send.serial++;

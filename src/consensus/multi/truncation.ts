@@ -22,15 +22,16 @@ export class Truncation {
 
   /** Call at every tick. */
   run(): void {
-    const { tuning, log } = this.#context;
+    const { tuning, log, snapshots } = this.#context;
     const share = log.liveBytes > tuning.logBytes ? 1 / this.#replicas.size : 1;
     const limitBytes = tuning.logBytes * Math.min(share, GROUP_SHARE_MAX);
     let tailBytes = 0;
     let longest: GroupReplica | null = null;
     for (const replica of this.#replicas.values()) {
       const { bytes, base } = replica.log;
-      if (replica.log.tailBytes > 0) {
-        replica.trim(tailBytes + replica.log.tailBytes > tuning.logBytes);
+      if (replica.log.firstIndex() <= base.index) {
+        replica.trim();
+        while (tailBytes + replica.log.tailBytes > tuning.logBytes) replica.log.spill(snapshots);
         tailBytes += replica.log.tailBytes;
       }
       // A received snapshot is a second copy of the state until the machine has flushed it.

@@ -24,6 +24,12 @@ export function failOn(error: RequestError | null): void {
   if (error !== null) throw new Failure(error);
 }
 
+interface Begun<T> {
+  /** Empty until the flow has ended. */
+  readonly outcomes: (T | Failure)[];
+  wake: (value: null) => void;
+}
+
 /** Runs flows. After `stop`, every wait fails with "stopped". */
 export class Flows {
   readonly #clock: Clock;
@@ -100,6 +106,23 @@ export class Flows {
     });
     if (outcome instanceof Failure) throw outcome;
     return outcome![0];
+  }
+
+  /** Starts `flow` now. The returned flow waits for its outcome, and need not be run. */
+  begin<T>(flow: Flow<T>): Flow<T> {
+    const begun: Begun<T> = { outcomes: [], wake: () => {} };
+    this.run(flow, (outcome) => {
+      begun.outcomes.push(outcome);
+      begun.wake(null);
+    });
+    return this.#outcomeOf(begun);
+  }
+
+  *#outcomeOf<T>(begun: Begun<T>): Flow<T> {
+    if (begun.outcomes.length === 0) yield* this.wait(Infinity, (done) => (begun.wake = done));
+    const [outcome] = begun.outcomes as [T | Failure];
+    if (outcome instanceof Failure) throw outcome;
+    return outcome;
   }
 
   /** Runs flows side by side, and returns their results in order. Fails as soon as one does. */

@@ -11,6 +11,8 @@ import { Failure, type Flow, type Flows } from "./flows.ts";
 
 /** A replica that works on a long read says so at each heartbeat. It may miss this many. */
 const SILENT_HEARTBEATS_MAX = 5;
+/** An import is repeated only after this many heartbeats, since each copy enters the log. */
+const IMPORT_HEARTBEATS = 20;
 
 export interface GroupClientOptions {
   readonly memberId: bigint;
@@ -46,8 +48,11 @@ export class GroupClient {
     const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
     let busyUntilMs = 0;
     let refusals = 0;
+    const isImport = kind.case === "import";
     const onAnswer: OnAnswer = (answer) => {
-      if (answer.status === pb.AnswerStatus.REFUSED) {
+      const isInDoubt = isImport && answer.status === pb.AnswerStatus.IN_DOUBT;
+      if (answer.status === pb.AnswerStatus.REFUSED || isInDoubt) {
+        if (isImport) busyUntilMs = 0;
         // A replica that is being rebuilt refuses every read. The next is then asked at once.
         if (++refusals === 1) first.wake();
         return;
@@ -63,6 +68,7 @@ export class GroupClient {
       if (placement.creationOf(group) === undefined) {
         return answerOf({ status: pb.AnswerStatus.COMPACTED });
       }
+      if (isImport) busyUntilMs = flows.nowMs + IMPORT_HEARTBEATS * heartbeatMs;
       // Ever more slowly, so that a read that is merely large is not repeated many times.
       yield* flows.wait(Math.min(untilMs, flows.nowMs + heartbeatMs * (tries + 1)), (done) => {
         first.wake = () => done(null);

@@ -24,7 +24,7 @@ export interface EffectSourceOptions extends HistoryCallsOptions {
   readonly journal: Journal;
 }
 
-/** Feeds one stream. It holds one read of the log, one page of each group, and one message. */
+/** Feeds one stream. It holds one read of the log, two pages of each group, and one message. */
 export class EffectSource implements ChangeSource {
   readonly #options: EffectSourceOptions;
   readonly #cursor: LogCursor;
@@ -68,7 +68,7 @@ export class EffectSource implements ChangeSource {
   }
 
   #newRound(): Round {
-    const { journal, ledger } = this.#options;
+    const { journal, ledger, flows } = this.#options;
     const entries = this.#cursor.read();
     const outcomes =
       entries.length === 0 ? [] : journal.between(entries[0]!.index, entries.at(-1)!.index);
@@ -81,7 +81,8 @@ export class EffectSource implements ChangeSource {
       compactRevision: after,
       first: after + 1,
       last,
-      fetch: (group, request) => this.#fetch(group, request),
+      // The groups take writes side by side. Asked in turn, they would outrun the stream.
+      fetch: (group, request) => flows.begin(this.#fetch(group, request)),
     });
   }
 

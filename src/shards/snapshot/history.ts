@@ -18,7 +18,11 @@ export interface HistorySource extends Pick<pb.History, "compactRevision" | "las
   readonly groups: readonly number[];
   /** Leaves out the changes before this revision. */
   readonly first?: number;
-  /** Returns an answer with the status DONE. @throws Failure */
+  /**
+   * Returns an answer with the status DONE. It is called one page ahead, so a source may begin to
+   * read before the flow runs.
+   * @throws Failure
+   */
   readonly fetch: (group: number, request: pb.History) => Flow<pb.Answer>;
 }
 
@@ -28,11 +32,13 @@ interface Part {
   /** The last page; its changes from `at` on are unread. */
   page: Pick<pb.Answer, "changes" | "more" | "revision" | "sub">;
   at: number;
+  /** The page after it, if there is one. */
+  next: Flow<pb.Answer> | null;
 }
 
 /**
- * A k-way merge. A group is asked for its next page only when the merge has reached the revision at
- * which that page begins, so large values do not pile up.
+ * A k-way merge. The flow for a page runs only when the merge has reached the revision at which
+ * that page begins, so large values do not pile up.
  *
  * Invariant: the result depends only on `compactRevision` and `last`, not on replicas or pages.
  */
@@ -44,18 +50,17 @@ export class MergedHistory {
   constructor(source: HistorySource) {
     this.#source = source;
     const page = { changes: [], more: true, revision: source.first ?? 0, sub: 0 };
-    for (const group of source.groups) this.#parts.push({ group, page, at: 0 });
+    for (const group of source.groups)
+      this.#parts.push({ group, page, at: 0, next: this.#after(group, page) });
   }
 
   /** The next change, with etcd's sub-revision; null at the end. @throws Failure */
   *next(): Flow<pb.StoredChange | null> {
-    const { groups, compactRevision, last, fetch } = this.#source;
     for (let part = this.#parts.pop(); part !== undefined; part = this.#parts.pop()) {
       const change = part.page.changes[part.at];
       if (change === undefined) {
-        const { revision: first, sub: firstSub } = part.page;
-        const bytesMax = pageBytesOf(groups.length);
-        part.page = yield* fetch(part.group, { compactRevision, last, first, firstSub, bytesMax });
+        part.page = yield* part.next!;
+        part.next = this.#after(part.group, part.page);
         part.at = 0;
       } else part.at += 1;
       if (part.at === part.page.changes.length) {
@@ -67,6 +72,12 @@ export class MergedHistory {
       if (change !== undefined) return this.#numbered(change);
     }
     return null;
+  }
+
+  #after(group: number, { more, revision: first, sub: firstSub }: Part["page"]): Part["next"] {
+    const { groups, compactRevision, last, fetch } = this.#source;
+    const bytesMax = pageBytesOf(groups.length);
+    return more ? fetch(group, { compactRevision, last, first, firstSub, bytesMax }) : null;
   }
 
   #numbered(change: pb.StoredChange): pb.StoredChange {

@@ -271,7 +271,7 @@ for (const trouble of ["none", "a damaged backlog", "a follower that stands stil
     const [leader, disk] = [world.node(1n), diskOf(world, 1n)];
     const [machine, readSync] = [leader.stateMachine(0)!, disk.readSync.bind(disk)];
     const snapshot = machine.snapshot.bind(machine);
-    const snapshots = (): number => world.tally.counts["sent a Raft snapshot"] ?? 0;
+    const snapshots = (): number => world.tally.counts.get("sent a Raft snapshot") ?? 0;
     // Twelve round trips, in which the group takes 48 KB or more.
     machine.snapshot = () => {
       const [padding, ...ids] = snapshot();

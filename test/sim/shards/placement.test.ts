@@ -103,7 +103,6 @@ test("a split on slow disks proposes each page once, and repeats only a page in 
   world.start();
   const machine = world.newLeader();
   assert.ok(world.put(machine, "k", "v").ok);
-  Object.assign(machine.diskMs, { min: 100, max: 100 });
   const { node, ledger } = shardingOf(machine.member!.host);
   const ask = node.link.ask.bind(node.link);
   const pages: string[] = [];
@@ -112,10 +111,14 @@ test("a split on slow disks proposes each page once, and repeats only a page in 
     const page = kind?.case === "import" ? `${group}/${kind.value.slot}` : "";
     const isLost = page === "1/2" && !pages.includes(page);
     pages.push(page);
+    if (page === "1/3") Object.assign(machine.diskMs, { min: 100, max: 100 });
     if (isLost) onAnswer!(answerOf({ status: AnswerStatus.IN_DOUBT }));
     else ask(member, request, onAnswer);
   };
   splitAll(world);
   assert.deepEqual([ledger.routing.all, world.get(machine, "k")], [[1, 2], "v"]);
-  assert.deepEqual(pages.filter((page) => page.endsWith("/3")), ["1/3", "2/3"]);
+  assert.deepEqual(
+    pages.filter((page) => page.endsWith("/3")),
+    ["1/3", "2/3"],
+  );
 });
