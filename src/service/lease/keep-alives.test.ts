@@ -21,6 +21,7 @@ import { anonymousCaller, type Code, type ReplySink, type CallId } from "../../r
 import { KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
+import { PeerLeases } from "./peer-leases.ts";
 import { Scheduler, type Task } from "../../platform/sched/scheduler.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
@@ -38,9 +39,13 @@ class Rig {
   readonly proposed: Uint8Array[] = [];
   readonly reads: PendingReads<"keys">;
   readonly keepAlives: KeepAlives;
+  readonly peerLeases: PeerLeases;
   readonly proposer: Proposer;
   isCaughtUp = true;
   isFull = false;
+  /** The age of the latest confirmation of leadership. */
+  confirmationMs = 0;
+  nextRound = 1;
   /** The client may send no more. */
   isHeld = false;
 
@@ -57,8 +62,8 @@ class Rig {
       pendingRevocations: () => new IdMap(),
       lostBeforeMs: () => Number.NEGATIVE_INFINITY,
       readNow: () => this.isCaughtUp,
-      readIndex: () => 1,
-      ledMs: () => clock.monotonicMs(),
+      readIndex: () => this.nextRound,
+      ledMs: () => clock.monotonicMs() - this.confirmationMs,
       hasLeader: () => true,
       appliedTerm: () => 2,
       status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
@@ -91,7 +96,7 @@ class Rig {
     });
     const leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
     leadership.tick();
-    this.keepAlives = new KeepAlives({
+    const options = {
       access: OPEN_ACCESS,
       leadership,
       renewsAfterApply,
@@ -108,7 +113,9 @@ class Rig {
       store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
       header: new HeaderWriter({ clusterId: 1n, memberId: MEMBER, term: () => 2 }),
       sink,
-    });
+    };
+    this.keepAlives = new KeepAlives(options);
+    this.peerLeases = new PeerLeases(options);
     this.keepAlives.open(CALL);
   }
 
@@ -180,6 +187,25 @@ test("an unknown lease waits until all that is committed is applied", () => {
     "end 14 etcdserver: request timed out, waiting for the applied index took too long",
   );
 });
+
+for (const isForwarded of [false, true]) {
+  test(`a slow confirmation of leadership ends no lease (forwarded: ${isForwarded})`, () => {
+    const rig = new Rig();
+    rig.lessor.grant(1n, 5, 0);
+    rig.isCaughtUp = false;
+    rig.confirmationMs = 2000;
+    for (let round = 1; round <= 2; round += 1) {
+      rig.clock.runFor(4000);
+      if (isForwarded) rig.peerLeases.renew(1n, (ttl) => rig.said.push(`1:${ttl} at 1`));
+      else rig.sendRequest(1n);
+      rig.clock.runFor(rig.confirmationMs);
+      assert.equal(rig.said.length, 0, "each request needs a confirmation");
+      rig.reads.readable(rig.nextRound++);
+      assert.deepEqual(rig.said.splice(0), ["1:5 at 1"]);
+      assert.equal(rig.lessor.renewed, round);
+    }
+  });
+}
 
 test("a checkpoint is cleared through the log before a renewal", () => {
   const rig = new Rig();

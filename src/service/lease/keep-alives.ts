@@ -61,6 +61,8 @@ interface KeepAliveCall {
   /** The lease of the request in progress; valid while `isUnanswered`. */
   readonly current: LeaseId;
   isUnanswered: boolean;
+  /** When the request in progress was first attempted, monotonic ms. */
+  requestedMs: number;
   /** True from a `send` that returned false until `writable`. */
   isBlocked: boolean;
 }
@@ -134,6 +136,7 @@ export class KeepAlives implements Handler {
       isHalfClosed: false,
       current: newLeaseId(),
       isUnanswered: false,
+      requestedMs: 0,
       isBlocked: false,
     });
   }
@@ -240,9 +243,11 @@ export class KeepAlives implements Handler {
     call.current.low = low;
     // A request that is still unanswered is being repeated, and has had this check.
     const needsCheck = !call.isUnanswered && this.#options.renewalCheck?.isNeeded(call.callId);
+    if (!call.isUnanswered) call.requestedMs = nowMs;
     call.isUnanswered = true;
     if (needsCheck) return this.#checkKeys(call, high, low);
-    if (lessor.isPrimary && !leadership.isSure(nowMs)) {
+    if (lessor.isPrimary && !leadership.isSure(call.requestedMs)) {
+      lessor.extend(high, low, nowMs);
       call.isWaiting = true;
       const again = (): void => this.#again(call, high, low);
       reads.add(again, () => this.#fail(call, "timeout"), call.callId);

@@ -32,11 +32,12 @@ export class LeadershipCheck {
 
   /**
    * True when a lease may be renewed here at once; otherwise only after a pending read, when it is
-   * certain which member leads. `nowMs` is monotonic.
+   * certain which member leads. `requestedMs` is the monotonic time of the renewal's first attempt,
+   * from which its TTL is promised. Under overload, every confirmation is too old for the present.
    */
-  isSure(nowMs: number): boolean {
+  isSure(requestedMs: number): boolean {
     const { consensus } = this.#options;
-    return nowMs - consensus.ledMs() <= this.#sureMs || consensus.readNow();
+    return requestedMs - consensus.ledMs() <= this.#sureMs || consensus.readNow();
   }
 
   /** Call once per tick. Refreshes the confirmation early, so that renewals need not wait. */

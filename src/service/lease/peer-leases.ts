@@ -36,12 +36,19 @@ export class PeerLeases {
   }
 
   /** Keeps lease `id` alive; `done` gets its TTL in seconds. */
-  renew(id: bigint, done: (ttl: number | NoLease) => void, isCurrent = false): void {
+  renew(
+    id: bigint,
+    done: (ttl: number | NoLease) => void,
+    isCurrent = false,
+    requestedMs = this.#options.clock.monotonicMs(),
+  ): void {
     const { lessor, clock, leadership, reads } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (lessor.isPrimary && !leadership.isSure(nowMs)) {
+    splitLeaseId(id, this.#id);
+    if (lessor.isPrimary && !leadership.isSure(requestedMs)) {
+      lessor.extend(this.#id.high, this.#id.low, nowMs);
       reads.add(
-        () => this.renew(id, done),
+        () => this.renew(id, done, true, requestedMs),
         () => done("not now"),
       );
       return;
@@ -50,7 +57,6 @@ export class PeerLeases {
       this.#whenApplied((isApplied) => (isApplied ? this.renew(id, done, true) : done("not now")));
       return;
     }
-    splitLeaseId(id, this.#id);
     const ttl = lessor.renew(this.#id.high, this.#id.low, nowMs);
     if (ttl >= 0) done(ttl);
     else if (ttl === Renewal.unknown) {

@@ -249,6 +249,13 @@ export class Lessor {
    * seconds, or a `Renewal` failure.
    */
   renew(high: number, low: number, nowMs: number): number {
+    const ttl = this.extend(high, low, nowMs);
+    if (ttl >= 0) this.renewed += 1;
+    return ttl;
+  }
+
+  /** As `renew`, but not counted. It keeps a lease from expiring while its renewal has to wait. */
+  extend(high: number, low: number, nowMs: number): number {
     const table = this.#table;
     if (!this.#isPrimary) return Renewal.notPrimary;
     const slot = table.find(high, low);
@@ -262,7 +269,6 @@ export class Lessor {
     const expiryMs = Math.max(endMs, nowMs + ttl * MS_PER_S);
     table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
-    this.renewed += 1;
     return ttl;
   }
 
