@@ -89,7 +89,10 @@ export class Revocations {
     const round = valid.filter(canEnd).slice(0, ROUND_LEASES_MAX);
     const groups = this.#groupsOf(round);
     const [absent, frozen] = [groups.filter(isAbsent), groups.filter((it) => !isAbsent(it))];
-    const attempt = { groups: frozen, untilMs: flows.nowMs + patienceMs, tries: this.#failures };
+    // A round that gives up loses its place among the freezes, so the next one waits longer.
+    const waitMs =
+      this.#failures > 0 ? proposalTimeoutMs(host.config.electionTimeoutMs) : patienceMs;
+    const attempt = { groups: frozen, untilMs: flows.nowMs + waitMs, tries: this.#failures };
     const end = (held: Freezes, cut: CutReader) => this.#end(held, cut, { round, frozen, absent });
     const isOver = groups.length > 0 && (yield* coordinator.tryFrozen(attempt, end));
     this.#failures = isOver === true ? 0 : this.#failures + 1;

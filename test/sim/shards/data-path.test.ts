@@ -174,3 +174,27 @@ test("a large deletion returns all its values, or is refused before it is applie
     assert.equal(groupsOf(holder!.member!).get(0)!.keys.store.keyCount, values - deleted);
   }
 });
+
+test("a lease expires although transactions wait for seconds to freeze its group", () => {
+  const world = started(1, { shards: 1 });
+  const [machine] = world.machines as [Machine];
+  world.call(machine, "Lease/LeaseGrant", pb.encodeLeaseGrantRequestToBytes({ id: 1n, ttl: 3 }));
+  const put = { ...pb.createPutRequest(), key: utf8("lock"), value: utf8("v"), lease: 1n };
+  assert.ok(world.call(machine, "Put", pb.encodePutRequestToBytes(put)).ok);
+  Object.assign(machine.diskMs, { min: 10, max: 10 });
+  const compare = [{ ...isAt("k", 0), rangeEnd: ALL.rangeEnd }];
+  const success = [putOp({ key: "other", value: "v", lease: 0n })];
+  const txn = pb.encodeTxnRequestToBytes({ compare, success, failure: [] });
+  let waitedMs = 0;
+  const write = (): void => {
+    const startMs = world.clock.monotonicMs();
+    machine.member!.call("Txn", txn, () => {
+      waitedMs = world.clock.monotonicMs() - startMs;
+      world.clock.defer(write);
+    });
+  };
+  for (let at = 0; at < 20; at += 1) write();
+  world.clock.runFor(15_000);
+  assert.ok(waitedMs > 2000 && waitedMs < 4000, `${waitedMs} ms`);
+  assert.equal(world.get(machine, "lock"), undefined);
+});
