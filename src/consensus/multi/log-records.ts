@@ -5,6 +5,7 @@
 
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
+import { rewriteRange } from "../../storage/wal/repair.ts";
 import { FormatError, Reader, writeEntries } from "./encoding.ts";
 import { bodyLength, damaged, type Directory, HEADER_BYTES, readFrame } from "./files.ts";
 import { GroupLog, type Tombstone } from "./group-log.ts";
@@ -81,10 +82,10 @@ export class LogReplay {
     const path = this.#dir.pathOf(number, "log");
     const file = disk.openSync(path, { write: isLast });
     try {
-      let offset = 0;
+      let [lastOffset, offset] = [0, 0];
       for (let body; (body = readFrame(disk, file, number, offset)) !== null;) {
         for (const input = new Reader(body); !input.isDone;) this.#readRecord(input, number);
-        offset += HEADER_BYTES + body.length;
+        [lastOffset, offset] = [offset, offset + HEADER_BYTES + body.length];
       }
       const rest = new Uint8Array(disk.sizeSync(file) - offset);
       if (rest.length > 0) {
@@ -94,8 +95,11 @@ export class LogReplay {
         }
         disk.truncateSync(file, offset);
       }
-      // A killed process may have left its last write in the page cache only.
-      if (isLast) disk.syncSync(file);
+      if (isLast) {
+        // After a kill or a failed sync, the last frame may be in the page cache only.
+        rewriteRange(disk, file, lastOffset, offset);
+        disk.syncSync(file);
+      }
       this.segments.push({ number, bytes: offset });
     } finally {
       disk.closeSync(file);

@@ -28,7 +28,6 @@ import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
-const MS_PER_S = 1000;
 /** The TTL that is answered for a lease that does not exist. */
 const TTL_UNKNOWN = -1;
 /** The TTL that etcd reports while there is no primary lessor: 2^63 ns. */
@@ -164,8 +163,8 @@ export class LeaseService {
     const slot = lessor.find(id);
     if (slot === NO_SLOT) this.#answerUnknown(callId, id);
     else if (lessor.isPrimary) {
-      const leftS = (lessor.expiryMsOf(slot) - clock.monotonicMs()) / MS_PER_S;
-      this.#answerTimeToLive(callId, request, slot, Math.trunc(leftS));
+      const leftS = lessor.secondsLeft(slot, clock.monotonicMs());
+      this.#answerTimeToLive(callId, request, slot, leftS);
     } else {
       // This member has everything except the remaining time.
       const done = (result: number | KeeperFailure): void => {

@@ -11,8 +11,6 @@ import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import { writeKeys } from "./list-bodies.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
 
-const MS_PER_S = 1000;
-
 /** Why a forwarded request failed. After "not now" the peer should retry. */
 export type NoLease = "not found" | "not now";
 
@@ -86,7 +84,7 @@ export class PeerLeases {
       out.byte(0);
       splitLeaseId(id, this.#id);
       writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
-      const leftS = Math.trunc((lessor.expiryMsOf(slot) - clock.monotonicMs()) / MS_PER_S);
+      const leftS = lessor.secondsLeft(slot, clock.monotonicMs());
       writeNumberField(out, LeaseTag.ttl, leftS);
       writeNumberField(out, LeaseTag.grantedTtl, lessor.ttlOf(slot));
       if (!withKeys) return done(out.bytes.slice(0, out.length));

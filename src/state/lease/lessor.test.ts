@@ -225,3 +225,10 @@ test("a pending checkpoint blocks renewals, a dropped one does not", () => {
   lessor.promote(0, 3 * CHECKPOINT_INTERVAL_MS);
   assert.equal(lessor.renew(0, 5, 3 * CHECKPOINT_INTERVAL_MS), 1000, "a new term");
 });
+
+test("an overdue lease has no time left, but does not look like an unknown one", () => {
+  const lessor = open();
+  lessor.grant(1n, 5, 0);
+  const left = [500, 4500, 6500].map((nowMs) => lessor.secondsLeft(lessor.find(1n), nowMs));
+  assert.deepEqual(left, [4, 0, 0]);
+});

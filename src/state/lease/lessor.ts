@@ -234,6 +234,14 @@ export class Lessor {
       : this.#promotedExpiryMs(slot);
   }
 
+  /**
+   * The whole seconds until it expires, on the primary. Unlike etcd's, they are never negative:
+   * clients take -1 for a lease that has ended, but a new leader would still renew this one.
+   */
+  secondsLeft(slot: number, nowMs: number): number {
+    return Math.max(0, Math.trunc((this.expiryMsOf(slot) - nowMs) / MS_PER_S));
+  }
+
   /** The remaining time from the last checkpoint, seconds; 0 for none. */
   remainingOf(slot: number): number {
     return this.#table.remaining[slot]!;
