@@ -59,7 +59,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "kubernetes-storage": {
     module: "test/compat/kubernetes/suite.ts",
-    what: "Kubernetes' own storage tests; needs `npm run oracles -- kubernetes`; --only REGEX",
+    what: "Kubernetes' own storage tests; --only REGEX, --shards N, --members N",
     inCi: false,
   },
   readers: {
@@ -253,7 +253,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   programs: {
     module: "test/compat/programs/suite.ts",
-    what: "Kubernetes, Patroni and others through a leader kill; --only, --etcd, --shards N",
+    what: "Kubernetes and others through a leader kill; --only, --etcd, --shards N, --members N",
     inCi: false,
   },
   "consul-differential": {

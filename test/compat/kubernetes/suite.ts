@@ -1,34 +1,48 @@
-// Kubernetes' storage tests, unchanged. Their embedded etcd is replaced by a process of Skein.
+// Kubernetes' storage tests, unchanged. Their embedded etcd is replaced by Skein.
 
+import { mkdirSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import path from "node:path";
 import { parseArgs } from "node:util";
 import { runJob } from "../../../scripts/test/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
 import { skeinProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
+import { hostClusters } from "./cluster-host.ts";
 
 /** Each package takes a few minutes on an idle machine. */
 const TIMEOUT_MS = 30 * 60_000;
 /** Enough to show a panic or the messages of a failed test. */
 const SHOWN_CHARS = 5000;
+const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/kubernetes-storage");
 
-/** `--only REGEX` selects tests as Go's `-run` does. Tests and their subtests are counted. */
+/**
+ * `--only REGEX` selects tests as Go's `-run` does. Tests and their subtests are counted.
+ * With `--members N` or `--shards N`, each test gets a cluster in memory instead of one process.
+ */
 export async function run({ args }: LongOptions): Promise<LongResult> {
-  const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
+  const options = { ...SHAPE_OPTIONS, only: { type: "string" } } as const;
+  const { values } = parseArgs({ args: [...args], options });
+  const shape = { members: Number(values.members ?? 1), shards: Number(values.shards ?? 0) };
+  using host = shape.members === 1 && shape.shards === 0 ? null : await hostClusters(shape);
   const skein = skeinProgram();
-  const env = { SERVER_COMMAND: JSON.stringify([skein.command, ...skein.prefix]) };
+  const env = { SERVER_COMMAND: JSON.stringify(host?.command ?? [skein.command, ...skein.prefix]) };
   const result = { passed: 0, failed: 0 };
+  mkdirSync(LOG_DIR, { recursive: true });
   for (const name of ["etcd3.test", "cacher.test"] as const) {
     const program = oraclePath(name);
     if (program === undefined) throw new Error(`${name} is missing: npm run oracles -- kubernetes`);
     const command = [program, "-test.v", `-test.run=${values.only ?? ""}`];
     const { output } = await runJob({ command, cwd: tmpdir(), env, timeoutMs: TIMEOUT_MS });
+    const logFile = path.join(LOG_DIR, `${name}.log`);
+    writeFileSync(logFile, output);
     const passed = output.match(/^\s*--- PASS/gmu)?.length ?? 0;
     const failures = output.match(/^\s*--- FAIL.*/gmu) ?? [];
     console.log([`${name}: ${passed} passed`, ...failures].join("\n"));
     result.passed += passed;
     if (/^PASS$/mu.test(output)) continue;
-    console.log(output.slice(-SHOWN_CHARS));
+    console.log(`${output.slice(-SHOWN_CHARS)}\nsee ${logFile}`);
     result.failed += Math.max(1, failures.length);
   }
   return result;

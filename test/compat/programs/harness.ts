@@ -1,4 +1,4 @@
-/** What every scenario needs: a directory, a three-member cluster and supervised processes. */
+/** What every scenario needs: a directory, a cluster and supervised processes. */
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -8,6 +8,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Client } from "../../../src/client/index.ts";
+import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
 import { type Maker, ProcessCluster, type StartOptions } from "../cluster/processes.ts";
 import { agree, ask, leaderOf } from "../cluster/raft-snapshots.ts";
 
@@ -24,16 +25,16 @@ export const APP_USER = { username: "app", password: "app-password" } as const;
 export class Harness {
   /** The working directory of all programs. It also holds their logs. */
   readonly dir = mkdtempSync(path.join(tmpdir(), "skein-programs-"));
+  readonly shape: ClusterShape;
   readonly #maker: Maker;
-  readonly #flags: readonly string[];
   readonly #env: NodeJS.ProcessEnv;
   readonly #daemons = new Map<string, ChildProcess>();
   #cluster: ProcessCluster | undefined;
   #client: Client | undefined;
 
-  /** `bin` is searched first for commands. All members get `flags`. */
-  constructor(maker: Maker, bin: string, flags: readonly string[] = []) {
-    this.#flags = flags;
+  /** `bin` is searched first for commands. */
+  constructor(maker: Maker, bin: string, shape: ClusterShape = { members: 3, shards: 0 }) {
+    this.shape = shape;
     this.#maker = maker;
     // Variables such as KUBECONFIG, PGHOST and HTTP_PROXY must not redirect the programs.
     this.#env = { PATH: `${bin}:${process.env["PATH"]}`, HOME: this.dir };
@@ -46,14 +47,16 @@ export class Harness {
 
   /** Starts the cluster. Returns the members' client addresses as `host:port`, the leader first. */
   async startCluster(options: StartOptions = {}): Promise<string[]> {
-    const makers = [this.#maker, this.#maker, this.#maker];
-    const flags = [...FLAGS, ...this.#flags, ...(options.flags ?? [])];
+    const makers = Array.from({ length: this.shape.members }, () => this.#maker);
+    const flags = [...FLAGS, ...(options.flags ?? [])];
+    if (this.shape.shards > 0) flags.push(`--shards=${this.shape.shards}`);
     this.#cluster = await ProcessCluster.start(makers, { ...options, flags });
     const { members } = this.#cluster;
     const leader = await this.until("a leader", () => leaderOf(members));
     for (const member of members) await ask(member, TIMEOUT_MS, ({ kv }) => kv.get("ready"));
     const endpoints = [...new Set([leader, ...members])].map(({ endpoint }) => endpoint);
     this.#client = new Client({ endpoints, timeoutMs: TIMEOUT_MS, ...options.credentials });
+    await assertShape(this.client, this.shape);
     return endpoints;
   }
 
@@ -89,6 +92,7 @@ export class Harness {
     const cluster = this.#cluster!;
     for (const member of cluster.members) if (member.child === null) cluster.launch(member);
     await agree(cluster.members, (await this.client.kv.put("done", "")).header.revision);
+    await assertShape(this.client, this.shape);
   }
 
   /** Writes a file in `dir`. Objects are written as JSON, which is also valid YAML. */

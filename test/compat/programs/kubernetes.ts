@@ -6,7 +6,7 @@ import type { Harness } from "./harness.ts";
 
 /** kubeadm refuses to advertise loopback. Nothing connects to this documentation address. */
 const ADVERTISED = "198.51.100.1";
-/** The etcd flags that the harness replaces, because three members share one host. */
+/** The etcd flags that the harness replaces, because all members share one host. */
 const PER_MEMBER = /^--(name|data-dir|initial-cluster|[a-z-]+-urls)=/;
 /** A component exits when it cannot renew its lease, so the deadline must outlast an election. */
 const COMPONENT_FLAGS = [
@@ -88,7 +88,7 @@ export async function kubernetes(harness: Harness): Promise<void> {
   await harness.until("the API server's health checks", () => kubectl("get --raw /readyz"));
 }
 
-/** Starts three members, and an API server that stores its data in them. */
+/** Starts the members, and an API server that stores its data in them. */
 export async function startApiServer(harness: Harness): Promise<void> {
   const [port] = await freePorts(1);
   await runKubeadm(harness, port!);
@@ -148,7 +148,8 @@ async function startMembers(harness: Harness): Promise<string[]> {
     certFile: pki("healthcheck-client.crt"),
     keyFile: pki("healthcheck-client.key"),
   };
-  const metricsUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
+  const metricsPorts = await freePorts(harness.shape.members);
+  const metricsUrls = metricsPorts.map((port) => `http://127.0.0.1:${port}`);
   const [, ...flags] = commandOf(harness, "etcd");
   const endpoints = await harness.startCluster({
     flags: flags.filter((flag) => !PER_MEMBER.test(flag)),

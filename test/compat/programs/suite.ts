@@ -1,9 +1,10 @@
 /**
- * Runs unmodified third-party programs on a three-member cluster. See docs/internals/programs.md.
+ * Runs unmodified third-party programs on a cluster. See docs/internals/programs.md.
  */
 import { rmSync } from "node:fs";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
 import { coredns } from "./coredns.ts";
 import { Harness } from "./harness.ts";
 import { install, PACKAGES } from "./install.ts";
@@ -24,25 +25,25 @@ const SCENARIOS = [
 
 /**
  * `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7 as a control, and
- * `--shards N` on a sharded cluster.
+ * `--shards N` on a sharded cluster. `--members N` gives the size of the cluster; the default is 3.
  */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const options = {
     only: { type: "string", default: "" },
     etcd: { type: "boolean" },
-    shards: { type: "string" },
+    ...SHAPE_OPTIONS,
   } as const;
-  const { only, etcd, shards } = parseArgs({ args: [...args], options }).values;
+  const { only, etcd, shards, members } = parseArgs({ args: [...args], options }).values;
   const selected = SCENARIOS.filter(({ scenario }) => new RegExp(only).test(scenario.name));
   if (selected.length === 0) {
     throw new Error(
       `--only must match one of ${SCENARIOS.map(({ scenario }) => scenario.name).join(", ")}`,
     );
   }
-  const flags = shards === undefined ? [] : [`--shards=${shards}`];
+  const shape = { members: Number(members ?? 3), shards: Number(shards ?? 0) };
   let failed = 0;
   for (const { scenario, packages } of selected) {
-    const harness = new Harness(etcd === true ? "etcd" : "skein", install(packages), flags);
+    const harness = new Harness(etcd === true ? "etcd" : "skein", install(packages), shape);
     try {
       await scenario(harness);
       await harness.verifyCluster();

@@ -216,11 +216,11 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
   }
 }
 
-/** `--only PATTERN` selects targets, such as `etcd`. */
+/** `--only PATTERN` selects targets, such as `etcd`, also those that the CI size leaves out. */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
   const targets = ["skein", "skein-backup", "etcd-3.7"];
-  if (size === "full")
+  if (size === "full" || values.only !== undefined)
     targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup");
   const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
   const prng = new Prng(seed);
