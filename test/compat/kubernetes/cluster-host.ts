@@ -6,7 +6,9 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { pipeline } from "node:stream";
-import { type TestCluster, testCluster } from "../../../src/embed/testing.ts";
+import { type EmbeddedMember, startMember } from "../../../src/embed/embedded-member.ts";
+import type { FlagValue } from "../../../src/embed/options.ts";
+import { freePorts } from "../../integration/server-process.ts";
 import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
 import { until } from "../cluster/raft-snapshots.ts";
 
@@ -14,6 +16,8 @@ import { until } from "../cluster/raft-snapshots.ts";
 const SHELL_SCRIPT = 'exec 3<>"/dev/tcp/127.0.0.1/$0"; echo "$@" >&3; read -u 3';
 /** The flags of a single server that a cluster in memory replaces. */
 const REPLACED_FLAGS = /^(data-dir|initial-cluster|[a-z-]+-urls)$/;
+/** Half of the defaults, because every test waits for the first elections. */
+const TIMING_FLAGS = { "heartbeat-interval": 50, "election-timeout": 500 };
 
 /** Runs a cluster for each process of `command`. */
 export interface ClusterHost extends Disposable {
@@ -38,24 +42,42 @@ async function runCluster(shell: Socket, shape: ClusterShape, memberIndex: numbe
   const [line] = (await once(createInterface(shell), "line")) as [string];
   const given = [...line.matchAll(/--([a-z-]+)=(\S*)/g)].map((it) => [it[1]!, it[2]!] as const);
   const flags = Object.fromEntries(given.filter(([name]) => !REPLACED_FLAGS.test(name)));
-  await using cluster = await testCluster({
-    size: shape.members,
-    flags: { ...flags, shards: shape.shards },
-    onLog: ({ message, fields }) => console.log(message, fields),
-  });
-  await until("a leader in each group", () => hasAllLeaders(cluster));
-  await assertShape(cluster.client, shape);
-  const port = portOf(cluster.endpoints[memberIndex]!);
+  const members = await startMembers(shape.members, { ...flags, shards: shape.shards });
+  const called = members[memberIndex]!;
+  const admin = called.client();
+  await until("a leader in each group", async () =>
+    (await admin.shards.status()).shards.every(({ leader }) => leader !== 0n),
+  );
+  await assertShape(admin, shape);
+  const port = portOf(called.clientUrls[0]!);
   const relay = createServer({ noDelay: true }, (client) => {
     pipeline(client, connect({ host: "127.0.0.1", port, noDelay: true }), client, () => {});
   });
   relay.listen(portOf(new Map(given).get("listen-client-urls")!), "127.0.0.1");
   await killed;
   relay.close();
+  await Promise.all(members.map((member) => member.close()));
 }
 
-async function hasAllLeaders({ client }: TestCluster): Promise<boolean> {
-  return (await client.shards.status()).shards.every(({ leader }) => leader !== 0n);
+/** The peers use real sockets. The network of `testCluster` is too slow for some tests' limits. */
+async function startMembers(
+  count: number,
+  flags: Record<string, FlagValue>,
+): Promise<EmbeddedMember[]> {
+  const ports = await freePorts(count);
+  const peers = ports.map((port, at) => [`m${at + 1}`, `http://127.0.0.1:${port}`] as const);
+  const starts = peers.map(([name, url]) =>
+    startMember({
+      name,
+      inMemory: true,
+      listenClientUrls: ["http://127.0.0.1:0"],
+      listenPeerUrls: [url],
+      initialCluster: Object.fromEntries(peers),
+      flags: { ...TIMING_FLAGS, ...flags },
+      onLog: ({ message, fields }) => console.log(name, message, fields),
+    }),
+  );
+  return Promise.all(starts);
 }
 
 function portOf(url: string): number {
