@@ -19,9 +19,9 @@ export interface Attack {
 const CONNECTIONS = 9000;
 const GATEWAY = "/v3/openapi.json";
 
-const methodOf = (path: MethodPath): RpcMethod => METHODS[methodIdOf(path)]!;
+export const methodOf = (path: MethodPath): RpcMethod => METHODS[methodIdOf(path)]!;
 const times = <T>(count: number, each: T): T[] => Array.from({ length: count }, () => each);
-const grpc = (name: string, run: Attack["run"]): Attack => ({ name, needs: "gRPC", run });
+export const grpc = (name: string, run: Attack["run"]): Attack => ({ name, needs: "gRPC", run });
 const slow = (name: string, run: Attack["run"]): Attack => ({ ...grpc(name, run), isSlow: true });
 const json = (name: string, run: Attack["run"]): Attack => ({ name, needs: GATEWAY, run });
 const flood = (name: string, count: number, bytes: string | Uint8Array): Attack => ({
@@ -38,18 +38,18 @@ const TXN = methodOf("etcdserverpb.KV/Txn");
 const RANGE = methodOf("etcdserverpb.KV/Range");
 const WATCH = methodOf("etcdserverpb.Watch/Watch");
 const LOGIN = methodOf("etcdserverpb.Auth/Authenticate");
-const LIST = costlyRequest(RANGE.request);
+export const LIST = costlyRequest(RANGE.request);
 /** Descending by value. */
-const SORTED_LIST = Buffer.concat([LIST, Buffer.of(0x28, 2, 0x30, 4)]);
+export const SORTED_LIST = Buffer.concat([LIST, Buffer.of(0x28, 2, 0x30, 4)]);
 /** All values of the prefix are greater than the empty one. */
-const COMPARE = field(1, Buffer.of(0x08, 1, 0x10, 3), costlyRequest("etcdserverpb.Compare"));
+export const COMPARE = field(1, Buffer.of(0x08, 1, 0x10, 3), costlyRequest("etcdserverpb.Compare"));
 const GUESS = Buffer.concat([field(1, Buffer.from("root")), field(2, Buffer.from("guess"))]);
 /** A HEADERS and a CONTINUATION frame of a block that never ends. */
 const HEADER_FRAMES = [1, 9].map((type) => rawFrame(type, 0, 1, Buffer.alloc(16_000)));
 /** A watch from the first revision. */
 const HISTORY = field(1, LIST, Buffer.of(0x18, 1));
-const rangeOp = (range: Uint8Array): Buffer => field(2, field(1, range));
-const nest = (count: number, txn: Uint8Array): Buffer => repeat(count, field(2, field(4, txn)));
+export const rangeOp = (range: Uint8Array): Buffer => field(2, field(1, range));
+export const nest = (count: number, txn: Uint8Array): Buffer => repeat(count, field(2, field(4, txn)));
 const nested = (leaf: Uint8Array): Buffer => nest(40, nest(40, repeat(48, leaf)));
 
 /** Each of these fills one shared resource. */

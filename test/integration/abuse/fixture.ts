@@ -63,31 +63,42 @@ export async function serveNewPage(baseUrl: string): Promise<void> {
   await putJson(baseUrl, (JSON.parse(reply) as { token: string }).token);
 }
 
-/** The member that every program of the suite uses. */
+/** The cluster that every program of the suite uses. */
 export class Fixture {
   readonly dir: string;
+  readonly members: readonly ServerProcess[];
+  /** The first member, which gets all calls. */
   readonly member: ServerProcess;
   readonly tokens = { root: "", reader: "", nobody: "" };
   readonly #wire: Wire;
 
-  private constructor(dir: string, member: ServerProcess, wire: Wire) {
+  private constructor(dir: string, members: readonly ServerProcess[], wire: Wire) {
     this.dir = dir;
-    this.member = member;
+    this.members = members;
+    this.member = members[0]!;
     this.#wire = wire;
   }
 
-  /** Starts the member in `dir`. Call `fill` next. */
-  static async start(dir: string, flags: readonly string[] = []): Promise<Fixture> {
-    const [port, metricsPort] = await freePorts(2);
-    const member = await ServerProcess.start(path.join(dir, "data"), port!, [
-      `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
-      `--listen-metrics-urls=http://127.0.0.1:${metricsPort}`,
-      `--audit-log=${path.join(dir, "audit.log")}`,
-      "--audit-log-max-size=10MiB",
-      "--auth-token-ttl=86400",
-      ...flags,
-    ]);
-    return new Fixture(dir, member, await Wire.connect(member.endpoint));
+  /** Starts a cluster of `size` members in `dir`. Call `fill` next. */
+  static async start(dir: string, flags: readonly string[] = [], size = 1): Promise<Fixture> {
+    const peers = (await freePorts(size)).map((port) => `http://127.0.0.1:${port}`);
+    const start = async (peer: string, at: number): Promise<ServerProcess> => {
+      const [port, metricsPort] = await freePorts(2);
+      return ServerProcess.start(path.join(dir, `data-${at}`), port!, [
+        `--name=m${at}`,
+        `--listen-peer-urls=${peer}`,
+        `--initial-advertise-peer-urls=${peer}`,
+        `--initial-cluster=${peers.map((url, each) => `m${each}=${url}`).join(",")}`,
+        `--memory-limit=${MEMORY_LIMIT_MIB}MiB`,
+        `--listen-metrics-urls=http://127.0.0.1:${metricsPort}`,
+        `--audit-log=${path.join(dir, `audit-${at}.log`)}`,
+        "--audit-log-max-size=10MiB",
+        "--auth-token-ttl=86400",
+        ...flags,
+      ]);
+    };
+    const members = await Promise.all(peers.map(start));
+    return new Fixture(dir, members, await Wire.connect(members[0]!.endpoint));
   }
 
   /** Creates the keys and the users, and enables authentication. */
@@ -137,6 +148,6 @@ export class Fixture {
 
   async stop(): Promise<void> {
     this.#wire.close();
-    await this.member.end("SIGKILL");
+    await Promise.all(this.members.map((member) => member.end("SIGKILL")));
   }
 }

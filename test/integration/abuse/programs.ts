@@ -5,9 +5,11 @@ import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { startConsole } from "../../console/skeinctl.ts";
 import type { Program } from "../program.ts";
+import type { Attack } from "./attacks.ts";
 import { fillConsul, probeConsul } from "./consul-attacks.ts";
 import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient, serveNewPage } from "./fixture.ts";
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
+import { fillShards, probeShards, SHARD_ATTACKS } from "./shard-attacks.ts";
 import { startTool } from "./tools.ts";
 
 /** A program that runs beside the fixture's member, or that member itself. */
@@ -15,6 +17,8 @@ export interface Running {
   readonly pid: number;
   /** The program serves only below this path. Of the attackers, only the reader knows it. */
   readonly secretPath?: string;
+  /** Attacks on the data that only this program has. */
+  readonly attacks?: readonly Attack[];
   /** Uses the program as a legitimate client does. Rejects if the client is not served. */
   probe?(): Promise<void>;
   stop?(): Promise<void>;
@@ -27,6 +31,8 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
     await fillV2(fixture);
     return { pid: fixture.member.pid, probe: () => probeV2(fixture.member.port) };
   },
+  "member-with-shards": runShards,
+  "cluster-with-shards": runShards,
   ...Object.fromEntries(SUBCOMMANDS.map(({ name }) => [name, runTool.bind(null, name)])),
   async console(fixture) {
     const endpoints = `--endpoints=${fixture.member.endpoint}`;
@@ -42,6 +48,19 @@ export const PROGRAMS: Readonly<Record<string, (fixture: Fixture) => Promise<Run
     };
   },
 };
+
+/** The programs that need another cluster than one plain member. */
+export const CLUSTERS: Readonly<Record<string, { flags: string[]; size: number }>> = {
+  "member-with-v2": { flags: ["--enable-v2"], size: 1 },
+  "member-with-shards": { flags: ["--shards=16"], size: 1 },
+  // Each member holds one group, so the other members serve two thirds of each read.
+  "cluster-with-shards": { flags: ["--shards=16", "--shard-replicas=1"], size: 3 },
+};
+
+async function runShards(fixture: Fixture): Promise<Running> {
+  await fillShards(fixture);
+  return { pid: fixture.member.pid, attacks: SHARD_ATTACKS, probe: () => probeShards(fixture) };
+}
 
 /** The legitimate clients of the subcommands that serve more than their metrics. */
 const PROBES: Readonly<Record<string, (port: number, log: string) => Promise<void>>> = {

@@ -9,9 +9,10 @@ import { Attacker } from "./attacker.ts";
 import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";
 import { CONSUL_ATTACKS, servesDns } from "./consul-attacks.ts";
 import { Fixture, MEMORY_LIMIT_MIB } from "./fixture.ts";
-import { listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
+import { CLUSTERS, listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
 import { HTTP_ATTACKS } from "./http-attacks.ts";
 
+const ATTACK_LISTS = [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS, CONSUL_ATTACKS];
 /** CI sends this many attacks of each list to the member, and to one other program. */
 const CI_ATTACKS = 2;
 /** Time for a server to read an attack from its sockets. `--hold MS` changes it. */
@@ -38,7 +39,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   for (const name of option("--program")?.split(",") ?? [member!, ...sample(others, 1)]) {
     await withProgram(name, async (fixture, program) => {
       const auditBytes = fixture.anonymousAuditBytes();
-      for (const attacks of [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS, CONSUL_ATTACKS]) {
+      for (const attacks of [...ATTACK_LISTS, program.attacks ?? []]) {
         const affordable = attacks.filter(({ isSlow }) => size === "full" || isSlow !== true);
         const all = await scenariosOf(name, affordable, fixture, program);
         const selected = all.filter((scenario) => only.test(scenario.name));
@@ -46,7 +47,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
           result[(await withstands(scenario, fixture, program, holdMs)) ? "passed" : "failed"] += 1;
         }
       }
-      assert.equal(/.*failed to handle a request.*/.exec(fixture.member.log)?.[0], undefined);
+      for (const { log } of fixture.members) {
+ assert.equal(/.*failed to handle a request.*/.exec(log)?.[0], undefined);}
       // Root's logins have no user either.
       const grownBytes = fixture.anonymousAuditBytes() - auditBytes;
       assert.ok(grownBytes < ANONYMOUS_AUDIT_BYTES_MAX, `${grownBytes} bytes of audit records`);
@@ -63,14 +65,14 @@ function evenlySpaced<T>(all: T[], count: number, seed: number): T[] {
 
 function withProgram(name: string, use: (fixture: Fixture, program: Running) => Promise<void>) {
   return withTempDir(async (dir) => {
-    const fixture = await Fixture.start(dir, name === "member-with-v2" ? ["--enable-v2"] : []);
+    const fixture = await Fixture.start(dir, CLUSTERS[name]?.flags, CLUSTERS[name]?.size);
     let program: Running | undefined;
     try {
       await fixture.fill();
       program = await PROGRAMS[name]!(fixture);
       await use(fixture, program);
     } finally {
-      if (fixture.member.ending !== null) console.log(fixture.member.log.slice(-4000));
+      for (const { ending, log } of fixture.members) if (ending !== null) console.log(log.slice(-4000));
       await Promise.all([program?.stop?.(), fixture.stop()]);
     }
   });
@@ -148,7 +150,7 @@ async function withstands(
   attacker.close();
   over.abort();
   await pulses;
-  const peaks = [...new Set([fixture.member.pid, program.pid])].map(peakMib);
+  const peaks = [...new Set([...fixture.members, program].map(({ pid }) => pid))].map(peakMib);
   if (Math.max(...peaks) >= MEMORY_LIMIT_MIB) problems.push("the memory limit was exceeded");
   const figures = `${peaks.join(" and ")} MiB, new clients served in ${servedMs} ms`;
   console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
