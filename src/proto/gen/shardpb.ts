@@ -4621,6 +4621,8 @@ export interface Read {
   estimate: TxnRequest | undefined;
   repeatedKeysMax: number;
   pageBytes: number;
+  client: string;
+  timeoutMs: number;
   allLeases: boolean;
   leaseKeysExcept: KeyRange[];
 }
@@ -4636,6 +4638,8 @@ export function createRead(): Read {
     estimate: undefined,
     repeatedKeysMax: 0,
     pageBytes: 0,
+    client: "",
+    timeoutMs: 0,
     allLeases: false,
     leaseKeysExcept: [],
   };
@@ -4706,6 +4710,12 @@ export function mergeRead(m: Read, c: Cursor): void {
       case 72:
         m.pageBytes = readUint32(c);
         break;
+      case 82:
+        m.client = readString(c);
+        break;
+      case 88:
+        m.timeoutMs = readUint32(c);
+        break;
       case 160:
         m.allLeases = readBool(c);
         break;
@@ -4772,6 +4782,12 @@ export function measureRead(m: Read, tape: SizeTape): number {
   if (m.pageBytes !== 0) {
     n += 1 + varintSize(m.pageBytes);
   }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
+  if (m.timeoutMs !== 0) {
+    n += 1 + varintSize(m.timeoutMs);
+  }
   if (m.allLeases) {
     n += 2 + 1;
   }
@@ -4829,6 +4845,14 @@ export function putRead(
   if (m.pageBytes !== 0) {
     into[at++] = 72;
     at = writeVarint(m.pageBytes, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 82;
+    at = writeText(m.client, into, at);
+  }
+  if (m.timeoutMs !== 0) {
+    into[at++] = 88;
+    at = writeVarint(m.timeoutMs, into, at);
   }
   if (m.allLeases) {
     into[at++] = 160;

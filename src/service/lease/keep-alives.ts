@@ -73,6 +73,8 @@ export interface RenewalCheck {
   isNeeded(callId: CallId): boolean;
   /** Reports a success only after it has returned. */
   check(callId: CallId, id: bigint, done: (error: WireError | null) => void): void;
+  /** Frees what the check of an ended call holds. */
+  cancel(callId: CallId): void;
 }
 
 export interface KeepAlivesOptions {
@@ -190,6 +192,7 @@ export class KeepAlives implements Handler {
   }
 
   cancel(callId: CallId): void {
+    this.#options.renewalCheck?.cancel(callId);
     const call = this.#calls.get(callId);
     if (call !== undefined) this.#forget(call);
   }

@@ -39,6 +39,8 @@ export interface Job {
   readonly memory: CallMemory;
   /** Absent for the member's own reads. */
   readonly check?: Check;
+  /** The memory of a client's request. Its reads share that client's windows, unless it holds freezes. */
+  readonly request?: CallMemory;
 }
 
 /** The response to a transaction, and the revision for its header. */
@@ -66,18 +68,19 @@ export class Coordinator {
     isSerializable: boolean,
     untilMs: number,
     work: (cut: CutReader) => Flow<T>,
-    check?: Check,
+    { check, request }: Pick<Job, "check" | "request"> = {},
   ): Flow<T> {
     if (!isSerializable) yield* this.#options.sequencer.catchUp(untilMs);
-    return yield* this.#repeat(untilMs, () => atCut(this.#options, untilMs, work, check));
+    return yield* this.#repeat(untilMs, () => atCut(this.#options, untilMs, work, check, request));
   }
 
   /** A transaction without puts and deletions. */
-  readTxn({ txn, footprint, untilMs, memory, check }: Job, isSerializable: boolean): Flow<Outcome> {
+  readTxn(job: Job, isSerializable: boolean): Flow<Outcome> {
+    const { txn, footprint, untilMs, memory } = job;
     const work = function* (cut: CutReader): Flow<Outcome> {
       return yield* unchanged(cut, (yield* cut.evaluate(txn, footprint)).plan, memory);
     };
-    return this.read(isSerializable, untilMs, work, check);
+    return this.read(isSerializable, untilMs, work, job);
   }
 
   /** `isDeclined`: its group has already declined it once. */
@@ -100,7 +103,7 @@ export class Coordinator {
       const isDue = isDirect && !(isDeclined && declines === 0);
       const written = isDue ? yield* this.#writeDirectly(job, group) : null;
       if (written !== null) return written;
-      const { outcome } = yield* this.read(false, untilMs, (cut) => asRead(cut, !isDirect), check);
+      const { outcome } = yield* this.read(false, untilMs, (cut) => asRead(cut, !isDirect), job);
       if (outcome !== null) return outcome;
       if (!isDirect) break;
     }
@@ -215,9 +218,10 @@ function* atCut<T>(
   untilMs: number,
   work: (cut: CutReader) => Flow<T>,
   check?: Check,
+  request?: CallMemory,
 ): Flow<T> {
   if (check !== undefined) yield* check();
-  return yield* work(new CutReader(options, untilMs));
+  return yield* work(new CutReader(options, untilMs, request));
 }
 
 /** The outcome of a plan that changes nothing. */

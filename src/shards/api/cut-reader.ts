@@ -17,7 +17,7 @@ import { planRange } from "../../state/kv/range/range-plan.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import { type Footprint, keysOf, returnsKeys, takesRevision } from "../protocol/footprint.ts";
-import { READ_PAGE_BYTES } from "../protocol/group-reader.ts";
+import { DECODED_KV_BYTES, READ_PAGE_BYTES } from "../protocol/group-reader.ts";
 import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
 import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
@@ -29,6 +29,8 @@ import type { Responses } from "./txn-response.ts";
 
 /** Each group is first asked for this much. Most reads need no more, so many can run at once. */
 const FIRST_PAGE_BYTES = 32 * 1024;
+/** The ranges of one page. A replica does not pause between ranges that have few keys. */
+const PAGE_RANGES_MAX = 128;
 
 /** A group has compacted the revision. The local ledger is behind, or the read was slow. */
 export class Overtaken extends Failure {
@@ -65,8 +67,11 @@ export class CutReader {
   readonly routing: Routing;
   readonly untilMs: number;
   readonly #options: CutReaderOptions;
+  readonly #request: CallMemory | undefined;
 
-  constructor(options: CutReaderOptions, untilMs: number) {
+  /** With the memory of a `request`, its reads wait behind the other reads of that client. */
+  constructor(options: CutReaderOptions, untilMs: number, request?: CallMemory) {
+    this.#request = request;
     this.#options = options;
     this.untilMs = untilMs;
     this.routing = options.sequencer.ledger.routing;
@@ -176,9 +181,16 @@ export class CutReader {
   }
 
   /** The keys that a lease has now. */
-  *leaseKeys(lease: bigint, groups: readonly number[]): Flow<Uint8Array[]> {
-    const reads = groups.map((group) => this.#read(group, { lease }));
-    return (yield* this.#options.flows.all(reads)).flatMap((answer) => answer.leaseKeys);
+  *leaseKeys(lease: bigint, groups: readonly number[], memory: CallMemory): Flow<Uint8Array[]> {
+    const reads = groups.map((group) => this.#leaseKeysIn(group, lease, memory));
+    return (yield* this.#options.flows.all(reads)).flat();
+  }
+
+  *#leaseKeysIn(group: number, lease: bigint, memory: CallMemory): Flow<Uint8Array[]> {
+    const { leaseKeys } = yield* this.#read(group, { lease });
+    const bytes = leaseKeys.reduce((sum, { length }) => sum + DECODED_KV_BYTES + length, 0);
+    if (!memory.tryTake(bytes)) throw new Failure("tooManyRequests");
+    return leaseKeys;
   }
 
   *#probe(probes: readonly Compare[]): Flow<Map<Compare, pb.Probed>> {
@@ -194,28 +206,54 @@ export class CutReader {
     return found;
   }
 
-  /** Reads ranges of one group. The memory for each page is reserved before it is asked for. */
+  /** Reads `ranges` of one group, and changes that array. Each page is reserved beforehand. */
   *#readPages(memory: CallMemory, group: number, ranges: RangeRequest[]): Flow<RangeResponse[]> {
     const { flows, readBytesMax } = this.#options;
     const responses: RangeResponse[] = [];
     let isContinued = false;
-    for (let pageBytes = FIRST_PAGE_BYTES; ranges.length > 0; pageBytes = READ_PAGE_BYTES) {
-      yield* memory.reserve(pageBytes, flows, this.untilMs);
-      const { result } = yield* this.#read(group, { ranges, pageBytes });
-      const value = decodeTxnResponse(result, 0, result.length);
-      memory.take(weightOf({ case: "responseTxn", value }) - pageBytes);
-      if (memory.heldBytes > readBytesMax) throw new Failure("shardReadTooLarge");
-      for (const { response } of value.responses) {
-        const page = response!.value as RangeResponse;
-        const rest = restOf(ranges[0]!, page);
+    let [at, pageBytes, reservedBytes] = [0, FIRST_PAGE_BYTES, FIRST_PAGE_BYTES];
+    while (at < ranges.length) {
+      yield* memory.reserve(reservedBytes, flows, this.untilMs);
+      const read = { ranges: ranges.slice(at, at + PAGE_RANGES_MAX), pageBytes };
+      const { pages, neededBytes } = yield* this.#readPage(memory, group, read, reservedBytes);
+      if (memory.heldBytes + neededBytes > readBytesMax) throw new Failure("shardReadTooLarge");
+      for (const page of pages) {
+        const rest = restOf(ranges[at]!, page);
         if (isContinued) responses.at(-1)!.kvs.push(...page.kvs);
         else responses.push(page);
         responses.at(-1)!.more = page.more;
         isContinued = rest !== null;
-        ranges = rest === null ? ranges.slice(1) : ranges.with(0, rest);
+        if (rest === null) at += 1;
+        else ranges[at] = rest;
       }
+      pageBytes = READ_PAGE_BYTES;
+      reservedBytes = Math.max(pageBytes, neededBytes);
     }
     return responses;
+  }
+
+  /**
+   * A sorted range comes whole, and can be much larger than its reservation. If memory is short,
+   * it is dropped, and `neededBytes` says what to reserve for the next attempt.
+   */
+  *#readPage(
+    memory: CallMemory,
+    group: number,
+    read: Partial<pb.Read>,
+    reservedBytes: number,
+  ): Flow<{ pages: RangeResponse[]; neededBytes: number }> {
+    const { result } = yield* this.#read(group, read);
+    memory.failIfClosed();
+    const value = decodeTxnResponse(result, 0, result.length);
+    const bytes = weightOf({ case: "responseTxn", value });
+    memory.take(-reservedBytes);
+    // A page in key order exceeds its size by one key.
+    if (bytes <= 2 * reservedBytes) memory.take(bytes);
+    else if (!memory.tryTake(bytes)) return { pages: [], neededBytes: bytes };
+    return {
+      pages: value.responses.map(({ response }) => response!.value as RangeResponse),
+      neededBytes: 0,
+    };
   }
 
   /** Sends one read to each group of `groups`. Returns the group and its items with each answer. */
@@ -231,7 +269,7 @@ export class CutReader {
 
   *#read(group: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
     const value = { ...pb.createRead(), ...fields, revision: this.revision };
-    const answer = yield* this.#options.client.query(group, { case: "read", value }, this.untilMs);
+    const answer = yield* this.#options.client.read(group, value, this.untilMs, this.#request);
     if (answer?.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
     return settled(answer);
   }

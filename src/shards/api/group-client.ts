@@ -7,7 +7,9 @@ import type { Link, OnAnswer } from "../node/link.ts";
 import { answerOf } from "../protocol/group-reader.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
+import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
+import { ReadWindows } from "./read-windows.ts";
 
 /** A replica that works on a long read says so at each heartbeat. It may miss this many. */
 const SILENT_HEARTBEATS_MAX = 5;
@@ -30,9 +32,31 @@ export type Query = Exclude<pb.RequestKind, { case: "writes" | "freeze" } | unde
 /** Sends the requests that any replica of a group takes. */
 export class GroupClient {
   readonly #options: GroupClientOptions;
+  readonly #windows: ReadWindows;
 
   constructor(options: GroupClientOptions) {
     this.#options = options;
+    this.#windows = new ReadWindows(options.flows);
+  }
+
+  /** Like `query`. With the memory of its `request`, the read waits behind those of its client. */
+  read(
+    group: number,
+    read: pb.Read,
+    untilMs: number,
+    request?: CallMemory,
+  ): Flow<pb.Answer | null> {
+    const flow = this.#read(group, read, untilMs, request?.client ?? "");
+    return request === undefined ? flow : this.#windows.within(group, request, untilMs, flow);
+  }
+
+  *#read(group: number, read: pb.Read, untilMs: number, client: string): Flow<pb.Answer | null> {
+    const timeoutMs = Math.ceil(untilMs - this.#options.flows.nowMs);
+    return yield* this.query(
+      group,
+      { case: "read", value: { ...read, client, timeoutMs } },
+      untilMs,
+    );
   }
 
   /**

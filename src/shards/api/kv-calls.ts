@@ -3,7 +3,6 @@
 
 import { type ByteSpan, copyOf, copyOfSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
@@ -24,8 +23,9 @@ import { STEP_BYTES } from "../../state/kv/steps.ts";
 import { type Chunks, NO_CHUNKS } from "../../state/kv/txn/result.ts";
 import type { WriteRequest } from "../protocol/direct-write.ts";
 import { Footprint, txnOf } from "../protocol/footprint.ts";
-import { CallMemory } from "./call-memory.ts";
+import type { CallMemories } from "./call-memory.ts";
 import type { Coordinator, Job, Outcome } from "./coordinator.ts";
+import type { CutReader } from "./cut-reader.ts";
 import { DirectCalls, WRITE_KINDS } from "./direct-calls.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import { GetBatches, isGet } from "./get-batches.ts";
@@ -37,8 +37,6 @@ import type { WriteBatches } from "./write-batches.ts";
 
 /** The memory that a request needs for each group that one of its operations goes to. */
 const GROUP_OPERATION_BYTES = 256;
-/** The generators, closures and timers of a request that waits. */
-const FLOW_BYTES = 4096;
 /** The limit for the memory of operations, with keys and compared values. One commit holds all. */
 const FAN_OUT_BYTES_MAX = 8 * 1024 * 1024;
 /** Transactions are encoded again, which recurses. Only a raised `--max-txn-ops` allows more. */
@@ -56,6 +54,7 @@ export interface KvCallsOptions {
   readonly coordinator: Coordinator;
   readonly sequencer: Sequencer;
   readonly permissions: Permissions;
+  readonly memories: CallMemories;
   readonly quota: Quota;
   readonly client: GroupClient;
   readonly batches: WriteBatches;
@@ -74,10 +73,6 @@ export class KvCalls implements WriteTarget {
   readonly #direct: DirectCalls;
   readonly #gets: GetBatches;
   readonly #options: KvCallsOptions;
-  readonly #memory: MemoryAccount;
-  readonly #encoding: MemoryAccount;
-  /** The memory of the calls on which the coordinator works: for the request, and for answers. */
-  readonly #calls = new Map<CallId, readonly CallMemory[]>();
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
@@ -85,8 +80,6 @@ export class KvCalls implements WriteTarget {
     const { scheduler, sink, access, gate, noSpace } = host.service;
     const { store, config } = host;
     const { maxTxnOps } = config;
-    this.#memory = host.platform.memory.account("pendingReads");
-    this.#encoding = host.platform.memory.account("ranges");
     // The control group's store has no keys, so the groups estimate the work of a transaction.
     this.writes = new KvWrites(
       { store, scheduler, sink, access, gate, quota, noSpace, maxTxnOps, maxTxnRepeatedKeys: 0 },
@@ -123,13 +116,13 @@ export class KvCalls implements WriteTarget {
   readTxn(callId: CallId, _txn: pb.TxnRequest, raw: ByteSpan): void {
     const bytes = copyOfSpan(raw);
     const flow = this.#read(callId, pb.decodeTxnRequest(bytes, 0, bytes.length), bytes.length);
-    this.#runTimed("ReadonlyTxn", callId, this.#encodeTxn(flow));
+    this.#runTimed("ReadonlyTxn", callId, this.#encodeTxn(callId, flow));
   }
 
   /** Frees what an ended call holds. A write that was sent cannot be taken back. */
   cancel(callId: CallId): void {
     this.writes.cancel(callId);
-    for (const memory of this.#calls.get(callId) ?? []) memory[Symbol.dispose]();
+    this.#options.memories.cancel(callId);
   }
 
   /** It has the errors of a write. The coordinator finds that it changes nothing. */
@@ -193,14 +186,14 @@ export class KvCalls implements WriteTarget {
 
   *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Message> {
     const value = yield* this.read(callId, request, bytes);
-    return yield* this.#encode({ case: "responseRange", value });
+    return yield* this.#encode(callId, { case: "responseRange", value });
   }
 
-  *#encodeTxn(flow: Flow<Outcome>): Flow<Message> {
+  *#encodeTxn(callId: CallId, flow: Flow<Outcome>): Flow<Message> {
     const { header } = this.#options.host.service;
     const { revision, response } = yield* flow;
     const value = { ...response, header: header.toObject(revision) };
-    return yield* this.#encode({ case: "responseTxn", value });
+    return yield* this.#encode(callId, { case: "responseTxn", value });
   }
 
   #read(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Outcome> {
@@ -233,7 +226,7 @@ export class KvCalls implements WriteTarget {
     const flow = this.#counted(callId, job, bytes, (own) =>
       coordinator.writeTxn(own, sentMs !== undefined),
     );
-    const encoded = kind === "txn" ? this.#encodeTxn(flow) : this.#encodeOnly(flow);
+    const encoded = kind === "txn" ? this.#encodeTxn(callId, flow) : this.#encodeOnly(callId, flow);
     this.#runTimed(metric, callId, encoded, sentMs);
   }
 
@@ -245,7 +238,8 @@ export class KvCalls implements WriteTarget {
     run: (job: Job) => Flow<Outcome>,
   ): Flow<Outcome> {
     const { footprint } = job;
-    const { routing } = this.#options.sequencer.ledger;
+    const { memories, sequencer } = this.#options;
+    const { routing } = sequencer.ledger;
     if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
     let fanOutBytes = 0;
     for (const keys of footprint.all) {
@@ -258,47 +252,39 @@ export class KvCalls implements WriteTarget {
         fanOutBytes += operand.value.length * routing.groupsOf(compare).length;
     }
     if (fanOutBytes > FAN_OUT_BYTES_MAX) throw new Failure("requestTooLarge");
-    if (this.#options.host.dispatcher.calls.find(callId) === null) throw new Failure("stopped");
-    using request = new CallMemory(this.#memory, callId);
-    using memory = new CallMemory(this.#encoding, callId);
-    if (!request.tryTake(FLOW_BYTES + requestBytes + fanOutBytes))
-      throw new Failure("tooManyRequests");
-    this.#calls.set(callId, [request, memory]);
-    try {
-      return yield* run({ ...job, memory });
-    } finally {
-      this.#calls.delete(callId);
-    }
+    using request = memories.forRequest(callId, requestBytes + fanOutBytes);
+    using memory = memories.forAnswers(callId);
+    return yield* run({ ...job, request, memory });
   }
 
   /** The response of a call that was made into a transaction of one operation. */
-  *#encodeOnly(flow: Flow<Outcome>): Flow<Message> {
+  *#encodeOnly(callId: CallId, flow: Flow<Outcome>): Flow<Message> {
     const { revision, response } = yield* flow;
     const only = response.responses[0]!.response!;
     only.value.header = this.#options.host.service.header.toObject(revision);
-    return yield* this.#encode(only);
+    return yield* this.#encode(callId, only);
   }
 
   /** A large response is encoded in steps, and counted meanwhile. */
-  *#encode(response: Response): Flow<Message> {
+  *#encode(callId: CallId, response: Response): Flow<Message> {
     const bytes = weightOf(response);
     if (bytes <= STEP_BYTES) return encodeResponse(response);
-    this.#encoding.take(2 * bytes);
-    try {
-      return yield* this.#options.flows.sliced(encodeInSteps(response));
-    } finally {
-      this.#encoding.release(2 * bytes);
-    }
+    using memory = this.#options.memories.forAnswers(callId);
+    memory.take(2 * bytes);
+    return yield* this.#options.flows.sliced(encodeInSteps(response));
   }
 
   *#withKeys(callId: CallId, response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
-    const { coordinator, sequencer, permissions } = this.#options;
+    const { coordinator, sequencer, permissions, memories } = this.#options;
     const { id, grantedTTL } = response;
-    // The call for the time has already waited for a read index.
-    const keys = yield* coordinator.read(true, this.#deadlineMs(), (cut) => {
+    using request = memories.forRequest(callId);
+    using memory = memories.forAnswers(callId);
+    const read = (cut: CutReader): Flow<Uint8Array[]> => {
       const groups = grantedTTL > 0 ? sequencer.ledger.leaseGroups(id)?.groups : undefined;
-      return cut.leaseKeys(id, groups ?? []);
-    });
+      return cut.leaseKeys(id, groups ?? [], memory);
+    };
+    // The call for the time has already waited for a read index.
+    const keys = yield* coordinator.read(true, this.#deadlineMs(), read, { request });
     permissions.checkKeys(callId, "read", keys);
     this.#options.host.service.access.record(callId, null);
     return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });

@@ -12,6 +12,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import type { RenewalCheck } from "../../service/lease/keep-alives.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { refusedByAlarm } from "../../state/kv/gate.ts";
+import type { CallMemories } from "./call-memory.ts";
 import { Failure, type Flows } from "./flows.ts";
 import type { Demand, Permissions } from "./permissions.ts";
 
@@ -22,11 +23,13 @@ export class LeaseChecks implements RenewalCheck {
   readonly #host: KeySpaceHost;
   readonly #flows: Flows;
   readonly #permissions: Permissions;
+  readonly #memories: CallMemories;
 
-  constructor(host: KeySpaceHost, flows: Flows, permissions: Permissions) {
+  constructor(host: KeySpaceHost, flows: Flows, permissions: Permissions, memories: CallMemories) {
     this.#host = host;
     this.#flows = flows;
     this.#permissions = permissions;
+    this.#memories = memories;
   }
 
   isNeeded(callId: CallId): boolean {
@@ -39,6 +42,19 @@ export class LeaseChecks implements RenewalCheck {
       if (error !== null) return done(error);
       flows.run(flows.sleep(0), (outcome) => done(outcome ? WIRE_ERRORS[outcome.code] : null));
     });
+  }
+
+  cancel(callId: CallId): void {
+    this.#memories.cancel(callId);
+  }
+
+  /** Makes the end of a call also end its reads from the groups. */
+  cancellable(handler: Handler): Handler {
+    const cancel = (callId: CallId): void => {
+      this.cancel(callId);
+      handler.cancel?.(callId);
+    };
+    return { ...handler, cancel };
   }
 
   /** The commit checks again. This check keeps a caller without permission from freezing groups. */
@@ -61,7 +77,7 @@ export class LeaseChecks implements RenewalCheck {
     const { sink } = this.#host.service;
     const { dispatcher } = this.#host;
     return {
-      ...handler,
+      ...this.cancellable(handler),
       request: (callId, bytes, start, end) => {
         const request = copyOf(bytes, start, end);
         this.#run(demandOf(callId, request), (error) => {

@@ -9,6 +9,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
+import type { CallMemories, CallMemory } from "./call-memory.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import type { Sequencer } from "./sequencer.ts";
 import { settled, type GroupClient } from "./group-client.ts";
@@ -31,6 +32,7 @@ export interface PermissionsOptions {
   readonly flows: Flows;
   readonly client: GroupClient;
   readonly sequencer: Sequencer;
+  readonly memories: CallMemories;
 }
 
 /** Checks writes and the use of leases. */
@@ -69,16 +71,18 @@ export class Permissions {
   }
 
   *#check(demand: Demand, untilMs: number): Flow<void> {
-    const { sequencer } = this.#options;
+    const { sequencer, memories } = this.#options;
     const { user, right, leases, refusal = () => null } = demand;
     const needsKeys = (): boolean => leases.length > 0 && !this.isExempt(user);
     if (refusal(this.userOf(user)) === null && !needsKeys()) return;
+    using request = typeof user === "object" ? undefined : memories.forRequest(user);
     yield* sequencer.catchUp(untilMs);
     for (;;) {
       const { policy } = sequencer;
       const info = this.userOf(user);
       failOn(refusal(info));
-      if (needsKeys()) this.checkKeys(info, right, yield* this.#suspects(info, demand, untilMs));
+      if (needsKeys())
+        this.checkKeys(info, right, yield* this.#suspects(info, demand, untilMs, request));
       if (policy === sequencer.policy) return;
     }
   }
@@ -92,7 +96,12 @@ export class Permissions {
   }
 
   /** Some keys of the leases. If any of their keys is forbidden, one of these is. */
-  *#suspects(user: AuthInfo, { right, leases }: Demand, untilMs: number): Flow<Uint8Array[]> {
+  *#suspects(
+    user: AuthInfo,
+    { right, leases }: Demand,
+    untilMs: number,
+    request?: CallMemory,
+  ): Flow<Uint8Array[]> {
     const { host, sequencer, flows } = this.#options;
     const { ledger } = sequencer;
     // An old token permits nothing.
@@ -103,7 +112,7 @@ export class Permissions {
     const needsAll = right === "delete" && Boolean(account?.undeletable);
     const wanted = needsAll ? {} : { leaseKeysMax: 1, leaseKeysExcept: [...permitted] };
     const read = (group: number, fields: Partial<pb.Read>): Flow<Uint8Array[]> =>
-      this.#keys(group, { ...wanted, ...fields }, untilMs);
+      this.#keys(group, { ...wanted, ...fields }, untilMs, request);
     const reads =
       leases === "all"
         ? ledger.routing.all.map((group) => read(group, { allLeases: true }))
@@ -113,10 +122,15 @@ export class Permissions {
     return (yield* flows.all(reads)).flat();
   }
 
-  *#keys(group: number, fields: Partial<pb.Read>, untilMs: number): Flow<Uint8Array[]> {
+  *#keys(
+    group: number,
+    fields: Partial<pb.Read>,
+    untilMs: number,
+    request?: CallMemory,
+  ): Flow<Uint8Array[]> {
     // Keys of leases are read from the newest state, which no compaction removes.
     const value = { ...pb.createRead(), ...fields, revision: Number.MAX_SAFE_INTEGER };
-    const answer = yield* this.#options.client.query(group, { case: "read", value }, untilMs);
+    const answer = yield* this.#options.client.read(group, value, untilMs, request);
     return settled(answer).leaseKeys;
   }
 }

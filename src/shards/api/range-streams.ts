@@ -64,6 +64,7 @@ export class RangeStreams implements Handler {
       const revision = request.revision > 0 ? request.revision : first.header!.revision;
       // As in an unsharded member, only a stream of one chunk is sorted.
       if (isWhole && request.sortTarget !== SortTarget.key) {
+        kvs.length = 0;
         const sorted = yield* this.#kv.read(
           callId,
           { ...request, revision, serializable: true },
@@ -74,22 +75,27 @@ export class RangeStreams implements Handler {
       left -= kvs.length;
       if (!more || left === 0) return yield* this.#send(callId, { ...first, kvs, more });
       const response = { ...pb.createRangeResponse(), kvs };
-      yield* this.#send(callId, response);
       const chunkBytes = pb.sizeRangeResponse(response);
       if (chunkBytes < maxRequestBytes / 2) keysMax *= 2;
       else if (chunkBytes > maxRequestBytes * 2) keysMax = Math.max(1, Math.floor(keysMax / 2));
       const key = joinBytes([kvs.at(-1)!.key, Uint8Array.of(0)]);
       next = { ...next, key, revision, serializable: true };
+      yield* this.#send(callId, response);
     }
   }
 
-  *#send(callId: CallId, rangeResponse: pb.RangeResponse): Flow<void> {
+  /** Empties `kvs`, so that a stream holds no keys while it waits for its client. */
+  #send(callId: CallId, rangeResponse: pb.RangeResponse): Flow<void> {
     const message = pb.encodeRangeStreamResponseToBytes({ rangeResponse });
-    if (
-      this.#host.service.sink.send(callId, message, 0, message.length) ||
-      !this.#calls.has(callId)
-    )
-      return;
+    rangeResponse.kvs.length = 0;
+    return this.#untilWritable(
+      callId,
+      this.#host.service.sink.send(callId, message, 0, message.length),
+    );
+  }
+
+  *#untilWritable(callId: CallId, isWritable: boolean): Flow<void> {
+    if (isWritable || !this.#calls.has(callId)) return;
     yield* this.#flows.wait(Infinity, (done) => this.#calls.set(callId, () => done(null)));
   }
 }

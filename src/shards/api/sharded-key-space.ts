@@ -33,6 +33,7 @@ import type { Layout } from "../protocol/layout.ts";
 import { recordProblem } from "../protocol/ledger.ts";
 import { HistoryCalls } from "../snapshot/history-calls.ts";
 import type { GroupFiles } from "../store/group-files.ts";
+import { CallMemories } from "./call-memory.ts";
 import { Coordinator } from "./coordinator.ts";
 import { Flows } from "./flows.ts";
 import { KvCalls } from "./kv-calls.ts";
@@ -76,6 +77,7 @@ export class ShardedKeySpace implements KeySpace {
   readonly #revocations: Revocations;
   readonly #leaseChecks: LeaseChecks;
   readonly #permissions: Permissions;
+  readonly #memories: CallMemories;
   readonly #monitor: ShardMonitor;
   readonly #options: ShardedKeySpaceOptions;
   readonly #flows: Flows;
@@ -120,7 +122,14 @@ export class ShardedKeySpace implements KeySpace {
       electionTimeoutMs,
     });
     const coordinator = (this.#coordinator = this.#newCoordinator());
-    const permissions = (this.#permissions = new Permissions({ host, flows, client, sequencer }));
+    const memories = (this.#memories = new CallMemories(host));
+    const permissions = (this.#permissions = new Permissions({
+      host,
+      flows,
+      client,
+      sequencer,
+      memories,
+    }));
     this.#revocations = new Revocations({
       host,
       flows,
@@ -131,7 +140,7 @@ export class ShardedKeySpace implements KeySpace {
     });
     this.splitter = new Splitter({ host, flows, client, sequencer, coordinator, link });
     this.#monitor = new ShardMonitor({ host, ledger, node, isReachable, placement });
-    this.#leaseChecks = new LeaseChecks(host, flows, permissions);
+    this.#leaseChecks = new LeaseChecks(host, flows, permissions, memories);
     const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
     this.consensus = {
       ...ownConsensus(host),
@@ -261,6 +270,7 @@ export class ShardedKeySpace implements KeySpace {
       coordinator,
       sequencer,
       permissions,
+      memories: this.#memories,
       quota,
       client,
       batches,
@@ -283,7 +293,7 @@ export class ShardedKeySpace implements KeySpace {
         usual["etcdserverpb.Lease/LeaseLeases"],
       ),
       "etcdserverpb.Lease/LeaseTimeToLive": {
-        ...timeToLive,
+        ...this.#leaseChecks.cancellable(timeToLive),
         request: (callId, bytes, start, end) => {
           const { id, keys } = pb.decodeLeaseTimeToLiveRequest(bytes, start, end);
           if (keys) kv.timeToLiveWithKeys(callId, id);

@@ -20,7 +20,7 @@ import { WriteQueue } from "./write-queue.ts";
 
 /** Requests that wait for their turn or for a replica to catch up: some tens of megabytes. */
 const REQUESTS_MAX = 50_000;
-/** A long read is given up after this many times `patienceMs`: its request has timed out. */
+/** A long read that names no timeout is given up after this many times `patienceMs`. */
 const LONG_READ_PATIENCES = 10;
 
 interface Received {
@@ -176,11 +176,12 @@ export class GroupServer {
   }
 
   #read(group: number, state: GroupState, read: pb.Read, onAnswer: OnAnswer): void {
-    const { clock, raft, patienceMs, memory } = this.#options;
+    const { clock, raft, patienceMs } = this.#options;
     this.#longReads.start({
-      steps: state.keys.reader.read(read, memory.capBytes),
+      client: read.client,
+      begin: (size) => state.keys.reader.read(read, size),
       onAnswer,
-      untilMs: clock.monotonicMs() + LONG_READ_PATIENCES * patienceMs,
+      untilMs: clock.monotonicMs() + (read.timeoutMs || LONG_READ_PATIENCES * patienceMs),
       isCurrent: () => raft().stateMachine(group)?.state === state,
     });
   }

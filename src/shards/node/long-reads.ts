@@ -2,18 +2,19 @@
 
 import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Clock } from "../../platform/clock.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
-import { STEP_BYTES } from "../../state/kv/steps.ts";
-import { answerOf } from "../protocol/group-reader.ts";
+import { answerOf, READ_PAGE_BYTES, type ReadSize } from "../protocol/group-reader.ts";
 import type { OnAnswer } from "./link.ts";
 
 /** A read that needs no more steps than this does not wait for the long ones. */
 const QUICK_STEPS = 3;
-/** What a read may hold after those steps. */
-const WAITING_BYTES = QUICK_STEPS * STEP_BYTES;
+/** The reads that run side by side. Each may hold `LARGE_BYTES`. */
+const RUNNING_MAX = 8;
+/** More than a page needs. Only large sorts and the keys of large leases exceed it. */
+const LARGE_BYTES = 3 * READ_PAGE_BYTES;
 
 export interface LongReadsOptions {
   readonly clock: Clock;
@@ -21,9 +22,11 @@ export interface LongReadsOptions {
   readonly memory: MemoryAccount;
 }
 
-/** A read in progress. */
+/** A read that a coordinator has asked for. */
 export interface Reading {
-  readonly steps: Sliced<pb.Answer>;
+  readonly client: string;
+  /** Begins the read. It may be called again, and the earlier steps are then abandoned. */
+  readonly begin: (size: ReadSize) => Sliced<pb.Answer>;
   readonly onAnswer: OnAnswer;
   /** Its client no longer waits after this time. */
   readonly untilMs: number;
@@ -31,47 +34,86 @@ export interface Reading {
   readonly isCurrent: () => boolean;
 }
 
-/** Runs one read at a time in the background, so only one answer is large. */
+interface Run {
+  readonly reading: Reading;
+  readonly size: ReadSize;
+  readonly steps: Sliced<pb.Answer>;
+}
+
+/**
+ * Runs the oldest read of each client in the background. The clients take steps in turn.
+ *
+ * Invariant: a read that waits holds only its request.
+ * Invariant: at most one read takes steps while it holds more than `LARGE_BYTES`.
+ */
 export class LongReads implements Task {
   readonly #options: LongReadsOptions;
-  readonly #queue = new Queue<Reading>();
-  /** The same reads, for `tick`. */
-  readonly #waiting = new Set<Reading>();
+  /** The unanswered reads by client, oldest first. */
+  readonly #reads = new Map<string, Set<Reading>>();
+  readonly #running = new Queue<Run>();
+  /** The clients that have reads, but none that runs. */
+  readonly #waiting = new Queue<string>();
+  #large: Run | null = null;
 
   constructor(options: LongReadsOptions) {
     this.#options = options;
   }
 
-  /** Answers at once if the read is short. Refuses a long one if memory is short. */
+  /** Answers at once if the read is short. */
   start(reading: Reading): void {
-    const { memory, scheduler } = this.#options;
+    const { client, onAnswer } = reading;
+    const run = this.#begin(reading);
     for (let steps = 0; steps < QUICK_STEPS; steps += 1) {
-      const next = reading.steps.next();
-      if (next.done === true) return reading.onAnswer(next.value);
+      const next = run.steps.next();
+      if (next.done === true) return onAnswer(next.value);
     }
-    if (!memory.tryTake(WAITING_BYTES)) return reading.onAnswer(REFUSED);
-    this.#queue.push(reading);
-    this.#waiting.add(reading);
-    reading.onAnswer(QUEUED);
-    scheduler.add(this);
+    if (this.#reads.get(client)?.add(reading) === undefined) {
+      this.#reads.set(client, new Set([reading]));
+      if (this.#running.size < RUNNING_MAX) this.#running.push(run);
+      else this.#waiting.push(client);
+    }
+    onAnswer(QUEUED);
+    this.#options.scheduler.add(this);
   }
 
   /** Tells the coordinators to keep waiting. They would otherwise repeat the reads elsewhere. */
   tick(): void {
-    for (const { onAnswer } of this.#waiting) onAnswer(QUEUED);
+    for (const reads of this.#reads.values()) for (const { onAnswer } of reads) onAnswer(QUEUED);
   }
 
   step(): boolean {
     const { clock, memory } = this.#options;
-    const reading = this.#queue.peek();
-    if (reading === undefined) return true;
-    const isWanted = reading.isCurrent() && clock.monotonicMs() < reading.untilMs;
-    const answer = isWanted ? reading.steps.next().value : REFUSED;
-    if (answer === undefined) return false;
-    this.#waiting.delete(this.#queue.shift()!);
-    memory.release(WAITING_BYTES);
-    reading.onAnswer(answer);
+    memory.set(this.#running.size * READ_PAGE_BYTES);
+    const run = this.#running.shift();
+    if (run === undefined) return true;
+    const { reading, size, steps } = run;
+    let answer: pb.Answer | undefined;
+    if (!reading.isCurrent() || clock.monotonicMs() >= reading.untilMs) answer = REFUSED;
+    else if (size.bytes <= LARGE_BYTES || (this.#large ??= run) === run)
+      answer = steps.next().value;
+    if (this.#large === run && (answer !== undefined || size.bytes <= LARGE_BYTES))
+      this.#large = null;
+    if (answer === undefined) this.#running.push(run);
+    else this.#finish(reading, answer);
     return false;
+  }
+
+  #begin(reading: Reading): Run {
+    const size = { bytes: 0, bytesMax: this.#options.memory.capBytes };
+    return { reading, size, steps: reading.begin(size) };
+  }
+
+  #finish(reading: Reading, answer: pb.Answer): void {
+    const reads = this.#reads.get(reading.client)!;
+    reads.delete(reading);
+    if (reads.size > 0) this.#waiting.push(reading.client);
+    else this.#reads.delete(reading.client);
+    const client = this.#waiting.shift();
+    if (client !== undefined) {
+      const [oldest] = this.#reads.get(client)!;
+      this.#running.push(this.#begin(oldest!));
+    }
+    reading.onAnswer(answer);
   }
 }
 

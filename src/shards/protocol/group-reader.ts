@@ -41,6 +41,13 @@ export const READ_PAGE_BYTES = 1024 * 1024;
 const GET_VALUE_BYTES_MAX = 64 * 1024;
 const GETS_BYTES_MAX = 1024 * 1024;
 
+/** The memory of a read in progress, which updates `bytes` before it pauses. */
+export interface ReadSize {
+  bytes: number;
+  /** A larger result is given up. */
+  readonly bytesMax: number;
+}
+
 /** An answer with these fields. */
 export function answerOf(fields: Partial<pb.Answer>): pb.Answer {
   return { ...pb.createAnswer(), ...fields };
@@ -116,11 +123,8 @@ export class GroupReader {
     return bytes;
   }
 
-  /**
-   * The caller has waited until every write up to `read.revision` was executed. A result above
-   * `bytesMax` is given up.
-   */
-  *read(read: pb.Read, bytesMax: number): Sliced<pb.Answer> {
+  /** The caller has waited until every write up to `read.revision` was executed. */
+  *read(read: pb.Read, size: ReadSize): Sliced<pb.Answer> {
     const { store } = this;
     // The revisions above the store's have changed other groups only.
     const at = Math.min(read.revision, store.currentRevision);
@@ -129,7 +133,7 @@ export class GroupReader {
       return { ...range, revision: Math.min(wanted, store.currentRevision) };
     });
     const oldest = ranges.reduce((least, { revision }) => Math.min(least, revision), at);
-    const steps = this.#reading({ ...read, revision: at, ranges }, bytesMax);
+    const steps = this.#reading({ ...read, revision: at, ranges }, size);
     while (oldest >= store.compactRevision) {
       const next = steps.next();
       if (next.done === true) return next.value;
@@ -158,7 +162,7 @@ export class GroupReader {
   }
 
   /** Every revision in `read` is one of this store, and stays readable. */
-  *#reading(read: pb.Read, bytesMax: number): Sliced<pb.Answer> {
+  *#reading(read: pb.Read, size: ReadSize): Sliced<pb.Answer> {
     if (read.estimate !== undefined)
       return yield* this.#estimate(read.estimate, read.repeatedKeysMax);
     const probes: pb.Probed[] = [];
@@ -166,9 +170,9 @@ export class GroupReader {
       const exists = yield* this.exists(probe, read.revision);
       probes.push({ exists, holds: yield* this.#comparer.holdAllInSteps([probe], read.revision) });
     }
-    const leaseKeys = yield* this.leaseKeys(read);
+    const leaseKeys = yield* this.leaseKeys(read, size);
     const leases = read.leases.filter((lease) => this.#leases.of(lease) !== undefined);
-    const result = yield* this.#readRanges(yield* this.#pageOf(read), bytesMax);
+    const result = yield* this.#readRanges(yield* this.#pageOf(read), size);
     return resultAnswer(result, { probes, leaseKeys, leases });
   }
 
@@ -206,13 +210,13 @@ export class GroupReader {
   }
 
   /** Unlike an Executor, it gives up within a range that is too large. */
-  *#readRanges(ranges: readonly RangeRequest[], bytesMax: number): Sliced<TxnResult | TxnFailure> {
+  *#readRanges(ranges: readonly RangeRequest[], size: ReadSize): Sliced<TxnResult | TxnFailure> {
     const responses: OpResult[] = [];
     let [bytes, pausedAtBytes] = [0, 0];
     for (const range of ranges) {
-      if (bytes > bytesMax) return "replyTooLarge";
+      if (bytes > size.bytesMax) return "replyTooLarge";
       if (bytes - pausedAtBytes >= STEP_BYTES) {
-        pausedAtBytes = bytes;
+        size.bytes = pausedAtBytes = bytes;
         yield;
       }
       const { revision } = range;
@@ -220,8 +224,10 @@ export class GroupReader {
       this.store.counts.ranges += 1;
       if (range.rangeEnd.length === 0) this.#reader.write(range, revision, out);
       else {
-        for (const pause of new RangeReader(this.store).writeInSteps(range, revision, out)) {
-          if (bytes + out.totalBytes > bytesMax) return "replyTooLarge";
+        const reader = new RangeReader(this.store);
+        for (const pause of reader.writeInSteps(range, revision, out)) {
+          if (bytes + out.totalBytes > size.bytesMax) return "replyTooLarge";
+          size.bytes = bytes + Math.max(out.totalBytes, reader.expectedBytes);
           yield pause;
         }
       }
@@ -244,14 +250,20 @@ export class GroupReader {
   }
 
   /** The keys of leases that `read` asks for, in no order. */
-  *leaseKeys({ lease, allLeases, leaseKeysMax, leaseKeysExcept }: pb.Read): Sliced<Uint8Array[]> {
+  *leaseKeys(
+    { lease, allLeases, leaseKeysMax, leaseKeysExcept }: pb.Read,
+    size = { bytes: 0 },
+  ): Sliced<Uint8Array[]> {
     const keyIds = allLeases ? this.#leases.all() : this.#leases.of(lease);
     if (keyIds === undefined) return [];
     const [keys, key, except] = [[] as Uint8Array[], newSpan(), new KeySet(leaseKeysExcept)];
     let visited = 0;
     for (const keyId of keyIds) {
       this.store.keyOf(keyId, key);
-      if (!except.has(key) && keys.push(copyOfSpan(key)) === leaseKeysMax) break;
+      if (!except.has(key)) {
+        size.bytes += DECODED_KV_BYTES + key.end - key.start;
+        if (keys.push(copyOfSpan(key)) === leaseKeysMax) break;
+      }
       if (++visited % STEP_KEYS === 0) yield;
     }
     return keys;

@@ -44,7 +44,7 @@ export class WatchGate implements Handler {
     const waiting = this.#waiting.get(callId);
     if (waiting === undefined && (!isCreation || clusterConsensus.readNow())) {
       this.#watch.message!(callId, bytes, start, end);
-    } else if (!this.#memory.tryTake(REQUEST_BYTES + end - start)) {
+    } else if (!this.#memory.tryTakeFor(callId, REQUEST_BYTES + end - start)) {
       dispatcher.calls.abort(callId, WIRE_ERRORS.tooManyRequests);
     } else if (waiting === undefined) this.#wait(callId, [copyOf(bytes, start, end)]);
     else waiting.push(copyOf(bytes, start, end));
@@ -67,7 +67,7 @@ export class WatchGate implements Handler {
 
   resume(callId: CallId, { stream, requests }: Suspended): void {
     this.#watch.resume!(callId, stream);
-    this.#memory.take(bytesOf(requests));
+    this.#memory.takeFor(callId, bytesOf(requests));
     if (requests.length > 0) this.#wait(callId, [...requests]);
   }
 
@@ -76,7 +76,7 @@ export class WatchGate implements Handler {
     const covered = requests.length;
     const release = (): void => {
       const ready = requests.splice(0, covered);
-      this.#memory.release(bytesOf(ready));
+      this.#memory.releaseFor(callId, bytesOf(ready));
       if (requests.length > 0) this.#wait(callId, requests);
       else this.#waiting.delete(callId);
       for (const request of ready) this.#watch.message!(callId, request, 0, request.length);
@@ -94,7 +94,7 @@ export class WatchGate implements Handler {
     const requests = this.#waiting.get(callId) ?? [];
     this.#waiting.delete(callId);
     this.#host.service.clusterReads.cancel(callId);
-    this.#memory.release(bytesOf(requests));
+    this.#memory.releaseFor(callId, bytesOf(requests));
     return requests;
   }
 }

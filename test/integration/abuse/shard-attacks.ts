@@ -67,6 +67,10 @@ export const SHARD_ATTACKS: readonly Attack[] = [
       a.hold(methodOf(`etcdserverpb.Lease/${name}`), 20, 3000, OF_LEASE),
     ),
   ),
+  grpc("shards: leaders of different elections", (a) => {
+    const names = Array.from({ length: 20_000 }, (_, at) => get(`a/${at}`));
+    return a.call(methodOf("v3electionpb.Election/Leader"), 1, names);
+  }),
   grpc("shards: watches of different keys", async (attacker) => {
     const wire = await attacker.wire();
     let left = 100_000;
