@@ -4544,12 +4544,14 @@ export function putRequest(
 export interface Gets {
   revision: number;
   keys: Uint8Array[];
+  client: string;
 }
 
 export function createGets(): Gets {
   return {
     revision: 0,
     keys: [],
+    client: "",
   };
 }
 
@@ -4574,6 +4576,9 @@ export function mergeGets(m: Gets, c: Cursor): void {
       case 18:
         m.keys.push(readBytes(c));
         break;
+      case 26:
+        m.client = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -4588,6 +4593,9 @@ export function sizeGets(m: Gets): number {
   for (const v of m.keys) {
     n += 1 + delimitedSize(v.length);
   }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
   return n;
 }
 
@@ -4600,6 +4608,10 @@ export function encodeGets(m: Gets, into: Uint8Array, start: number): number {
   for (const v of m.keys) {
     into[at++] = 18;
     at = writeBytes(v, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.client, into, at);
   }
   return finish(into, at);
 }

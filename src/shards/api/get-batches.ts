@@ -1,6 +1,7 @@
 // Reads of single keys. They share one read index, and one message for each group.
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
+import { clientOf } from "../../platform/sched/fair-share.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
@@ -85,26 +86,33 @@ export class GetBatches {
   };
 
   #read(gets: readonly Get[], startMs: number): void {
-    const { host, sequencer, flows } = this.#options;
+    const { host, flows } = this.#options;
     if (flows.isStopped) return this.#fail(gets, "stopped", startMs);
     const { access, sink } = host.service;
-    const { routing } = sequencer.ledger;
     const isAllowed = ({ callId, key }: Get): boolean => {
       if (host.dispatcher.calls.find(callId) === null) return false;
       const refusal = access.checkGet(callId, newSpan(key));
       if (refusal !== null) sink.finish(callId, refusal.code, refusal.message);
       return refusal === null;
     };
-    const allowed = access.isEnabled ? gets.filter(isAllowed) : gets;
-    for (const [group, own] of Map.groupBy(allowed, ({ key }) => routing.groupOf(key))) {
-      while (own.length > 0) this.#ask(group, own.splice(0, MESSAGE_KEYS), startMs);
+    if (!access.isEnabled) return this.#askGroups("", gets, startMs);
+    // Users take turns at a replica, so they share no message.
+    const byUser = Map.groupBy(gets.filter(isAllowed), ({ callId }) => sink.caller(callId).user);
+    for (const [user, own] of byUser)
+      this.#askGroups(clientOf({ user, address: "" }), own, startMs);
+  }
+
+  #askGroups(clientName: string, gets: readonly Get[], startMs: number): void {
+    const { routing } = this.#options.sequencer.ledger;
+    for (const [group, own] of Map.groupBy(gets, ({ key }) => routing.groupOf(key))) {
+      while (own.length > 0) this.#ask(group, clientName, own.splice(0, MESSAGE_KEYS), startMs);
     }
   }
 
-  #ask(group: number, gets: readonly Get[], startMs: number): void {
+  #ask(group: number, clientName: string, gets: readonly Get[], startMs: number): void {
     const { host, flows, client, sequencer, onSkipped } = this.#options;
     const { revision } = sequencer.ledger;
-    const value = { revision, keys: gets.map(({ key }) => key) };
+    const value = { revision, keys: gets.map(({ key }) => key), client: clientName };
     flows.run(client.query(group, { case: "gets", value }, this.#deadlineMs(startMs)), (answer) => {
       if (answer === null || answer instanceof Failure) {
         return this.#fail(gets, answer?.code ?? "timeout", startMs);

@@ -65,13 +65,15 @@ export class GroupClient {
    * and was removed.
    */
   *query(group: number, kind: Query, untilMs: number): Flow<pb.Answer | null> {
-    const { flows, link, ledger, placement, heartbeatMs } = this.#options;
+    const { memberId, flows, link, ledger, placement, heartbeatMs } = this.#options;
     const request = { group, slots: ledger.count(group).resolved, kind };
     const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
     let busyUntilMs = 0;
     let refusals = 0;
+    let isAskedLocally = false;
     const onAnswer: OnAnswer = (answer) => {
       if (answer.status === pb.AnswerStatus.REFUSED) {
+        isAskedLocally = false;
         // A replica that is being rebuilt refuses every read. The next is then asked at once.
         if (++refusals === 1) first.wake();
         return;
@@ -90,7 +92,13 @@ export class GroupClient {
       // Ever more slowly, so that a read that is merely large is not repeated many times.
       yield* flows.wait(Math.min(untilMs, flows.nowMs + heartbeatMs * (tries + 1)), (done) => {
         first.wake = () => done(null);
-        link().ask(this.replica(group, tries), request, onAnswer);
+        const member = this.replica(group, tries);
+        if (member === memberId && kind.case !== "confirm") {
+          // A local read cannot be lost. Its copies would only add to an overload.
+          if (isAskedLocally) return;
+          isAskedLocally = true;
+        }
+        link().ask(member, request, onAnswer);
       });
       while (first.answer === null && flows.nowMs < Math.min(untilMs, busyUntilMs)) {
         yield* flows.wait(Math.min(untilMs, busyUntilMs), (done) => {

@@ -3,7 +3,7 @@
 import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
-/** Enough to keep a remote replica busy. Another client's short read waits behind this many. */
+/** Enough to keep a remote replica busy. */
 const WINDOW_READS = 32;
 /** A request counts as one read for each so many bytes, since a replica holds it uncounted. */
 const READ_BYTES = 128 * 1024;

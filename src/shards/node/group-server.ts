@@ -1,9 +1,9 @@
 // Answers requests for the groups that a member holds.
 
-import { Queue } from "../../base/queue.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import { RoundRobin } from "../../platform/sched/round-robin.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { answerOf } from "../protocol/group-reader.ts";
@@ -52,7 +52,8 @@ export class GroupServer {
   /** Set at a graceful shutdown. Commands are then refused, since their answers could be lost. */
   isLeaving = false;
   readonly #options: GroupServerOptions;
-  readonly #inbox = new Queue<Received>();
+  /** By client. */
+  readonly #inbox = new RoundRobin<Received>();
   /** Reads that wait, by group. */
   readonly #early = new Map<number, Received[]>();
   #earlyCount = 0;
@@ -114,14 +115,15 @@ export class GroupServer {
   }
 
   #enqueue(received: Received): void {
-    this.#inbox.push(received);
+    const { kind } = received.request;
+    const client = kind?.case === "read" || kind?.case === "gets" ? kind.value.client : "";
+    this.#inbox.add([client], received);
     this.#options.scheduler.add(this.#answering, "request");
   }
 
   readonly #answering: Task = {
     step: () => {
-      const received = this.#inbox.shift();
-      if (received !== undefined) this.#answer(received);
+      if (this.#inbox.size > 0) this.#answer(this.#inbox.take());
       return this.#inbox.size === 0;
     },
   };

@@ -41,7 +41,7 @@ interface Run {
 }
 
 /**
- * Runs the oldest read of each client in the background. The clients take steps in turn.
+ * Runs the oldest read of each client in the background. The clients take turns.
  *
  * Invariant: a read that waits holds only its request.
  * Invariant: at most one read takes steps while it holds more than `LARGE_BYTES`.
@@ -81,21 +81,30 @@ export class LongReads implements Task {
     for (const reads of this.#reads.values()) for (const { onAnswer } of reads) onAnswer(QUEUED);
   }
 
-  step(): boolean {
+  step(deadlineMs: number): boolean {
     const { clock, memory } = this.#options;
     memory.set(this.#running.size * READ_PAGE_BYTES);
     const run = this.#running.shift();
     if (run === undefined) return true;
-    const { reading, size, steps } = run;
+    const { reading, size } = run;
     let answer: pb.Answer | undefined;
     if (!reading.isCurrent() || clock.monotonicMs() >= reading.untilMs) answer = REFUSED;
     else if (size.bytes <= LARGE_BYTES || (this.#large ??= run) === run)
-      answer = steps.next().value;
+      answer = this.#advance(run, deadlineMs);
     if (this.#large === run && (answer !== undefined || size.bytes <= LARGE_BYTES))
       this.#large = null;
     if (answer === undefined) this.#running.push(run);
     else this.#finish(reading, answer);
     return false;
+  }
+
+  /** A turn is a time slice, because the steps of one read can cost far more than another's. */
+  #advance({ steps, size }: Run, deadlineMs: number): pb.Answer | undefined {
+    for (;;) {
+      const answer = steps.next().value;
+      if (answer !== undefined || size.bytes > LARGE_BYTES) return answer;
+      if (this.#options.clock.monotonicMs() >= deadlineMs) return undefined;
+    }
   }
 
   #begin(reading: Reading): Run {
