@@ -14,7 +14,11 @@ export class Failure extends Error {
   readonly code: RequestError;
 
   constructor(code: RequestError) {
+    // A stack trace would take a tenth of the time in a flood of refused calls.
+    const { stackTraceLimit } = Error;
+    Error.stackTraceLimit = 0;
     super(code);
+    Error.stackTraceLimit = stackTraceLimit;
     this.code = code;
   }
 }

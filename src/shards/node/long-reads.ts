@@ -15,6 +15,12 @@ const QUICK_STEPS = 3;
 const RUNNING_MAX = 8;
 /** More than a page needs. Only large sorts and the keys of large leases exceed it. */
 const LARGE_BYTES = 3 * READ_PAGE_BYTES;
+/**
+ * A read has a deadline, and a flood leaves background tasks only 2% of the time. So a turn lasts
+ * for this part of the pause before it, up to a tenth of the default heartbeat interval.
+ */
+const TURN_FRACTION = 1 / 3;
+const TURN_MS_MAX = 10;
 
 export interface LongReadsOptions {
   readonly clock: Clock;
@@ -54,6 +60,8 @@ export class LongReads implements Task {
   /** The clients that have reads, but none that runs. */
   readonly #waiting = new Queue<string>();
   #large: Run | null = null;
+  /** The end of the last turn; Infinity while there are no reads. */
+  #pausedAtMs = Infinity;
 
   constructor(options: LongReadsOptions) {
     this.#options = options;
@@ -81,30 +89,30 @@ export class LongReads implements Task {
     for (const reads of this.#reads.values()) for (const { onAnswer } of reads) onAnswer(QUEUED);
   }
 
-  step(deadlineMs: number): boolean {
-    const { clock, memory } = this.#options;
-    memory.set(this.#running.size * READ_PAGE_BYTES);
+  /** A turn is measured in time, because the steps of one read can cost far more than another's. */
+  step(deadlineMs: number, nowMs: number): boolean {
     const run = this.#running.shift();
     if (run === undefined) return true;
     const { reading, size } = run;
-    let answer: pb.Answer | undefined;
-    if (!reading.isCurrent() || clock.monotonicMs() >= reading.untilMs) answer = REFUSED;
-    else if (size.bytes <= LARGE_BYTES || (this.#large ??= run) === run)
-      answer = this.#advance(run, deadlineMs);
-    if (this.#large === run && (answer !== undefined || size.bytes <= LARGE_BYTES))
-      this.#large = null;
+    const turnMs = Math.min(TURN_MS_MAX, (nowMs - this.#pausedAtMs) * TURN_FRACTION);
+    const isWanted = reading.isCurrent() && nowMs < reading.untilMs;
+    const answer = isWanted ? this.#advance(run, Math.max(deadlineMs, nowMs + turnMs)) : REFUSED;
+    const isLarge = answer === undefined && size.bytes > LARGE_BYTES;
+    if (this.#large === run && !isLarge) this.#large = null;
     if (answer === undefined) this.#running.push(run);
     else this.#finish(reading, answer);
+    this.#options.memory.set(this.#running.size * READ_PAGE_BYTES);
+    if (this.#running.size === 0) this.#pausedAtMs = Infinity;
     return false;
   }
 
-  /** A turn is a time slice, because the steps of one read can cost far more than another's. */
-  #advance({ steps, size }: Run, deadlineMs: number): pb.Answer | undefined {
-    for (;;) {
-      const answer = steps.next().value;
-      if (answer !== undefined || size.bytes > LARGE_BYTES) return answer;
-      if (this.#options.clock.monotonicMs() >= deadlineMs) return undefined;
+  #advance(run: Run, untilMs: number): pb.Answer | undefined {
+    while (run.size.bytes <= LARGE_BYTES || (this.#large ??= run) === run) {
+      const answer = run.steps.next().value;
+      this.#pausedAtMs = this.#options.clock.monotonicMs();
+      if (answer !== undefined || this.#pausedAtMs >= untilMs) return answer;
     }
+    return undefined;
   }
 
   #begin(reading: Reading): Run {

@@ -58,7 +58,6 @@ export const SHARD_ATTACKS: readonly Attack[] = [
   grpc("shards: compares", (a) => a.hold(TXN, 20, 30, repeat(128, COMPARE))),
   grpc("shards: one long transaction", (a) => a.call(TXN, 1, [nest(60, repeat(60, COMPARE))])),
   grpc("shards: one large transaction", (a) => a.hold(TXN, 1, 1, repeat(128, rangeOp(LIST)))),
-  grpc("shards: largest responses", (a) => a.hold(TXN, 1, 1, repeat(5, rangeOp(LIST)))),
   grpc("shards: sorts with a limit", (a) => a.hold(RANGE, 10, 500, FIRST_BY_VALUE)),
   grpc("shards: medium values", (a) => a.hold(RANGE, 20, 3000, get("a/medium"))),
   grpc("shards: large values", (a) => a.hold(RANGE, 20, 3000, get("a/large"))),
@@ -70,6 +69,13 @@ export const SHARD_ATTACKS: readonly Attack[] = [
   grpc("shards: leaders of different elections", (a) => {
     const names = Array.from({ length: 20_000 }, (_, at) => get(`a/${at}`));
     return a.call(methodOf("v3electionpb.Election/Leader"), 1, names);
+  }),
+  grpc("shards: largest responses", async (attacker) => {
+    const wire = await attacker.wire();
+    for (const megabytes of [200, 100, 60, 60]) {
+      const txn = nest(megabytes / 20, repeat(20, rangeOp(get("a/large"))));
+      await wire.call(`/${TXN.path}`, txn, { token: attacker.token });
+    }
   }),
   grpc("shards: watches of different keys", async (attacker) => {
     const wire = await attacker.wire();

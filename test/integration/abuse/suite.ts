@@ -34,7 +34,9 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const holdMs = Number(option("--hold") ?? HOLD_MS);
   const sample = <T>(all: T[], count: number): T[] =>
     size === "full" ? all : evenlySpaced(all, count, seed);
-  const [member, ...others] = Object.keys(PROGRAMS);
+  // Reads of shards have a deadline, which a flood on a busy machine can make them miss.
+  const isAffordable = (name: string): boolean => size === "full" || !name.endsWith("-with-shards");
+  const [member, ...others] = Object.keys(PROGRAMS).filter(isAffordable);
   const result = { passed: 0, failed: 0 };
   for (const name of option("--program")?.split(",") ?? [member!, ...sample(others, 1)]) {
     await withProgram(name, async (fixture, program) => {
@@ -48,7 +50,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
         }
       }
       for (const { log } of fixture.members) {
- assert.equal(/.*failed to handle a request.*/.exec(log)?.[0], undefined);}
+        assert.equal(/.*failed to handle a request.*/.exec(log)?.[0], undefined);
+      }
       // Root's logins have no user either.
       const grownBytes = fixture.anonymousAuditBytes() - auditBytes;
       assert.ok(grownBytes < ANONYMOUS_AUDIT_BYTES_MAX, `${grownBytes} bytes of audit records`);
@@ -72,7 +75,8 @@ function withProgram(name: string, use: (fixture: Fixture, program: Running) => 
       program = await PROGRAMS[name]!(fixture);
       await use(fixture, program);
     } finally {
-      for (const { ending, log } of fixture.members) if (ending !== null) console.log(log.slice(-4000));
+      for (const { ending, log } of fixture.members)
+        if (ending !== null) console.log(log.slice(-4000));
       await Promise.all([program?.stop?.(), fixture.stop()]);
     }
   });
