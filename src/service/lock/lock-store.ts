@@ -39,7 +39,7 @@ export interface OldestSearch {
    * Works for less than a millisecond. After "busy" it wants the next call at once, and after
    * "waiting" it will wake its owner. It may return the same result until `discard`.
    */
-  step(): Oldest | "busy" | "waiting";
+  step(hasWaiters: boolean): Oldest | "busy" | "waiting";
   /** The next result must not be older than the member's revision now. */
   discard(): void;
   close(): void;

@@ -104,7 +104,7 @@ export class WaitQueue implements WatchOwner {
   /** Works for less than a millisecond. Returns true when the queue is idle. */
   step(): boolean {
     if (this.isEmpty) return true;
-    const oldest = this.#search.step();
+    const oldest = this.#search.step(this.#waiters.size > 0);
     if (typeof oldest === "string") return oldest === "waiting";
     for (let left = NOTIFIED_PER_STEP; left > 0; left -= 1) {
       if (this.#notifyOne(oldest)) continue;

@@ -21,7 +21,7 @@ export class CallMemory {
   readonly #callId: CallId | null;
   #isClosed = false;
 
-  /** `callId` is null for the member's own reads. */
+  /** `callId` is null for the reads of locks. Those are few, and must pass a full account. */
   constructor(account: MemoryAccount, callId: CallId | null, client = "") {
     this.client = client;
     this.#account = account;
@@ -37,9 +37,7 @@ export class CallMemory {
   tryTake(bytes: number): boolean {
     this.failIfClosed();
     const isTaken =
-      this.#callId === null
-        ? this.#account.tryTake(bytes, this.heldBytes)
-        : this.#account.tryTakeFor(this.#callId, bytes, this.heldBytes);
+      this.#callId === null || this.#account.tryTakeFor(this.#callId, bytes, this.heldBytes);
     if (isTaken) this.heldBytes += bytes;
     return isTaken;
   }
@@ -57,8 +55,7 @@ export class CallMemory {
   /** Counts memory that cannot be refused. Negative `bytes` release it. */
   take(bytes: number): void {
     if (this.#isClosed) return;
-    if (this.#callId === null) this.#account.take(bytes);
-    else this.#account.takeFor(this.#callId, bytes);
+    if (this.#callId !== null) this.#account.takeFor(this.#callId, bytes);
     this.heldBytes += bytes;
   }
 

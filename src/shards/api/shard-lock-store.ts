@@ -3,6 +3,7 @@
 import { newSpan } from "../../base/span.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
+import { RoundRobin } from "../../platform/sched/round-robin.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { encodeKeyValueToBytes, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -13,6 +14,9 @@ import { Footprint } from "../protocol/footprint.ts";
 import { CallMemory } from "./call-memory.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
+
+/** The searches that run at once. Each holds one key of each group. */
+const SEARCHES_MAX = 32;
 
 export interface ShardLockStoreOptions {
   readonly flows: Flows;
@@ -26,13 +30,16 @@ export interface ShardLockStoreOptions {
 export class ShardLockStore implements LockStore {
   readonly isLocal = false;
   readonly #options: ShardLockStoreOptions;
+  /** Queries need only the right to read, so they take turns with the searches for waiters. */
+  readonly #queued = new RoundRobin<Flow<void>>();
+  #searches = 0;
 
   constructor(options: ShardLockStoreOptions) {
     this.#options = options;
   }
 
   find(...[key, done, failed]: Parameters<LockStore["find"]>): void {
-    this.#options.flows.run(this.#first({ key }), (outcome) => {
+    this.#options.flows.run(this.#first("lock waiters", { key }), (outcome) => {
       if (outcome instanceof Failure) return failed(WIRE_ERRORS[outcome.code]);
       const { kv, revision } = outcome;
       done(kv === undefined ? null : { ...kv, value: () => newSpan(kv.value) }, revision);
@@ -50,25 +57,45 @@ export class ShardLockStore implements LockStore {
       result = found;
       if (!isClosed) wake();
     };
+    let dequeue = (): void => {};
     return {
-      step: () => {
+      step: (hasWaiters) => {
         if (result !== null) return result;
         result = "waiting";
-        this.#options.flows.run(this.#oldest(prefix), (outcome) => {
-          if (!(outcome instanceof Failure)) end(outcome);
-        });
+        const client = hasWaiters ? "lock waiters" : "leader queries";
+        const flow = this.#search(prefix, client, end);
+        this.#queued.add([client], flow);
+        dequeue = () => void this.#queued.delete([client], flow);
+        this.#startSearch();
         return result;
       },
       discard: () => void (result = null),
-      close: () => void (isClosed = true),
+      close: () => {
+        isClosed = true;
+        dequeue();
+      },
     };
   }
 
+  #startSearch(): void {
+    const { flows } = this.#options;
+    if (this.#searches === SEARCHES_MAX || this.#queued.size === 0 || flows.isStopped) return;
+    this.#searches += 1;
+    flows.run(this.#queued.take(), () => {
+      this.#searches -= 1;
+      this.#startSearch();
+    });
+  }
+
+  *#search(prefix: Uint8Array, client: string, done: (found: Oldest | null) => void): Flow<void> {
+    done(yield* this.#oldest(prefix, client));
+  }
+
   /** Returns null, after a pause, if the read has failed. Fails only when the member stops. */
-  *#oldest(prefix: Uint8Array): Flow<Oldest | null> {
+  *#oldest(prefix: Uint8Array, client: string): Flow<Oldest | null> {
     const order = { sortOrder: SortOrder.ascend, sortTarget: SortTarget.create };
     try {
-      const { kv, revision } = yield* this.#first({
+      const { kv, revision } = yield* this.#first(client, {
         key: prefix,
         rangeEnd: endOf(prefix),
         ...order,
@@ -83,7 +110,10 @@ export class ShardLockStore implements LockStore {
     }
   }
 
-  *#first(range: Partial<pb.RangeRequest>): Flow<{ kv: KeyValue | undefined; revision: number }> {
+  *#first(
+    client: string,
+    range: Partial<pb.RangeRequest>,
+  ): Flow<{ kv: KeyValue | undefined; revision: number }> {
     const { flows, coordinator, timeoutMs } = this.#options;
     const value = { ...pb.createRangeRequest(), ...range, limit: 1 };
     const txn: pb.TxnRequest = {
@@ -91,8 +121,14 @@ export class ShardLockStore implements LockStore {
       success: [{ request: { case: "requestRange", value } }],
       failure: [],
     };
-    using memory = new CallMemory(this.#options.memory, null);
-    const job = { txn, footprint: new Footprint(txn), memory, untilMs: flows.nowMs + timeoutMs };
+    using memory = new CallMemory(this.#options.memory, null, client);
+    const job = {
+      txn,
+      footprint: new Footprint(txn),
+      memory,
+      request: memory,
+      untilMs: flows.nowMs + timeoutMs,
+    };
     const { revision, response } = yield* coordinator.readTxn(job, true);
     return { kv: (response.responses[0]!.response!.value as pb.RangeResponse).kvs[0], revision };
   }

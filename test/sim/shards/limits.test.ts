@@ -140,6 +140,20 @@ test("a large range is read from each group in pages", (t) => {
   assert.equal(usedBytes(machine, "ranges"), 0);
 });
 
+test("the reads of one client wait on the coordinator, and end there when they are cancelled", (t) => {
+  const { world, machine } = started(1, { shards: 1 });
+  const member = machine.member!;
+  const reads = t.mock.method(GroupReader.prototype, "read");
+  let answers = 0;
+  const request = rangeBytes({ serializable: true });
+  const calls = Array.from({ length: 200 }, () =>
+    member.call("Range", request, ({ ok }) => (answers += Number(ok))),
+  );
+  for (const callId of calls.slice(50, 150)) member.cancel(callId);
+  world.clock.runFor(100);
+  assert.deepEqual([answers, reads.mock.callCount(), usedBytes(machine, "ranges")], [100, 100, 0]);
+});
+
 test("a read above the memory budget is refused", () => {
   // This limit gives the smallest budget, 16 MiB.
   const { world, machine } = started(1, { shards: 4, memoryLimitBytes: 100 * MIB });
