@@ -55,6 +55,8 @@ import { WriteBatches } from "./write-batches.ts";
 const NO_FEDERATION = "skein: a sharded cluster cannot be in a federation";
 /** The first of the two bytes of the tag with which a ShardEntry begins. */
 const ENTRY_TAG = ((RequestField.shardEntry * 8 + 2) & 0x7f) | 0x80;
+/** Of the memory limit. A response is held decoded and encoded, beside an earlier, unread one. */
+const READ_FRACTION_MAX = 1 / 8;
 
 export interface ShardedKeySpaceOptions {
   readonly host: KeySpaceHost;
@@ -251,7 +253,7 @@ export class ShardedKeySpace implements KeySpace {
       sequencer: this.sequencer,
       lessor,
       random,
-      readBytesMax: memory.totalBytes,
+      readBytesMax: Math.min(memory.totalBytes, memory.limitBytes * READ_FRACTION_MAX),
       resultBytesMax: memory.capBytes("replies"),
       repeatedKeysMax: config.maxTxnRepeatedKeys,
       patienceMs: config.electionTimeoutMs,
