@@ -39,7 +39,7 @@ export interface Job {
   readonly memory: CallMemory;
   /** Absent for the member's own reads. */
   readonly check?: Check;
-  /** The memory of a client's request. Its reads share that client's windows, unless it holds freezes. */
+  /** The request's memory. Its reads wait in its client's windows, unless it holds freezes. */
   readonly request?: CallMemory;
 }
 

@@ -125,21 +125,9 @@ export class ShardedKeySpace implements KeySpace {
     });
     const coordinator = (this.#coordinator = this.#newCoordinator());
     const memories = (this.#memories = new CallMemories(host));
-    const permissions = (this.#permissions = new Permissions({
-      host,
-      flows,
-      client,
-      sequencer,
-      memories,
-    }));
-    this.#revocations = new Revocations({
-      host,
-      flows,
-      client,
-      sequencer,
-      coordinator,
-      permissions,
-    });
+    const parts = { host, flows, client, sequencer };
+    const permissions = (this.#permissions = new Permissions({ ...parts, memories }));
+    this.#revocations = new Revocations({ ...parts, coordinator, permissions });
     this.splitter = new Splitter({ host, flows, client, sequencer, coordinator, link });
     this.#monitor = new ShardMonitor({ host, ledger, node, isReachable, placement });
     this.#leaseChecks = new LeaseChecks(host, flows, permissions, memories);

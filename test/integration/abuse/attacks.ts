@@ -49,7 +49,8 @@ const HEADER_FRAMES = [1, 9].map((type) => rawFrame(type, 0, 1, Buffer.alloc(16_
 /** A watch from the first revision. */
 const HISTORY = field(1, LIST, Buffer.of(0x18, 1));
 export const rangeOp = (range: Uint8Array): Buffer => field(2, field(1, range));
-export const nest = (count: number, txn: Uint8Array): Buffer => repeat(count, field(2, field(4, txn)));
+export const nest = (count: number, txn: Uint8Array): Buffer =>
+  repeat(count, field(2, field(4, txn)));
 const nested = (leaf: Uint8Array): Buffer => nest(40, nest(40, repeat(48, leaf)));
 
 /** Each of these fills one shared resource. */

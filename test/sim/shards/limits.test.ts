@@ -140,7 +140,7 @@ test("a large range is read from each group in pages", (t) => {
   assert.equal(usedBytes(machine, "ranges"), 0);
 });
 
-test("the reads of one client wait on the coordinator, and end there when they are cancelled", (t) => {
+test("a client's reads wait on the coordinator, and end there if they are cancelled", (t) => {
   const { world, machine } = started(1, { shards: 1 });
   const member = machine.member!;
   const reads = t.mock.method(GroupReader.prototype, "read");
