@@ -125,9 +125,9 @@ export class ShardedKeySpace implements KeySpace {
     });
     const coordinator = (this.#coordinator = this.#newCoordinator());
     const memories = (this.#memories = new CallMemories(host));
-    const parts = { host, flows, client, sequencer };
-    const permissions = (this.#permissions = new Permissions({ ...parts, memories }));
-    this.#revocations = new Revocations({ ...parts, coordinator, permissions });
+    const permissions = new Permissions({ host, flows, client, sequencer, memories });
+    this.#permissions = permissions;
+    this.#revocations = this.#newRevocations();
     this.splitter = new Splitter({ host, flows, client, sequencer, coordinator, link });
     this.#monitor = new ShardMonitor({ host, ledger, node, isReachable, placement });
     this.#leaseChecks = new LeaseChecks(host, flows, permissions, memories);
@@ -229,6 +229,17 @@ export class ShardedKeySpace implements KeySpace {
   endCalls(): void {
     this.#flows.stop();
     this.#batches.stop();
+  }
+
+  #newRevocations(): Revocations {
+    return new Revocations({
+      host: this.#options.host,
+      flows: this.#flows,
+      client: this.#client,
+      sequencer: this.sequencer,
+      coordinator: this.#coordinator,
+      permissions: this.#permissions,
+    });
   }
 
   #newCoordinator(): Coordinator {
