@@ -4544,12 +4544,14 @@ export function putRequest(
 export interface Gets {
   revision: number;
   keys: Uint8Array[];
+  client: string;
 }
 
 export function createGets(): Gets {
   return {
     revision: 0,
     keys: [],
+    client: "",
   };
 }
 
@@ -4574,6 +4576,9 @@ export function mergeGets(m: Gets, c: Cursor): void {
       case 18:
         m.keys.push(readBytes(c));
         break;
+      case 26:
+        m.client = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -4588,6 +4593,9 @@ export function sizeGets(m: Gets): number {
   for (const v of m.keys) {
     n += 1 + delimitedSize(v.length);
   }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
   return n;
 }
 
@@ -4600,6 +4608,10 @@ export function encodeGets(m: Gets, into: Uint8Array, start: number): number {
   for (const v of m.keys) {
     into[at++] = 18;
     at = writeBytes(v, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.client, into, at);
   }
   return finish(into, at);
 }
@@ -4621,6 +4633,8 @@ export interface Read {
   estimate: TxnRequest | undefined;
   repeatedKeysMax: number;
   pageBytes: number;
+  client: string;
+  timeoutMs: number;
   allLeases: boolean;
   leaseKeysExcept: KeyRange[];
 }
@@ -4636,6 +4650,8 @@ export function createRead(): Read {
     estimate: undefined,
     repeatedKeysMax: 0,
     pageBytes: 0,
+    client: "",
+    timeoutMs: 0,
     allLeases: false,
     leaseKeysExcept: [],
   };
@@ -4706,6 +4722,12 @@ export function mergeRead(m: Read, c: Cursor): void {
       case 72:
         m.pageBytes = readUint32(c);
         break;
+      case 82:
+        m.client = readString(c);
+        break;
+      case 88:
+        m.timeoutMs = readUint32(c);
+        break;
       case 160:
         m.allLeases = readBool(c);
         break;
@@ -4772,6 +4794,12 @@ export function measureRead(m: Read, tape: SizeTape): number {
   if (m.pageBytes !== 0) {
     n += 1 + varintSize(m.pageBytes);
   }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
+  if (m.timeoutMs !== 0) {
+    n += 1 + varintSize(m.timeoutMs);
+  }
   if (m.allLeases) {
     n += 2 + 1;
   }
@@ -4829,6 +4857,14 @@ export function putRead(
   if (m.pageBytes !== 0) {
     into[at++] = 72;
     at = writeVarint(m.pageBytes, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 82;
+    at = writeText(m.client, into, at);
+  }
+  if (m.timeoutMs !== 0) {
+    into[at++] = 88;
+    at = writeVarint(m.timeoutMs, into, at);
   }
   if (m.allLeases) {
     into[at++] = 160;

@@ -7,7 +7,9 @@ import type { Link, OnAnswer } from "../node/link.ts";
 import { answerOf } from "../protocol/group-reader.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
+import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
+import { ReadWindows } from "./read-windows.ts";
 
 /** A replica that works on a long read says so at each heartbeat. It may miss this many. */
 const SILENT_HEARTBEATS_MAX = 5;
@@ -32,9 +34,31 @@ export type Query = Exclude<pb.RequestKind, { case: "writes" | "freeze" } | unde
 /** Sends the requests that any replica of a group takes. */
 export class GroupClient {
   readonly #options: GroupClientOptions;
+  readonly #windows: ReadWindows;
 
   constructor(options: GroupClientOptions) {
     this.#options = options;
+    this.#windows = new ReadWindows(options.flows);
+  }
+
+  /** Like `query`. With the memory of its `request`, the read waits behind those of its client. */
+  read(
+    group: number,
+    read: pb.Read,
+    untilMs: number,
+    request?: CallMemory,
+  ): Flow<pb.Answer | null> {
+    const flow = this.#read(group, read, untilMs, request?.client ?? "");
+    return request === undefined ? flow : this.#windows.within(group, request, untilMs, flow);
+  }
+
+  *#read(group: number, read: pb.Read, untilMs: number, client: string): Flow<pb.Answer | null> {
+    const timeoutMs = Math.ceil(untilMs - this.#options.flows.nowMs);
+    return yield* this.query(
+      group,
+      { case: "read", value: { ...read, client, timeoutMs } },
+      untilMs,
+    );
   }
 
   /**
@@ -43,16 +67,18 @@ export class GroupClient {
    * and was removed.
    */
   *query(group: number, kind: Query, untilMs: number): Flow<pb.Answer | null> {
-    const { flows, link, ledger, placement, heartbeatMs } = this.#options;
+    const { memberId, flows, link, ledger, placement, heartbeatMs } = this.#options;
     const request = { group, slots: ledger.count(group).resolved, kind };
     const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
     let busyUntilMs = 0;
     let refusals = 0;
+    let isAskedLocally = false;
     const isImport = kind.case === "import";
     const onAnswer: OnAnswer = (answer) => {
       const isInDoubt = isImport && answer.status === pb.AnswerStatus.IN_DOUBT;
       if (answer.status === pb.AnswerStatus.REFUSED || isInDoubt) {
         if (isImport) busyUntilMs = 0;
+        isAskedLocally = false;
         // A replica that is being rebuilt refuses every read. The next is then asked at once.
         if (++refusals === 1) first.wake();
         return;
@@ -72,7 +98,13 @@ export class GroupClient {
       // Ever more slowly, so that a read that is merely large is not repeated many times.
       yield* flows.wait(Math.min(untilMs, flows.nowMs + heartbeatMs * (tries + 1)), (done) => {
         first.wake = () => done(null);
-        link().ask(this.replica(group, tries), request, onAnswer);
+        const member = this.replica(group, tries);
+        if (member === memberId && kind.case !== "confirm") {
+          // A local read cannot be lost. Its copies would only add to an overload.
+          if (isAskedLocally) return;
+          isAskedLocally = true;
+        }
+        link().ask(member, request, onAnswer);
       });
       while (first.answer === null && flows.nowMs < Math.min(untilMs, busyUntilMs)) {
         yield* flows.wait(Math.min(untilMs, busyUntilMs), (done) => {

@@ -33,6 +33,7 @@ import type { Layout } from "../protocol/layout.ts";
 import { recordProblem } from "../protocol/ledger.ts";
 import { HistoryCalls } from "../snapshot/history-calls.ts";
 import type { GroupFiles } from "../store/group-files.ts";
+import { CallMemories } from "./call-memory.ts";
 import { Coordinator } from "./coordinator.ts";
 import { Flows } from "./flows.ts";
 import { KvCalls } from "./kv-calls.ts";
@@ -54,6 +55,8 @@ import { WriteBatches } from "./write-batches.ts";
 const NO_FEDERATION = "skein: a sharded cluster cannot be in a federation";
 /** The first of the two bytes of the tag with which a ShardEntry begins. */
 const ENTRY_TAG = ((RequestField.shardEntry * 8 + 2) & 0x7f) | 0x80;
+/** Of the memory limit. A response is held decoded and encoded, beside an earlier, unread one. */
+const READ_FRACTION_MAX = 1 / 8;
 
 export interface ShardedKeySpaceOptions {
   readonly host: KeySpaceHost;
@@ -76,6 +79,7 @@ export class ShardedKeySpace implements KeySpace {
   readonly #revocations: Revocations;
   readonly #leaseChecks: LeaseChecks;
   readonly #permissions: Permissions;
+  readonly #memories: CallMemories;
   readonly #monitor: ShardMonitor;
   readonly #options: ShardedKeySpaceOptions;
   readonly #flows: Flows;
@@ -120,18 +124,13 @@ export class ShardedKeySpace implements KeySpace {
       electionTimeoutMs,
     });
     const coordinator = (this.#coordinator = this.#newCoordinator());
-    const permissions = (this.#permissions = new Permissions({ host, flows, client, sequencer }));
-    this.#revocations = new Revocations({
-      host,
-      flows,
-      client,
-      sequencer,
-      coordinator,
-      permissions,
-    });
+    const memories = (this.#memories = new CallMemories(host));
+    const permissions = new Permissions({ host, flows, client, sequencer, memories });
+    this.#permissions = permissions;
+    this.#revocations = this.#newRevocations();
     this.splitter = new Splitter({ host, flows, client, sequencer, coordinator, link });
     this.#monitor = new ShardMonitor({ host, ledger, node, isReachable, placement });
-    this.#leaseChecks = new LeaseChecks(host, flows, permissions);
+    this.#leaseChecks = new LeaseChecks(host, flows, permissions, memories);
     const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
     this.consensus = {
       ...ownConsensus(host),
@@ -232,6 +231,17 @@ export class ShardedKeySpace implements KeySpace {
     this.#batches.stop();
   }
 
+  #newRevocations(): Revocations {
+    return new Revocations({
+      host: this.#options.host,
+      flows: this.#flows,
+      client: this.#client,
+      sequencer: this.sequencer,
+      coordinator: this.#coordinator,
+      permissions: this.#permissions,
+    });
+  }
+
   #newCoordinator(): Coordinator {
     const { platform, config, lessor } = this.#options.host;
     const { memory, random } = platform;
@@ -242,7 +252,7 @@ export class ShardedKeySpace implements KeySpace {
       sequencer: this.sequencer,
       lessor,
       random,
-      readBytesMax: memory.totalBytes,
+      readBytesMax: Math.min(memory.totalBytes, memory.limitBytes * READ_FRACTION_MAX),
       resultBytesMax: memory.capBytes("replies"),
       repeatedKeysMax: config.maxTxnRepeatedKeys,
       patienceMs: config.electionTimeoutMs,
@@ -261,6 +271,7 @@ export class ShardedKeySpace implements KeySpace {
       coordinator,
       sequencer,
       permissions,
+      memories: this.#memories,
       quota,
       client,
       batches,
@@ -283,7 +294,7 @@ export class ShardedKeySpace implements KeySpace {
         usual["etcdserverpb.Lease/LeaseLeases"],
       ),
       "etcdserverpb.Lease/LeaseTimeToLive": {
-        ...timeToLive,
+        ...this.#leaseChecks.cancellable(timeToLive),
         request: (callId, bytes, start, end) => {
           const { id, keys } = pb.decodeLeaseTimeToLiveRequest(bytes, start, end);
           if (keys) kv.timeToLiveWithKeys(callId, id);
