@@ -41,7 +41,9 @@ export class ShardMonitor {
   refusals(): readonly Refusal[] {
     const problem = this.problem();
     if (problem === null) return NO_REFUSALS;
-    const message = `${problem}; start the members that skeinctl shard status shows as down`;
+    const message =
+      `${problem}; start the members that skeinctl shard status shows as down, ` +
+      "and check that all members can connect to each other's peer ports";
     const refusesReads = this.#options.ledger.routing.all.every((group) =>
       this.#lacksLeader(group),
     );
