@@ -1,6 +1,7 @@
 // The KV service of a sharded cluster. Gets and most writes travel in batches. Every other call
 // becomes a transaction for the coordinator.
 
+import type { Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, copyOf, copyOfSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
@@ -19,11 +20,12 @@ import type { Quota } from "../../state/apply/quota.ts";
 import type { AuthInfo } from "../../state/auth/auth-store.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { refusedByAlarm, txnCost } from "../../state/kv/gate.ts";
-import { STEP_BYTES } from "../../state/kv/steps.ts";
+import { STEP_BYTES, STEP_KEYS } from "../../state/kv/steps.ts";
 import { type Chunks, NO_CHUNKS } from "../../state/kv/txn/result.ts";
 import type { WriteRequest } from "../protocol/direct-write.ts";
 import { Footprint, txnOf } from "../protocol/footprint.ts";
-import type { CallMemories } from "./call-memory.ts";
+import { sortInSteps } from "../protocol/sort.ts";
+import type { CallMemories, CallMemory } from "./call-memory.ts";
 import type { Coordinator, Job, Outcome } from "./coordinator.ts";
 import type { CutReader } from "./cut-reader.ts";
 import { DirectCalls, WRITE_KINDS } from "./direct-calls.ts";
@@ -31,6 +33,7 @@ import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import { GetBatches, isGet } from "./get-batches.ts";
 import type { GroupClient } from "./group-client.ts";
 import type { Permissions } from "./permissions.ts";
+import { ReadWindows } from "./read-windows.ts";
 import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 import type { WriteBatches } from "./write-batches.ts";
@@ -73,9 +76,12 @@ export class KvCalls implements WriteTarget {
   readonly #direct: DirectCalls;
   readonly #gets: GetBatches;
   readonly #options: KvCallsOptions;
+  /** The keys of a lease come without pages, so a client lists each lease once at a time. */
+  readonly #listings: ReadWindows;
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
+    this.#listings = new ReadWindows(options.flows, 1);
     const { host, flows, client, sequencer, batches, permissions, quota } = options;
     const { scheduler, sink, access, gate, noSpace } = host.service;
     const { store, config } = host;
@@ -275,9 +281,18 @@ export class KvCalls implements WriteTarget {
   }
 
   *#withKeys(callId: CallId, response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
-    const { coordinator, sequencer, permissions, memories } = this.#options;
+    using request = this.#options.memories.forRequest(callId);
+    const flow = this.#readKeys(callId, response, request);
+    return yield* this.#listings.within(response.id, request, this.#deadlineMs(), flow);
+  }
+
+  *#readKeys(
+    callId: CallId,
+    response: pb.LeaseTimeToLiveResponse,
+    request: CallMemory,
+  ): Flow<Uint8Array> {
+    const { coordinator, sequencer, flows, memories } = this.#options;
     const { id, grantedTTL } = response;
-    using request = memories.forRequest(callId);
     using memory = memories.forAnswers(callId);
     const read = (cut: CutReader): Flow<Uint8Array[]> => {
       const groups = grantedTTL > 0 ? sequencer.ledger.leaseGroups(id)?.groups : undefined;
@@ -285,9 +300,24 @@ export class KvCalls implements WriteTarget {
     };
     // The call for the time has already waited for a read index.
     const keys = yield* coordinator.read(true, this.#deadlineMs(), read, { request });
-    permissions.checkKeys(callId, "read", keys);
-    this.#options.host.service.access.record(callId, null);
-    return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });
+    return yield* flows.sliced(this.#listing(callId, { ...response, keys }, memory));
+  }
+
+  /** Checks, sorts and encodes a lease's keys. Many answers can arrive in one iteration. */
+  *#listing(
+    callId: CallId,
+    response: pb.LeaseTimeToLiveResponse,
+    memory: CallMemory,
+  ): Sliced<Uint8Array> {
+    const { host, permissions } = this.#options;
+    for (let at = 0; at < response.keys.length; at += STEP_KEYS) {
+      if (at > 0) yield;
+      memory.failIfClosed();
+      permissions.checkKeys(callId, "read", response.keys.slice(at, at + STEP_KEYS));
+    }
+    host.service.access.record(callId, null);
+    const keys = yield* sortInSteps(response.keys, compareBytes);
+    return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys });
   }
 
   #deadlineMs(startMs = this.#options.flows.nowMs): number {

@@ -14,19 +14,21 @@ interface Window {
   readonly waiting: Set<() => void>;
 }
 
-/** Has a window for each client and group, so that a dead group delays no reads of the others. */
+/** Has a window for each client and group or lease, so that a dead group delays no other reads. */
 export class ReadWindows {
   readonly #flows: Flows;
+  readonly #size: number;
   readonly #windows = new Map<string, Window>();
 
-  constructor(flows: Flows) {
+  constructor(flows: Flows, size = WINDOW_READS) {
     this.#flows = flows;
+    this.#size = size;
   }
 
   /** Runs `read` when the window has space. @throws Failure at `untilMs`, or if the call ends. */
-  *within<T>(group: number, request: CallMemory, untilMs: number, read: Flow<T>): Flow<T> {
+  *within<T>(id: number | bigint, request: CallMemory, untilMs: number, read: Flow<T>): Flow<T> {
     request.failIfClosed();
-    const name = `${group} ${request.client}`;
+    const name = `${id} ${request.client}`;
     const window = this.#windows.get(name) ?? { used: 0, waiting: new Set() };
     this.#windows.set(name, window);
     let weight = 0;
@@ -38,7 +40,7 @@ export class ReadWindows {
       wake();
     };
     try {
-      if (window.used < WINDOW_READS) admit();
+      if (window.used < this.#size) admit();
       else {
         window.waiting.add(admit);
         yield* this.#flows.wait(untilMs, (done) => request.onClose.add((wake = () => done(null))));
@@ -52,7 +54,7 @@ export class ReadWindows {
       window.used -= weight;
       // At a stop, each admitted read would end within this loop, and so overflow the stack.
       for (const next of this.#flows.isStopped ? [] : window.waiting) {
-        if (window.used >= WINDOW_READS) break;
+        if (window.used >= this.#size) break;
         next();
       }
       if (window.used === 0) this.#windows.delete(name);
