@@ -53,6 +53,9 @@ export class Revocations {
 
   constructor(options: RevocationsOptions) {
     this.#options = options;
+    // A revocation can wait for seconds here, and a new leader cancels it. Clients would take a TTL
+    // of -1 for the end of a lease that then lives on.
+    options.host.lessor.secondsLeftMin = 0;
   }
 
   add(requestId: number, revocation: pb.Revocation, user: AuthInfo): void {

@@ -226,8 +226,9 @@ test("a pending checkpoint blocks renewals, a dropped one does not", () => {
   assert.equal(lessor.renew(0, 5, 3 * CHECKPOINT_INTERVAL_MS), 1000, "a new term");
 });
 
-test("an overdue lease has no time left, but does not look like an unknown one", () => {
+test("with a minimum, an overdue lease does not look like an unknown one", () => {
   const lessor = open();
+  lessor.secondsLeftMin = 0;
   lessor.grant(1n, 5, 0);
   const left = [500, 4500, 6500].map((nowMs) => lessor.secondsLeft(lessor.find(1n), nowMs));
   assert.deepEqual(left, [4, 0, 0]);

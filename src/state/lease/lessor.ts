@@ -90,6 +90,8 @@ export class Lessor {
   renewed = 0;
   /** Number of promotions to primary. Each one restarts all lease timers. */
   promotions = 0;
+  /** By default, as in etcd, the time of an overdue lease goes on falling below zero. */
+  secondsLeftMin = -Infinity;
 
   constructor(options: LessorOptions) {
     this.#options = options;
@@ -234,12 +236,9 @@ export class Lessor {
       : this.#promotedExpiryMs(slot);
   }
 
-  /**
-   * The whole seconds until it expires, on the primary. Unlike etcd's, they are never negative:
-   * clients take -1 for a lease that has ended, but a new leader would still renew this one.
-   */
+  /** The whole seconds until it expires, on the primary. */
   secondsLeft(slot: number, nowMs: number): number {
-    return Math.max(0, Math.trunc((this.expiryMsOf(slot) - nowMs) / MS_PER_S));
+    return Math.max(this.secondsLeftMin, Math.trunc((this.expiryMsOf(slot) - nowMs) / MS_PER_S));
   }
 
   /** The remaining time from the last checkpoint, seconds; 0 for none. */
