@@ -98,6 +98,7 @@ export class Peers {
       memberId,
       isPrimary,
       timeoutMs,
+      electionTimeoutMs: config.electionTimeoutMs,
       historyFields,
     });
     this.control = newControl({

@@ -11,7 +11,12 @@ const TIMEOUT_MS = 7000;
 const NO_LEASE = Buffer.from("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
 
 /** A follower whose leader responds after `answerMs`, or never. Ports in `deaf` never respond. */
-function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
+function newRig(
+  answerMs: number,
+  ports = [1],
+  deaf: readonly number[] = [],
+  electionTimeoutMs = 1000,
+) {
   const clock = new VirtualClock();
   let open = 0;
   let most = 0;
@@ -50,6 +55,7 @@ function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
     memberId: 1n,
     isPrimary: () => false,
     timeoutMs: TIMEOUT_MS,
+    electionTimeoutMs,
   });
   const results: unknown[] = [];
   for (let i = 0; i < RENEWALS; i += 1) leases.renew(BigInt(i + 1), (one) => results.push(one));
@@ -69,6 +75,11 @@ test("a renewal times out if the leader does not respond", () => {
   const { results, most } = newRig(Infinity);
   assert.deepEqual(results, new Array(RENEWALS).fill("timeout"));
   assert.equal(most, FORWARDED_MAX);
+});
+
+test("with a long election timeout, a renewal waits longer for a distant leader", () => {
+  assert.equal(newRig(3000).results[0], "timeout");
+  assert.equal(newRig(3000, [1], [], 5000).results[0], "not found");
 });
 
 test("a client that renews after each response does not starve others", () => {

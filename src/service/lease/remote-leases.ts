@@ -16,7 +16,11 @@ import { ProtoError } from "../../proto/wire.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 
-const ANSWER_MS = 2000;
+/**
+ * A request is sent again after this time, or after so many election timeouts if that is longer.
+ * On a new TLS connection it needs three round trips, which take seconds between distant members.
+ */
+const ANSWER = { msMin: 2000, electionTimeouts: 2 } as const;
 /**
  * Maximum forwarded requests in flight; further ones are queued. Each needs its own connection, and
  * only 256 file descriptors are reserved for uses other than clients.
@@ -34,12 +38,14 @@ export interface RemoteLeasesOptions {
   /** Lets the leader refuse a member with another history. */
   readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
+  readonly electionTimeoutMs: number;
 }
 
 /** Forwards renewals and TTL queries to the leader's peer URLs, retrying until the timeout. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
   readonly #pool: IdleConnections;
+  readonly #answerMs: number;
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
@@ -48,6 +54,7 @@ export class RemoteLeases implements LeaseKeeper {
 
   constructor(options: RemoteLeasesOptions) {
     this.#options = options;
+    this.#answerMs = Math.max(ANSWER.msMin, ANSWER.electionTimeouts * options.electionTimeoutMs);
     this.#pool = new IdleConnections(options.platform.clock);
   }
 
@@ -121,8 +128,8 @@ export class RemoteLeases implements LeaseKeeper {
         ["Content-Type", "application/protobuf"],
         ...this.#options.historyFields(),
       ] as const;
-      const request = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
-      sendRequest(platform, { ...request, pool: this.#pool }, (answer) => {
+      const request = { url, method: "POST", path, fields, body, pool: this.#pool } as const;
+      sendRequest(platform, { ...request, timeoutMs: this.#answerMs }, (answer) => {
         if (answer !== null) this.#answering = url;
         else if (this.#answering === url) this.#answering = "";
         take(answer);
