@@ -16,14 +16,17 @@ export class CallMemory {
   heldBytes = 0;
   /** The user or host of the call. */
   readonly client: string;
+  /** The remote address of the call's connection. */
+  readonly address: string;
   readonly onClose = new Set<() => void>();
   readonly #account: MemoryAccount;
   readonly #callId: CallId | null;
   #isClosed = false;
 
   /** `callId` is null for the reads of locks. Those are few, and must pass a full account. */
-  constructor(account: MemoryAccount, callId: CallId | null, client = "") {
+  constructor(account: MemoryAccount, callId: CallId | null, client = "", address = "") {
     this.client = client;
+    this.address = address;
     this.#account = account;
     this.#callId = callId;
   }
@@ -101,7 +104,7 @@ export class CallMemories {
   #openIn(account: MemoryAccount, callId: CallId): CallMemory {
     const call = this.#host.dispatcher.calls.find(callId);
     if (call === null) throw new Failure("stopped");
-    const memory = new CallMemory(account, callId, clientOf(call.caller));
+    const memory = new CallMemory(account, callId, clientOf(call.caller), call.caller.address);
     const open = this.#open.get(callId) ?? new Set();
     this.#open.set(callId, open.add(memory));
     memory.onClose.add(() => {

@@ -12,12 +12,18 @@ import { Failure, type Flow } from "./flows.ts";
 import { Freezes, type FreezesOptions } from "./freezes.ts";
 import { groupRange } from "./range-merge.ts";
 import { Responses } from "./txn-response.ts";
+import { Windows } from "./windows.ts";
 import type { WriteBatches, WriteOutcome } from "./write-batches.ts";
 
 /** A write that its group has declined this often, and that still would succeed, freezes it. */
 const DECLINES_MAX = 2;
 /** The longest pause before the first repetition, in ms. It grows with each one. */
 const BACKOFF_MS = 10;
+/**
+ * A transaction's turn lasts this many times `patienceMs`. It gets that time even beyond its
+ * deadline. If it takes longer, one of its replicas has probably failed, and the next one begins.
+ */
+const TURN_PATIENCES = 2;
 
 export interface CoordinatorOptions extends CutReaderOptions, FreezesOptions {
   readonly random: Random;
@@ -25,10 +31,17 @@ export interface CoordinatorOptions extends CutReaderOptions, FreezesOptions {
 }
 
 /** Returns only if the member's present policy allows the request. @throws Failure */
-export type Check = () => Flow<void>;
+export type Check = (untilMs: number) => Flow<void>;
 
 /** Runs while groups are frozen. It returns null if it has had no effect, and is to be repeated. */
 type FrozenWork<T> = (held: Freezes, cut: CutReader) => Flow<T | null>;
+
+/** One try to freeze `groups`, which ascend. `tries` counts the earlier ones. */
+interface Attempt {
+  readonly groups: readonly number[];
+  readonly untilMs: number;
+  readonly tries: number;
+}
 
 /** A valid transaction. */
 export interface Job {
@@ -55,12 +68,19 @@ export interface Outcome {
  * Invariant: a write is repeated only after its group has said that it had no effect.
  * Invariant: a request is checked in the step that chooses its cut or its policy.
  * Invariant: the local ledger has a write before it is acknowledged.
+ * Invariant: clients' transactions wait for their turn here, and not in the logs of the groups.
  */
 export class Coordinator {
   readonly #options: CoordinatorOptions;
+  readonly #freezes: Windows;
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
+    this.#freezes = new Windows(options.flows, {
+      places: 1,
+      heldMsMax: TURN_PATIENCES * options.patienceMs,
+      lateError: "tooManyRequests",
+    });
   }
 
   /** Runs work that changes nothing, at one cut. */
@@ -97,7 +117,7 @@ export class Coordinator {
       return { outcome: null };
     };
     for (let declines = 0; ; declines += 1) {
-      if (check !== undefined) yield* check();
+      if (check !== undefined) yield* check(untilMs);
       const group = declines < DECLINES_MAX ? footprint.directGroup(ledger.routing) : null;
       const isDirect = group !== null;
       const isDue = isDirect && !(isDeclined && declines === 0);
@@ -107,34 +127,46 @@ export class Coordinator {
       if (outcome !== null) return outcome;
       if (!isDirect) break;
     }
-    return yield* this.frozen(
-      groupsNow,
-      untilMs,
-      (held, cut) => this.#commit(job, held, cut),
-      check,
-    );
+    return yield* this.frozen(groupsNow, untilMs, (held, cut) => this.#commit(job, held, cut), job);
   }
 
-  /** Runs `work` while the groups are frozen, until it returns something other than null. */
+  /**
+   * Runs `work` while the groups are frozen, until it returns something other than null. With a
+   * `request`, each attempt waits for its client's turn.
+   */
   frozen<T>(
     groups: () => readonly number[],
     untilMs: number,
     work: FrozenWork<T>,
-    check?: Check,
+    { check, request }: Pick<Job, "check" | "request"> = {},
   ): Flow<T> {
-    const { client } = this.#options;
-    const attempt = (tries: number) =>
-      this.tryFrozen({ groups: groups(), untilMs, tries }, work, check);
+    const { client, flows, patienceMs } = this.#options;
+    const windows = this.#freezes;
+    // The groups are chosen in the same step as the policy, since a split changes both.
+    const attempt = (tries: number, endMs: number): Flow<T | null> =>
+      this.tryFrozen({ groups: groups(), untilMs: endMs, tries }, work, check);
+    // Healthy groups must not stand frozen while the request waits for one without a leader.
+    function* haveLeaders(endMs: number): Flow<boolean> {
+      return groups().length === 1 || (yield* client.unconfirmed(groups(), endMs)).length === 0;
+    }
+    function* turn(tries: number, confirmedMs: number): Flow<T | null> {
+      const isOutdated = flows.nowMs > confirmedMs + patienceMs;
+      if (isOutdated && !(yield* haveLeaders(flows.nowMs + patienceMs))) return null;
+      // Under overload, every turn would otherwise go to a request that is about to time out.
+      return yield* attempt(tries, Math.max(untilMs, flows.nowMs + TURN_PATIENCES * patienceMs));
+    }
     return this.#repeat(untilMs, function* (tries) {
-      // Healthy groups must not stand frozen while the request waits for one without a leader.
-      const absent = groups().length > 1 ? yield* client.unconfirmed(groups(), untilMs) : [];
-      return absent.length > 0 ? null : yield* attempt(tries);
+      if (!(yield* haveLeaders(untilMs))) return null;
+      if (request === undefined) return yield* attempt(tries, untilMs);
+      // Transactions over several groups wait while they hold freezes, so their delays multiply.
+      const name = groups().length === 1 ? `group ${groups()[0]}` : "several groups";
+      return yield* windows.within(name, request, untilMs, turn(tries, flows.nowMs));
     });
   }
 
-  /** One attempt of `frozen`. Returns null if the groups, which ascend, could not be frozen. */
+  /** One attempt of `frozen`. Returns null if the groups could not be frozen. */
   *tryFrozen<T>(
-    { groups, untilMs, tries }: { groups: readonly number[]; untilMs: number; tries: number },
+    { groups, untilMs, tries }: Attempt,
     work: FrozenWork<T>,
     check?: Check,
   ): Flow<T | null> {
@@ -168,11 +200,7 @@ export class Coordinator {
     return { revision, response: decodeTxnResponse(body, 0, body.length) };
   }
 
-  *#commit(
-    { txn, footprint, untilMs, memory }: Job,
-    held: Freezes,
-    cut: CutReader,
-  ): Flow<Outcome | null> {
+  *#commit({ txn, footprint, memory }: Job, held: Freezes, cut: CutReader): Flow<Outcome | null> {
     const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
     if (!takesRevision) return yield* unchanged(cut, plan, memory);
     const operations = operationsOf(plan);
@@ -190,7 +218,7 @@ export class Coordinator {
       return own.map((op) => steps.get(op)!);
     };
     const commit = { takesRevision, compactRevision: cut.compactRevision };
-    const answers = yield* held.commit(commit, partOf, untilMs);
+    const answers = yield* held.commit(commit, partOf, cut.untilMs);
     if (answers === null) return null;
     for (const [at, { result }] of answers.entries()) responses.add(...order[at]!, result);
     const { revision } = answers[0]!;
@@ -220,7 +248,7 @@ function* atCut<T>(
   check?: Check,
   request?: CallMemory,
 ): Flow<T> {
-  if (check !== undefined) yield* check();
+  if (check !== undefined) yield* check(untilMs);
   return yield* work(new CutReader(options, untilMs, request));
 }
 

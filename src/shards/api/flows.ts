@@ -97,6 +97,16 @@ export class Flows {
     yield* this.wait(this.nowMs + ms, () => {});
   }
 
+  /** Runs `flow`, and calls `onLate` if it has not ended after `ms`. */
+  *timed<T>(flow: Flow<T>, ms: number, onLate: () => void): Flow<T> {
+    const timer = this.#clock.startTimer(ms, onLate);
+    try {
+      return yield* flow;
+    } finally {
+      this.#clock.cancelTimer(timer);
+    }
+  }
+
   /** Runs `work` up to its first pause at once, and the rest in the background. */
   *sliced<T>(work: Sliced<T>): Flow<T> {
     const first = work.next();

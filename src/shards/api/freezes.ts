@@ -5,9 +5,6 @@ import type { Flow, Flows } from "./flows.ts";
 import type { Sequencer } from "./sequencer.ts";
 import { settled, type GroupClient } from "./group-client.ts";
 
-/** Up to this many groups are always frozen in order, which wastes no freeze under contention. */
-const ORDERED_GROUPS_MAX = 4;
-
 export interface FreezesOptions {
   readonly flows: Flows;
   readonly client: GroupClient;
@@ -50,9 +47,9 @@ export class Freezes {
   /**
    * Freezes `groups`, which ascend. If true, the local ledger has all their earlier writes.
    *
-   * Many are first asked all at once. If one has to wait for another request, the later ones are
-   * given up and taken in order. So a request waits only while it holds lower groups, and no cycle
-   * can form.
+   * Requests for the same groups queue at the first one. The others are then asked all at once. If
+   * one of them has to wait for another request, the later ones are given up and taken in order. So
+   * a request waits only while it holds lower groups, and no cycle can form.
    */
   *take(groups: readonly number[], untilMs: number): Flow<boolean> {
     const { flows, sequencer, patienceMs } = this.#options;
@@ -60,8 +57,8 @@ export class Freezes {
     const isLost = (): boolean => freezes.some(({ end }) => end !== null);
     const isHeld = (): boolean => freezes.every(({ slot }) => slot > 0);
     while (freezes.length < groups.length) {
-      const isAtOnce = freezes.length === 0 && groups.length > ORDERED_GROUPS_MAX;
-      for (const group of isAtOnce ? groups : [groups[freezes.length]!]) this.#begin(group);
+      const next = freezes.length === 1 ? groups.slice(1) : [groups[freezes.length]!];
+      for (const group of next) this.#begin(group);
       const isOver = (): boolean => isLost() || isHeld();
       yield* this.#until(Math.min(untilMs, flows.nowMs + patienceMs), isOver);
       // A lone freeze holds nothing up, so it may wait behind many others.

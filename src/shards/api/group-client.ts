@@ -9,12 +9,14 @@ import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
 import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-import { ReadWindows } from "./read-windows.ts";
+import { Windows } from "./windows.ts";
 
 /** A replica that works on a long read says so at each heartbeat. It may miss this many. */
 const SILENT_HEARTBEATS_MAX = 5;
 /** An import is repeated only after this many heartbeats, since each copy enters the log. */
 const IMPORT_HEARTBEATS = 20;
+/** The reads of one client at one group: enough to keep a remote replica busy. */
+const WINDOW_READS = 32;
 
 export interface GroupClientOptions {
   readonly memberId: bigint;
@@ -34,11 +36,11 @@ export type Query = Exclude<pb.RequestKind, { case: "writes" | "freeze" } | unde
 /** Sends the requests that any replica of a group takes. */
 export class GroupClient {
   readonly #options: GroupClientOptions;
-  readonly #windows: ReadWindows;
+  readonly #windows: Windows;
 
   constructor(options: GroupClientOptions) {
     this.#options = options;
-    this.#windows = new ReadWindows(options.flows);
+    this.#windows = new Windows(options.flows, { places: WINDOW_READS });
   }
 
   /** Like `query`. With the memory of its `request`, the read waits behind those of its client. */
@@ -49,7 +51,8 @@ export class GroupClient {
     request?: CallMemory,
   ): Flow<pb.Answer | null> {
     const flow = this.#read(group, read, untilMs, request?.client ?? "");
-    return request === undefined ? flow : this.#windows.within(group, request, untilMs, flow);
+    if (request === undefined) return flow;
+    return this.#windows.within(`${group} ${request.client}`, request, untilMs, flow);
   }
 
   *#read(group: number, read: pb.Read, untilMs: number, client: string): Flow<pb.Answer | null> {

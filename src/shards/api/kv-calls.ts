@@ -33,7 +33,7 @@ import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import { GetBatches, isGet } from "./get-batches.ts";
 import type { GroupClient } from "./group-client.ts";
 import type { Permissions } from "./permissions.ts";
-import { ReadWindows } from "./read-windows.ts";
+import { Windows } from "./windows.ts";
 import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 import type { WriteBatches } from "./write-batches.ts";
@@ -77,11 +77,11 @@ export class KvCalls implements WriteTarget {
   readonly #gets: GetBatches;
   readonly #options: KvCallsOptions;
   /** The keys of a lease come without pages, so a client lists each lease once at a time. */
-  readonly #listings: ReadWindows;
+  readonly #listings: Windows;
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
-    this.#listings = new ReadWindows(options.flows, 1);
+    this.#listings = new Windows(options.flows, { places: 1 });
     const { host, flows, client, sequencer, batches, permissions, quota } = options;
     const { scheduler, sink, access, gate, noSpace } = host.service;
     const { store, config } = host;
@@ -226,8 +226,8 @@ export class KvCalls implements WriteTarget {
       refusedByAlarm(host.alarms, kind, txnCost(txn)) ??
       host.authorizer.check(user, { case: "txn", value: txn });
     const demand = { user: callId, right: "write", leases: footprint.leases, refusal } as const;
-    const untilMs = this.#deadlineMs(sentMs);
-    const job = { txn, footprint, untilMs, check: () => permissions.check(demand, untilMs) };
+    const check = (untilMs: number): Flow<void> => permissions.check(demand, untilMs);
+    const job = { txn, footprint, untilMs: this.#deadlineMs(sentMs), check };
     const bytes = footprint.puts.reduce((sum, { value }) => sum + value.length, 0);
     const flow = this.#counted(callId, job, bytes, (own) =>
       coordinator.writeTxn(own, sentMs !== undefined),
@@ -283,7 +283,8 @@ export class KvCalls implements WriteTarget {
   *#withKeys(callId: CallId, response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
     using request = this.#options.memories.forRequest(callId);
     const flow = this.#readKeys(callId, response, request);
-    return yield* this.#listings.within(response.id, request, this.#deadlineMs(), flow);
+    const name = `${response.id} ${request.client}`;
+    return yield* this.#listings.within(name, request, this.#deadlineMs(), flow);
   }
 
   *#readKeys(

@@ -26,6 +26,11 @@ const ENTRY_BYTES = 256 * 1024;
 const IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024;
 /** Writes that wait here. The coordinators keep the rest, and send it again. */
 const WAITING_BYTES_MAX = 8 * 1024 * 1024;
+/**
+ * Writes that wait for one latch. Each can take a round, and meanwhile fills its coordinator's
+ * window for the whole group. Further ones are declined, so they wait for their clients' turns.
+ */
+const HELD_PER_LATCH_MAX = 64;
 /** A write with a larger response takes the path for several groups, which checks its limits. */
 const RESULT_BYTES_MAX = 4 * 1024 * 1024;
 /** Leases are checked by the replicas. */
@@ -148,7 +153,9 @@ export class WriteQueue implements Task {
 
   #admit(queued: Queued): void {
     const { write } = queued;
-    if (this.#written.holdsAny(write.reads) || this.#awaited.holdsAny(write.writes)) {
+    if (this.#awaited.holdsAny(write.reads, HELD_PER_LATCH_MAX)) {
+      this.#reject(queued, pb.AnswerStatus.DECLINED);
+    } else if (this.#written.holdsAny(write.reads) || this.#awaited.holdsAny(write.writes)) {
       this.#held.push(queued);
       this.#awaited.take(write.reads);
     } else if (write.request !== null && !this.#isPromising(write)) {

@@ -115,9 +115,10 @@ export class Latches {
     for (let at = 0; at < latches.length; at += 1) this.#holders[latches[at]!]! -= 1;
   }
 
-  holdsAny(latches: readonly number[]): boolean {
+  /** True if one of `latches` is held at least so many `times`. */
+  holdsAny(latches: readonly number[], times = 1): boolean {
     for (let at = 0; at < latches.length; at += 1)
-      if (this.#holders[latches[at]!]! > 0) return true;
+      if (this.#holders[latches[at]!]! >= times) return true;
     return false;
   }
 }

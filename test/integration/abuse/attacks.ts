@@ -11,6 +11,8 @@ export interface Attack {
   readonly needs?: "gRPC" | "DNS" | `/${string}`;
   /** It opens thousands of connections, which takes too long for CI. */
   readonly isSlow?: boolean;
+  /** Default: a caller without a login, and then the read-only user. */
+  readonly callers?: readonly "writer"[];
   /** Resolves when the attack has been sent. What it holds stays held. */
   run(attacker: Attacker): Promise<unknown>;
 }

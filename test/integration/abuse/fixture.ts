@@ -8,12 +8,14 @@ import { Wire } from "../../compat/differential/wire.ts";
 import { freePorts, ServerProcess } from "../server-process.ts";
 
 export const MEMORY_LIMIT_MIB = 512;
-/** The password of `root`, and of `reader`, which may read the keys below `a/`. */
+/** The password of all users. `reader` may read below `a/`; `writer` may use the keys below `w/`. */
 export const PASSWORD = "pw";
 /** Below `a/` there are this many keys, with 30 MB in all. */
 const KEYS = 20_000;
 const VALUE = btoa("v".repeat(1500));
 const PREFIX = { key: btoa("a/"), range_end: btoa("a0") };
+const WRITABLE = { key: btoa("w/"), range_end: btoa("w0"), permType: "READWRITE" };
+const USERS = ["root", "reader", "writer"] as const;
 const LEASE = { ID: 1 };
 
 /** Makes a call that must succeed, without retries. Returns the first response, as JSON. */
@@ -69,7 +71,7 @@ export class Fixture {
   readonly members: readonly ServerProcess[];
   /** The first member, which gets all calls. */
   readonly member: ServerProcess;
-  readonly tokens = { root: "", reader: "", nobody: "" };
+  readonly tokens = { root: "", reader: "", writer: "", nobody: "" };
   readonly #wire: Wire;
 
   private constructor(dir: string, members: readonly ServerProcess[], wire: Wire) {
@@ -108,14 +110,15 @@ export class Fixture {
       await this.asRoot("Txn", { success: Array.from({ length: 125 }, (_, at) => put(at)) });
     }
     await this.asRoot("LeaseGrant", { ...LEASE, TTL: 86_400 });
-    for (const name of ["root", "reader"]) {
+    for (const name of USERS) {
       await this.asRoot("UserAdd", { name, password: PASSWORD });
       await this.asRoot("RoleAdd", { name });
       await this.asRoot("UserGrantRole", { user: name, role: name });
     }
     await this.asRoot("RoleGrantPermission", { name: "reader", perm: PREFIX });
+    await this.asRoot("RoleGrantPermission", { name: "writer", perm: WRITABLE });
     await this.asRoot("AuthEnable", {});
-    for (const name of ["root", "reader"] as const) {
+    for (const name of USERS) {
       const { token } = await this.asRoot("Authenticate", { name, password: PASSWORD });
       this.tokens[name] = token!;
     }

@@ -1,4 +1,4 @@
-// The attacks on the reads, leases and watches of a sharded cluster, and its legitimate client.
+// The attacks that only a sharded cluster gets, and its legitimate client.
 import assert from "node:assert/strict";
 import {
   type Attack,
@@ -53,7 +53,27 @@ const FIRST_BY_VALUE = Buffer.concat([SORTED_LIST, Buffer.of(0x18, 1)]);
 const OF_LEASE = Buffer.of(0x08, LEASE, 0x10, 1);
 const get = (key: string): Buffer => field(1, Buffer.from(key));
 
+const putOp = (key: string): Buffer => field(2, field(2, get(key)));
+const OWN_RANGE = Buffer.concat([get("w/a"), field(2, Buffer.from("w/b"))]);
+/** Transactions that a group cannot carry out side by side. */
+const SERIAL_WRITES = {
+  "puts to all groups": Array.from({ length: 16 }, (_, at) => putOp(`w/${at}`)),
+  "deletions of a range": [putOp("w/0"), field(2, field(3, OWN_RANGE))],
+  "puts with a range": [putOp("w/0"), rangeOp(OWN_RANGE)],
+  "compares of one key": [
+    field(1, field(3, Buffer.from("w/0"))),
+    putOp("w/0"),
+    field(3, field(2, get("w/0"))),
+  ],
+};
+
 export const SHARD_ATTACKS: readonly Attack[] = [
+  ...Object.entries(SERIAL_WRITES).map(([name, fields]): Attack => ({
+    name: `shards: ${name}`,
+    needs: "gRPC",
+    callers: ["writer"],
+    run: (attacker) => attacker.hold(TXN, 20, 1000, Buffer.concat(fields)),
+  })),
   grpc("shards: counts", (a) => a.hold(TXN, 20, 30, repeat(128, rangeOp(COUNT)))),
   grpc("shards: compares", (a) => a.hold(TXN, 20, 30, repeat(128, COMPARE))),
   grpc("shards: one long transaction", (a) => a.call(TXN, 1, [nest(60, repeat(60, COMPARE))])),

@@ -95,7 +95,7 @@ async function scenariosOf(
     for (const [needs, group] of Map.groupBy(attacks, (attack) => attack.needs)) {
       if (needs !== undefined && !(await serves(port, secretPath, needs))) continue;
       for (const attack of group) {
-        for (const caller of ["nobody", "reader"] as const) {
+        for (const caller of attack.callers ?? (["nobody", "reader"] as const)) {
           // The attacks for all listeners, and those on DNS, send no token.
           if ((needs === undefined || needs === "DNS") && caller === "reader") continue;
           const name = `${programName}, listener ${at}, ${caller}: ${attack.name}`;
