@@ -14,6 +14,7 @@ interface Window {
   readonly waiting: RoundRobin<() => void>;
 }
 
+/** The limits of each window. A small request takes one of its `places`. */
 export interface WindowLimits {
   readonly places: number;
   /** A request that takes longer goes on without its place. Default: no limit. */

@@ -8,7 +8,7 @@ import { Wire } from "../../compat/differential/wire.ts";
 import { freePorts, ServerProcess } from "../server-process.ts";
 
 export const MEMORY_LIMIT_MIB = 512;
-/** The password of all users. `reader` may read below `a/`; `writer` may use the keys below `w/`. */
+/** The password of all users. `reader` may read below `a/`, and `writer` may write below `w/`. */
 export const PASSWORD = "pw";
 /** Below `a/` there are this many keys, with 30 MB in all. */
 const KEYS = 20_000;
