@@ -5,7 +5,7 @@ import {
   writeTxnResultInSteps,
   writeTxnResult,
 } from "../../state/kv/txn/result.ts";
-import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { PartsSource, PartsWriter, sendError, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
@@ -48,10 +48,13 @@ export class LargeReplies {
     if (!step()) this.#options.scheduler.add({ step });
   }
 
-  /** Replies with `head` followed by `tail`. The caller must not modify `head` afterwards. */
-  chunks(callId: CallId, head: Uint8Array, tail: Chunks): void {
+  /**
+   * Replies with `head` followed by `tail`. The caller must not modify `head` afterwards. If memory
+   * is short, the call fails with `refusal`. The default says that the call's writes are done.
+   */
+  chunks(callId: CallId, head: Uint8Array, tail: Chunks, refusal?: WireError): void {
     const bytes = head.length + tail.bytes;
-    if (!this.#isRefused(callId, bytes)) this.#send(callId, [head, ...tail.parts], bytes);
+    if (!this.#isRefused(callId, bytes, refusal)) this.#send(callId, [head, ...tail.parts], bytes);
   }
 
   #proceed(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): boolean {
@@ -62,10 +65,9 @@ export class LargeReplies {
   }
 
   /** Reserves memory for the reply. If that fails, ends the call and returns true. */
-  #isRefused(callId: CallId, bytes: number): boolean {
+  #isRefused(callId: CallId, bytes: number, refusal = WIRE_ERRORS.replyTooLarge): boolean {
     const { memory, sink } = this.#options;
-    const error =
-      sendError(bytes) ?? (memory.tryTakeFor(callId, bytes) ? null : WIRE_ERRORS.replyTooLarge);
+    const error = sendError(bytes) ?? (memory.tryTakeFor(callId, bytes) ? null : refusal);
     if (error !== null) sink.finish(callId, error.code, error.message);
     return error !== null;
   }

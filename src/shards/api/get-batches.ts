@@ -20,6 +20,8 @@ import type { Sequencer } from "./sequencer.ts";
 const KEY_BYTES_MAX = 512;
 /** The keys of one message, which a replica reads in about a millisecond. */
 const MESSAGE_KEYS = 256;
+/** One user's unanswered messages to one group. Each answer can have a megabyte. */
+const WINDOW_MESSAGES = 8;
 
 export interface GetBatchesOptions {
   readonly host: KeySpaceHost;
@@ -35,6 +37,23 @@ interface Get {
   readonly key: Uint8Array;
 }
 
+/** Gets that were routed and authorized under `policy`, which also holds at `revision`. */
+interface Message {
+  readonly gets: Get[];
+  readonly policy: number;
+  readonly startMs: number;
+  revision: number;
+}
+
+/** The messages of one user to one group. */
+interface Window {
+  readonly name: string;
+  readonly group: number;
+  readonly client: string;
+  readonly waiting: Message[];
+  sent: number;
+}
+
 /** True for a valid request whose response is just the newest value of one key. */
 export function isGet(request: RangeRequest): boolean {
   const { key, rangeEnd, revision, keysOnly, countOnly } = request;
@@ -44,7 +63,7 @@ export function isGet(request: RangeRequest): boolean {
 
 /**
  * Invariant: a linearizable get joins only a batch whose read index is not requested yet.
- * Invariant: a get is authorized in the step that chooses its revision.
+ * Invariant: a get is authorized under the policy that holds at its revision.
  */
 export class GetBatches {
   readonly #options: GetBatchesOptions;
@@ -54,6 +73,7 @@ export class GetBatches {
   #serializable: Get[] = [];
   /** The batches that wait for their read index, by round. */
   readonly #rounds = new Map<number, Get[][]>();
+  readonly #windows = new Map<string, Window>();
 
   constructor(options: GetBatchesOptions) {
     this.#options = options;
@@ -102,18 +122,51 @@ export class GetBatches {
       this.#askGroups(clientOf({ user, address: "" }), own, startMs);
   }
 
-  #askGroups(clientName: string, gets: readonly Get[], startMs: number): void {
-    const { routing } = this.#options.sequencer.ledger;
+  #askGroups(client: string, gets: readonly Get[], startMs: number): void {
+    const { ledger, policy } = this.#options.sequencer;
+    const { routing, revision } = ledger;
     for (const [group, own] of Map.groupBy(gets, ({ key }) => routing.groupOf(key))) {
-      while (own.length > 0) this.#ask(group, clientName, own.splice(0, MESSAGE_KEYS), startMs);
+      const name = `${group} ${client}`;
+      const window = this.#windows.get(name) ?? { name, group, client, waiting: [], sent: 0 };
+      this.#windows.set(name, window);
+      const last = window.waiting.at(-1);
+      // A get that joins a message takes over its deadline, so the message must be young.
+      const youngMs = startMs - this.#options.host.config.heartbeatIntervalMs;
+      if (last?.policy === policy && last.startMs >= youngMs) {
+        last.gets.push(...own.splice(0, MESSAGE_KEYS - last.gets.length));
+        last.revision = revision;
+      }
+      while (own.length > 0) {
+        const message = { gets: own.splice(0, MESSAGE_KEYS), policy, startMs, revision };
+        if (window.sent < WINDOW_MESSAGES) this.#ask(window, message);
+        else window.waiting.push(message);
+      }
     }
   }
 
-  #ask(group: number, clientName: string, gets: readonly Get[], startMs: number): void {
-    const { host, flows, client, sequencer, onSkipped } = this.#options;
-    const { revision } = sequencer.ledger;
-    const value = { revision, keys: gets.map(({ key }) => key), client: clientName };
-    flows.run(client.query(group, { case: "gets", value }, this.#deadlineMs(startMs)), (answer) => {
+  /** Gives the place of an answered message to the next one whose calls have not all ended. */
+  #askNext(window: Window): void {
+    const { calls } = this.#options.host.dispatcher;
+    window.sent -= 1;
+    while (window.sent < WINDOW_MESSAGES && window.waiting.length > 0) {
+      const message = window.waiting.shift()!;
+      const gets = message.gets.filter(({ callId }) => calls.find(callId) !== null);
+      if (gets.length > 0) this.#ask(window, { ...message, gets });
+    }
+    if (window.sent === 0) this.#windows.delete(window.name);
+  }
+
+  #ask(window: Window, { gets, revision, startMs }: Message): void {
+    const { host, flows, client, onSkipped } = this.#options;
+    const value = { revision, keys: gets.map(({ key }) => key), client: window.client };
+    const query = client.query(window.group, { case: "gets", value }, this.#deadlineMs(startMs));
+    window.sent += 1;
+    flows.run(query, (answer) => {
+      if (flows.isStopped) {
+        for (const left of window.waiting.splice(0)) this.#fail(left.gets, "stopped", left.startMs);
+      }
+      // A message that has timed out while it waited ends at once, so a direct call would recurse.
+      host.platform.clock.defer(() => this.#askNext(window));
       if (answer === null || answer instanceof Failure) {
         return this.#fail(gets, answer?.code ?? "timeout", startMs);
       }

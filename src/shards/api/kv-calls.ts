@@ -165,13 +165,15 @@ export class KvCalls implements WriteTarget {
   run(callId: CallId, flow: Flow<Message>, onEnd?: (isSuccess: boolean) => void): void {
     const { host, flows } = this.#options;
     const { replies } = host.service;
+    const isRange = host.dispatcher.calls.find(callId)?.method.name === "Range";
+    const refusal = isRange ? WIRE_ERRORS.tooManyRequests : WIRE_ERRORS.replyTooLarge;
     flows.run(flow, (outcome) => {
       onEnd?.(!(outcome instanceof Failure));
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
-      if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome);
+      if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, refusal);
       const bytes = outcome.length;
       if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
-      else replies.chunks(callId, outcome, NO_CHUNKS);
+      else replies.chunks(callId, outcome, NO_CHUNKS, refusal);
     });
   }
 

@@ -15,6 +15,11 @@ const ID_SPACING = 2 ** 20;
  * A larger answer is pulled in fragments, so that Raft's messages never queue behind much of it.
  */
 const FRAGMENT_BYTES = 1024 * 1024;
+/** More than a Message adds to its answer. */
+const ENVELOPE_BYTES = 32;
+
+/** While transfers hold this part of their account, each client gets one large answer at a time. */
+const TRANSFERS_FRACTION_MAX = 1 / 2;
 
 interface Waiting {
   readonly onAnswer: OnAnswer;
@@ -26,6 +31,8 @@ interface Waiting {
 /** A large answer, and how much of it has been sent or received. */
 interface Transfer {
   readonly bytes: Uint8Array;
+  /** The member and client that have asked, if this member answers a read. Otherwise null. */
+  readonly reader: string | null;
   doneBytes: number;
   readonly untilMs: number;
 }
@@ -78,9 +85,12 @@ export class Link {
     else if (body?.case === "fragment") this.#collect(from, id, body.value);
     else if (body?.case === "pull") this.#sendFragment(from, id, body.value);
     else if (body?.case === "request" && isValidRequest(body.value, from)) {
-      const about = body.value.group;
-      this.#options.serve(body.value, (value) => {
-        this.#answer(from, { id, group: about, body: { case: "answer", value } });
+      const { group: about, kind } = body.value;
+      const reader = kind?.case === "read" ? `${from} ${kind.value.client}` : null;
+      this.#options.serve(body.value, (answer) => {
+        // The coordinator repeats a refused read. The result of a write cannot be asked for again.
+        const value = reader === null || this.#hasSpaceFor(answer, reader) ? answer : REFUSED;
+        this.#answer(from, { id, group: about, body: { case: "answer", value } }, reader);
       });
     }
   }
@@ -108,10 +118,17 @@ export class Link {
     }
   }
 
-  #answer(to: bigint, message: pb.Message): void {
+  #hasSpaceFor(answer: pb.Answer, reader: string): boolean {
+    const { heldBytes, capBytes } = this.#options.memory;
+    if (heldBytes < capBytes * TRANSFERS_FRACTION_MAX) return true;
+    if (pb.sizeAnswer(answer) < FRAGMENT_BYTES - ENVELOPE_BYTES) return true;
+    return [...this.#transfers.values()].every((transfer) => transfer.reader !== reader);
+  }
+
+  #answer(to: bigint, message: pb.Message, reader: string | null): void {
     const bytes = pb.encodeMessageToBytes(message);
     if (bytes.length <= FRAGMENT_BYTES) return this.#options.send(to, bytes);
-    this.#beginTransfer(`${this.#options.memberId}/${++this.#lastId}`, bytes);
+    this.#beginTransfer(`${this.#options.memberId}/${++this.#lastId}`, bytes, reader);
     this.#sendFragment(to, message.id, this.#lastId);
   }
 
@@ -130,7 +147,7 @@ export class Link {
     const { transfer: number, totalBytes, offset, data } = fragment;
     const name = `${from}/${number}`;
     if (offset === 0 && this.#waiting.has(id))
-      this.#beginTransfer(name, new Uint8Array(totalBytes));
+      this.#beginTransfer(name, new Uint8Array(totalBytes), null);
     const transfer = this.#transfers.get(name);
     if (transfer?.doneBytes !== offset || offset + data.length > transfer.bytes.length) return;
     transfer.bytes.set(data, offset);
@@ -143,10 +160,10 @@ export class Link {
     this.#send(from, { id, group: 0, body: { case: "pull", value: number } });
   }
 
-  #beginTransfer(name: string, bytes: Uint8Array): void {
+  #beginTransfer(name: string, bytes: Uint8Array, reader: string | null): void {
     this.#endTransfer(name);
     this.#options.memory.take(bytes.length);
-    this.#transfers.set(name, { bytes, doneBytes: 0, untilMs: this.#deadlineMs() });
+    this.#transfers.set(name, { bytes, reader, doneBytes: 0, untilMs: this.#deadlineMs() });
   }
 
   #endTransfer(name: string): void {
@@ -162,6 +179,8 @@ export class Link {
     this.#options.send(to, pb.encodeMessageToBytes(message));
   }
 }
+
+const REFUSED = answerOf({ status: pb.AnswerStatus.REFUSED });
 
 function isLast({ status }: pb.Answer): boolean {
   return status !== pb.AnswerStatus.QUEUED && status !== pb.AnswerStatus.FROZEN;

@@ -37,9 +37,9 @@ const SCAN_STEPS = 10;
 export const DECODED_KV_BYTES = 300;
 /** A page of a large read, which is copied and decoded in a few milliseconds. */
 export const READ_PAGE_BYTES = 1024 * 1024;
-/** A batch of gets leaves out larger values, and all values beyond the total. */
+/** A batch of gets leaves out larger values, and all beyond the total. So it fits one fragment. */
 const GET_VALUE_BYTES_MAX = 64 * 1024;
-const GETS_BYTES_MAX = 1024 * 1024;
+const GETS_BYTES_MAX = 896 * 1024;
 
 /** The memory of a read in progress, which updates `bytes` before it pauses. */
 export interface ReadSize {
@@ -94,7 +94,7 @@ export class GroupReader {
       const bytesMax = bytes < GETS_BYTES_MAX ? GET_VALUE_BYTES_MAX : 0;
       lookup.read(Math.min(revision, store.currentRevision), bytesMax);
       for (let at = 0; at < lookup.count; at += 1) {
-        const result = lookup.resultAt(at, found);
+        const result = bytes < GETS_BYTES_MAX ? lookup.resultAt(at, found) : "tooLarge";
         if (result === "tooLarge") answer.skipped.push(from + at);
         answer.values.push(result === "found" ? this.#values.copy(found) : EMPTY_BYTES);
         bytes += answer.values.at(-1)!.length;

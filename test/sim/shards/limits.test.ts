@@ -154,6 +154,52 @@ test("a client's reads wait on the coordinator, and end there if they are cancel
   assert.deepEqual([answers, reads.mock.callCount(), usedBytes(machine, "ranges")], [100, 100, 0]);
 });
 
+test("gets wait on the coordinator too, and end there if they are cancelled", (t) => {
+  const { world, machine } = started(1, { shards: 1 });
+  const member = machine.member!;
+  const messages = t.mock.method(GroupReader.prototype, "gets");
+  let answers = 0;
+  const request = rangeBytes({ rangeEnd: utf8(""), serializable: true });
+  const calls = Array.from({ length: 5000 }, () =>
+    member.call("Range", request, ({ ok }) => (answers += Number(ok))),
+  );
+  assert.ok(world.clock.runUntil(() => messages.mock.callCount() > 0, LIMIT_MS));
+  for (const callId of calls.slice(2500, 4500)) member.cancel(callId);
+  world.clock.runFor(100);
+  const keys = messages.mock.calls.flatMap((call) => call.arguments[0].keys);
+  assert.deepEqual([answers, keys.length], [3000, 3000]);
+});
+
+for (const [name, fields] of Object.entries({
+  gets: { key: utf8("k0"), rangeEnd: utf8("") },
+  "sorted ranges": { sortOrder: 2, sortTarget: 4 },
+})) {
+  test(`a replica holds bounded answers to the ${name} of a member that has stalled`, () => {
+    const { world } = started(2, { shards: 1, shardReplicas: 1, memoryLimitBytes: 256 * MIB });
+    const holder = world.machines.find(({ member }) => groupsOf(member!).size > 0)!;
+    const other = world.machines.find((machine) => machine !== holder)!;
+    for (let at = 0; at < 30; at += 1) bytesOf(world.put(other, `k${at}`, "x".repeat(60_000)));
+    const request = rangeBytes({ ...fields, serializable: true });
+    for (let at = 0; at < 6000; at += 1) other.member!.call("Range", request, () => {});
+    const { counts } = groupsOf(holder.member!).get(0)!.keys.store;
+    const before = counts.ranges;
+    assert.ok(world.clock.runUntil(() => counts.ranges > before, LIMIT_MS));
+    world.stall(other);
+    world.clock.runFor(500);
+    const heldBytes = usedBytes(holder, "replies");
+    assert.ok(heldBytes < holder.member!.platform.memory.capBytes("replies"), `${heldBytes} bytes`);
+  });
+}
+
+test("a range without memory for its response does not claim to have written", () => {
+  const { world, machine } = started(1, { shards: 1 });
+  bytesOf(world.put(machine, "k", "x".repeat(MIB)));
+  const replies = machine.member!.platform.memory.account("replies");
+  replies.take(replies.capBytes);
+  const outcome = world.call(machine, "Range", rangeBytes({}));
+  assert.equal(outcome.ok || outcome.text, "etcdserver: too many requests");
+});
+
 test("a read above the memory budget is refused", () => {
   // This limit gives the smallest budget, 16 MiB.
   const { world, machine } = started(1, { shards: 4, memoryLimitBytes: 100 * MIB });
