@@ -349,7 +349,7 @@ export class ShardedKeySpace implements KeySpace {
         link: () => node().link,
         isReachable,
         random,
-        eventMemory: memory.account("replies"),
+        eventMemory: memory.account("shardAnswers"),
         heartbeatMs: host.config.heartbeatIntervalMs,
         electionTimeoutMs: host.config.electionTimeoutMs,
       },

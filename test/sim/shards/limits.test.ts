@@ -53,7 +53,7 @@ function namesOf(kvs: readonly { key: Uint8Array }[]): string[] {
   return kvs.map(({ key }) => text(key));
 }
 
-function usedBytes({ member }: Machine, name: "replies" | "ranges"): number {
+function usedBytes({ member }: Machine, name: "replies" | "shardAnswers" | "ranges"): number {
   return member!.platform.memory.account(name).usedBytes;
 }
 
@@ -103,7 +103,7 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
     order.push("range");
     assert.deepEqual(namesOf(pb.decodeRangeResponse(...bytesOf(outcome)).kvs), keys);
   });
-  assert.ok(world.clock.runUntil(() => usedBytes(machine, "replies") > 0, LIMIT_MS));
+  assert.ok(world.clock.runUntil(() => usedBytes(machine, "shardAnswers") > 0, LIMIT_MS));
   order.push(world.get(machine, "k0001")!);
   assert.ok(world.clock.runUntil(() => usedBytes(machine, "ranges") > MIB / 2, LIMIT_MS));
   assert.ok(world.clock.runUntil(() => order.length === 2, LIMIT_MS));
@@ -120,7 +120,8 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
   const inner = outer.responses[0]!.response!.value as pb.TxnResponse;
   assert.deepEqual(namesOf((inner.responses[0]!.response!.value as pb.RangeResponse).kvs), keys);
   assert.deepEqual([...pb.encodeTxnResponseToBytes(outer)], [...answer[0]]);
-  assert.deepEqual([usedBytes(machine, "replies"), usedBytes(machine, "ranges")], [0, 0]);
+  for (const name of ["replies", "shardAnswers", "ranges"] as const)
+    assert.equal(usedBytes(machine, name), 0);
 });
 
 test("a large range is read from each group in pages", (t) => {
@@ -186,10 +187,27 @@ for (const [name, fields] of Object.entries({
     assert.ok(world.clock.runUntil(() => counts.ranges > before, LIMIT_MS));
     world.stall(other);
     world.clock.runFor(500);
-    const heldBytes = usedBytes(holder, "replies");
-    assert.ok(heldBytes < holder.member!.platform.memory.capBytes("replies"), `${heldBytes} bytes`);
+    const heldBytes = usedBytes(holder, "shardAnswers");
+    assert.ok(
+      heldBytes < holder.member!.platform.memory.capBytes("shardAnswers"),
+      `${heldBytes} bytes`,
+    );
   });
 }
+
+test("answers for other members do not take the memory for a member's own responses", () => {
+  const { world } = started(2, { shards: 1, shardReplicas: 1, memoryLimitBytes: 128 * MIB });
+  const holder = world.machines.find(({ member }) => groupsOf(member!).size > 0)!;
+  const other = world.machines.find((machine) => machine !== holder)!;
+  for (let at = 0; at < 4; at += 1) bytesOf(world.put(other, `k${at}`, "x".repeat(1_000_000)));
+  const { memory } = holder.member!.platform;
+  world.clock.runFor(1000);
+  const beforeBytes = memory.usedBytes;
+  other.member!.call("Range", rangeBytes({ sortOrder: 2, sortTarget: 4 }), () => {});
+  assert.ok(world.clock.runUntil(() => memory.usedBytes > beforeBytes + 3 * MIB, LIMIT_MS));
+  world.stall(other);
+  bytesOf(world.call(holder, "Range", rangeBytes({ limit: 1, serializable: true })));
+});
 
 test("a range without memory for its response does not claim to have written", () => {
   const { world, machine } = started(1, { shards: 1 });
@@ -238,7 +256,7 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
   assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
   assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() === 0);
-  assert.equal(usedBytes(machine, "replies"), 0);
+  assert.equal(usedBytes(machine, "shardAnswers"), 0);
 });
 
 test("a member with an almost full disk refuses puts to its shards, but not deletions", (t) => {
