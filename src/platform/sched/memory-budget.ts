@@ -63,7 +63,7 @@ const ACCOUNTS = {
   /** The logs and the unanswered requests of the Raft groups of shards. */
   multiRaft: { max: 96, min: 24 },
   /** Answers and events of shards on their way. No call owns them, so none can be evicted. */
-  shardAnswers: { max: 256, min: 4 },
+  replicaAnswers: { max: 256, min: 4 },
   /** Requests that wait for the synchronous standby, and copies on their way to a standby's log. */
   federation: { max: 16, min: 8 },
   /** Messages queued for other members; see `peerQueueBytesMax`. */

@@ -349,7 +349,7 @@ export class ShardedKeySpace implements KeySpace {
         link: () => node().link,
         isReachable,
         random,
-        eventMemory: memory.account("shardAnswers"),
+        eventMemory: memory.account("replicaAnswers"),
         heartbeatMs: host.config.heartbeatIntervalMs,
         electionTimeoutMs: host.config.electionTimeoutMs,
       },

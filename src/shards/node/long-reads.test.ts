@@ -10,7 +10,7 @@ import { LongReads } from "./long-reads.ts";
 /** Runs the reads, and returns their clients in the order of the answers. */
 function orderOf(...reads: [client: string, steps: number, bytes?: number][]): string {
   const clock = new BusyClock();
-  const memory = new MemoryBudget().account("shardAnswers");
+  const memory = new MemoryBudget().account("replicaAnswers");
   const longReads = new LongReads({ clock, scheduler: new Scheduler(clock), memory });
   let order = "";
   for (const [client, steps, bytes = 0] of reads) {

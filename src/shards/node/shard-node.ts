@@ -142,7 +142,7 @@ export class ShardNode {
       patienceMs: config.electionTimeoutMs,
       hashSeed: platform.random.uint32(),
       feedMemory: platform.memory.account("watchers"),
-      memory: platform.memory.account("shardAnswers"),
+      memory: platform.memory.account("replicaAnswers"),
     });
   }
 
@@ -152,7 +152,7 @@ export class ShardNode {
       memberId,
       clock: platform.clock,
       random: platform.random,
-      memory: platform.memory.account("shardAnswers"),
+      memory: platform.memory.account("replicaAnswers"),
       patienceMs: 2 * requestTimeoutMs,
       send: (to, message) => this.raft.send(to, message),
       onOrphanedFreeze: (group, slot) => {

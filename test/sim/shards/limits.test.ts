@@ -53,7 +53,7 @@ function namesOf(kvs: readonly { key: Uint8Array }[]): string[] {
   return kvs.map(({ key }) => text(key));
 }
 
-function usedBytes({ member }: Machine, name: "replies" | "shardAnswers" | "ranges"): number {
+function usedBytes({ member }: Machine, name: "replies" | "replicaAnswers" | "ranges"): number {
   return member!.platform.memory.account(name).usedBytes;
 }
 
@@ -103,7 +103,7 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
     order.push("range");
     assert.deepEqual(namesOf(pb.decodeRangeResponse(...bytesOf(outcome)).kvs), keys);
   });
-  assert.ok(world.clock.runUntil(() => usedBytes(machine, "shardAnswers") > 0, LIMIT_MS));
+  assert.ok(world.clock.runUntil(() => usedBytes(machine, "replicaAnswers") > 0, LIMIT_MS));
   order.push(world.get(machine, "k0001")!);
   assert.ok(world.clock.runUntil(() => usedBytes(machine, "ranges") > MIB / 2, LIMIT_MS));
   assert.ok(world.clock.runUntil(() => order.length === 2, LIMIT_MS));
@@ -120,7 +120,7 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
   const inner = outer.responses[0]!.response!.value as pb.TxnResponse;
   assert.deepEqual(namesOf((inner.responses[0]!.response!.value as pb.RangeResponse).kvs), keys);
   assert.deepEqual([...pb.encodeTxnResponseToBytes(outer)], [...answer[0]]);
-  for (const name of ["replies", "shardAnswers", "ranges"] as const)
+  for (const name of ["replies", "replicaAnswers", "ranges"] as const)
     assert.equal(usedBytes(machine, name), 0);
 });
 
@@ -187,9 +187,9 @@ for (const [name, fields] of Object.entries({
     assert.ok(world.clock.runUntil(() => counts.ranges > before, LIMIT_MS));
     world.stall(other);
     world.clock.runFor(500);
-    const heldBytes = usedBytes(holder, "shardAnswers");
+    const heldBytes = usedBytes(holder, "replicaAnswers");
     assert.ok(
-      heldBytes < holder.member!.platform.memory.capBytes("shardAnswers"),
+      heldBytes < holder.member!.platform.memory.capBytes("replicaAnswers"),
       `${heldBytes} bytes`,
     );
   });
@@ -256,7 +256,7 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
   assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
   assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() === 0);
-  assert.equal(usedBytes(machine, "shardAnswers"), 0);
+  assert.equal(usedBytes(machine, "replicaAnswers"), 0);
 });
 
 test("a member with an almost full disk refuses puts to its shards, but not deletions", (t) => {

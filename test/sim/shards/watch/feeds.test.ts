@@ -85,7 +85,7 @@ function load(world: ClusterWorld, inFlight: number, count: number, onPut = (_do
 }
 
 const revisionOf = ({ member }: Machine): number => member!.replica.store.currentRevision;
-const usedBytes = ({ member }: Machine, name: "watchers" | "shardAnswers"): number =>
+const usedBytes = ({ member }: Machine, name: "watchers" | "replicaAnswers"): number =>
   member!.platform.memory.account(name).usedBytes;
 
 for (const [inFlight, puts] of [
@@ -198,7 +198,7 @@ for (const [name, config] of [
     assert.equal(usedBytes(other, "watchers") > count * 100, name === "enough");
     stream.close();
     const isFree = (each: Machine) =>
-      usedBytes(each, "watchers") + usedBytes(each, "shardAnswers") === 0;
+      usedBytes(each, "watchers") + usedBytes(each, "replicaAnswers") === 0;
     assert.ok(world.clock.runUntil(() => world.machines.every(isFree), 2 * LIMIT_MS));
   });
 }
@@ -227,7 +227,7 @@ test("slow readers get each event once, although pages are small and messages ar
     liveWatchers: 0,
     compacted: () => assert.fail("nothing is compacted"),
     deliver: (watcher, { body }) => {
-      assert.ok(usedBytes(machine, "shardAnswers") < 1024 * 1024);
+      assert.ok(usedBytes(machine, "replicaAnswers") < 1024 * 1024);
       if (prng.chance(0.2)) {
         world.clock.startTimer(prng.below(20), () => hub.resumeAll([watcher].values()));
         return false;
