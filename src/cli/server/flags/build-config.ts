@@ -52,7 +52,9 @@ export function advertiseClientUrls(settings: Settings): Parsed<readonly MemberU
 export function initialCluster(settings: Settings): Parsed<readonly InitialMember[]> {
   if (usesDiscovery(settings)) return { value: [] };
   const name = settings.text("name");
-  const own = settings.urls("initial-advertise-peer-urls").map((url) => `${name}=${url.text}`);
+  // As in etcd, an empty name is listed as "default", so a new member without a name is refused.
+  const listed = name || "default";
+  const own = settings.urls("initial-advertise-peer-urls").map((url) => `${listed}=${url.text}`);
   const isDefault = !settings.isChanged("initial-cluster");
   const text = name !== "default" && isDefault ? own.join(",") : settings.text("initial-cluster");
   return parseCluster(text);
