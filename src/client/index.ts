@@ -59,6 +59,7 @@ export { prefixEnd } from "./keys.ts";
 export type { JsonBytes } from "./json.ts";
 export type { KeyValueJson } from "./key-value.ts";
 export type { Kv, PrefixOptions, RangeChunk, TxnBuilder } from "./kv.ts";
+export type { KeyScan, ScanOptions } from "./recipes/scan.ts";
 export type { KeptLease } from "./lease/kept-lease.ts";
 export type { Lease, LeaseListResult, LeaseResult, TimeToLiveResult } from "./lease/lease.ts";
 export type { Maintenance } from "./maintenance.ts";

@@ -30,6 +30,7 @@ import { EtcdError } from "./errors.ts";
 import type { Condition, Op, TxnParts } from "./ops.ts";
 import type { KeySpace } from "./key-space.ts";
 import type { Lease } from "./lease/lease.ts";
+import { KeyScan, type ScanOptions } from "./recipes/scan.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type {
   Bytes,
@@ -272,6 +273,18 @@ export class Kv {
   async count(prefix: Bytes, options: PrefixOptions = {}): Promise<number> {
     const counting = { ...options, prefix: true, countOnly: true };
     return (await this.range(toBytes(prefix, "prefix"), counting)).count;
+  }
+
+  /**
+   * Reads any number of keys at one revision, and holds one page of them at a time. The loop throws
+   * `Compacted` if a compaction removes that revision meanwhile.
+   * @example
+   * ```ts
+   * for await (const kv of client.kv.scan("users/", { prefix: true })) console.log(kv.keyText());
+   * ```
+   */
+  scan(key: Bytes, options: ScanOptions = {}): KeyScan {
+    return new KeyScan(this.range.bind(this), key, options);
   }
 
   /**

@@ -17,7 +17,7 @@ const write = async (txn: api.Transaction) => txn.put(KEY, "v");
 type Row = [owner: string, methods: string, ...args: unknown[]];
 /** Their first request changes nothing. */
 const READS: Row[] = [
-  ["kv", "get getText getJson getNumber exists range rangeStream", KEY],
+  ["kv", "get getText getJson getNumber exists range rangeStream scan", KEY],
   ["kv", "getAll getAllText getAllJson keys count", KEY],
   ["kv", "runTxn", { success: [api.ops.get("k")] }],
   ["client", "watch", KEY],
@@ -129,7 +129,7 @@ async function run(method: (typeof METHODS)[0], behaviour: Behaviour | null, ext
   async function theCaller(): Promise<void> {
     const args = method.args.map((each) => (each === CLIENT ? client : each));
     const result = owner[method.name](...args, options);
-    await (result.next?.() ?? result);
+    await (result[Symbol.asyncIterator]?.().next() ?? result);
   }
   const failure = theCaller().catch((error: unknown) => error);
   await cluster.advance(30);

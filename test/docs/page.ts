@@ -5,7 +5,7 @@ export const MARKER = /^<!-- tested -->$/m;
 
 /** One action, with the number of the line where it starts. */
 export type Step = { readonly line: number; readonly text: string } & (
-  | { readonly kind: "script" | "download" }
+  | { readonly kind: "script" | "download" | "install" }
   | { readonly kind: "command"; readonly expected: string; readonly retries: boolean }
   | { readonly kind: "background" | "output" | "file"; readonly name: string }
 );
@@ -15,7 +15,7 @@ const ATTRIBUTE = /([\w-]+)(?:=("[^"]*"|\S+))?/g;
 /** A command with its continuation lines, and then its output. */
 const COMMAND = /^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)/gm;
 const NAMED_KINDS = ["background", "output", "file"] as const;
-const ATTRIBUTES = new Set<string>([...NAMED_KINDS, "download", "retry", "skip"]);
+const ATTRIBUTES = new Set<string>([...NAMED_KINDS, "download", "install", "retry", "skip"]);
 
 /** @throws Error for a block that would otherwise go untested by mistake. */
 export function stepsOf(page: string): Step[] {
@@ -44,6 +44,7 @@ function stepsOfBlock(
   const kind = NAMED_KINDS.find((each) => attributes.has(each));
   if (kind !== undefined) return [{ kind, name: attributes.get(kind)!, line, text }];
   if (attributes.has("download")) return [{ kind: "download", line, text }];
+  if (attributes.has("install")) return [{ kind: "install", line, text }];
   if (language === "sh") return [{ kind: "script", line, text }];
   if (language !== "console") return [];
   if (!text.startsWith("$ ")) refuse('a console block starts with "$ "');

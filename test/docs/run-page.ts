@@ -43,6 +43,7 @@ async function printsExpected({ text, expected }: Step & { kind: "command" }): P
 
 async function succeeds(step: Step): Promise<boolean> {
   switch (step.kind) {
+    case "install":
     case "download":
       // The suite has run it already, outside the network namespace.
       return true;

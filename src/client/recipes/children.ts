@@ -5,11 +5,9 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { EtcdError } from "../errors.ts";
-import { followChanges, type Snapshot, type Source } from "./follow.ts";
+import { followChanges, type Source } from "./follow.ts";
 import { checkCallOptions } from "../transport/options.ts";
 
-/** Keys per read: few calls for a flat directory, and little waste before a subtree is skipped. */
-const PAGE_KEYS = 1000;
 const SLASH = 0x2f;
 
 /**
@@ -42,13 +40,22 @@ function sorted(names: ReadonlySet<string>): string[] {
 
 function childrenOf(client: ClientView, path: string): Source<Set<string>> {
   const prefix = string(path, "path") === "" || path.endsWith("/") ? path : `${path}/`;
+  const prefixLength = toBytes(prefix).length;
   return {
     prefix,
     async read(options) {
       checkCallOptions(options);
       for (;;) {
+        const state = new Set<string>();
+        const scan = client.kv.scan(prefix, { ...options, prefix: true, keysOnly: true });
         try {
-          return await readNames(client, prefix, options);
+          for await (const kv of scan) {
+            state.add(childName(kv, prefix));
+            const slash = kv.key.indexOf(SLASH, prefixLength);
+            // Skip the rest of this child's subtree.
+            if (slash >= 0) scan.skipTo(prefixEnd(kv.key.subarray(0, slash + 1)));
+          }
+          return { state, revision: scan.revision };
         } catch (error) {
           // The revision of the first page is gone.
           if (!(error instanceof EtcdError && error.code === "Compacted")) throw error;
@@ -65,25 +72,4 @@ function childrenOf(client: ClientView, path: string): Source<Set<string>> {
 
 function childName(kv: KeyValue, prefix: string): string {
   return kv.keyText().slice(prefix.length).split("/", 1)[0]!;
-}
-
-async function readNames(
-  { kv }: ClientView,
-  prefix: string,
-  options: CallOptions,
-): Promise<Snapshot<Set<string>>> {
-  const state = new Set<string>();
-  const prefixBytes = toBytes(prefix);
-  const paging = { ...options, rangeEnd: prefixEnd(prefix), keysOnly: true, limit: PAGE_KEYS };
-  let from = prefix === "" ? Uint8Array.of(0) : prefixBytes;
-  for (let revision = 0; ;) {
-    const { header, kvs, more } = await kv.range(from, { ...paging, revision });
-    revision ||= header.revision;
-    for (const each of kvs) state.add(childName(each, prefix));
-    if (!more) return { state, revision };
-    const { key } = kvs.at(-1)!;
-    const slash = key.indexOf(SLASH, prefixBytes.length);
-    // Skip the rest of the last child's subtree.
-    from = slash < 0 ? Uint8Array.from([...key, 0]) : prefixEnd(key.subarray(0, slash + 1));
-  }
 }

@@ -16,6 +16,7 @@ type Sized = Readonly<Record<"key" | "value", { readonly length: number }>>;
 /**
  * Yields the keys of all pages, and holds one page at a time. `read` returns up to `limit` keys
  * that follow `last`. A page that is refused as too large is requested again with fewer keys.
+ * This is for the console, which cannot use the client and its `kv.scan`.
  */
 export async function* scanPages<T extends Sized>(
   read: (last: T | undefined, limit: number) => Promise<{ kvs: readonly T[]; more: boolean }>,

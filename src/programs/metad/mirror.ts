@@ -4,18 +4,15 @@
 //   /_metad/mapping/GROUP/10.0.0.1/node    /nodes/1
 //   /_metad/rule/GROUP/10.0.0.1            [{"path":"/nodes","mode":1}]
 
-import { type Client, EtcdError, type KeyValue, prefixEnd } from "../../client/index.ts";
+import { type Client, EtcdError, type KeyValue } from "../../client/index.ts";
 import { follow, type Source } from "../../client/recipes/follow.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
 import { DEPTH_MAX, Tree, type Trees } from "./tree.ts";
-import { Pager } from "../common/pager.ts";
 
 /** The keys of mappings and rules. They are never served as data. */
 export const CONTROL_PREFIX = "/_metad/";
-/** The most keys in a page. etcd counts the rest of the range for each page, so pages are long. */
-const PAGE_KEYS = 10_000;
 
 export interface MirrorOptions {
   readonly client: Client;
@@ -106,17 +103,9 @@ export class Mirror {
       prefix,
       async read(options) {
         const state = { data: new Tree(), control: new Tree() };
-        const pager = new Pager(PAGE_KEYS);
-        const rest = { ...options, rangeEnd: prefixEnd(prefix), revision: 0 };
-        for (let key = Buffer.from(prefix); ;) {
-          const { header, kvs, more } = await pager.read(rest, (page) =>
-            client.kv.range(key, page),
-          );
-          for (const kv of kvs) store(state, kv, kv.text());
-          rest.revision ||= header.revision;
-          if (!more) return { state, revision: rest.revision };
-          key = Buffer.concat([kvs.at(-1)!.key, Buffer.of(0)]);
-        }
+        const scan = client.kv.scan(prefix, { ...options, prefix: true });
+        for await (const kv of scan) store(state, kv, kv.text());
+        return { state, revision: scan.revision };
       },
       apply: (trees, { type, kv }) => store(trees, kv, type === "put" ? kv.text() : undefined),
     };

@@ -7,14 +7,12 @@ import {
   type RangeResult,
   type ResponseHeader,
 } from "../../client/index.ts";
+import { KeyScan } from "../../client/recipes/scan.ts";
 import { V2KeyError } from "./errors.ts";
 import { decodeNode, descendantsOf, keyOf, parentOf, ROOT, type TreeNode } from "./layout.ts";
-import { Pager } from "../common/pager.ts";
 
-/** The most keys in a page. Few, because a listing may skip most of them. */
-const PAGE_KEYS = 256;
-/** The same after a page without skipped keys. On a busy member, each page takes some 100 ms. */
-const DENSE_PAGE_KEYS = 2048;
+/** The most keys in a page. On a busy member, each page takes some 100 ms. */
+const PAGE_KEYS = 2048;
 
 /** The rights and limits under which one request uses the cluster. */
 export interface Access {
@@ -110,23 +108,14 @@ export class Snapshot {
 
   /** The descendants of `path`, parents first. Skips subtrees that `enters` refuses. */
   async *descendants(path: string, enters: (node: TreeNode) => boolean): AsyncGenerator<TreeNode> {
-    const { key: first, rangeEnd } = descendantsOf(path);
-    const pager = new Pager(PAGE_KEYS);
-    const options = { ...this.#access.options, rangeEnd };
-    for (let key = first; ;) {
-      const { kvs, more } = await pager.read(options, (page) => this.#range(key, page));
-      pager.keysMax = DENSE_PAGE_KEYS;
-      for (const kv of kvs) {
-        if (Buffer.compare(kv.key, key) < 0) {
-          pager.keysMax = PAGE_KEYS;
-          continue;
-        }
-        const node = decodeNode(kv);
-        if (node !== null) yield node;
-        const isSkipped = node !== null && !enters(node);
-        key = isSkipped ? prefixEnd(kv.key) : Buffer.concat([kv.key, Buffer.of(0)]);
-      }
-      if (!more) return;
+    const { key, rangeEnd } = descendantsOf(path);
+    const options = { ...this.#access.options, rangeEnd, pageKeys: PAGE_KEYS };
+    const scan = new KeyScan((from, page) => this.#range(from, page), key, options);
+    for await (const kv of scan) {
+      const node = decodeNode(kv);
+      if (node === null) continue;
+      yield node;
+      if (!enters(node)) scan.skipTo(prefixEnd(kv.key));
     }
   }
 

@@ -1,9 +1,10 @@
 // Reads all keys under a prefix in pages. It uses only Range, which every etcd version has.
-import { EtcdError, type KeyValue, type Kv, prefixEnd } from "../../../client/index.ts";
+import { EtcdError, type KeyValue, type Kv } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { goQuote, hexEscaped } from "../../../base/go/go-text.ts";
-import { scanPages } from "../../../programs/keyspace/scan.ts";
 
+/** A tool has memory to spare, and etcd counts all remaining keys for each page. */
+export const PAGE_BYTES = 4 * 2 ** 20;
 /** The response limit for clients that scan. A larger page is requested again with fewer keys. */
 export const RESPONSE_BYTES_MAX = 32 * 2 ** 20;
 
@@ -29,18 +30,15 @@ export async function pinKeys(wanted: Omit<KeySet, "count">): Promise<KeySet> {
  * Yields the keys in ascending order, and holds one page at a time.
  * @throws ToolError if a compaction removes the revision meanwhile; EtcdError.
  */
-export function scan(keys: KeySet, keysOnly = false): AsyncGenerator<KeyValue, undefined> {
+export async function* scan(keys: KeySet, keysOnly = false): AsyncGenerator<KeyValue, undefined> {
   const { kv, prefix, revision, timeoutMs } = keys;
-  const options = { rangeEnd: prefixEnd(prefix), revision, keysOnly, timeoutMs };
-  const first = prefix.length === 0 ? Uint8Array.of(0) : prefix;
-  return scanPages<KeyValue>((last, limit) => {
-    const start = last === undefined ? first : Buffer.concat([last.key, Uint8Array.of(0)]);
-    return kv.range(start, { ...options, limit }).catch((error: unknown) => {
-      if (!(error instanceof EtcdError && error.code === "Compacted")) throw error;
-      const remedy = "Run the command again, or choose a longer prefix";
-      throw new ToolError(Exit.error, `revision ${revision} was compacted meanwhile. ${remedy}.`);
-    });
-  });
+  try {
+    yield* kv.scan(prefix, { prefix: true, revision, keysOnly, pageBytes: PAGE_BYTES, timeoutMs });
+  } catch (error) {
+    if (!(error instanceof EtcdError && error.code === "Compacted")) throw error;
+    const remedy = "Run the command again, or choose a longer prefix";
+    throw new ToolError(Exit.error, `revision ${revision} was compacted meanwhile. ${remedy}.`);
+  }
 }
 
 /**

@@ -1,4 +1,4 @@
-import { ops, prefixEnd } from "../../../client/index.ts";
+import { ops } from "../../../client/index.ts";
 import type { Client, KeyValue, Op } from "../../../client/index.ts";
 
 /**
@@ -33,18 +33,11 @@ export class Copier {
 
   /** Copies all present keys. @returns their revision. Rejects with EtcdError. */
   async copyAll(): Promise<number> {
-    const { from, prefix, txnOpsMax } = this.#plan;
-    const rangeEnd = prefixEnd(prefix);
-    let start = prefix.length === 0 ? Uint8Array.of(0) : prefix;
-    let revision = 0;
-    for (;;) {
-      const page = await from.kv.range(start, { rangeEnd, revision, limit: txnOpsMax });
-      if (revision === 0) revision = page.header.revision;
-      for (const kv of page.kvs) await this.#put(kv);
-      await this.#commit();
-      if (!page.more) return revision;
-      start = Buffer.concat([page.kvs.at(-1)!.key, Uint8Array.of(0)]);
-    }
+    const { from, prefix } = this.#plan;
+    const scan = from.kv.scan(prefix, { prefix: true });
+    for await (const kv of scan) await this.#put(kv);
+    await this.#commit();
+    return scan.revision;
   }
 
   /** Copies all changes from `startRevision` on, in order. Only ends with an EtcdError. */

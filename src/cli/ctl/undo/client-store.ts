@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, compare, EtcdError, ops } from "../../../client/index.ts";
-import { scanPages } from "../../../programs/keyspace/scan.ts";
 import type { KeyRange, Kv, Store, Write } from "../../../programs/keyspace/store.ts";
 import { rawBytes } from "../command/key-args.ts";
+import { PAGE_BYTES } from "../explore/scan.ts";
 import { byteText } from "../print/simple.ts";
 
 /** A member ignores a progress request while the watch is behind, so the request is repeated. */
@@ -47,12 +47,11 @@ export function clientStore(client: Client, timeoutMs: number): Store {
     async revision(key) {
       return (await kv.range(rawBytes(key), { countOnly: true, timeoutMs })).header.revision;
     },
-    scan: (keys, revision) =>
-      scanPages<Kv>(async (last, limit) => {
-        const { key, rangeEnd } = wireRange(last ? { ...keys, start: `${last.key}\0` } : keys);
-        const { kvs, more } = await kv.range(key, { rangeEnd, revision, limit, timeoutMs });
-        return { kvs: kvs.map(kvOf), more };
-      }),
+    async *scan(keys, revision) {
+      const { key, rangeEnd } = wireRange(keys);
+      const options = { rangeEnd, revision, pageBytes: PAGE_BYTES, timeoutMs };
+      for await (const each of kv.scan(key, options)) yield kvOf(each);
+    },
     async watch(keys, startRevision, signal, onEvents) {
       const { key, rangeEnd } = wireRange(keys);
       for await (const batch of client.watch(key, { rangeEnd, startRevision, signal })) {

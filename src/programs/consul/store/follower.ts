@@ -2,8 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { type Client, prefixEnd, type WatchEvent } from "../../../client/index.ts";
-import { Pager } from "../../common/pager.ts";
+import type { Client, WatchEvent } from "../../../client/index.ts";
 import { SortedMap } from "./sorted-map.ts";
 import { ConsulState, decodeEntry, type Stored } from "./state.ts";
 import { clusterKey, EPOCH, type Prefixes, relativeKey } from "./tables.ts";
@@ -85,25 +84,21 @@ export class StateFollower {
   /** Reads all records. Shares unchanged entries with `previous`. @throws Error */
   async load(previous: ConsulState): Promise<void> {
     const { client, prefixes, nowMs } = this.#options;
-    const pager = new Pager(PAGE_KEYS);
     for (const feed of this.#feeds) {
-      const rangeEnd = prefixEnd(feed.prefix);
-      for (let from: Buffer | null = feed.prefix; from !== null;) {
-        const start: Buffer = from;
-        const { header, kvs, more } = await pager.read(
-          { rangeEnd, revision: feed.revision, signal: this.signal, timeoutMs: CALL_TIMEOUT_MS },
-          (page) => client.kv.range(start, page),
-        );
-        feed.revision ||= header.revision;
-        for (const kv of kvs) {
-          const key = relativeKey(prefixes, kv.key);
-          if (key === null) continue;
-          const [known, entry] = [previous.get(key), decodeEntry(key, kv, nowMs())];
-          const isSame = isDeepStrictEqual(known, { ...entry, seenMs: known?.seenMs });
-          this.#set(key, isSame ? known : entry);
-        }
-        from = more ? Buffer.concat([kvs.at(-1)!.key, Buffer.of(0)]) : null;
+      const scan = client.kv.scan(feed.prefix, {
+        prefix: true,
+        pageKeys: PAGE_KEYS,
+        signal: this.signal,
+        timeoutMs: CALL_TIMEOUT_MS,
+      });
+      for await (const kv of scan) {
+        const key = relativeKey(prefixes, kv.key);
+        if (key === null) continue;
+        const [known, entry] = [previous.get(key), decodeEntry(key, kv, nowMs())];
+        const isSame = isDeepStrictEqual(known, { ...entry, seenMs: known?.seenMs });
+        this.#set(key, isSame ? known : entry);
       }
+      feed.revision = scan.revision;
     }
   }
 
