@@ -115,13 +115,9 @@ export function missesTarget(medians: Medians, targets = TARGETS): boolean {
   return targetLines(medians, targets).some((line) => line.at(-1) === "NOT MET");
 }
 
-/** The table and its targets as Markdown. `level` is the heading of the targets, such as `##`. */
-export function figureTables(medians: Medians, targets = TARGETS, level = "##"): string {
-  return `${markdownTable(HEADINGS, cells(medians))}
-
-${level} Performance targets
-
-${markdownTable(TARGET_HEADINGS, targetLines(medians, targets))}`;
+/** The table as Markdown. */
+export function figureTable(medians: Medians): string {
+  return markdownTable(HEADINGS, cells(medians));
 }
 
 /**
@@ -129,8 +125,7 @@ ${markdownTable(TARGET_HEADINGS, targetLines(medians, targets))}`;
  */
 export function writeReport(recorded: Recorded): void {
   const versions = Object.entries(recorded.versions).map(([name, text]) => `- ${name}: ${text}`);
-  const text = `
-${recorded.date}, \`${recorded.command}\`.
+  const text = `${recorded.date}, \`${recorded.command}\`.
 
 - Machine: ${recorded.machine}
 ${versions.join("\n")}
@@ -149,22 +144,18 @@ ratios: throughput above 1 and CPU below 1 are better than etcd. etcd 3.4 copies
 as large as its largest batch was, for every read: after a
 preload its reads cost more than on an empty server.
 
-${figureTables(recorded.medians)}
-`;
-  const old = readFileSync(FILE, "utf8");
-  writeFileSync(FILE, old.slice(0, old.indexOf(SATURATED)) + SATURATED + text + ownSections());
+${figureTable(recorded.medians)}`;
+  writeSection("One member, saturated", text);
 }
 
 const TITLE = "# Skein and etcd, measured\n\nWritten by `npm run bench`; do not edit.\n";
-const SATURATED = "\n## One member, saturated\n";
 
-/** Replaces the section of `bench/RESULTS.md` that precedes the saturated results. */
+/** Replaces the headline results, with which `bench/RESULTS.md` opens. */
 export function writeFirstSection(section: string): void {
-  const old = readFileSync(FILE, "utf8");
-  writeFileSync(FILE, `${TITLE}\n${section}\n${old.slice(old.indexOf(SATURATED))}`);
+  writeFileSync(FILE, `${TITLE}\n${section}\n${ownSections()}`);
 }
 
-/** Separates the main report from the sections that other commands write, one each. */
+/** Separates the headline results from the sections that other commands write, one each. */
 const OWN_SECTIONS = "\n<!-- The sections below are written by commands of their own. -->\n";
 
 function ownSections(): string {

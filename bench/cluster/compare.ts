@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { compare } from "../compare.ts";
 import { cpu, p50, speed } from "../targets.ts";
 import type { Target } from "../targets.ts";
-import { figureTables, targetTable, missesTarget, terminalTable, writeSection } from "../report.ts";
+import { figureTable, targetTable, missesTarget, terminalTable, writeSection } from "../report.ts";
 import { writeResults } from "../results.ts";
 import type { Recorded } from "../results.ts";
 import { chooseRows, FULL, rowId, ROWS } from "../workloads.ts";
@@ -46,7 +46,7 @@ the members in turn, a single one to the leader. CPU and RSS are those of all me
 - Machine: ${recorded.machine}
 ${versions.join("\n")}
 
-${figureTables(recorded.medians, TARGETS, "###")}`;
+${figureTable(recorded.medians)}`;
 }
 
 /**

@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
-import type { ServerName } from "../servers.ts";
+import { type ServerName, versionOf } from "../servers.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
@@ -69,7 +69,13 @@ export function reportFigures(
       `\`npm run bench -- ${argv.join(" ")}\`, ${day}, commit ${commitLine(ROOT)}.`,
       `${figures.about} Medians of ${rounds} rounds.`,
       `- Machine: ${machine}`,
-      markdownTable(headings, rows),
+      ...(figures.headings.some((heading) => heading.includes("etcd"))
+        ? [`- ${versionOf("etcd-3.7")}`]
+        : []),
+      markdownTable(
+        figures.headings,
+        figures.rows.map(({ cells }) => cells),
+      ),
     ];
     writeSection(figures.title, parts.join("\n\n"));
   }

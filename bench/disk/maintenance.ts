@@ -138,7 +138,7 @@ async function measureOn(server: Server, { keys, rounds }: DiskOptions): Promise
     return {
       title: "Puts during maintenance",
       about: `Each round sends as many puts as there are keys. Then ${RATE} puts a second run
-during each maintenance operation. Limit: ${FACTOR_MAX} times the p99 without maintenance.
+during each maintenance operation.
 Database size at the start and after each round (including puts since the compaction began):
 ${sizes.join(", ")} MiB.`,
       headings: ["work", "seconds", "file after it, MiB", "put p99 ms", "÷ quiet"],

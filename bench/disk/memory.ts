@@ -39,8 +39,7 @@ export async function measureMemory(options: DiskOptions): Promise<Figures> {
   const moments = ["filled", ...Object.keys(LOADS).map((name) => `after ${name}`), "at most"];
   return {
     title: "Memory",
-    about: `RSS of a new server that is filled and then used, with no pause in between. Limits:
-half of etcd's, and ${RSS_MIB_MAX} MiB.`,
+    about: `RSS of a new server that is filled and then used, with no pause in between.`,
     headings: ["when", "Skein, MiB", "etcd 3.7, MiB", "ratio"],
     rows: moments.map((moment, at) => {
       const { skein, etcd } = medians[at]!;

@@ -108,7 +108,7 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
       title: "Restart",
       about: `From the start of the process until it is healthy, on copies of a directory into which
 Skein has put UUID keys one by one; the files are in the system's cache. etcd was always shut down
-gracefully. Limit: a quarter of its time.`,
+gracefully.`,
       headings: ["Skein after", "seconds", "RSS MiB", "etcd 3.7, s", "its RSS", "time ÷ etcd"],
       rows: [rowOf("a stop", starts.stop, starts.etcd), rowOf("kill -9", starts.kill, starts.etcd)],
     };

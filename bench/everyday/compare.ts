@@ -13,6 +13,7 @@ import { isMet, type Measured, tableOf } from "../headline/table.ts";
 import { buildPackage } from "../package.ts";
 import {
   ABOUT,
+  RATES,
   type Figure,
   type FigureId,
   FIGURES,
@@ -155,6 +156,12 @@ export async function runEveryday(argv: readonly string[]): Promise<number> {
   const machine = machineLine(options.dir);
   console.log(`\n${machine}\n\n${aligned(tableOf(medians, options.against && "other"))}`);
   if (options.record)
-    recordHeadline("everyday", { argv, dir: options.dir, about: ABOUT, rows: medians });
+    recordHeadline("everyday", {
+      argv,
+      dir: options.dir,
+      rates: RATES,
+      about: ABOUT,
+      rows: medians,
+    });
   return options.against !== undefined || medians.every(isMet) ? 0 : 1;
 }

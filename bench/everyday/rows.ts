@@ -64,6 +64,9 @@ const SATURATED_PUTS = 100_000;
 const KEYS = 1000;
 const VALUE_BYTES = 1024;
 
+/** For the caption of the chart. */
+export const RATES = "Light load: 100 puts and 100 gets a second. Saturating: 128 puts at a time.";
+
 /** The method, for bench/RESULTS.md. */
 export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and
 of etcd run these loads in order. CPU is that of all threads and members.

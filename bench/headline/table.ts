@@ -12,7 +12,7 @@ export interface Measured {
   readonly etcd: number;
   /** The highest acceptable Skein ÷ etcd, if there is one. */
   readonly target?: number | undefined;
-  /** True if the summary and the chart show the figure. */
+  /** True if the summary and the chart show the figure even if Skein wins it. */
   readonly isKey?: boolean | undefined;
 }
 
@@ -20,6 +20,12 @@ export interface Measured {
 export interface Run {
   /** Command, date, commit and machine. */
   readonly origin: string;
+  /** The release of etcd that Skein was compared with, such as "3.7.4". */
+  readonly etcdVersion: string;
+  /** The cores that the members shared with the load generator. */
+  readonly cores: number;
+  /** The request rates in one sentence, for the chart's caption. */
+  readonly rates: string;
   /** The load and the method, in Markdown. */
   readonly about: string;
   readonly rows: readonly Measured[];
@@ -33,10 +39,14 @@ export function readRuns(): Record<Benchmark, Run> {
   return JSON.parse(readFileSync(HEADLINE_FILE, "utf8")) as Record<Benchmark, Run>;
 }
 
-/** The key figures of a run as Skein ÷ etcd. A ratio is undefined if that size was not measured. */
-export function keyRatios({ rows }: Run) {
+/**
+ * The key figures of a run, and every figure that Skein loses, as Skein ÷ etcd. A ratio is
+ * undefined if that size was not measured.
+ */
+export function keyRatios({ rows }: Pick<Run, "rows">) {
+  const shown = rows.filter(({ isKey, skein, etcd }) => isKey === true || skein > etcd);
   const byLabel = Map.groupBy(
-    rows.filter(({ isKey }) => isKey),
+    rows.filter(({ label }) => shown.some((row) => row.label === label)),
     ({ label }) => label,
   );
   return Array.from(byLabel, ([label, sizes]) => {
@@ -52,7 +62,10 @@ export function isMet({ skein, etcd, target }: Measured): boolean {
   return target === undefined || skein <= target * etcd;
 }
 
-/** The headings, then a line for each row. `other` names what Skein is compared with. */
+/**
+ * The headings, then a line for each row. `other` names what Skein is compared with. Only the table
+ * for the default has our targets.
+ */
 export function tableOf(rows: readonly Measured[], other = "etcd"): string[][] {
   const digits = (value: number) => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
   const lines = rows.map((row) => [

@@ -51,6 +51,11 @@ export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large 
   --resume           after a failure, reuse the figures of each server that finished at this size
   --dir D --record   as above`;
 
+function ratesOf({ pods, rates }: Size): string {
+  const size = `5,000 nodes and ${Number(pods).toLocaleString("en-US")} pods`;
+  return `Kubernetes: ${size}, at ${100 * Number(rates)} % of their request rates.`;
+}
+
 function about({ pods, seconds, rates }: Size): string {
   const reduced =
     `\n\n**All rates are multiplied by ${rates}**, ` +
@@ -153,7 +158,8 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
       etcd: etcd?.[id] ?? NaN,
     }));
     console.log(`\n${aligned(tableOf(rows))}`);
-    if (record) recordHeadline("kubernetes", { argv, dir, about: about(size), rows });
+    if (record)
+      recordHeadline("kubernetes", { argv, dir, rates: ratesOf(size), about: about(size), rows });
     return alone || rows.every(isMet) ? 0 : 1;
   } finally {
     rmSync(baseDir, { recursive: true, force: true });

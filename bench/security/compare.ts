@@ -23,8 +23,7 @@ const HEADINGS = ["mode", "call", "ops/s", "etcd", "ratio", "CPU µs/op", "etcd"
 const ABOUT = `Skein and etcd 3.7 alternate; ratios are the medians of these pairs. gRPC: 16
 connections with 8 calls each, random keys, values of 256 bytes. \`tls\`: mutual TLS 1.3 with
 AES-128-GCM. \`token\`: a simple token of a non-root user, in cleartext. \`gateway\`: 128 HTTP/1.1
-connections, all on one key. Targets: ${THROUGHPUT_RATIO_MIN} times etcd's throughput, at a third of
-its CPU time per operation.`;
+connections, all on one key.`;
 
 type Options = DiskOptions & { readonly seconds: number };
 type Client = (workload: Workload, seconds: number) => Promise<Measurement>;

@@ -88,7 +88,9 @@ export async function runShards(argv: readonly string[]): Promise<number> {
   }
   const tables = figures.tables();
   const machine = machineLine(values.dir);
-  const shown = tables.map((each) => `${each.caption}\n${aligned([each.headings, ...each.rows])}`);
+  const shown = [...tables, ...figures.assessments()].map(
+    (each) => `${each.caption}\n${aligned([each.headings, ...each.rows])}`,
+  );
   console.log([machine, ...shown].join("\n\n"));
   if (values.record) {
     const command = ["npm run bench -- shards", ...argv].join(" ");

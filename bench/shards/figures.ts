@@ -59,6 +59,7 @@ export class Figures {
     return this.#aims().every(isMet);
   }
 
+  /** What was measured. */
   tables(): Table[] {
     const latencies = {
       caption: "A lone put, without routing.",
@@ -67,6 +68,11 @@ export class Figures {
         .map((shape) => [nameOf(shape), shown(this.#latencyMs(nameOf(shape)), 2)])
         .filter(([, ms]) => ms !== ""),
     };
+    return [this.#costs(), latencies].filter(({ rows }) => rows.length > 0);
+  }
+
+  /** How the figures compare with our aims. These tables are not recorded. */
+  assessments(): Table[] {
     const aims = {
       caption: "The aims.",
       headings: ["figure", "aim", "measured", "met"],
@@ -75,9 +81,7 @@ export class Figures {
         return [name, `${side} ${bound}`, shown(value, 2), isMet(aim) ? "yes" : "NO"];
       }),
     };
-    return [this.#costs(), latencies, aims, this.#extrapolation()].filter(
-      ({ rows }) => rows.length > 0,
-    );
+    return [aims, this.#extrapolation()].filter(({ rows }) => rows.length > 0);
   }
 
   #median(cluster: string, row: string, field: keyof Sample): number {

@@ -6,6 +6,8 @@ import { STREAMS_ROWS } from "./rows.ts";
 
 const HEADINGS = ["row", "figure", "skein", "etcd 3.7", "ratio", "target", ""];
 
+const withoutTarget = (row: readonly string[]): readonly string[] => row.slice(0, -2);
+
 function shown(value: number | undefined): string {
   if (value === undefined) return "";
   if (Math.abs(value) >= 100) return Math.round(value).toLocaleString("en-US");
@@ -48,5 +50,5 @@ ${note}
 - Machine: ${recorded.machine}
 ${[...versions, ...about].join("\n")}
 
-${markdownTable(HEADINGS, cells(recorded))}`;
+${markdownTable(withoutTarget(HEADINGS), cells(recorded).map(withoutTarget))}`;
 }

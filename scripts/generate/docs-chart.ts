@@ -12,12 +12,12 @@ export const CHART_FILE = path.join(ROOT, "docs/benchmarks.svg");
 const WIDTH = 760;
 const MARGIN = 20;
 /** The x of ratio 1, and the distance of each doubling from it. */
-const PARITY_X = 570;
-const DOUBLING_PX = 62;
-const TICKS = [0.125, 0.25, 0.5, 1, 2, 4];
+const PARITY_X = 590;
+const DOUBLING_PX = 60;
+const TICKS = [0.0625, 0.125, 0.25, 0.5, 1, 2, 4];
 const TOP = 104;
-const ROW_PX = 34;
-const BAR_PX = 13;
+const ROW_GAP_PX = 6;
+const BAR_PX = 12;
 /** Blue and orange stay distinct with colour blindness. The lighter shade is for three members. */
 const COLOURS = { skein: ["#0b62c4", "#7fb5ee"], etcd: ["#c2570c", "#f3b27e"] } as const;
 
@@ -31,13 +31,12 @@ function rect(x: number, y: number, width: number, fill: string): string {
   return `<rect x="${x}" y="${y}" width="${width}" height="${BAR_PX}" fill="${fill}"/>`;
 }
 
-function bar(ratio: number | undefined, y: number, shade: 0 | 1): string[] {
-  if (ratio === undefined) return [];
+function bar(ratio: number, y: number, shade: 0 | 1): string[] {
   // A bar ends at the edge of the scale, and its label has the true value.
   const x = xOf(Math.min(Math.max(ratio, TICKS[0]!), TICKS.at(-1)!));
   const isLess = ratio < 1;
   const fill = COLOURS[isLess ? "skein" : "etcd"][shade];
-  const label = `${ratio.toFixed(isLess ? 2 : 1)}×`;
+  const label = `${ratio.toFixed(2)}×`;
   const anchor = `font-size="12" text-anchor="${isLess ? "end" : "start"}"`;
   return [
     rect(Math.min(x, PARITY_X), y, Math.abs(x - PARITY_X), fill),
@@ -45,7 +44,7 @@ function bar(ratio: number | undefined, y: number, shade: 0 | 1): string[] {
   ];
 }
 
-function header(): string[] {
+function header(etcdVersion: string): string[] {
   const key = (x: number, shade: 0 | 1, label: string): string[] => [
     rect(x, 45, BAR_PX, COLOURS.skein[shade]),
     rect(x + BAR_PX, 45, BAR_PX, COLOURS.etcd[shade]),
@@ -56,13 +55,13 @@ function header(): string[] {
     text(
       MARGIN,
       30,
-      "Skein's cost as a multiple of etcd 3.7's",
+      `Skein's CPU, memory and time, as multiples of those of etcd ${etcdVersion}`,
       'font-size="17" font-weight="bold"',
     ),
     ...key(MARGIN, 0, "one member"),
     ...key(MARGIN + 140, 1, "three members"),
-    text(PARITY_X - 10, 76, "← Skein uses less", `text-anchor="end" ${side(COLOURS.skein[0])}`),
-    text(PARITY_X + 10, 76, "etcd uses less →", side(COLOURS.etcd[0])),
+    text(PARITY_X - 10, 76, "← Skein is better", `text-anchor="end" ${side(COLOURS.skein[0])}`),
+    text(PARITY_X + 10, 76, "etcd is better →", side(COLOURS.etcd[0])),
   ];
 }
 
@@ -80,6 +79,9 @@ function grid(bottom: number): string[] {
 
 /** The chart as SVG. It has its own background, so that it is readable in dark themes. */
 export function chart(): string {
+  const runs = Object.values(readRuns());
+  const distinct = (field: "cores" | "etcdVersion"): string =>
+    [...new Set(runs.map((run) => run[field]))].join(" or ");
   const body: string[] = [];
   let y = TOP;
   for (const [benchmark, title] of Object.entries(TITLES)) {
@@ -88,14 +90,23 @@ export function chart(): string {
     body.push(text(MARGIN, y + 18, title, 'font-weight="bold"'));
     y += 28;
     for (const { label, oneMember, threeMembers } of rows) {
-      body.push(text(MARGIN, y + 18, label), ...bar(oneMember, y, 0));
-      body.push(...bar(threeMembers, y + (oneMember === undefined ? BAR_PX / 2 : BAR_PX + 1), 1));
-      y += ROW_PX;
+      const top = y;
+      for (const [ratio, shade] of [
+        [oneMember, 0],
+        [threeMembers, 1],
+      ] as const) {
+        if (ratio === undefined) continue;
+        body.push(...bar(ratio, y, shade));
+        y += BAR_PX + 1;
+      }
+      body.push(text(MARGIN, (top + y) / 2 + 4, label));
+      y += ROW_GAP_PX;
     }
   }
   const notes = [
-    "Logarithmic scale. Two cores, shared by the members and the load generator.",
-    "Light load is 100 puts and 100 gets a second. bench/RESULTS.md describes all loads.",
+    `Logarithmic scale. All members and the load generator shared ${distinct("cores")} cores.`,
+    "Skein handles requests on one thread. etcd uses all cores, and gains more from a large host.",
+    ...runs.map(({ rates }) => rates),
   ];
   const height = y + 20 + 16 * notes.length;
   const size = `width="${WIDTH}" height="${height}"`;
@@ -103,10 +114,10 @@ export function chart(): string {
     `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${height}"`,
     ' font-family="Helvetica, Arial, sans-serif" font-size="14" fill="#1f2328">',
     `<rect ${size} rx="6" fill="#fff"/>`,
-    ...header(),
+    ...header(distinct("etcdVersion")),
     ...grid(y),
     ...body,
-    ...notes.map((note, at) => text(MARGIN, y + 22 + 16 * at, note, 'font-size="12" fill="#666"')),
+    ...notes.map((note, at) => text(MARGIN, y + 22 + 16 * at, note, 'font-size="13"')),
     "</svg>\n",
   ].join("\n");
 }

@@ -1,15 +1,23 @@
 import assert from "node:assert/strict";
-import { globSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { type Entry, INDEXES, ROOT, routeOf, sidebarOf } from "../../site/navigation.ts";
 
+const DECISIONS = "docs/decisions/README.md";
 const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [entry.link!];
 
 test("the site's navigation has every page once", () => {
   const links = Object.values(INDEXES).flatMap(sidebarOf).flatMap(linksOf);
-  const pages = globSync("docs/**/!(README|index).md", { cwd: ROOT }).map(routeOf);
+  const pages = globSync(["docs/!(decisions)/**/!(README|index).md", DECISIONS], { cwd: ROOT }).map(
+    routeOf,
+  );
   assert.deepEqual(links.filter((link) => !link.startsWith("/repository/")).sort(), pages.sort());
+});
+
+test("the index of decisions has every record once, in order", () => {
+  const links = readFileSync(path.join(ROOT, DECISIONS), "utf8").match(/(?<=\]\().+(?=\))/g);
+  assert.deepEqual(links, globSync("0*.md", { cwd: path.join(ROOT, DECISIONS, "..") }).sort());
 });
 
 test("no two English pages have the same name", () => {
