@@ -137,6 +137,7 @@ export function* openingLessor(
     hashSeed: uint53(platform.random),
     ttlMinSeconds: ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs),
     hasCheckpoints: config.featureGates.LeaseCheckpoint,
+    tickMs: config.heartbeatIntervalMs,
   });
   yield* readLeases(backend, (lease) => lessor.restore(lease));
   if (lessor.size === 0) return lessor;

@@ -50,6 +50,7 @@ export class Expiry {
     const { lessor, clock, alarms, consensus } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#isStopped) return;
+    lessor.tick(nowMs);
     if (lessor.startMore()) this.#defer();
     if (lessor.nextExpiryMs > nowMs) return;
     // During a CORRUPT alarm revocations would be refused, again and again.

@@ -233,3 +233,42 @@ test("with a minimum, an overdue lease does not look like an unknown one", () =>
   const left = [500, 4500, 6500].map((nowMs) => lessor.secondsLeft(lessor.find(1n), nowMs));
   assert.deepEqual(left, [4, 0, 0]);
 });
+
+/** A lease of 1000 s, granted at time 0 by a lessor that expects a tick every 100 ms. */
+function tickingLessor(): Lessor {
+  const lessor = new Lessor({ hashSeed: 7, ttlMinSeconds: 2, hasCheckpoints: true, tickMs: 100 });
+  lessor.promote(0, 0);
+  lessor.grant(1n, 1000, 0);
+  return lessor;
+}
+
+test("a pause of the process is not counted, whichever call comes first after it", () => {
+  const afterMs = 5_000_100;
+  assert.equal(renew(tickingLessor(), 1n, afterMs), 1000);
+  assert.deepEqual(expired(tickingLessor(), afterMs), []);
+  const due: DueCheckpoint[] = [];
+  tickingLessor().takeCheckpoints(CHECKPOINT_INTERVAL_MS, 10, due);
+  assert.deepEqual(due, []);
+  const lessor = tickingLessor();
+  assert.equal(lessor.secondsLeft(lessor.find(1n), afterMs), 999);
+  assert.deepEqual([lessor.nextExpiryMs, lessor.expiryMsOf(lessor.find(1n))], [6e6, 6e6]);
+});
+
+test("a pause does not lengthen what begins after it", () => {
+  const lessor = tickingLessor();
+  lessor.grant(2n, 2, 60_000);
+  assert.equal(lessor.nextExpiryMs, 62_000);
+  renew(lessor, 2n, 70_000);
+  assert.equal(lessor.nextExpiryMs, 72_000);
+  lessor.promote(0, 80_000);
+  assert.equal(lessor.nextExpiryMs, 82_000);
+  lessor.retry(2n, 83_000);
+  assert.equal(lessor.nextExpiryMs, 83_000);
+});
+
+test("ticks that are only a little late are no pause", () => {
+  const lessor = tickingLessor();
+  for (let nowMs = 0; nowMs < 1_000_000; nowMs += 500) lessor.tick(nowMs);
+  assert.deepEqual(expired(lessor, 999_999), []);
+  assert.deepEqual(expired(lessor, 1_000_000), [1n]);
+});

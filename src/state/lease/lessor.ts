@@ -5,6 +5,7 @@ import { DueHeap } from "./due-heap.ts";
 import { joinLeaseId, type LeaseId } from "./lease-id.ts";
 import { LeaseTable, NO_SLOT } from "./lease-table.ts";
 import { TTL_MAX_S } from "./limits.ts";
+import { RunningTime } from "./running-time.ts";
 import type { ByteSpan } from "../../base/span.ts";
 
 const MS_PER_S = 1000;
@@ -37,6 +38,8 @@ export interface LessorOptions {
   readonly ttlMinSeconds: number;
   /** True when long leases get checkpoints (feature LeaseCheckpoint). */
   readonly hasCheckpoints: boolean;
+  /** The interval at which `tick` is called. Without it, pauses of the process are not noticed. */
+  readonly tickMs?: number;
 }
 
 /** A lease as it is stored. */
@@ -56,7 +59,8 @@ export interface DueCheckpoint {
 
 /**
  * Tracks all leases and their keys. The leader's lessor, the primary, also tracks expiry times.
- * Times are monotonic ms, and leases are identified by their LeaseTable slot.
+ * Leases are identified by their LeaseTable slot. Parameters and results are in monotonic ms. The
+ * stored times are in `RunningTime`, because no client can renew a lease at a paused leader.
  *
  * Invariant: leases and attachments change only by applied entries, identically on all members.
  * Invariant: expiry times are not replicated; both heaps are empty unless this is the primary.
@@ -74,6 +78,7 @@ export class Lessor {
   /** Leases ordered by expiry time, or by the retry time of a failed revoke. */
   readonly #expiries = new DueHeap();
   readonly #checkpoints = new DueHeap();
+  readonly #time: RunningTime;
   #isPrimary = false;
   /**
    * Timers are started in steps after a promotion. These are the time of the promotion, the
@@ -98,6 +103,12 @@ export class Lessor {
     this.ttlMinSeconds = options.ttlMinSeconds;
     this.#table = new LeaseTable(options.hashSeed);
     this.#attachments = new Attachments(this.#table);
+    this.#time = new RunningTime(options.tickMs ?? Infinity);
+  }
+
+  /** Call at least once in `tickMs`, to show that the process runs. */
+  tick(nowMs: number): void {
+    this.#time.at(nowMs);
   }
 
   /** Number of leases. */
@@ -132,7 +143,7 @@ export class Lessor {
     if (ttlSeconds > TTL_MAX_S) return "leaseTtlTooLarge";
     if (this.has(id)) return "leaseExists";
     const slot = this.#table.add(id, Math.max(ttlSeconds, this.ttlMinSeconds));
-    if (this.#isPrimary) this.#start(slot, 0, nowMs);
+    if (this.#isPrimary) this.#start(slot, 0, this.#time.at(nowMs));
     this.granted += 1;
     return slot;
   }
@@ -231,6 +242,10 @@ export class Lessor {
 
   /** When it expires, monotonic ms; Infinity when this is not the primary. */
   expiryMsOf(slot: number): number {
+    return this.#endMsOf(slot) + this.#time.pausedMs;
+  }
+
+  #endMsOf(slot: number): number {
     return slot < this.#nextStart || this.#hasExpiry(slot)
       ? this.#table.expiryMs[slot]!
       : this.#promotedExpiryMs(slot);
@@ -238,7 +253,8 @@ export class Lessor {
 
   /** The whole seconds until it expires, on the primary. */
   secondsLeft(slot: number, nowMs: number): number {
-    return Math.max(this.secondsLeftMin, Math.trunc((this.expiryMsOf(slot) - nowMs) / MS_PER_S));
+    const leftMs = this.#endMsOf(slot) - this.#time.at(nowMs);
+    return Math.max(this.secondsLeftMin, Math.trunc(leftMs / MS_PER_S));
   }
 
   /** The remaining time from the last checkpoint, seconds; 0 for none. */
@@ -267,13 +283,14 @@ export class Lessor {
     if (!this.#isPrimary) return Renewal.notPrimary;
     const slot = table.find(high, low);
     if (slot === NO_SLOT) return Renewal.unknown;
-    const endMs = this.expiryMsOf(slot);
-    if (endMs <= nowMs || slot === this.#revoking) return Renewal.ending;
+    const endMs = this.#endMsOf(slot);
+    const runningMs = this.#time.at(nowMs);
+    if (endMs <= runningMs || slot === this.#revoking) return Renewal.ending;
     if (table.remaining[slot]! > 0 || table.checkpointing[slot]! > 0) return Renewal.checkpointed;
     const ttl = table.ttl[slot]!;
     // Keep the extension from a promotion: the previous leader may have renewed the lease before it
     // noticed that it was deposed.
-    const expiryMs = Math.max(endMs, nowMs + ttl * MS_PER_S);
+    const expiryMs = Math.max(endMs, runningMs + ttl * MS_PER_S);
     table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
     return ttl;
@@ -289,7 +306,7 @@ export class Lessor {
     this.promotions += 1;
     // Checkpoints proposed in earlier terms have been applied by now, or never will be.
     this.#table.checkpointing.fill(0);
-    this.#promotedMs = nowMs;
+    this.#promotedMs = this.#time.at(nowMs);
     this.#extendMs = extendMs;
     this.#nextStart = 1;
     this.startMore();
@@ -318,7 +335,7 @@ export class Lessor {
 
   /** When the next lease expires, Infinity when none does. */
   get nextExpiryMs(): number {
-    return this.#expiries.firstMs;
+    return this.#expiries.firstMs + this.#time.pausedMs;
   }
 
   /**
@@ -326,7 +343,8 @@ export class Lessor {
    * unless `retry` is called for them.
    */
   takeExpired(nowMs: number, countMax: number, into: bigint[]): void {
-    for (let taken = 0; taken < countMax && this.#expiries.firstMs <= nowMs; taken += 1) {
+    const runningMs = this.#time.at(nowMs);
+    for (let taken = 0; taken < countMax && this.#expiries.firstMs <= runningMs; taken += 1) {
       const slot = this.#expiries.first;
       this.#expiries.delete(slot);
       into.push(this.idOf(slot));
@@ -337,7 +355,7 @@ export class Lessor {
   retry(id: bigint, atMs: number): void {
     const slot = this.find(id);
     if (slot === NO_SLOT || !this.#isPrimary) return;
-    this.#expiries.set(slot, Math.max(atMs, this.#table.expiryMs[slot]!));
+    this.#expiries.set(slot, Math.max(atMs - this.#time.pausedMs, this.#table.expiryMs[slot]!));
   }
 
   /**
@@ -345,13 +363,14 @@ export class Lessor {
    * `dropCheckpoints`.
    */
   takeCheckpoints(nowMs: number, countMax: number, into: DueCheckpoint[]): void {
-    while (into.length < countMax && this.#checkpoints.firstMs <= nowMs) {
+    const runningMs = this.#time.at(nowMs);
+    while (into.length < countMax && this.#checkpoints.firstMs <= runningMs) {
       const slot = this.#checkpoints.first;
-      const leftMs = this.#table.expiryMs[slot]! - nowMs;
+      const leftMs = this.#table.expiryMs[slot]! - runningMs;
       const remaining = Math.ceil(leftMs / MS_PER_S);
       // A lease that was just renewed needs no checkpoint yet, and an expired one needs none any
       // more.
-      this.#checkpoints.set(slot, nowMs + CHECKPOINT_INTERVAL_MS);
+      this.#checkpoints.set(slot, runningMs + CHECKPOINT_INTERVAL_MS);
       if (leftMs <= 0) this.#checkpoints.delete(slot);
       else if (remaining < this.#table.ttl[slot]!) {
         into.push({ id: this.idOf(slot), remaining });
@@ -371,7 +390,7 @@ export class Lessor {
     if (slot === NO_SLOT) return NO_SLOT;
     this.#table.remaining[slot] = Math.max(0, remaining);
     if (remaining > 0) this.#checkpointed(slot);
-    if (this.#isPrimary) this.#scheduleCheckpoint(slot, nowMs);
+    if (this.#isPrimary) this.#scheduleCheckpoint(slot, this.#time.at(nowMs));
     return slot;
   }
 
@@ -381,12 +400,12 @@ export class Lessor {
   }
 
   /** Starts the lease's timer, from the checkpointed remaining TTL if there is one. */
-  #start(slot: number, extendMs: number, nowMs: number): void {
+  #start(slot: number, extendMs: number, runningMs: number): void {
     assert(this.#isPrimary, "lease: only the primary starts timers");
-    const expiryMs = nowMs + extendMs + this.#secondsLeft(slot) * MS_PER_S;
+    const expiryMs = runningMs + extendMs + this.#secondsLeft(slot) * MS_PER_S;
     this.#table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
-    this.#scheduleCheckpoint(slot, nowMs);
+    this.#scheduleCheckpoint(slot, runningMs);
   }
 
   #hasExpiry(slot: number): boolean {
@@ -398,10 +417,10 @@ export class Lessor {
     return this.#promotedMs + this.#extendMs + this.#secondsLeft(slot) * MS_PER_S;
   }
 
-  #scheduleCheckpoint(slot: number, nowMs: number): void {
+  #scheduleCheckpoint(slot: number, runningMs: number): void {
     if (!this.#options.hasCheckpoints) return;
     if (this.#secondsLeft(slot) * MS_PER_S <= CHECKPOINT_INTERVAL_MS) return;
-    this.#checkpoints.set(slot, nowMs + CHECKPOINT_INTERVAL_MS);
+    this.#checkpoints.set(slot, runningMs + CHECKPOINT_INTERVAL_MS);
   }
 
   #secondsLeft(slot: number): number {

@@ -239,3 +239,21 @@ test("the checkpoint of a lease does not shorten the next one of the same id", (
     assert.equal(lessor.remainingOf(lessor.find(ID)), 0);
   }
 });
+
+for (const size of [1, 3]) {
+  test(`a pause of ${size} of ${size} members does not count against a lease`, () => {
+    const world = new ClusterWorld(74, size);
+    world.start();
+    const leader = world.newLeader();
+    const grant = encodeLeaseGrantRequestToBytes({ id: ID, ttl: 5 });
+    assert.ok(world.call(leader, "Lease/LeaseGrant", grant).ok);
+    world.clock.runFor(2000);
+    for (const machine of world.machines) world.stall(machine);
+    world.clock.runFor(60_000);
+    for (const machine of world.machines) world.resume(machine);
+    world.clock.runFor(2500);
+    assert.equal(leader.member!.replica.lessor.size, 1);
+    world.clock.runFor(4500);
+    assert.equal(leader.member!.replica.lessor.size, 0);
+  });
+}
