@@ -16,6 +16,7 @@ import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
+import { DiskMonitor } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "./token-provider.ts";
@@ -46,6 +47,7 @@ export interface ReplicaHostOptions extends ReplicaTuning {
 export class ReplicaHost {
   readonly keySpaces: KeySpaceProvider;
   readonly #options: ReplicaHostOptions;
+  readonly #diskMonitor: DiskMonitor;
   #replica: Replica | null = null;
   #phase: "empty" | "opening" | "open" | "installing" = "empty";
   #isServing = false;
@@ -62,6 +64,13 @@ export class ReplicaHost {
     const { platform, transport } = options;
     this.keySpaces = options.newProvider({ platform, transport, onFatal });
     options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
+    this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
+      isBehind: () => this.#isBehind(),
+      handOver: (done) =>
+        this.isServing && !this.#isStopping
+          ? this.replica.service.cluster.leader.handOver(done)
+          : done(),
+    });
   }
 
   /** The replica that was opened last. Unless `isOpen`, only its in-memory state may be read. */
@@ -166,10 +175,22 @@ export class ReplicaHost {
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
   close(done: (error: Error | null) => void): void {
     this.#isStopping = true;
-    const closed = (error: Error | null): void => this.keySpaces.close(() => done(error));
+    const closed = (error: Error | null): void =>
+      this.keySpaces.close(() => {
+        // The monitor stops last, so that the log says why a shutdown does not end.
+        this.#diskMonitor.stop();
+        done(error);
+      });
     if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
     else if (this.#replica === null) closed(null);
     else this.keySpaces.handOver(() => this.replica.close(closed));
+  }
+
+  /** True if a linearizable read must wait for committed entries that are not applied yet. */
+  #isBehind(): boolean {
+    if (!this.isOpen) return true;
+    const { group } = this.replica;
+    return !group.readNow() && group.appliedIndex < group.commitIndex;
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {

@@ -97,6 +97,11 @@ export interface Disk {
    */
   sharedBuffer(sizeBytes: number): Uint8Array;
   submit(ops: readonly DiskOp[], done: DiskDone): void;
+  /**
+   * For how long the oldest submitted operation has been running, in ms; 0 if none is running. Time
+   * in the queue does not count, so the age stays low on a slow disk that makes progress.
+   */
+  operationAgeMs(): number;
   /** Begins a scan of an open file. The caller closes it before the file. */
   scan(file: FileId): FileScan;
 
@@ -142,6 +147,19 @@ export interface Disk {
    *   is installed.
    */
   tryLockSync(file: FileId, kind?: LockKind): boolean;
+}
+
+/** An operation of this age is far slower than any on a healthy disk. etcd warns at this age. */
+export const DISK_STALLED_MS = 1000;
+/** The disk counts as hung at this age of an operation. By then, etcdctl has given up its write. */
+export const DISK_HUNG_MS = 5000;
+
+/**
+ * True while the disk makes no progress. A blocking call that changes a file would then stop the
+ * event loop, so work that a timer or a peer starts must check this first, and try again later.
+ */
+export function isStalled(disk: Disk): boolean {
+  return disk.operationAgeMs() >= DISK_STALLED_MS;
 }
 
 /**

@@ -39,6 +39,11 @@ export const WIRE_ERRORS = {
     Code.resourceExhausted,
     "skein: this member's disk is almost full; free space on it, or use another member",
   ),
+  diskHung: failure(
+    Code.unavailable,
+    "skein: this member's disk does not complete its writes; use another member, and check the " +
+      "device and the file system of the data directory",
+  ),
   leaseNotFound: failure(Code.notFound, "etcdserver: requested lease not found"),
   leaseExists: failure(Code.failedPrecondition, "etcdserver: lease already exists"),
   leaseTtlTooLarge: failure(Code.outOfRange, "etcdserver: too large lease TTL"),

@@ -70,8 +70,11 @@ class Signals {
     return answer;
   }
 
-  /** The signals are read first, because they must not depend on the client's requests. */
-  expect(reasons: readonly string[]): void {
+  /**
+   * The signals are read first, because they must not depend on the client's requests. A member that
+   * does not apply its log fails etcd's own check, a read, also when the reasons are excluded.
+   */
+  expect(reasons: readonly string[], isCurrent = true): void {
     this.#world.clock.runFor(SETTLE_MS);
     const status = this.#call("Maintenance/Status");
     const { errors } = pb.decodeStatusResponse(status, 0, status.length);
@@ -84,7 +87,8 @@ class Signals {
     for (const text of errors) assert.ok(this.get("/health").includes(text));
     const passes = (target: string): boolean => this.get(target).startsWith("200");
     const excluding = reasons.map((name) => `exclude=${name}`).join("&");
-    assert.ok(["/livez", `/health?${excluding}`, `/readyz?${excluding}`].every(passes));
+    const lenient = ["/livez", `/health?${excluding}`, `/readyz?${excluding}`];
+    assert.deepEqual(lenient.map(passes), [true, isCurrent, isCurrent]);
     const isHealthy = passes("/health");
     const isChecked = isServing(this.#call("grpc.health.v1.Health/Check"));
     const ready = [passes("/readyz"), isChecked, this.#isWatchServing];
@@ -157,3 +161,18 @@ test("calls wait for a service", () => {
   dispatcher.attach(replica.service);
   signals.expect([]);
 });
+
+for (const size of [1, 3]) {
+  test(`a hung disk on one of ${size} members`, () => {
+    const world = new ClusterWorld(1, size);
+    const signals = new Signals(world);
+    const endHang = world.machines[0]!.disk.faults.hang();
+    world.put(world.machines.at(-1)!, "k", "v");
+    // Only a lone member knows that no write was acknowledged without it.
+    signals.expect(["DISK_HUNG"], size === 1);
+    assert.match(signals.get("/readyz"), size === 1 ? /^200/u : /^503/u);
+    assert.match(signals.get("/health?serializable=true"), /^200/u);
+    endHang();
+    signals.expect([]);
+  });
+}

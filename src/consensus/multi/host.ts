@@ -3,6 +3,7 @@
 import { assert } from "../../base/assert.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { DISK_HUNG_MS, isStalled } from "../../platform/disk.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { EntryType, NONE } from "../../raft/types.ts";
@@ -262,13 +263,15 @@ export class Host implements ReplicaEvents {
   }
 
   readonly #tick = (): void => {
-    const { clock, tuning, links } = this.context;
+    const { clock, tuning, links, dir } = this.context;
     this.#timer = clock.startTimer(tuning.tickMs, this.#tick);
+    // A leader with a hung disk applies nothing, but its heartbeats would prevent an election.
+    links.isIsolated = dir.disk.operationAgeMs() >= DISK_HUNG_MS;
     links.tick(this.#currentPeers());
     for (const replica of this.replicas.values()) replica.tick();
     this.#sender.tick();
     this.#receiver.tick();
-    this.#truncation.run();
+    if (!isStalled(dir.disk)) this.#truncation.run();
   };
 
   #receive(node: bigint, packet: Packet): void {

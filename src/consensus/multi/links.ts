@@ -69,6 +69,8 @@ class Link {
 
 /** The links of one node. */
 export class NodeLinks {
+  /** While this is set, all frames to and from other nodes are lost, as in a partition. */
+  isIsolated = false;
   readonly #options: LinksOptions;
   readonly #links = new Map<bigint, Link>();
   #isFlushScheduled = false;
@@ -123,6 +125,7 @@ export class NodeLinks {
     const parsed = this.#parse(frame);
     if (parsed === null) return;
     const { node, incarnations, session, serial, packets } = parsed;
+    if (this.isIsolated && node !== this.#options.id) return;
     const link = this.#linkTo(node);
     if (incarnations !== null) link.isRefused = !this.#options.admits(node, ...incarnations);
     if (link.isRefused) return;
@@ -208,7 +211,7 @@ export class NodeLinks {
     link.hasIncarnations = false;
     link.out.reset();
     link.ticksSinceSend = 0;
-    if (node !== this.#options.id) this.#options.transport.send(node, frame);
-    else this.#options.clock.defer(() => this.receive(frame));
+    if (node === this.#options.id) this.#options.clock.defer(() => this.receive(frame));
+    else if (!this.isIsolated) this.#options.transport.send(node, frame);
   }
 }

@@ -2,6 +2,7 @@
 // sender waits for the acknowledgement of each block. That bounds the memory on both sides, and
 // heartbeats never queue behind more than one block.
 
+import { isStalled } from "../../platform/disk.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Context } from "./context.ts";
 import type { Base } from "./group-log.ts";
@@ -162,6 +163,7 @@ export class GroupSnapshotReceiver {
     const answer = (isAccepted: boolean): void =>
       links.send(node, reversed(route), { kind: Kind.blockAck, transfer, isAccepted });
     if (serial === 0) {
+      if (isStalled(this.#context.dir.disk)) return answer(false);
       this.#discard(node);
       this.#receipts.set(node, { transfer, writer: snapshots.create(), serial, idleTicks: 0 });
     }

@@ -2,7 +2,7 @@ import { crc32cUpdate } from "../../base/crc32c.ts";
 import { decodeMessage } from "./message-codec.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { PartReader, readUint64 } from "./frames.ts";
-import { type Disk, DiskError, type DiskOp, type FileId } from "../../platform/disk.ts";
+import { type Disk, DiskError, type DiskOp, type FileId, isStalled } from "../../platform/disk.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
@@ -153,6 +153,10 @@ export class SnapshotReceiver {
   #open(index: number): boolean {
     const { disk, dir, serial, bodyBytes } = this.#options;
     this.#temporary = `${dir}/${TEMPORARY_PREFIX}-${snapDatabaseName(index)}.${serial}`;
+    if (isStalled(disk)) {
+      this.#finish("the disk of the receiver makes no progress");
+      return false;
+    }
     try {
       this.#availableBytes = new DiskReserve(disk, [dir]).availableBytes;
       // Refused at once, before the leader sends all of it.

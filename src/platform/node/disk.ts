@@ -81,6 +81,10 @@ export class NodeDisk implements Disk {
     });
   }
 
+  operationAgeMs(): number {
+    return this.#channel.operationAgeMs();
+  }
+
   scan(file: FileId): FileScan {
     const { fd, path } = this.#open(file);
     return new NodeScan({ fd, path, monotonicMs: () => performance.now() });

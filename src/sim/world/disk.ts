@@ -64,6 +64,8 @@ export class VirtualDisk implements Disk {
   readonly #lists = new Queue<List>();
   readonly #copier = new SlabCopier();
   #running: { readonly list: List; step: number } | null = null;
+  /** When the current operation of the running list began. */
+  #stepMs = 0;
   #nextFile = 1;
   #dead = false;
 
@@ -145,6 +147,10 @@ export class VirtualDisk implements Disk {
     this.#next();
   }
 
+  operationAgeMs(): number {
+    return this.#running === null ? 0 : this.#machine.options.clock.monotonicMs() - this.#stepMs;
+  }
+
   scan(file: FileId): FileScan {
     return new VirtualScan({
       prng: this.#machine.prng,
@@ -160,6 +166,7 @@ export class VirtualDisk implements Disk {
     if (node === undefined) {
       if (options.create !== true) throw new DiskError("ENOENT", path, "open");
       this.#failWith(this.#machine.faults.readOnly ? "EROFS" : null, path, "open");
+      this.faults.noteChange("open", path);
       this.#machine.options.beforeChange?.("open", path);
       node = tree.create(path);
     } else if (options.exclusive === true) throw new DiskError("EEXIST", path, "open");
@@ -274,11 +281,17 @@ export class VirtualDisk implements Disk {
     const list = this.#lists.shift();
     if (list === undefined) return;
     this.#running = { list, step: 0 };
+    this.#beginStep();
+  }
+
+  #beginStep(): void {
+    this.#stepMs = this.#machine.options.clock.monotonicMs();
     this.#later(() => this.#step());
   }
 
   /** Runs one operation of the current list; its completion follows as a step of its own. */
   #step(): void {
+    if (this.faults.holds(() => this.#beginStep())) return;
     const running = this.#running!;
     const op = running.list.ops[running.step];
     if (op === undefined) {
@@ -293,7 +306,7 @@ export class VirtualDisk implements Disk {
       return;
     }
     running.step++;
-    if (running.step < running.list.ops.length) this.#later(() => this.#step());
+    if (running.step < running.list.ops.length) this.#beginStep();
     else this.#finish(null);
   }
 

@@ -29,6 +29,34 @@ export class FaultPlan {
   /** Called for each injected failure. */
   onHit: (op: FaultPoint, path: string) => void = () => {};
 
+  /** The blocking changes that were made during a hang. Each would have stopped the event loop. */
+  readonly blockedCalls: string[] = [];
+  /** What continues when the hang ends. Null while the disk does not hang. */
+  #held: (() => void)[] | null = null;
+
+  /**
+   * No submitted operation completes until the returned function is called. Reads still work, as on
+   * a frozen file system.
+   */
+  hang(): () => void {
+    const held = (this.#held ??= []);
+    return () => {
+      this.#held = null;
+      for (const resume of held.splice(0)) resume();
+    };
+  }
+
+  /** True during a hang. `resume` is then called when the hang ends. */
+  holds(resume: () => void): boolean {
+    this.#held?.push(resume);
+    return this.#held !== null;
+  }
+
+  /** Call for each operation that changes the file system. */
+  noteChange(op: FaultPoint, path: string): void {
+    if (this.#held !== null) this.blockedCalls.push(`${op} ${path}`);
+  }
+
   add(fault: Fault): void {
     this.#faults.push({ fault, seen: 0 });
   }
@@ -41,6 +69,7 @@ export class FaultPlan {
   /** The code with which this operation has to fail, or null. Counts the operation. */
   check(op: FaultPoint, path: string): string | null {
     if (this.readOnly && !READING.has(op)) return "EROFS";
+    if (!READING.has(op)) this.noteChange(op, path);
     let code: string | null = null;
     for (const entry of this.#faults) {
       const { fault } = entry;

@@ -74,6 +74,10 @@ export class EncryptedDisk implements Disk {
     });
   }
 
+  operationAgeMs(): number {
+    return this.inner.operationAgeMs();
+  }
+
   scan(file: FileId): FileScan {
     const scan = this.inner.scan(file);
     const encrypted = this.#files.get(file);

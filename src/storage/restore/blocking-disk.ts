@@ -41,6 +41,10 @@ export class BlockingDisk implements Disk {
     return new Uint8Array(sizeBytes);
   }
 
+  operationAgeMs(): number {
+    return 0;
+  }
+
   scan(file: FileId): FileScan {
     return this.#disk.scan(file);
   }

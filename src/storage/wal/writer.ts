@@ -1,5 +1,5 @@
 import { assert } from "../../base/assert.ts";
-import { DiskError } from "../../platform/disk.ts";
+import { DiskError, isStalled } from "../../platform/disk.ts";
 import type { DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeSnapshot } from "./codec.ts";
@@ -286,7 +286,7 @@ export class WalWriter implements Wal {
     this.#pendingBytes += bytes;
     this.#gatheredBytes += bytes;
     if (mustSync) this.#ticket++;
-    if (this.#frames.offset >= this.#segmentBytes) this.#cut();
+    if (this.#frames.offset >= this.#segmentBytes && !isStalled(this.#options.disk)) this.#cut();
     return this.#ticket;
   }
 

@@ -4,7 +4,7 @@ import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import { startWorker } from "../assets.ts";
 import { QuietLoop } from "./quiet-loop.ts";
-import { Code, CONTROL_WORDS, Control, RING_WORDS } from "./ring.ts";
+import { Code, CONTROL_WORDS, Control, RING_WORDS, timeWord } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 
 const MASK = RING_WORDS - 1;
@@ -77,6 +77,12 @@ export class DiskChannel {
 
   get dead(): boolean {
     return this.#dead;
+  }
+
+  /** See `Disk.operationAgeMs`. */
+  operationAgeMs(): number {
+    const started = Atomics.load(this.#control, Control.started);
+    return started === 0 ? 0 : (timeWord() - started) >>> 0;
   }
 
   /** Sends a buffer to the thread; must come before the first operation that uses its id. */

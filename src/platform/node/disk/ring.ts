@@ -26,7 +26,14 @@ export const Control = {
   failed: 3,
   /** Messages sent to the disk thread's port. */
   messages: 4,
+  /** The `timeWord` at which the running operation began, or 0 between operations. */
+  started: 5,
 } as const;
+
+/** The monotonic time in ms, the same on all threads. It wraps around, and is never 0. */
+export function timeWord(): number {
+  return (process.uptime() * 1000) | 1;
+}
 
 /** Number of control words; they fill a cache line. */
 export const CONTROL_WORDS = 16;

@@ -7,7 +7,7 @@ import { flushCompileCache } from "node:module";
 import { runInNewContext } from "node:vm";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { allocate, posixCode, syncDirectory, writeAll } from "./posix.ts";
-import { Code, Control, RING_WORDS } from "./ring.ts";
+import { Code, Control, RING_WORDS, timeWord } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 
 const MASK = RING_WORDS - 1;
@@ -90,6 +90,7 @@ class DiskThread {
   #perform(code: number): void {
     const run = this.#decode(code);
     if (this.#failed) return;
+    Atomics.store(this.#control, Control.started, timeWord());
     try {
       run();
       this.#step++;
@@ -99,6 +100,7 @@ class DiskThread {
       const failure: FailureMessage = { list, step: this.#step, code: posixCode(error) };
       this.#errors.postMessage(failure);
     }
+    Atomics.store(this.#control, Control.started, 0);
   }
 
   #decode(code: number): () => void {

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MetricsRegistry } from "../base/metrics/registry.ts";
+import { DISK_HUNG_MS } from "../platform/disk.ts";
+import type { Logger } from "../platform/logger.ts";
+import { MemoryBudget } from "../platform/sched/memory-budget.ts";
+import * as pb from "../proto/gen/etcdserverpb.ts";
+import type { Call } from "../rpc/call.ts";
+import { Dispatcher } from "../rpc/dispatcher.ts";
+import { METHODS } from "../rpc/methods.ts";
+import { VirtualClock } from "../sim/world/clock.ts";
+import { VirtualDisk } from "../sim/world/disk.ts";
+import { DiskMonitor } from "./disk-monitor.ts";
+
+/** A monitor of a disk that has just been given `count` operations of `operationMs` each. */
+function monitored(operationMs: number, count = 1) {
+  const clock = new VirtualClock();
+  const latencyMs = { min: operationMs, max: operationMs };
+  const disk = new VirtualDisk({ clock, seed: 1, latencyMs });
+  const metrics = new MetricsRegistry();
+  const lines: string[] = [];
+  const logger = { log: (_level, message) => void lines.push(message) } as Logger;
+  const dispatcher = new Dispatcher({ clock, memory: new MemoryBudget() });
+  const handOvers: (() => void)[] = [];
+  const monitor = new DiskMonitor({ clock, disk, logger, metrics }, dispatcher, {
+    isBehind: () => false,
+    handOver: (done) => void handOvers.push(done),
+  });
+  disk.mkdirSync("data");
+  disk.submit(
+    Array.from({ length: count }, () => ({ op: "syncDir", path: "data" })),
+    () => {},
+  );
+  const isReported = (): boolean => dispatcher.refusals().some(({ name }) => name === "DISK_HUNG");
+  const refuses = (name: string, bytes: Uint8Array = new Uint8Array(0), isInProcess = false) => {
+    const method = METHODS.find(({ path }) => path.endsWith(`/${name}`));
+    const call = { method, frontEnd: { isInProcess } } as Call;
+    return dispatcher.calls.interceptors.some((each) => each.admit!(call, bytes, 0, bytes.length));
+  };
+  return { clock, disk, metrics, lines, dispatcher, monitor, handOvers, isReported, refuses };
+}
+
+test("a hang is reported, logged and counted while it lasts, and clears when it ends", () => {
+  const { clock, metrics, lines, dispatcher, isReported, refuses } = monitored(20_500);
+  clock.runFor(DISK_HUNG_MS - 1);
+  assert.deepEqual([isReported(), refuses("Put"), lines], [false, false, []]);
+  clock.runFor(1);
+  assert.deepEqual([isReported(), refuses("Put")], [true, true]);
+  clock.runFor(15_000);
+  assert.match(metrics.expose(), /^skein_disk_oldest_operation_age_seconds 20$/mu);
+  assert.match(metrics.expose(), /^skein_disk_hangs_total 1$/mu);
+  clock.runFor(501);
+  assert.deepEqual([isReported(), refuses("Put")], [false, false]);
+  clock.runFor(3000);
+  assert.deepEqual(lines, ["a disk operation is hung", "the disk makes progress again"]);
+  assert.deepEqual(dispatcher.calls.interceptors, []);
+});
+
+test("a hung disk refuses writes, but no read, renewal or call of the member itself", () => {
+  const { clock, refuses } = monitored(20_000);
+  clock.runFor(DISK_HUNG_MS);
+  const txn = (request: pb.RequestOp["request"]): Uint8Array =>
+    pb.encodeTxnRequestToBytes({ compare: [], success: [], failure: [{ request }] });
+  assert.ok(refuses("Txn", txn({ case: "requestPut", value: pb.createPutRequest() })));
+  assert.ok(!refuses("Txn", txn({ case: "requestRange", value: pb.createRangeRequest() })));
+  for (const name of ["DeleteRange", "Compact", "LeaseGrant", "LeaseRevoke", "Defragment"]) {
+    assert.ok(refuses(name), name);
+  }
+  for (const name of ["Range", "Watch", "LeaseKeepAlive", "Status", "MoveLeader"]) {
+    assert.ok(!refuses(name), name);
+  }
+  assert.ok(!refuses("DeleteRange", undefined, true));
+});
+
+test("a slow disk with a long queue is not hung", () => {
+  const { clock, lines, isReported } = monitored(DISK_HUNG_MS - 100, 10);
+  assert.ok(!clock.runUntil(isReported, 60_000));
+  assert.deepEqual(lines, []);
+});
+
+test("an operation that is old because the process was paused is no hang", (t) => {
+  const { clock, disk, lines, isReported } = monitored(1);
+  const age = t.mock.method(disk, "operationAgeMs", () => 60_000);
+  assert.ok(!isReported());
+  clock.runFor(1000);
+  age.mock.restore();
+  clock.runFor(1000);
+  assert.deepEqual(lines, []);
+});
+
+test("a member with a hung disk keeps trying to hand over its leadership, once at a time", () => {
+  const { clock, handOvers, monitor } = monitored(60_000);
+  clock.runFor(DISK_HUNG_MS - 1);
+  assert.equal(handOvers.length, 0);
+  clock.runFor(5000);
+  assert.equal(handOvers.length, 1);
+  handOvers[0]!();
+  clock.runFor(5000);
+  handOvers[1]!();
+  monitor.stop();
+  clock.runFor(5000);
+  assert.equal(handOvers.length, 2);
+});

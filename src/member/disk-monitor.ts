@@ -1,0 +1,128 @@
+// A hung disk reports no error. This file notices it by the age of the running operation.
+
+import { DISK_HUNG_MS, DISK_STALLED_MS } from "../platform/disk.ts";
+import type { Counter } from "../platform/metrics.ts";
+import type { Platform } from "../platform/platform.ts";
+import { decodeTxnRequest } from "../proto/gen/etcdserverpb.ts";
+import type { Interceptor } from "../rpc/call.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
+import type { MethodPath } from "../rpc/methods.ts";
+import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
+import { isReadOnly } from "../service/kv/check.ts";
+import { isLongTxn } from "../state/kv/txn/long-txn.ts";
+
+const CHECK_MS = 1000;
+
+/** The common writes. The others, such as changes of users, time out as they do in etcd. */
+const REFUSED_METHODS: ReadonlySet<string> = new Set<MethodPath>([
+  "etcdserverpb.KV/Put",
+  "etcdserverpb.KV/DeleteRange",
+  "etcdserverpb.KV/Compact",
+  "etcdserverpb.Lease/LeaseGrant",
+  "etcdserverpb.Lease/LeaseRevoke",
+  "etcdserverpb.Maintenance/Defragment",
+]);
+
+/** What the monitor needs from the member's current replica. */
+export interface MonitoredReplica {
+  /** True if linearizable reads wait for committed entries that are not applied yet. */
+  isBehind(): boolean;
+  /** Passes the leadership to another member, if this one leads. Always calls `done`. */
+  handOver(done: () => void): void;
+}
+
+/** Reports a disk that has stopped making progress, and refuses writes while it is hung. */
+export class DiskMonitor {
+  readonly #platform: Pick<Platform, "clock" | "disk" | "logger">;
+  readonly #dispatcher: Dispatcher;
+  readonly #replica: MonitoredReplica;
+  readonly #hangs: Counter;
+  /**
+   * A check must find the disk `stalled` before it can count as hung. An operation is also old
+   * just after the whole process was paused, and then it ends at once.
+   */
+  #state: "working" | "stalled" | "logged" = "working";
+  #isHandingOver = false;
+  #timer: number;
+
+  constructor(
+    platform: Pick<Platform, "clock" | "disk" | "logger" | "metrics">,
+    dispatcher: Dispatcher,
+    replica: MonitoredReplica,
+  ) {
+    const { clock, disk, metrics } = platform;
+    this.#platform = platform;
+    this.#dispatcher = dispatcher;
+    this.#replica = replica;
+    metrics.sampled(
+      {
+        name: "skein_disk_oldest_operation_age_seconds",
+        help: "For how long the oldest outstanding disk operation has been running.",
+        type: "gauge",
+      },
+      () => disk.operationAgeMs() / 1000,
+    );
+    this.#hangs = metrics.counter({
+      name: "skein_disk_hangs_total",
+      help: "Times that a disk operation was still running after 5 s.",
+    });
+    dispatcher.addRefusals(() => (this.#isHung() ? [diskHung(replica.isBehind())] : NO_REFUSALS));
+    this.#timer = clock.startTimer(CHECK_MS, this.#check);
+  }
+
+  stop(): void {
+    this.#platform.clock.cancelTimer(this.#timer);
+  }
+
+  #isHung(): boolean {
+    return this.#state !== "working" && this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
+  }
+
+  readonly #check = (): void => {
+    const { clock, disk, logger } = this.#platform;
+    this.#timer = clock.startTimer(CHECK_MS, this.#check);
+    const ageMs = disk.operationAgeMs();
+    // `StuckDisk` acts sooner, but only on writes of the Raft log, and not after an earlier hang.
+    if (this.#isHung() && !this.#isHandingOver) {
+      this.#isHandingOver = true;
+      this.#replica.handOver(() => (this.#isHandingOver = false));
+    }
+    if (this.#state === "working") {
+      if (ageMs < DISK_STALLED_MS) return;
+      this.#state = "stalled";
+      this.#dispatcher.intercept(this.#gate);
+    } else if (ageMs < DISK_STALLED_MS) {
+      if (this.#state === "logged") logger.log("info", "the disk makes progress again");
+      this.#state = "working";
+      this.#dispatcher.removeInterceptor(this.#gate);
+    } else if (this.#state === "stalled" && ageMs >= DISK_HUNG_MS) {
+      this.#state = "logged";
+      this.#hangs.add(1);
+      logger.log("error", "a disk operation is hung", {
+        age: `${(ageMs / 1000).toFixed(1)}s`,
+        remedy:
+          "Check the device and the file system of the data directory, for example with dmesg. " +
+          "The member continues by itself when the operation ends.",
+      });
+    }
+  };
+
+  /** Registered only while the disk is stalled, so that it costs a healthy member nothing. */
+  readonly #gate: Interceptor = {
+    admit: ({ method, frontEnd }, bytes, start, end) => {
+      // A lock that was given up must still be able to delete its key through the leader.
+      if (!this.#isHung() || frontEnd?.isInProcess === true) return null;
+      const isWrite =
+        method.path === "etcdserverpb.KV/Txn"
+          ? !isLongTxn(bytes, start, end) && !isReadOnly(decodeTxnRequest(bytes, start, end))
+          : REFUSED_METHODS.has(method.path);
+      return isWrite ? WIRE_ERRORS.diskHung : null;
+    },
+  };
+}
+
+function diskHung(refusesReads: boolean): Refusal {
+  const message = WIRE_ERRORS.diskHung.message.replace("skein: ", "");
+  return { name: "DISK_HUNG", message, refusesReads, explainsNoLeader: true };
+}

@@ -1,0 +1,77 @@
+/** One member's disk completes nothing, and reports no error. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DISK_STALLED_MS } from "../../../src/platform/disk.ts";
+import { probe } from "../probe.ts";
+import { shardedWorld } from "../shards/world.ts";
+import { ClusterWorld, type Machine, putBytes } from "./world.ts";
+
+const CONFIG = { snapshotCatchupEntries: 2, snapshotCount: 10 };
+const WORLDS: Record<string, (seed: number) => ClusterWorld> = {
+  "a lone member": (seed) => new ClusterWorld(seed, 1, { config: CONFIG }),
+  "three members": (seed) => new ClusterWorld(seed, 3, { config: CONFIG }),
+  shards: (seed) => shardedWorld(seed, { members: 3, config: { ...CONFIG, shards: 4 } }),
+};
+
+function answerOf(world: ClusterWorld, { member }: Machine, target: string): string {
+  let answer = "";
+  probe(member!, target, (text) => (answer = text));
+  assert.ok(world.clock.runUntil(() => answer !== "", 15_000));
+  return answer;
+}
+
+/** Sends a put to every member five times a second, without waiting for the answers. */
+function writeFor(world: ClusterWorld, ms: number): void {
+  for (let at = 0; at < ms; at += 200) {
+    for (const { member } of world.machines) {
+      member!.call("Put", putBytes(`k${at % 3000}`, "x".repeat(2000)), () => {});
+    }
+    world.clock.runFor(200);
+  }
+}
+
+/** True if the member accepts puts to keys of every shard. */
+function acceptsWrites(world: ClusterWorld, machine: Machine): boolean {
+  return Array.from("abcdefghijklmnop").every((key) => world.put(machine, key, "v").ok);
+}
+
+for (const [name, newWorld] of Object.entries(WORLDS)) {
+  for (const role of name === "a lone member" ? ["leader"] : ["leader", "follower"]) {
+    test(`${name}: a ${role} with a hung disk says so, stops nobody else, and recovers`, () => {
+      const world = newWorld(5);
+      world.tuning = { ...world.tuning, walSegmentBytes: 64 * 1024 };
+      world.start();
+      world.newLeader();
+      writeFor(world, 4000);
+      const hung = world.machines.find((each) => (each === world.leader) === (role === "leader"))!;
+      const { faults } = hung.disk;
+      const endHang = faults.hang();
+      // Until an operation is this old, the member cannot tell a hang from a slow disk.
+      writeFor(world, DISK_STALLED_MS + 200);
+      faults.blockedCalls.length = 0;
+      hung.member!.call("Maintenance/Defragment", new Uint8Array(0), () => {});
+      writeFor(world, 9000);
+      // A new leader looks again at what each follower needs, and may send it a Raft snapshot.
+      for (const other of world.machines.filter((each) => each !== hung)) {
+        assert.ok(acceptsWrites(world, other));
+        world.kill(other, "kill");
+        world.start([other]);
+        world.clock.runFor(8000);
+      }
+
+      for (const machine of world.machines) {
+        assert.match(answerOf(world, machine, "/livez"), /^200/u);
+        const expected = machine === hung ? /^503.*DISK_HUNG/u : /^200/u;
+        assert.match(answerOf(world, machine, "/health"), expected);
+        assert.equal(acceptsWrites(world, machine), machine !== hung);
+      }
+      assert.deepEqual([...new Set(faults.blockedCalls)], []);
+
+      endHang();
+      world.clock.runFor(8000);
+      assert.match(answerOf(world, hung, "/health"), /^200/u);
+      assert.ok(acceptsWrites(world, hung));
+      assert.deepEqual(world.fatal, []);
+    });
+  }
+}
