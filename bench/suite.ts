@@ -1,6 +1,5 @@
 /** The benchmark as a long-running suite: `npm run long -- bench`. */
 import type { LongOptions, LongResult } from "../scripts/test/long.ts";
-import { noteFailure } from "../scripts/test/time-outs.ts";
 import { compare } from "./compare.ts";
 import { terminalTable } from "./report.ts";
 import { runShort, SHORT_ROUNDS } from "./short.ts";
@@ -26,6 +25,5 @@ export async function run(options: LongOptions): Promise<LongResult> {
     command: "npm run long -- bench --size ci",
   });
   console.log(terminalTable(recorded.medians));
-  faults.forEach(noteFailure);
   return { passed: Math.max(0, SHORT_ROWS.length - faults.length), failed: faults.length };
 }

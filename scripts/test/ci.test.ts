@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runSteps, stepsOf } from "./ci.ts";
 import { LONG_SUITES } from "./long-suites.ts";
-import { noteFailure, wereAllTimeOuts } from "./time-outs.ts";
+import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
 
-test("only load-sensitive suites that timed out are retried, once, at the end", async () => {
+test("only a listed suite that has timed out is repeated, once, and the repeat is counted", async () => {
   const runs: string[] = [];
-  const results = await runSteps(["lease", "watch", "kill", "ctl", "test"], 2, async (name) => {
-    const failed = name === "lease" && runs.includes(name) ? 0 : 1;
+  const results = await runSteps(["test", "h2spec", "console", "kill", "abuse"], 2, async (name) => {
     runs.push(name);
-    return { name, passed: 1, failed, wallSeconds: 0, cpuSeconds: 0, hasTimedOut: name !== "ctl" };
+    const hasTimedOut = name !== "console";
+    return { name, passed: 1, failed: 1, wallSeconds: 0, cpuSeconds: 0, hasTimedOut, repeats: 0 };
   });
-  assert.deepEqual(runs, ["test", "lease", "watch", "kill", "ctl", "lease", "watch"]);
-  const failures = results.filter(({ failed }) => failed > 0).map(({ name }) => name);
-  assert.deepEqual(failures, ["test", "watch", "kill", "ctl"]);
+  assert.deepEqual(runs, ["test", "abuse", "h2spec", "console", "kill", "h2spec"]);
+  assert.ok(results.every(({ name, repeats }) => repeats === Number(name === "h2spec")));
+  assert.equal(results.filter(({ failed }) => failed > 0).length, 5);
 });
 
 test("of two consecutive seeds, exactly one runs a suite that alternates", () => {
@@ -25,8 +25,7 @@ test("of two consecutive seeds, exactly one runs a suite that alternates", () =>
 });
 
 test("one wrong answer beside a time-out makes the failure final", () => {
-  noteFailure(new Error("context deadline exceeded"));
-  assert.ok(wereAllTimeOuts(1));
-  noteFailure("wanted revision 4 with --command-timeout=5s, got 3");
-  assert.ok(!wereAllTimeOuts(2));
+  assert.equal(exitCodeOf({ passed: 1, failed: 1, timedOut: 1 }), EXIT_TIMED_OUT);
+  assert.equal(exitCodeOf({ passed: 1, failed: 2, timedOut: 1 }), 1);
+  assert.equal(exitCodeOf({ passed: 1, failed: 0, timedOut: 0 }), 0);
 });

@@ -9,7 +9,7 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, mapConcurrently, runJob } from "./job.ts";
 import { LONG_SUITES } from "./long-suites.ts";
-import { EXIT_TIMED_OUT } from "./time-outs.ts";
+import { EXIT_TIMED_OUT } from "./long.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** Guards against hangs, several times the usual durations. */
@@ -20,6 +20,18 @@ const JOBS = Math.min(8, 2 * availableParallelism());
 /** Lines shown from the end of a step that passed. A failed step is shown in full. */
 const TAIL_LINES = 25;
 
+/**
+ * `test` uses all cores. `abuse` loads a member to its limits, and must see whether root is still
+ * served, so no other step may take that member's CPU time.
+ */
+const RUNS_ALONE: ReadonlySet<string> = new Set(["test", "abuse"]);
+
+/** The only suites that CI repeats, and only if all their failures are `LongResult.timedOut`. */
+const REPEATED_AFTER_TIME_OUT: Readonly<Partial<Record<string, string>>> = {
+  h2spec: "h2spec waits only a few seconds for each frame, which a starved server can miss",
+  console: "a starved Chromium can miss the time limit of Playwright",
+};
+
 /** The outcome of one step. */
 export interface StepResult {
   readonly name: string;
@@ -29,8 +41,8 @@ export interface StepResult {
   readonly cpuSeconds: number;
   /** True if every failure was a time-out. */
   readonly hasTimedOut: boolean;
-  /** True when the step failed beside other steps, and this is the result of running it alone. */
-  readonly isRetry?: boolean;
+  /** How often the step, or one of its scenarios, ran again after a failure. */
+  readonly repeats: number;
 }
 
 /**
@@ -65,30 +77,30 @@ async function runStep(name: string, seed: string): Promise<StepResult> {
   console.log(`== ${name}: ${failed === 0 ? "ok" : "FAILED"} (${times})`);
   console.log(failed === 0 ? output.split("\n").slice(-TAIL_LINES).join("\n") : output);
   const hasTimedOut = result.exitCode === EXIT_TIMED_OUT;
-  return { name, passed, failed, wallSeconds, cpuSeconds, hasTimedOut };
+  const repeats = Number(/^(\d+) repeated$/m.exec(output)?.[1] ?? 0);
+  return { name, passed, failed, wallSeconds, cpuSeconds, hasTimedOut, repeats };
 }
 
-/**
- * Runs `test` alone, as it uses all cores, and then the suites, `jobs` at a time. A load-sensitive
- * suite that has only timed out runs once more at the end, alone. Every other failure is final.
- */
+/** Runs the steps that need the whole machine, then the others, `jobs` at a time, then repeats. */
 export async function runSteps(
   names: readonly string[],
   jobs: number,
   run: (name: string) => Promise<StepResult>,
 ): Promise<readonly StepResult[]> {
-  const results = names.includes("test") ? [await run("test")] : [];
-  const suites = names.filter((name) => name !== "test");
-  for (const result of await mapConcurrently(suites, jobs, run)) {
-    const isRetry = result.hasTimedOut && LONG_SUITES[result.name]?.isLoadSensitive === true;
-    results.push(isRetry ? { ...(await run(result.name)), isRetry } : result);
+  const alone = names.filter((name) => RUNS_ALONE.has(name));
+  const others = names.filter((name) => !RUNS_ALONE.has(name));
+  const results = await mapConcurrently(alone, 1, run);
+  for (const result of await mapConcurrently(others, jobs, run)) {
+    const reason = result.hasTimedOut ? REPEATED_AFTER_TIME_OUT[result.name] : undefined;
+    if (reason !== undefined) console.log(`running ${result.name} again, alone: ${reason}`);
+    results.push(reason === undefined ? result : { ...(await run(result.name)), repeats: 1 });
   }
   return results;
 }
 
-function printRow(name: string, cells: readonly (string | number)[], note = ""): void {
+function printRow(name: string, cells: readonly (string | number)[]): void {
   const texts = cells.map((cell) => (typeof cell === "number" ? cell.toFixed(0) : cell));
-  console.log(name.padEnd(22) + texts.map((text) => text.padStart(8)).join("") + note);
+  console.log(name.padEnd(22) + texts.map((text) => text.padStart(8)).join(""));
 }
 
 async function main(): Promise<number> {
@@ -111,14 +123,14 @@ async function main(): Promise<number> {
   }
   const results = await runSteps(names, jobs, (name) => runStep(name, seed));
   console.log();
-  printRow("step", ["wall s", "CPU s", "passed", "failed"]);
-  for (const { name, wallSeconds, cpuSeconds, passed, failed, isRetry } of results) {
-    const note = isRetry === true ? "  RETRIED alone; its first failure is above" : "";
-    printRow(name, [wallSeconds, cpuSeconds, passed, failed], note);
+  printRow("step", ["wall s", "CPU s", "passed", "failed", "repeats"]);
+  for (const { name, wallSeconds, cpuSeconds, passed, failed, repeats } of results) {
+    printRow(name, [wallSeconds, cpuSeconds, passed, failed, repeats]);
   }
-  const total = (field: "cpuSeconds" | "passed" | "failed"): number =>
+  const total = (field: "cpuSeconds" | "passed" | "failed" | "repeats"): number =>
     results.reduce((sum, result) => sum + result[field], 0);
   printRow(`total, seed ${seed}`, [process.uptime(), total("cpuSeconds")]);
+  console.log(`${total("repeats")} repeated`);
   console.log(`${total("passed")} passed, ${total("failed")} failed`);
   return total("failed") === 0 ? 0 : 1;
 }

@@ -11,11 +11,6 @@ export interface LongSuiteEntry {
   readonly inCi: boolean | "alternate";
   /** Set when CI never runs some of its scenarios, so that `npm run long -- all` includes it. */
   readonly isPartlyInCi?: true;
-  /**
-   * Set when a starved process can make the suite time out. If all its failures are time-outs (see
-   * time-outs.ts), CI runs it once more, alone. A wrong answer is never repeated.
-   */
-  readonly isLoadSensitive?: true;
 }
 
 /** Every suite by name. CI starts them in this order, so the longest come first. */
@@ -29,7 +24,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/etcd-suites/suite.ts",
     what: "etcd's own e2e and common tests; --only REGEX, --jobs N, --etcd, --record",
     inCi: true,
-    isLoadSensitive: true,
   },
   package: {
     module: "test/package/suite.ts",
@@ -40,7 +34,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/clients/suite.ts",
     what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   "cluster-sim": {
     module: "test/sim/cluster/simulation/suite.ts",
@@ -162,7 +155,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "skein backup to a directory and to S3, with operators' events; --only PATTERN",
     inCi: true,
     isPartlyInCi: true,
-    isLoadSensitive: true,
   },
   campaign: {
     module: "test/integration/campaign/suite.ts",
@@ -173,25 +165,21 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/integration/fairness/suite.ts",
     what: "huge lists, stalled readers and compaction do not delay other clients",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   abuse: {
     module: "test/integration/abuse/suite.ts",
     what: "attacks on every method and listener, while root is served; --only REGEX, --program P",
     inCi: true,
-    isLoadSensitive: true,
   },
   hosts: {
     module: "test/compat/hosts/suite.ts",
     what: "etcd and Skein in unusual environments: DNS, mounts, signals, systemd; --only REGEX",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   docs: {
     module: "test/docs/suite.ts",
     what: "the commands of the README, tutorial and guides; --only REGEX, --package TARBALL",
     inCi: true,
-    isLoadSensitive: true,
   },
   chart: {
     module: "test/deploy/suite.ts",
@@ -208,7 +196,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "the console in Chromium, on Skein and etcd; --on REGEX, --only REGEX, --screenshots DIR",
     inCi: true,
     isPartlyInCi: true,
-    isLoadSensitive: true,
   },
   rebinding: {
     module: "test/integration/programs/rebinding-suite.ts",
@@ -239,7 +226,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/ctl/suite.ts",
     what: "one script of commands by skeinctl and etcdctl, the same output",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   differential: {
     module: "test/compat/differential/suite.ts",
@@ -285,7 +271,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/v2/suite.ts",
     what: "the v2 API beside etcd 3.4: random programs, etcdctl, python-etcd, flannel's requests",
     inCi: true,
-    isLoadSensitive: true,
   },
   sim: {
     module: "test/sim/raft/suite.ts",
@@ -296,25 +281,21 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/differential/proxy-suite.ts",
     what: "the same through skein grpc-proxy",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   "differential-cluster": {
     module: "test/compat/differential/cluster-suite.ts",
     what: "the same to clusters of three members, each request to any of them",
     inCi: true,
-    isLoadSensitive: true,
   },
   "differential-shards": {
     module: "test/compat/differential/shards-suite.ts",
     what: "the same to a member with four shards",
     inCi: true,
-    isLoadSensitive: true,
   },
   snapshot: {
     module: "test/compat/snapshot/suite.ts",
     what: "snapshots of a member under load, restored by both tools and served by both servers",
     inCi: true,
-    isLoadSensitive: true,
   },
   bolt: {
     module: "test/compat/bolt/suite.ts",
@@ -355,13 +336,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/fuzz/suite.ts",
     what: "mutations of recorded connections against a running server: no crash, no growth",
     inCi: true,
-    isLoadSensitive: true,
   },
   h2spec: {
     module: "test/compat/h2spec/suite.ts",
     what: "h2spec, strict, against the client port",
     inCi: "alternate",
-    isLoadSensitive: true,
   },
   "mutation-differential": {
     module: "test/compat/differential/mutation/suite.ts",
@@ -377,7 +356,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/lease/suite.ts",
     what: "leases beside etcd: the same answers, keys and expiry, also after kill -9",
     inCi: true,
-    isLoadSensitive: true,
   },
   lock: {
     module: "test/compat/lock/suite.ts",
@@ -408,7 +386,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/watch/suite.ts",
     what: "the same writes and watches to etcd 3.7 and to Skein, the same responses",
     inCi: true,
-    isLoadSensitive: true,
   },
   "watch-guarantees": {
     module: "test/integration/watch-guarantees/suite.ts",
@@ -439,6 +416,5 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "bench/suite.ts",
     what: "short benchmark; at full size, fails when CPU per operation got worse than recorded",
     inCi: true,
-    isLoadSensitive: true,
   },
 };

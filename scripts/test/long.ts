@@ -7,11 +7,12 @@ import { randomInt } from "node:crypto";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { LONG_SUITES } from "./long-suites.ts";
-import { EXIT_TIMED_OUT, noteFailure, wereAllTimeOuts } from "./time-outs.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // Suites start many processes: those after the first find the modules compiled.
 process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", "skein");
+/** The exit code of a suite whose failures were all time-outs: EX_TEMPFAIL of sysexits.h. */
+export const EXIT_TIMED_OUT = 75;
 const SEED_MAX = 2 ** 32;
 
 /** How much a suite does: `ci` fits into the check of every submission, `full` is all of it. */
@@ -31,6 +32,10 @@ export interface LongResult {
   readonly failed: number;
   /** Scenarios that were skipped or failed as expected. */
   readonly uncounted?: number;
+  /** How many of the failures are scenarios that the suite's runner ended at its own time limit. */
+  readonly timedOut?: number;
+  /** Scenarios that the suite ran a second time after a failure. */
+  readonly repeats?: number;
   /** Exit code of the process when something failed; default 1. */
   readonly exitCode?: number;
 }
@@ -94,7 +99,6 @@ async function runSuite(name: string, options: LongOptions): Promise<LongResult>
     return result;
   } catch (error) {
     console.error(error);
-    noteFailure(error);
     console.log(`FAILED; run again with: ${replay}`);
     return { passed: 0, failed: 1 };
   }
@@ -123,10 +127,16 @@ async function main(argv: readonly string[]): Promise<number> {
     console.error(`${message}\n${usage()}`);
     return 2;
   }
-  const { passed, failed, exitCode = 1 } = await runSuite(parsed.suite, parsed.options);
-  console.log(`${passed} passed, ${failed} failed`);
-  if (wereAllTimeOuts(failed)) return EXIT_TIMED_OUT;
-  return failed === 0 ? 0 : exitCode;
+  const result = await runSuite(parsed.suite, parsed.options);
+  if (result.repeats !== undefined) console.log(`${result.repeats} repeated`);
+  console.log(`${result.passed} passed, ${result.failed} failed`);
+  return exitCodeOf(result);
+}
+
+/** The exit code of a suite's process. */
+export function exitCodeOf({ failed, timedOut, exitCode = 1 }: LongResult): number {
+  if (failed === 0) return 0;
+  return timedOut === failed ? EXIT_TIMED_OUT : exitCode;
 }
 
 // A suite may leave a handle behind; what it found is already counted.

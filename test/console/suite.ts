@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { buildConsole } from "../../console/build.ts";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
-import { noteFailure } from "../../scripts/test/time-outs.ts";
 import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
 import { type Deployment, DEPLOYMENTS, ETCD_SCENARIOS } from "./deployments.ts";
 import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
@@ -107,10 +106,10 @@ export async function run({ size, args }: LongOptions): Promise<LongResult> {
   await using browser = await launchChromium();
   const world = new World(browser);
   world.screenshots = option("--screenshots");
-  const result = { passed: 0, failed: 0 };
+  const result = { passed: 0, failed: 0, timedOut: 0 };
   const fail = (name: string, error: unknown): void => {
     result.failed += 1;
-    noteFailure(error);
+    if (error instanceof Error && error.name === "TimeoutError") result.timedOut += 1;
     console.log(`FAILED ${world.label}: ${name}\n`, error, world.problems.splice(0));
   };
   const runAll = async (scenarios: readonly Scenario[]): Promise<void> => {

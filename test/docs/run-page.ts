@@ -83,7 +83,6 @@ function fail(step: Step, why: string): never {
   console.error(`--- ${page}:${step.line} ${why}\n${step.text}`);
   if (step.kind === "command") console.error(`--- expected\n${step.expected}`);
   console.error(`--- last output\n${tail(lastLog)}`);
-  writeFileSync(path.join(logDir, "failure"), `${why}\n${tail(lastLog)}`);
   process.exit(1);
 }
 

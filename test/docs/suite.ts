@@ -4,7 +4,6 @@ import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "no
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
-import { noteFailure } from "../../scripts/test/time-outs.ts";
 import { oraclePath } from "../compat/oracles/oracles.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
 import { envOfProject, linkClone } from "../linked-clone.ts";
@@ -43,10 +42,7 @@ export async function runPage(page: string, project: string): Promise<boolean> {
   const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");
   const env = { ...envOfProject(project), CLONE: ROOT, ORACLES };
   const command = [process.execPath, path.join(import.meta.dirname, "run-page.ts"), page, logs];
-  const isOk = download(page, cwd) && (await runInNamespaces(command, { cwd, env }));
-  const failure = path.join(logs, "failure");
-  if (existsSync(failure)) noteFailure(readFileSync(failure, "utf8"));
-  return isOk;
+  return download(page, cwd) && (await runInNamespaces(command, { cwd, env }));
 }
 
 function select(only: string | undefined, { seed, size }: LongOptions): string[] {

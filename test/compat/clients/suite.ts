@@ -7,7 +7,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { variantsFor } from "../../sample.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -121,7 +120,6 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     await Promise.all(judging);
   }
   lines.push(...keepDocs(listed, args.includes("--write-docs")));
-  for (const line of lines) if (line.startsWith("FAIL ")) noteFailure(line);
   return count(lines);
 }
 

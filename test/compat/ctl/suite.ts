@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Client } from "../../../src/client/index.ts";
 import { variantsFor } from "../../sample.ts";
 import { message } from "../errors/proto-writer.ts";
@@ -162,8 +161,6 @@ function compare(
 ): LongResult {
   const differing = steps.flatMap((_, at) => (wanted[at] === got[at] ? [] : [at]));
   console.log(`${title}: ${steps.length - differing.length} of ${steps.length} equal`);
-  // The steps after a time-out may differ because of it, so the first difference decides.
-  differing.forEach(() => noteFailure(`${wanted[differing[0]!]} ${got[differing[0]!]}`));
   for (const at of differing.slice(0, SHOWN_MAX)) {
     const { args, stdin } = steps[at] as Step;
     const input = stdin === undefined ? "" : `  stdin ${JSON.stringify(stdin)}`;
@@ -231,7 +228,6 @@ export async function run(options: LongOptions): Promise<LongResult> {
       failed += result.failed;
     } catch (error) {
       console.log(String(error));
-      noteFailure(error);
       failed++;
     }
   }

@@ -1,6 +1,5 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
 import { forEtcd36 } from "./programs/etcd-3-6.ts";
@@ -132,7 +131,6 @@ async function runBlock(work: Work, first: number, last: number): Promise<void> 
       if (difference !== null) {
         tally.failed += 1;
         const lines = [`program ${number} differs:`, ...printDifference(difference)];
-        noteFailure(lines.join("\n"));
         const again = `${replay} --from ${pairFirst} --to ${number}`;
         console.log([...lines, `again: ${again}`].join("\n"));
         await report(startPair, number, [...ran, program.slice(0, difference.at + 1)]);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isUnexpected, outcomeOf, parseList, sample } from "./results.ts";
+import { isCutOff, isUnexpected, outcomeOf, parseList, sample } from "./results.ts";
 
 test("the outcome comes from the result lines of the innermost tests", () => {
   const outcome = (...lines: string[]): string =>
@@ -35,4 +35,11 @@ test("a sample fills its budget and depends only on the seed", () => {
   assert.equal(new Set(sample(durations, 20, 1)).size, 6);
   assert.deepEqual(sample(durations, 20, 1), sample(durations, 20, 1));
   assert.notDeepEqual(sample(durations, 20, 1), sample(durations, 20, 2));
+});
+
+test("only the runner's time limit cuts a test off, and only before its first failure", () => {
+  assert.ok(isCutOff(null, "=== RUN TestA"));
+  assert.ok(!isCutOff(1, "etcdserver: request timed out"));
+  assert.ok(!isCutOff(null, "    --- FAIL: TestA/first (0.1s)"));
+  assert.ok(!isCutOff(null, "Error Trace: a_test.go:12"));
 });

@@ -1,4 +1,4 @@
-/** Interprets the output of etcd's tests, and the two lists of tests in this folder. */
+/** Interprets the output of etcd's tests, and the lists of tests in this folder. */
 import { Prng } from "../../../src/base/prng.ts";
 
 /** What Go's test runner reported. A crash or a timeout is a failure. */
@@ -16,6 +16,11 @@ export function outcomeOf(output: string): Outcome {
     (line) => !lines.some((other) => other[2]!.startsWith(`${line[2]}/`)),
   );
   return leaves.every((line) => line[1] === "SKIP") ? "skipped" : "passed";
+}
+
+/** True if the runner has killed a test at its time limit, before any check of the test failed. */
+export function isCutOff(exitCode: number | null, output: string): boolean {
+  return exitCode === null && !/--- FAIL: |Error Trace:/.test(output);
 }
 
 /** True when an outcome fails the run: an unlisted test failed, or a listed test did not. */

@@ -4,11 +4,11 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { mapConcurrently } from "../../../scripts/test/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
-import { isUnexpected, type Outcome, outcomeOf, parseList, sample } from "./results.ts";
+import { isCutOff, isUnexpected, type Outcome, outcomeOf, parseList, sample } from "./results.ts";
 import { listTests, Sandbox } from "./sandbox.ts";
 
 const EXPECTED_FAILURES = path.join(import.meta.dirname, "expected-failures.txt");
+const FLAKY_TESTS = path.join(import.meta.dirname, "flaky-tests.txt");
 const CI_TESTS = path.join(import.meta.dirname, "ci-tests.txt");
 const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/etcd-suites");
 
@@ -40,6 +40,7 @@ interface Result {
   readonly test: string;
   readonly outcome: Outcome;
   readonly seconds: number;
+  readonly wasCutOff: boolean;
 }
 
 /** Counts the tests that passed, and as failures those that contradict expected-failures.txt. */
@@ -62,13 +63,17 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     const results = await mapConcurrently(tests, jobs, runOne);
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
-    for (const [at, { test, outcome }] of results.entries()) {
+    const flaky = parseList(readFileSync(FLAKY_TESTS, "utf8"), all);
+    let repeats = 0;
+    for (const [at, { test, outcome, wasCutOff }] of results.entries()) {
       if (outcome !== "failed" || expected.has(test) || values["no-retry"]) continue;
-      if (!TIMING_SENSITIVE.test(test) && !isTimeOut(readFileSync(logFile(test), "utf8"))) continue;
-      console.log(`running ${test} again, alone`);
+      const reason = wasCutOff ? "it ran into the time limit" : flaky.get(test);
+      if (reason === undefined) continue;
+      console.log(`running ${test} again, alone: ${reason}`);
+      repeats += 1;
       results[at] = await runOne(test);
     }
-    return report(results, expected);
+    return { ...report(results, expected), repeats };
   } finally {
     sandbox.close();
   }
@@ -85,7 +90,7 @@ function logFile(test: string): string {
 }
 
 async function runTest(sandbox: Sandbox, test: string, timeoutMs: number): Promise<Result> {
-  const { output, wallSeconds, cpuSeconds } = await sandbox.run(test, timeoutMs);
+  const { output, exitCode, wallSeconds, cpuSeconds } = await sandbox.run(test, timeoutMs);
   const outcome = outcomeOf(output);
   if (outcome === "failed") {
     mkdirSync(path.dirname(logFile(test)), { recursive: true });
@@ -93,7 +98,7 @@ async function runTest(sandbox: Sandbox, test: string, timeoutMs: number): Promi
   }
   const times = `${wallSeconds.toFixed(1)} s, CPU ${cpuSeconds.toFixed(1)} s`;
   console.log(`${outcome.padEnd(7)} ${test} (${times})`);
-  return { test, outcome, seconds: wallSeconds };
+  return { test, outcome, seconds: wallSeconds, wasCutOff: isCutOff(exitCode, output) };
 }
 
 function report(results: readonly Result[], expected: ReadonlyMap<string, string>): LongResult {
@@ -105,7 +110,6 @@ function report(results: readonly Result[], expected: ReadonlyMap<string, string
       continue;
     }
     unexpected += 1;
-    if (outcome === "failed") noteFailure(readFileSync(logFile(test), "utf8"));
     const remedy =
       outcome === "failed" ? `see ${logFile(test)}` : "remove it from expected-failures.txt";
     console.log(`UNEXPECTED: ${test} ${outcome}; ${remedy}`);

@@ -16,7 +16,6 @@ import path from "node:path";
 import * as grpc from "@grpc/grpc-js";
 import { Prng } from "../../../src/base/prng.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { freePort, ServerProcess } from "../../integration/server-process.ts";
 import { type Answers, FRAME_NAMES, frameName, shoot } from "./driver.ts";
 import { countTypes, mutate } from "./mutate.ts";
@@ -110,7 +109,6 @@ async function fire(
   if (last !== null) problems.push(...unreached(last));
   print(totals, baseline, last);
   for (const problem of problems) console.log(`FAIL ${problem}`);
-  problems.forEach(noteFailure);
   return { passed, failed: problems.length };
 }
 

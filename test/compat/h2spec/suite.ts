@@ -7,7 +7,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { freePort, ServerProcess } from "../../integration/server-process.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
@@ -34,17 +33,18 @@ export async function run(_options: LongOptions): Promise<LongResult> {
   if (program === undefined) throw new Error("h2spec is not there: npm run oracles");
   let passed = 0;
   let failed = 0;
+  let timedOut = 0;
   for (const flags of [[], ["--max-concurrent-streams=100"]]) {
     const verdict = await withServer(flags, (port) => check(program, port));
     console.log(`h2spec --strict ${PATH} (server flags: ${flags.join(" ") || "none"})`);
     console.log(`  ${verdict.closingLine}`);
     for (const title of verdict.skipped) console.log(`  skipped: ${title}`);
     if (verdict.failed > 0) console.log(verdict.failures);
-    verdict.failures.match(/Actual: .*/g)?.forEach(noteFailure);
+    timedOut += verdict.failures.match(/Actual: Timeout/g)?.length ?? 0;
     passed += verdict.passed;
     failed += verdict.failed;
   }
-  return { passed, failed };
+  return { passed, failed, timedOut };
 }
 
 async function withServer<T>(

@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { SCENARIOS } from "./scenarios.ts";
 
@@ -47,6 +46,5 @@ function runOne(name: string, server: string): boolean {
   rmSync(cwd, { recursive: true });
   console.log(`${status === 0 ? "ok" : "FAILED"} ${path.basename(server)}: ${name}`);
   if (status !== 0) console.log(stderr.split("\n").slice(-30).join("\n"));
-  if (status !== 0) noteFailure(error ?? stderr.match(/^\w*Error\b.*/gm)?.at(-1));
   return status === 0;
 }

@@ -2,7 +2,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { skeinProgram, startServer } from "../ctl/servers.ts";
 import type { RunningServer, ServerProgram } from "../ctl/servers.ts";
@@ -57,7 +56,6 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   found.push(named("restart", await restart(oracle, skeinProgram())));
   const failed = found.filter((difference) => difference !== null);
   for (const difference of failed) console.log(difference);
-  failed.forEach(noteFailure);
   return { passed: found.length - failed.length, failed: failed.length };
 }
 

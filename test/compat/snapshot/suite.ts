@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { promisify } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type RunningServer, startServer } from "../ctl/servers.ts";
@@ -48,7 +47,6 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       passed += checked.length;
     } catch (error) {
       console.log(`round ${round}: FAILED`, error);
-      noteFailure(error);
       failed += 1;
     } finally {
       rmSync(dir, { recursive: true, force: true });

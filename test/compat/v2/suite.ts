@@ -2,7 +2,6 @@ import path from "node:path";
 import { finished } from "node:stream/promises";
 import { run as runTests } from "node:test";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 
 /** Runs real v2 clients, and more random programs than `npm test` does. */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
@@ -20,7 +19,6 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
     // A test whose subtest has failed is no further failure.
     if ("failureType" in details.error && details.error.failureType === "subtestsFailed") return;
     result.failed++;
-    noteFailure(details.error.message);
     console.log(`FAILED: ${name}\n${details.error.message}`);
   });
   await finished(tests.resume());

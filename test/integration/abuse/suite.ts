@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
 import { withTempDir } from "../program.ts";
 import { Attacker } from "./attacker.ts";
 import { AIMED_ATTACKS, type Attack, METHOD_ATTACKS } from "./attacks.ts";
@@ -159,6 +158,5 @@ async function withstands(
   const figures = `${peaks.join(" and ")} MiB, new clients served in ${servedMs} ms`;
   console.log(`${problems.length === 0 ? "ok  " : "FAIL"} ${name} (${figures})`);
   for (const problem of problems) console.log(`     ${String(problem).split("\n")[0]}`);
-  if (problems.every(isTimeOut)) noteFailure(problems[0]);
   return problems.length === 0;
 }

@@ -4,7 +4,6 @@ import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LongOptions, LongResult, LongSize } from "../../../scripts/test/long.ts";
-import { noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { hasGap } from "../../../src/programs/backup/catalog.ts";
@@ -293,7 +292,6 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
           result.passed += 1;
         } catch (error) {
           console.log(`FAILED  ${kind}-${name}:`, error);
-          noteFailure(error);
           result.failed += 1;
         }
       });

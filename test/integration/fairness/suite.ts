@@ -4,7 +4,6 @@ import path from "node:path";
 import { type Phase, runLatency } from "../../../bench/latency.ts";
 import { memoryOf } from "../../../bench/proc.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { isTimeOut, noteFailure } from "../../../scripts/test/time-outs.ts";
 import { Client } from "../../../src/client/index.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import {
@@ -52,7 +51,6 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
 }
 
 function count(found: readonly (readonly string[])[]): LongResult {
-  for (const problems of found) if (problems.every(isTimeOut)) noteFailure(problems[0]);
   const failed = found.filter((problems) => problems.length > 0).length;
   return { passed: found.length - failed, failed };
 }
