@@ -4,13 +4,17 @@ import { runSteps, stepsOf } from "./ci.ts";
 import { LONG_SUITES } from "./long-suites.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
 
-test("only a listed suite that has timed out is repeated, once, and the repeat is counted", async () => {
+test("only a listed suite that has timed out is repeated, once, and counted", async () => {
   const runs: string[] = [];
-  const results = await runSteps(["test", "h2spec", "console", "kill", "abuse"], 2, async (name) => {
-    runs.push(name);
-    const hasTimedOut = name !== "console";
-    return { name, passed: 1, failed: 1, wallSeconds: 0, cpuSeconds: 0, hasTimedOut, repeats: 0 };
-  });
+  const results = await runSteps(
+    ["test", "h2spec", "console", "kill", "abuse"],
+    2,
+    async (name) => {
+      runs.push(name);
+      const hasTimedOut = name !== "console";
+      return { name, passed: 1, failed: 1, wallSeconds: 0, cpuSeconds: 0, hasTimedOut, repeats: 0 };
+    },
+  );
   assert.deepEqual(runs, ["test", "abuse", "h2spec", "console", "kill", "h2spec"]);
   assert.ok(results.every(({ name, repeats }) => repeats === Number(name === "h2spec")));
   assert.equal(results.filter(({ failed }) => failed > 0).length, 5);

@@ -1,6 +1,6 @@
 /** Runs the commands in the documentation. See test/docs/README.md. */
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";

@@ -71,8 +71,8 @@ class Signals {
   }
 
   /**
-   * The signals are read first, because they must not depend on the client's requests. A member that
-   * does not apply its log fails etcd's own check, a read, also when the reasons are excluded.
+   * The signals are read first, because they must not depend on the client's requests. A member
+   * that does not apply its log fails etcd's own check, a read, also when the reasons are excluded.
    */
   expect(reasons: readonly string[], isCurrent = true): void {
     this.#world.clock.runFor(SETTLE_MS);

@@ -36,7 +36,7 @@ export function run({ seed, size, args }: LongOptions): Promise<LongResult> {
 function runOne(name: string, server: string): boolean {
   const cwd = mkdtempSync(path.join(tmpdir(), "hosts-"));
   const command = [process.execPath, path.join(import.meta.dirname, "scenarios.ts"), name, server];
-  const { status, stderr, error } = spawnSync("unshare", [...UNSHARE, ...command], {
+  const { status, stderr } = spawnSync("unshare", [...UNSHARE, ...command], {
     cwd,
     encoding: "utf8",
     timeout: HANG_MS,
