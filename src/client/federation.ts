@@ -53,6 +53,8 @@ export interface FederationStatus {
   /** Why the member does not follow or serve, or cannot reach the witness; else empty. */
   readonly problem: string;
   readonly clusters: readonly FederationCluster[];
+  /** The ids of these clusters and of the former primaries, in hexadecimal. */
+  readonly clusterIds: readonly string[];
   /** The name of the synchronous standby; empty in asynchronous mode. */
   readonly synchronous: string;
   /** Only while it is `active` does a fail-over to that standby lose nothing. */

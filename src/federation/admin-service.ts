@@ -1,14 +1,25 @@
 /** The methods of skeinpb.Federation that operators call. */
 import { GrpcCode } from "../client/errors.ts";
+import { createSite } from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
+import { alarmName, AlarmType } from "../state/membership/alarms.ts";
 import { rangeProblem } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { readReport } from "./divergence.ts";
-import { founding, type PrimaryDuties } from "./duties.ts";
+import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Fencing } from "./fencing.ts";
 import { explain, type Links } from "./links.ts";
 import { CallError, urlProblem } from "./remote.ts";
-import { configurationProblem, findSite, nameOf, removalProblem, unknownSite } from "./shared.ts";
+import {
+  configurationProblem,
+  findSite,
+  isNamesake,
+  isSuperseded,
+  isSynchronousStandby,
+  nameOf,
+  removalProblem,
+  unknownSite,
+} from "./shared.ts";
 import { type Change, REVISION_BUMP } from "./state.ts";
 import type { Plan, Takeover } from "./takeover.ts";
 import { WitnessSetup } from "./witness/witness-setup.ts";
@@ -170,8 +181,15 @@ export class AdminService {
     if (!state.isPrimary)
       return this.#passOn("Remove", pb.encodeClusterNameToBytes({ name }), reply);
     const problem = removalProblem(state.shared!, name);
-    if (problem !== null) reply(problem);
-    else this.#change({ case: "remove", value: { id: 0, name, urls: [] } }, reply);
+    if (problem !== null) return reply(problem);
+    const site = findSite(state.shared!, name)!;
+    if (isSynchronousStandby(state.shared!, site.id) && this.#options.duties.isConnected(site.id)) {
+      return reply(
+        `${name} is the synchronous standby, and has reported in the last ${SILENT_MS / 1000} s; ` +
+          "stop it and try again, or change the mode first",
+      );
+    }
+    this.#change({ case: "remove", value: site }, reply);
   }
 
   #switchover({ name }: pb.ClusterName, reply: Reply): void {
@@ -247,21 +265,19 @@ export class AdminService {
     const revision = host.store.currentRevision;
     const behindMs = Number.isFinite(links.completeMs) ? Math.round(now() - links.completeMs) : -1;
     const age = behindMs < 0 ? "" : ` This cluster last had all of them ${behindMs} ms ago.`;
-    const isSynchronous =
-      shared.waitsFor === state.stored!.id && shared.state === pb.SynchronousState.ACTIVE;
+    const alarms = new Set(host.alarms.list(AlarmType.none).map(({ type }) => alarmName(type)));
     const { ahead, highestEpoch, fence } = this.#options.fencing;
     const lacksEpoch = highestEpoch > state.epoch!.number;
     const warnings = [
       fence !== undefined && "This cluster is fenced: another one has writes that it lacks.",
       lacksEpoch && `Another cluster has epoch ${highestEpoch}, whose writes this one lacks.`,
+      !lacksEpoch &&
+        isSuperseded(shared) &&
+        "Another cluster has a later epoch, whose writes this one lacks.",
       ahead !== undefined && `This cluster lacks acknowledged writes that ${ahead} has.`,
       !lossless &&
         `Writes after revision ${revision} may be lost, also to locks and permissions.${age}`,
-      !lossless &&
-        isSynchronous &&
-        ahead === undefined &&
-        !lacksEpoch &&
-        "It is the synchronous standby, so none is lost unless it was dropped or rolled back.",
+      !lossless && !lacksEpoch && this.#synchronousWarning(),
       !lossless &&
         `The revision jumps by ${REVISION_BUMP} or more and is compacted, so clients list again.`,
       !fenced && `Stop ${primary} first: it serves until it hears of the new epoch.`,
@@ -269,8 +285,27 @@ export class AdminService {
         links.current !== undefined &&
         `${primary} is running. A switch-over would lose nothing.`,
       removesWitness && shared.witness !== undefined && "The witness is removed.",
+      alarms.size > 0 &&
+        `The alarm ${[...alarms].join(" and ")} stays raised, and refuses writes. If a member of ` +
+          "another cluster raised it, run skeinctl alarm disarm afterwards.",
     ].filter((warning) => warning !== false);
     return { epoch, lossless, fenced, revision, behindMs, warnings };
+  }
+
+  /** This cluster's record may be out of date, so it proves nothing about the latest writes. */
+  #synchronousWarning(): string | false {
+    const { state, ownSite } = this.#context;
+    const shared = state.shared!;
+    const standby = findSite(shared, shared.waitsFor);
+    if (standby === undefined || shared.state !== pb.SynchronousState.ACTIVE) return false;
+    if (standby.id === ownSite().id && !isNamesake(shared, ownSite())) {
+      return (
+        "It was the synchronous standby when it last heard from the primary. It cannot tell " +
+        "whether it was dropped, replaced or rolled back since."
+      );
+    }
+    const place = `${standby.name} at ${standby.urls.join(",")}`;
+    return `The synchronous standby was ${place}, which may have more writes.`;
   }
 
   #rejoin({ endpoints: urls }: pb.RejoinRequest, reply: Reply): void {
@@ -278,7 +313,7 @@ export class AdminService {
     const { links } = this.#options;
     const problem = urls.map(urlProblem).find((each) => each !== null);
     if (problem !== undefined) return reply(problem);
-    if (urls.length > 0) propose({ case: "hints", value: { id: 0, name: "", urls } });
+    if (urls.length > 0) propose({ case: "hints", value: { ...createSite(), urls } });
     links.seek(SETTLE_MS);
     this.#until(
       () => !state.isPrimary && links.primary !== undefined && !state.awaitsRejoin,

@@ -84,6 +84,12 @@ export class PrimaryDuties {
     return now() - report.atMs <= CAUGHT_UP_MS && report.lagMs <= CAUGHT_UP_MS;
   }
 
+  /** True if the standby has reported in the last `SILENT_MS`. */
+  isConnected(site: number): boolean {
+    const report = this.reports.get(site);
+    return report !== undefined && this.#context.now() - report.atMs <= SILENT_MS;
+  }
+
   /** Call on each tick. */
   tick(): void {
     const { state, host, now, propose } = this.#context;

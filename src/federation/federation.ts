@@ -379,7 +379,7 @@ export class FederatedKeySpace implements KeySpace {
         const urls =
           advertiseUrls.length > 0 ? advertiseUrls : voters.flatMap((each) => each.clientUrls);
         const own = state.stored ?? { id: 0, name: name || host.clusterId.toString(16) };
-        return { id: own.id, name: own.name, urls: [...urls] };
+        return { id: own.id, name: own.name, urls: [...urls], clusterId: host.clusterId };
       },
       wake: () => this.#wake(),
     };

@@ -11,7 +11,7 @@ import { callPeer, explain, type Links } from "./links.ts";
 import { CallError, Remote, type RemoteCall } from "./remote.ts";
 import { claimOf } from "./fencing.ts";
 import { continuesWith, isSameEpoch } from "./history.ts";
-import { findSite } from "./shared.ts";
+import { findSite, isNamesake } from "./shared.ts";
 import type { Change } from "./state.ts";
 
 /** The pause after a failed seed. Each attempt costs the primary a whole snapshot. */
@@ -295,18 +295,25 @@ export class Follower {
   #report(): void {
     const { state, host, now, wake, timeoutMs, ownSite } = this.#context;
     const remote = this.#links.current;
-    if (remote === undefined || this.#session?.isAccepted !== true) return;
+    const session = this.#session;
+    if (remote === undefined || session?.isAccepted !== true) return;
     const shared = state.shared!;
     const { id: site } = state.stored!;
     const { sequence } = shared;
     const isAwaited = shared.waitsFor === site && sequence > this.#reported.sequence;
     const isLate = now() - this.#reported.atMs >= REPORT_INTERVAL_MS;
     if (this.#reports >= REPORTS_MAX || !(isAwaited || isLate)) return;
-    if (isLate && findSite(shared, site)?.urls.join() !== ownSite().urls.join()) {
-      callPeer(this.#context, { remote, timeoutMs }, { case: "join", value: ownSite() }, () => {});
+    const own = ownSite();
+    const isDisplaced = isNamesake(shared, own);
+    if (isLate && findSite(shared, site)?.urls.join() !== own.urls.join()) {
+      callPeer(this.#context, { remote, timeoutMs }, { case: "join", value: own }, (result) => {
+        if (isDisplaced && result instanceof CallError) this.#end(session, explain(result));
+      });
     }
+    if (isLate || !isDisplaced) this.#reported = { sequence, atMs: now() };
+    // The report of a copy would count as the acknowledgement of the original.
+    if (isDisplaced) return;
     this.#reports += 1;
-    this.#reported = { sequence, atMs: now() };
     const value = {
       site,
       sequence,

@@ -44,7 +44,9 @@ export function callPeer(
 ): void {
   const { number: epoch = 0, primary = 0 } = state.epoch ?? {};
   const lineage = state.shared?.lineage ?? 0;
-  const payload = pb.encodeRequestToBytes({ lineage, epoch, primary, claim, request });
+  // Only the command `rejoin` gives URLs to a cluster without the federation's data.
+  const isRejoining = lineage === 0 && (state.stored?.hints.length ?? 0) > 0;
+  const payload = pb.encodeRequestToBytes({ lineage, epoch, primary, claim, isRejoining, request });
   const decode = (bytes: Uint8Array, start: number, end: number): pb.Response => {
     const inner = decodePeerMessage(bytes, start, end).payload;
     return pb.decodeResponse(inner, 0, inner.length);

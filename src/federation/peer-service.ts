@@ -5,12 +5,12 @@ import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import { refusalOf, requestsProblem } from "./admission.ts";
 import { type Context, newId } from "./context.ts";
-import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import { founding, type PrimaryDuties } from "./duties.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
 import type { Refusals } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
-import { findSite } from "./shared.ts";
+import { findSite, isNamesake } from "./shared.ts";
 
 /** Answers a request. A message refuses the request, which then certainly had no effect. */
 type Reply = (result: Partial<pb.Response> | string) => void;
@@ -128,7 +128,7 @@ export class PeerService {
     };
   }
 
-  #join(message: pb.Request, site: pb.Site, reply: Reply, triesLeft = 2): void {
+  #join(message: pb.Request, site: pb.Site, reply: Reply, triesLeft = 3): void {
     const { platform, state, propose, afterLocalRead } = this.#context;
     const { lineage, claim } = message;
     const again = (): void => this.#join(message, site, reply, triesLeft - 1);
@@ -142,8 +142,10 @@ export class PeerService {
       if (view.isHandingOver && lineage === view.lineage) return reply({ view });
       if (!isPrimary) return reply("this cluster is not the primary");
       if (lineage !== 0 && lineage !== shared!.lineage) return reply("this is another lineage");
-      const problem = this.#nameProblem(site);
+      const problem = this.#nameProblem(site, message);
       if (problem !== null) return reply(problem);
+      if (isNamesake(shared!, site))
+        return void propose({ case: "remove", value: findSite(shared!, site.name)! }, again);
       const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
       if (!isKnown) return void propose({ case: "join", value: site }, again);
       if (!this.#hasGoneBack(site.id, claim?.point)) return reply({ view });
@@ -165,17 +167,25 @@ export class PeerService {
     return point === undefined || !isInEpoch(shared, point) || point.sequence < shared.released;
   }
 
-  /** A cluster may take the name of one that is gone, as when a standby is created again. */
-  #nameProblem({ id, name }: pb.Site): string | null {
-    const { state, now } = this.#context;
+  /**
+   * A cluster may take the name of one that is gone, as when a standby is created again. Silence
+   * does not prove that, so the name of the synchronous standby also needs an operator's command.
+   */
+  #nameProblem(site: pb.Site, { isRejoining }: pb.Request): string | null {
+    const { state } = this.#context;
+    const { id, name } = site;
     if (id === 0 || name === "") return "a cluster needs an id and a name";
-    const holder = findSite(state.shared!, name)?.id ?? id;
-    const heardMs = this.#options.duties.reports.get(holder)?.atMs ?? Number.NEGATIVE_INFINITY;
-    if (holder === id || (holder !== state.stored!.id && now() - heardMs > SILENT_MS)) return null;
-    return (
-      `another cluster is called ${name}; stop that one, or start this one with new data ` +
-      "directories and another --federation-name"
-    );
+    const holder = findSite(state.shared!, name) ?? site;
+    const rename = "start this one with new data directories and another --federation-name";
+    if (isNamesake(state.shared!, site) && !isRejoining) {
+      return (
+        `this cluster cannot take the place of the synchronous standby ${name} at ` +
+        `${holder.urls.join(",")}. If that cluster is gone for good or has moved here, run ` +
+        `skeinctl federation remove ${name} at the primary. Otherwise ${rename}`
+      );
+    }
+    const isAlive = holder.id === state.stored!.id || this.#options.duties.isConnected(holder.id);
+    return holder.id !== id && isAlive ? `another cluster is called ${name}; ${rename}` : null;
   }
 
   #forward({ requests: all }: pb.Requests, reply: Reply): void {

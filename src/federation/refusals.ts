@@ -8,7 +8,7 @@ import type { Context } from "./context.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Fencing } from "./fencing.ts";
 import type { Links } from "./links.ts";
-import { nameOf, wantedStandby } from "./shared.ts";
+import { isSuperseded, nameOf, VACANT, wantedStandby } from "./shared.ts";
 
 /** A switch-over holds requests back for a shorter time, and fails none. */
 const REPORT_AFTER_MS = 1000;
@@ -149,8 +149,13 @@ export class Refusals {
     // The operator has just lifted the mode, and the next step releases the writes.
     if (wantedStandby(shared) === 0) return null;
     const cause = inParentheses(links.problemOf(shared.waitsFor));
+    const name = nameOf(shared, shared.waitsFor);
+    const replace =
+      wantedStandby(shared) === VACANT
+        ? "It was removed, so start a new standby with its name"
+        : `If its data is lost, run skeinctl federation remove ${name}, and start it anew`;
     const message =
-      `writes wait for the synchronous standby ${nameOf(shared, shared.waitsFor)}${cause}. ` +
+      `writes wait for the synchronous standby ${name}${cause}. ${replace}. ` +
       "To go on without it, run skeinctl federation configure --asynchronous";
     return { name: "NO_SYNCHRONOUS_STANDBY", message, refusesReads: false };
   }
@@ -161,8 +166,7 @@ export class Refusals {
     if (links.primary === undefined) {
       return refusingReads(
         "NO_PRIMARY",
-        `this standby has no primary${inParentheses(problem())}. If the primary is lost, run ` +
-          "skeinctl federation promote at the cluster with the newest data",
+        `this standby has no primary${inParentheses(problem())}. ${this.#remedyWithoutPrimary()}`,
       );
     }
     const { refusal } = links.primary.view!;
@@ -174,6 +178,24 @@ export class Refusals {
       return refusingReads("STANDBY_BEHIND", message);
     }
     return refusal ?? null;
+  }
+
+  /** A second promotion would make two primaries, and give up the writes of the first. */
+  #remedyWithoutPrimary(): string {
+    const { state, ownSite } = this.#context;
+    const shared = state.shared!;
+    const isHandedOver = shared.successor !== 0 && shared.successor !== ownSite().id;
+    const isBehind = this.#sources.fencing.highestEpoch > state.epoch!.number;
+    if (isBehind || isSuperseded(shared) || isHandedOver) {
+      return (
+        "Another cluster was made the primary. Start that cluster, or run skeinctl federation " +
+        "rejoin here with its client URLs. Only its loss calls for another fail-over"
+      );
+    }
+    return (
+      "If the primary is lost, run skeinctl federation promote at the synchronous standby, or " +
+      "else at the cluster with the newest data"
+    );
   }
 }
 

@@ -10,6 +10,11 @@ const EPOCHS_MAX = 32;
  * Removed sites that the record remembers. Few clusters keep running for long after their removal.
  */
 const REMOVED_MAX = 32;
+/**
+ * Stands for a synchronous standby that was removed and has no successor yet. No site has this id,
+ * because the low 32 bits of a random id are never 0.
+ */
+export const VACANT = 2 ** 32;
 
 /** The site with this id or name. */
 export function findSite({ sites }: Shared, key: number | string): Site | undefined {
@@ -18,12 +23,32 @@ export function findSite({ sites }: Shared, key: number | string): Site | undefi
 
 /** The name of a site, for messages. */
 export function nameOf(shared: Shared, id: number): string {
+  if (id === VACANT) return shared.mode!.standby;
   return findSite(shared, id)?.name ?? "a removed cluster";
 }
 
 /** The id of the standby that the operator wants writes to wait for; 0 in asynchronous mode. */
 export function wantedStandby(shared: Shared): number {
-  return findSite(shared, shared.mode?.standby ?? "")?.id ?? 0;
+  const name = shared.mode?.standby ?? "";
+  return name === "" ? 0 : (findSite(shared, name)?.id ?? VACANT);
+}
+
+/** True if writes wait for this site, or will once it has caught up. */
+export function isSynchronousStandby(shared: Shared, id: number): boolean {
+  return id === shared.waitsFor || id === wantedStandby(shared);
+}
+
+/**
+ * True if `site` has the name of the synchronous standby, and may be another cluster. It would
+ * acknowledge writes that the operator believes to be at that standby. A copy of the standby's
+ * directories has the same id too, so only its URLs tell it apart.
+ */
+export function isNamesake(shared: Shared, site: Site): boolean {
+  const holder = findSite(shared, site.name);
+  if (holder === undefined || site.id === epochOf(shared).primary) return false;
+  if (holder.id !== site.id) return isSynchronousStandby(shared, holder.id);
+  const isElsewhere = holder.urls.length > 0 && !holder.urls.some((url) => site.urls.includes(url));
+  return isElsewhere && holder.id === shared.waitsFor;
 }
 
 /**
@@ -58,16 +83,27 @@ function beginWaiting(shared: Shared): void {
   shared.waitsSince = shared.sequence;
 }
 
-/** Adds or updates a site. It replaces an earlier standby of its name. */
+/**
+ * Adds or updates a site. It replaces an earlier standby of its name.
+ *
+ * Invariant: another standby gets the name of the synchronous one only after `remove`.
+ */
 export function join(shared: Shared, site: Site): void {
-  const { primary } = epochOf(shared);
+  const { primary, previousPrimary } = epochOf(shared);
   if (site.id !== primary && findSite(shared, site.name)?.id === primary) return;
+  if (isNamesake(shared, site)) return;
+  // A cluster that had lost this name was promoted. It must not wait for itself.
+  if (site.id === primary && shared.mode?.standby === site.name)
+    shared.mode.standby = findSite(shared, previousPrimary)?.name ?? "";
   const others = shared.sites.filter(({ id, name }) => id !== site.id && name !== site.name);
   shared.sites = [...others, site].sort((a, b) => (a.name < b.name ? -1 : 1));
   shared.removed = shared.removed.filter((id) => id !== site.id);
 }
 
-/** Removes the site of this name. `removalProblem` must be null. */
+/**
+ * Removes the site of this name. `removalProblem` must be null. If it is the synchronous standby,
+ * writes wait for the next cluster that joins with its name.
+ */
 export function remove(shared: Shared, name: string): void {
   shared.removed = [...shared.removed, findSite(shared, name)!.id].slice(-REMOVED_MAX);
   shared.sites = shared.sites.filter((site) => site.name !== name);
@@ -77,9 +113,12 @@ export function remove(shared: Shared, name: string): void {
 export function removalProblem(shared: Shared, name: string): string | null {
   const site = findSite(shared, name);
   if (site === undefined) return unknownSite(shared, name);
-  if (site.id === epochOf(shared).primary) return `${name} is the primary; switch over first`;
-  if (shared.mode?.standby !== name && shared.waitsFor !== site.id) return null;
-  return `${name} is the synchronous standby; change the mode first`;
+  return site.id === epochOf(shared).primary ? `${name} is the primary; switch over first` : null;
+}
+
+/** True if the primary has stepped down because it heard of a later epoch. */
+export function isSuperseded({ ended, successor }: Shared): boolean {
+  return ended && successor === 0;
 }
 
 /** The message for a name that no cluster has. */

@@ -283,6 +283,8 @@ export class FederatedState {
         rules.join(shared, change.value);
         break;
       case "remove":
+        // A removal that arrives late must not hit the next cluster of that name.
+        if (rules.findSite(shared, change.value.name)?.id !== change.value.id) return;
         if (rules.removalProblem(shared, change.value.name) !== null) return;
         rules.remove(shared, change.value.name);
         break;

@@ -1,12 +1,12 @@
 /** What operators see: Federation.Status and the metrics. */
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
-import type { Site } from "../proto/gen/federationpb.ts";
+import type { Shared, Site } from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
 import type { Context } from "./context.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
-import { wantedStandby } from "./shared.ts";
+import { isNamesake, wantedStandby } from "./shared.ts";
 import { REVISION_BUMP } from "./state.ts";
 import type { WitnessLease } from "./witness/witness-lease.ts";
 
@@ -46,6 +46,7 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
     problem: reason.includes(problem) ? reason : [reason, problem].filter(Boolean).join("; "),
     clusters:
       shared?.sites.map((site) => clusterOf(context, sources, site)) ?? foundPrimary(sources),
+    clusterIds: shared === undefined ? [] : clusterIdsOf(shared),
     synchronous: shared?.mode?.standby ?? "",
     synchronousState: synchronousStateOf(context, sources, isConfirmed),
     dropAfterMs: shared?.mode?.dropAfterMs ?? 0,
@@ -53,15 +54,20 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
   };
 }
 
+function clusterIdsOf({ sites, epochs }: Shared): string[] {
+  const ids = [...sites, ...epochs.map(({ start }) => start!)].map(({ clusterId }) => clusterId);
+  return [...new Set(ids)].map((id) => id.toString(16));
+}
+
 /** ACTIVE promises that a fail-over loses nothing, so it needs more than this cluster's record. */
 function synchronousStateOf(
-  { state }: Context,
+  { state, ownSite }: Context,
   { links, lease }: StatusSources,
   isConfirmed: boolean,
 ): pb.FederationStatus["synchronousState"] {
   const { shared, isPrimary } = state;
   if (shared?.state !== SynchronousState.ACTIVE) return shared?.state ?? SynchronousState.OFF;
-  if (!isConfirmed) return SynchronousState.UNCONFIRMED;
+  if (!isConfirmed || isNamesake(shared, ownSite())) return SynchronousState.UNCONFIRMED;
   const { waitsFor } = shared;
   const isReplaced =
     waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;

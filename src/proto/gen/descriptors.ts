@@ -536,6 +536,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "reports", jsonName: "reports", number: 13, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DivergenceReport", values: undefined },
     { name: "lineage", jsonName: "lineage", number: 14, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "fenced", jsonName: "fenced", number: 15, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "cluster_ids", jsonName: "clusterIds", number: 16, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.FederationCluster": [
     { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -46,6 +46,7 @@ import {
   readTag,
   readUint,
   readUint32,
+  readUint64,
   skipField,
   textSize,
   varint64Size,
@@ -61,6 +62,7 @@ export interface Site {
   id: number;
   name: string;
   urls: string[];
+  clusterId: bigint;
 }
 
 export function createSite(): Site {
@@ -68,6 +70,7 @@ export function createSite(): Site {
     id: 0,
     name: "",
     urls: [],
+    clusterId: 0n,
   };
 }
 
@@ -95,6 +98,9 @@ export function mergeSite(m: Site, c: Cursor): void {
       case 26:
         m.urls.push(readString(c));
         break;
+      case 32:
+        m.clusterId = readUint64(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -112,6 +118,9 @@ export function sizeSite(m: Site): number {
   for (const v of m.urls) {
     n += 1 + delimitedSize(textSize(v));
   }
+  if (m.clusterId !== 0n) {
+    n += 1 + varint64Size(m.clusterId);
+  }
   return n;
 }
 
@@ -128,6 +137,10 @@ export function encodeSite(m: Site, into: Uint8Array, start: number): number {
   for (const v of m.urls) {
     into[at++] = 26;
     at = writeText(v, into, at);
+  }
+  if (m.clusterId !== 0n) {
+    into[at++] = 32;
+    at = writeVarint64(m.clusterId, into, at);
   }
   return finish(into, at);
 }
@@ -2426,6 +2439,7 @@ export interface Request {
   primary: number;
   request: RequestRequest;
   claim: Claim | undefined;
+  isRejoining: boolean;
 }
 
 export function createRequest(): Request {
@@ -2435,6 +2449,7 @@ export function createRequest(): Request {
     primary: 0,
     request: undefined,
     claim: undefined,
+    isRejoining: false,
   };
 }
 
@@ -2514,6 +2529,9 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 96:
+        m.isRejoining = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2566,6 +2584,9 @@ export function sizeRequest(m: Request): number {
   }
   if (m.claim !== undefined) {
     n += 1 + delimitedSize(sizeClaim(m.claim));
+  }
+  if (m.isRejoining) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -2631,6 +2652,10 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
     into[at++] = 90;
     at = writeVarint(sizeClaim(m.claim), into, at);
     at = encodeClaim(m.claim, into, at);
+  }
+  if (m.isRejoining) {
+    into[at++] = 96;
+    into[at++] = m.isRejoining ? 1 : 0;
   }
   return finish(into, at);
 }

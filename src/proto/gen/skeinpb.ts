@@ -2828,6 +2828,7 @@ export interface FederationStatus {
   reports: DivergenceReport[];
   lineage: number;
   fenced: boolean;
+  clusterIds: string[];
 }
 
 export function createFederationStatus(): FederationStatus {
@@ -2847,6 +2848,7 @@ export function createFederationStatus(): FederationStatus {
     reports: [],
     lineage: 0,
     fenced: false,
+    clusterIds: [],
   };
 }
 
@@ -2928,6 +2930,9 @@ export function mergeFederationStatus(m: FederationStatus, c: Cursor): void {
       case 120:
         m.fenced = readBool(c);
         break;
+      case 130:
+        m.clusterIds.push(readString(c));
+        break;
       default:
         skipField(c, tag);
     }
@@ -2980,6 +2985,9 @@ export function sizeFederationStatus(m: FederationStatus): number {
   }
   if (m.fenced) {
     n += 1 + 1;
+  }
+  for (const v of m.clusterIds) {
+    n += 2 + delimitedSize(textSize(v));
   }
   return n;
 }
@@ -3049,6 +3057,11 @@ export function encodeFederationStatus(m: FederationStatus, into: Uint8Array, st
   if (m.fenced) {
     into[at++] = 120;
     into[at++] = m.fenced ? 1 : 0;
+  }
+  for (const v of m.clusterIds) {
+    into[at++] = 130;
+    into[at++] = 1;
+    at = writeText(v, into, at);
   }
   return finish(into, at);
 }

@@ -84,3 +84,10 @@ export function readFile(disk: VirtualDisk, path: string): Buffer {
   disk.closeSync(file);
   return bytes;
 }
+
+/** Adds a cluster of one member with the flags of `original`, apart from its own address. */
+export function addNamesake(world: FederationWorld, original: Cluster, primary: Cluster): Cluster {
+  const cluster = world.add(`namesake${world.clusters.length}-`, 1, primary);
+  cluster.config = { federation: { ...cluster.config.federation!, name: original.name } };
+  return cluster;
+}

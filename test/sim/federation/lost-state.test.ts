@@ -18,6 +18,7 @@ import {
   witnessRequest,
 } from "./calls.ts";
 import {
+  addNamesake,
   copyOf,
   force,
   readFile,
@@ -31,6 +32,7 @@ import { type FederationWorld, type Host, serves, stateOf, statusOf } from "./wo
 
 const { ACTIVE, OFF, UNCONFIRMED } = pb.SynchronousState;
 const NO_BYTES = new Uint8Array(0);
+const WEST = pb.encodeClusterNameToBytes({ name: "west" });
 
 function putError(calls: Calls, host: Host): string {
   return errorOf(calls.call(host, "Put", putRequest("refused", "1")));
@@ -180,8 +182,10 @@ test("synchronous mode holds while its standby is replaced", () => {
       wipe(world, west);
       world.start(west.hosts);
       world.until("a true status", () => statusOf(e)!.synchronousState !== ACTIVE, 3000);
+      world.clock.runFor(6000);
+      assert.ok(calls.federation(e, "Remove", WEST).ok);
       const isReplaced = (): boolean =>
-        stateOf(e)!.shared!.sites.every(({ id }) => id !== waitsFor);
+        stateOf(e)!.shared!.sites.some(({ id, name }) => name === "west" && id !== waitsFor);
       assert.ok(world.clock.runUntil(isReplaced, 10_000));
       world.cut(west.hosts);
     } else {
@@ -194,6 +198,63 @@ test("synchronous mode holds while its standby is replaced", () => {
     world.network.heal();
     world.until("synchronous mode", () => statusOf(e)!.synchronousState === ACTIVE);
   }
+});
+
+for (const copied of ["flags", "directories"]) {
+  test(`a copy of the synchronous standby's ${copied} takes its place only by a command`, () => {
+    const { world, calls, east, west, e, w } = started();
+    calls.useSynchronous(east, west);
+    world.clock.runFor(500);
+    const second = addNamesake(world, west, east);
+    const n = second.hosts[0]!;
+    if (copied === "directories") n.disk = copyOf(world, west).get(w)!;
+    assert.match(errorOf(calls.federation(e, "Remove", WEST)), /stop it and try again/u);
+    world.cut(west.hosts);
+    world.start(second.hosts);
+    world.clock.runFor(13_000);
+    assert.match(putError(calls, e), /wait for the synchronous standby west.*remove west/u);
+    assert.match(statusOf(n)!.problem, /cannot take the place.*west0.*remove west/u);
+    assert.notEqual(statusOf(n)!.synchronousState, ACTIVE);
+
+    world.kill(second.hosts);
+    assert.ok(calls.federation(e, "Remove", WEST).ok);
+    world.clock.runFor(1000);
+    assert.match(putError(calls, e), /synchronous standby west\. It was removed/u);
+    world.start(second.hosts);
+    world.until("synchronous mode", () => statusOf(e)!.synchronousState === ACTIVE);
+    calls.put(e, "a", "1");
+    const outlook = () => decoded(calls.promote(w, { dryRun: true }), pb.decodePromoteResponse);
+    assert.match(outlook().warnings.join(), /cannot tell whether it was dropped, replaced/u);
+    world.network.heal();
+    world.until("the refusal", () => statusOf(w)!.problem.includes("cannot take the place"));
+    world.kill(second.hosts);
+    assert.match(putError(calls, e), /timed out|wait for the synchronous standby/u);
+  });
+}
+
+test("a primary that was superseded advises no second promotion, also after a restart", () => {
+  const { world, calls, east, west, e, w } = started();
+  assert.ok(calls.promote(w).ok);
+  assert.ok(world.clock.runUntil(() => stateOf(e)!.shared!.ended, 10_000));
+  world.kill([...west.hosts, ...east.hosts]);
+  world.start(east.hosts);
+  world.clock.runFor(5000);
+  assert.match(statusOf(e)!.problem, /Another cluster was made the primary.*rejoin/u);
+  assert.doesNotMatch(statusOf(e)!.problem, /promote/u);
+  const { warnings } = decoded(calls.promote(e, { dryRun: true }), pb.decodePromoteResponse);
+  assert.match(warnings.join(), /has a later epoch/u);
+});
+
+test("a promotion says how to end the alarm of the lost primary's member", () => {
+  const { world, calls, east, w } = started();
+  const alarm = (action: number): Uint8Array =>
+    etcd.encodeAlarmRequestToBytes({ action, memberID: 7n, alarm: etcd.AlarmType.CORRUPT });
+  assert.ok(calls.call(w, "Maintenance/Alarm", alarm(etcd.AlarmRequestAlarmAction.ACTIVATE)).ok);
+  world.kill(east.hosts);
+  const { warnings } = decoded(calls.promote(w), pb.decodePromoteResponse);
+  assert.match(warnings.join(), /CORRUPT stays raised.*alarm disarm/u);
+  assert.ok(calls.call(w, "Maintenance/Alarm", alarm(etcd.AlarmRequestAlarmAction.DEACTIVATE)).ok);
+  calls.put(w, "a", "1");
 });
 
 test("a rolled-back synchronous standby does not take over while another remembers more", () => {

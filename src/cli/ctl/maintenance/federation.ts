@@ -134,7 +134,10 @@ function runRemove(invocation: Invocation): Promise<number> {
   return change(
     invocation,
     (federation, limit) => federation.remove(name, limit),
-    () => `Standby ${name} removed`,
+    ({ synchronous }) =>
+      synchronous === name
+        ? `Standby ${name} removed. The next cluster of that name becomes the synchronous standby`
+        : `Standby ${name} removed`,
   );
 }
 
@@ -289,7 +292,7 @@ export const FEDERATION: Command = {
     {
       name: "remove",
       args: "<standby>",
-      summary: "Forgets a standby that is gone for good",
+      summary: "Forgets a standby that is gone for good, and frees its name",
       run: runRemove,
     },
     { name: "status", summary: "Shows the roles, the epoch and the lag", run: runStatus },

@@ -2,7 +2,8 @@
  * Judges a federation whose participants lose state. Revisions may be used twice here, so each
  * write has a key of its own, and the checks look for these keys.
  */
-import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
+import { type PromoteResponse, SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
+import type { Site } from "../../../../src/proto/gen/federationpb.ts";
 import type { Replica } from "../../../../src/replica/replica.ts";
 import type { FederatedState } from "../../../../src/federation/state.ts";
 import { Violation } from "../../seeds/violation.ts";
@@ -31,6 +32,10 @@ function queuedKeys(host: Host): string[] {
   return (stateOf(host)?.queue.all() ?? []).flatMap(({ data }) => keyIn(data));
 }
 
+function synchronousSiteOf({ shared, isPrimary }: FederatedState): Site | undefined {
+  return isPrimary ? shared!.sites.find(({ name }) => name === shared!.mode?.standby) : undefined;
+}
+
 export class Checker {
   /** True until the operator has set the witness up again. */
   isWitnessWiped = false;
@@ -47,6 +52,8 @@ export class Checker {
   /** Those of them that no event since has excused from surviving. */
   readonly #owed = new Set<string>();
   #mayLose = false;
+  /** The names that an operator's command has offered to another cluster. */
+  readonly #offered = new Set<string>();
   /** What a process had when it replaced its database by a seed. */
   readonly #replaced = new Map<Host["member"], readonly string[]>();
 
@@ -64,6 +71,19 @@ export class Checker {
     this.#faultTarget.tally.count("synchronous write kept", this.#owed.size);
     this.#lineage ||= stateOf(host)!.shared!.lineage;
     this.#mayLose = false;
+    this.#offered.clear();
+  }
+
+  /** Call before a command that lets another cluster take this name. */
+  offering(name: string): void {
+    this.#offered.add(name);
+  }
+
+  /** Call with the answer to the dry run of a promotion. */
+  foretold({ name, cluster }: Host, { lossless, warnings }: PromoteResponse): void {
+    if (!lossless && !warnings.some((text) => /(none|nothing) is lost/u.test(text))) return;
+    const missing = [...this.#owed].find((key) => !this.#received.get(cluster.name)!.has(key));
+    if (missing !== undefined) wrong(`${name} promises to lose no write, and lacks ${missing}`);
   }
 
   /** True if a running member of the cluster has data of the original federation. */
@@ -132,15 +152,26 @@ export class Checker {
   #observeState(state: FederatedState, received: Set<string>): void {
     const push = state.queue.push.bind(state.queue);
     const apply = state.apply.bind(state);
-    const applied = (): void => this.#applied(state);
+    const applied = (before: Site | undefined): void => {
+      this.#checkName(state, before);
+      this.#applied(state);
+    };
     state.queue.push = (request) => {
       for (const key of keyIn(request.data)) received.add(key);
       push(request);
     };
     state.apply = function* (...entry) {
+      const before = synchronousSiteOf(state);
       yield* apply(...entry);
-      applied();
+      applied(before);
     };
+  }
+
+  #checkName(state: FederatedState, before: Site | undefined): void {
+    const after = synchronousSiteOf(state);
+    if (before === undefined || after?.name !== before.name || after.id === before.id) return;
+    if (!this.#offered.has(after.name))
+      wrong(`the name of the synchronous standby ${after.name} has passed on without a command`);
   }
 
   /** Once synchronous mode is active at a primary, only a fail-over may suspend it. */

@@ -1,7 +1,15 @@
 /**
  * The nemesis of operators' events: a participant comes back with less state under its old name.
  */
-import { type Copy, copyOf, force, restoreFrom, rollBack, wipe } from "../directories.ts";
+import {
+  addNamesake,
+  type Copy,
+  copyOf,
+  force,
+  restoreFrom,
+  rollBack,
+  wipe,
+} from "../directories.ts";
 import {
   anyCluster,
   anyStandby,
@@ -109,6 +117,25 @@ export const EVENTS: Readonly<Record<string, Event>> = {
     FAULTS["switchover"]!(faultTarget);
     poll();
     return () => (heal ??= () => {})();
+  },
+  // A second cluster starts with the flags of the synchronous standby, which is cut off.
+  namesake: (faultTarget) => {
+    const { world, clusters } = faultTarget;
+    const primary = primaryOf(faultTarget);
+    const wanted = stateOf(primary.hosts[0]!)?.shared?.mode?.standby;
+    const original = clusters.find(({ name }) => name === wanted);
+    if (original === undefined) return null;
+    const { hosts } = addNamesake(world, original, primary);
+    const heal = block(
+      faultTarget,
+      original.hosts,
+      world.clusters.flatMap((each) => each.hosts),
+    );
+    world.start(hosts);
+    return () => {
+      world.kill(hosts);
+      heal();
+    };
   },
   "witness wipe": (faultTarget) =>
     lose(faultTarget, faultTarget.witness, (witness) => {

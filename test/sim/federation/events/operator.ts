@@ -2,7 +2,7 @@
 import * as pb from "../../../../src/proto/gen/skeinpb.ts";
 import { Calls, witnessRequest } from "../calls.ts";
 import { setStandbyOf, wipe } from "../directories.ts";
-import { primaryOf, WITNESS_TTL_S } from "../faults.ts";
+import { command, primaryOf, WITNESS_TTL_S } from "../faults.ts";
 import { type Cluster, serves, stateOf, statusOf } from "../world.ts";
 import type { EventField } from "./events.ts";
 
@@ -23,6 +23,20 @@ function rankOf({ hosts }: Cluster): number {
   return epoch!.number * 1e6 + (stored!.fence === undefined ? 1e5 : 0) + shared!.sequence;
 }
 
+/** Removes the synchronous standby if the cluster that has replaced it asks for that. */
+export function freeName(faultTarget: EventField): void {
+  const { world, clusters, witness, checker } = faultTarget;
+  const namesakes = world.clusters.filter((each) => each !== witness && !clusters.includes(each));
+  if (namesakes.some(({ hosts }) => hosts[0]!.run !== null)) return;
+  for (const { name, hosts } of clusters) {
+    const remedy = new RegExp(`cannot take the place.*federation remove ${name}`, "u");
+    if (!hosts.some((host) => remedy.test(statusOf(host)?.problem ?? ""))) continue;
+    checker.offering(name);
+    const removal = ["skeinpb.Federation/Remove", pb.encodeClusterNameToBytes({ name })] as const;
+    command(faultTarget, primaryOf(faultTarget), removal, "standby replaced");
+  }
+}
+
 /** Gives the commands that are due. It does not wait for seeds. */
 export function recover(faultTarget: EventField): void {
   const { world, clusters, checker, tally, usesWitness, witness } = faultTarget;
@@ -34,6 +48,7 @@ export function recover(faultTarget: EventField): void {
   const host = primary.hosts[0]!;
   for (const cluster of clusters.filter((each) => !own.includes(each))) {
     if (statusOf(cluster.hosts[0]!)?.fenced && stateOf(cluster.hosts[0]!)!.shared === undefined) {
+      checker.offering(cluster.name);
       cluster.hosts[0]!.member!.call("skeinpb.Federation/Rejoin", new Uint8Array(0), () => {});
       tally.count("rejoined");
       continue;

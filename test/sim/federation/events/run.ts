@@ -1,22 +1,28 @@
 import { Prng } from "../../../../src/base/prng.ts";
-import { SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
+import {
+  decodePromoteResponse,
+  encodePromoteRequestToBytes,
+  SynchronousState,
+} from "../../../../src/proto/gen/skeinpb.ts";
 import { probe } from "../../probe.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../../seeds/violation.ts";
-import { Calls, getRequest, putRequest } from "../calls.ts";
+import { Calls, decoded, getRequest, putRequest } from "../calls.ts";
 import { type Copy, copyOf } from "../directories.ts";
-import { FAULTS, pick, WITNESS_TTL_S } from "../faults.ts";
+import { FAULTS, pick, primaryOf, WITNESS_TTL_S } from "../faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "../world.ts";
 import { appliedKeys, Checker, wrong } from "./checker.ts";
 import { type EventField, EVENTS } from "./events.ts";
-import { isSettled, recover } from "./operator.ts";
+import { freeName, isSettled, recover } from "./operator.ts";
 
 /** How long events happen in each round, in virtual ms. */
 export const TROUBLE_MS = 7000;
 const ROUNDS = 2;
 const GAP_MS = { min: 50, max: 3000 } as const;
 const DURATION_MS = { min: 200, max: 7000 } as const;
+/** Longer than the silence after which a standby counts as gone, with time for a seed. */
+const NAMESAKE_MS = 8000;
 /** After the last event: time for elections, the witness's lease, and seeds with their retries. */
 const STEADY_MS = 20_000;
 /** After the last event, a cluster that must stop has done so within this time. */
@@ -42,12 +48,12 @@ class EventSimulation {
   constructor(plan: Plan) {
     this.#plan = plan;
     this.#faultTarget = newField(plan.seed);
-    const { world, witness, checker } = this.#faultTarget;
+    const { world, clusters, checker } = this.#faultTarget;
     this.#calls = new Calls(world);
     world.tuning = (host) => ({
       walSegmentBytes: 32 * 1024,
       beforeRun: (replica, _surroundings, run) => {
-        if (host.cluster !== witness) checker.observe(host, replica);
+        if (clusters.includes(host.cluster)) checker.observe(host, replica);
         run();
       },
     });
@@ -96,14 +102,15 @@ class EventSimulation {
     // The next events then hit the recovery.
     if (!isLast && prng.chance(0.4)) return true;
     // A witness that is set up again may remember more than all clusters, and fence the primary.
-    this.#settle(STEADY_MS);
+    this.#settle(STEADY_MS, () => this.#freeName());
     if (
       clusters.some(({ hosts }) =>
         /the witness (knows|remembers)/u.test(statusOf(hosts[0]!)?.problem ?? ""),
       )
     )
       recover(faultTarget);
-    world.until("the recovery", () => isSettled(faultTarget));
+    this.#settle(STEADY_MS, () => this.#freeName());
+    world.until("the recovery", () => isSettled(faultTarget), 2 * STEADY_MS);
     const hosts = clusters.flatMap((each) => each.hosts);
     const texts = (): string[] =>
       hosts.map(
@@ -119,9 +126,26 @@ class EventSimulation {
     return true;
   }
 
-  #settle(limitMs: number): void {
-    for (let ms = 0; ms < limitMs && !isSettled(this.#faultTarget); ms += 500)
+  #settle(limitMs: number, step = (): void => {}): void {
+    for (let ms = 0; ms < limitMs && !isSettled(this.#faultTarget); ms += 500) {
+      step();
       this.#faultTarget.world.clock.runFor(500);
+    }
+  }
+
+  /** The write shows whether synchronous mode holds while the name has no cluster. */
+  #freeName(): void {
+    freeName(this.#faultTarget);
+    this.#put(primaryOf(this.#faultTarget).hosts[0]!);
+  }
+
+  #previewPromotion(host: Host): void {
+    const request = encodePromoteRequestToBytes({ dryRun: true, force: false });
+    host.member?.call("skeinpb.Federation/Promote", request, (outcome) => {
+      const { world, checker } = this.#faultTarget;
+      if (outcome.ok)
+        world.clock.defer(() => checker.foretold(host, decoded(outcome, decodePromoteResponse)));
+    });
   }
 
   #takeCopies(): void {
@@ -145,9 +169,11 @@ class EventSimulation {
         repeat(min, max, untilMs, step);
       });
     };
-    repeat(5, 250, endMs + 3000, () =>
-      this.#put(pick(faultTarget, pick(faultTarget, clusters).hosts)),
-    );
+    const anyHost = (): Host => pick(faultTarget, pick(faultTarget, clusters).hosts);
+    let overMs = endMs;
+    repeat(5, 250, endMs + 3000, () => this.#put(anyHost()));
+    repeat(500, 2000, endMs + NAMESAKE_MS, () => this.#previewPromotion(anyHost()));
+    repeat(500, 4000, endMs, () => freeName(faultTarget));
     repeat(500, 4000, endMs, () => this.#takeCopies());
     repeat(GAP_MS.min, GAP_MS.max, endMs, () => {
       const kinds = KINDS.filter((each) => usesWitness || !each.startsWith("witness"));
@@ -160,9 +186,11 @@ class EventSimulation {
       tally.count(kind);
       const own = (): void => void (ends.delete(own) && end());
       ends.add(own);
-      clock.startTimer(prng.between(DURATION_MS.min, DURATION_MS.max), own);
+      if (kind === "namesake") overMs = clock.monotonicMs() + NAMESAKE_MS;
+      else clock.startTimer(prng.between(DURATION_MS.min, DURATION_MS.max), own);
     });
     clock.runFor(this.#plan.troubleMsMax);
+    clock.runFor(Math.max(0, overMs - endMs));
     for (const end of ends) end();
   }
 

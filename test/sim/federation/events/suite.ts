@@ -16,6 +16,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     happenings: [
       "fenced",
       "rejoined",
+      "standby replaced",
       "healthy",
       "unhealthy",
       "synchronous write kept",
