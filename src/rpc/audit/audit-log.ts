@@ -12,6 +12,7 @@ import { isClientStreaming, type RpcMethod } from "../methods.ts";
 import { type CallId, Code } from "../rpc.ts";
 import { type AuditPlatform, AuditWriter, CHAR_BYTES } from "./audit-writer.ts";
 import { type Fields, keyFields, truncate } from "./fields.ts";
+import { withoutUsers } from "./peer-summary.ts";
 import { RefusalQuota } from "./refusal-quota.ts";
 import { PEER, summarizeRequest, summarizeResponse } from "./summaries.ts";
 
@@ -104,9 +105,9 @@ export class AuditLog implements Interceptor {
     const { method } = call;
     if (call.frontEnd!.isInProcess === true) return null;
     if (isRoutine(method) && method.path !== PEER) return null;
-    if (end - start <= EARLY_REQUEST_BYTES || !this.#isAuthEnabled()) {
-      return this.#summarize(call, bytes, start, end);
-    }
+    // A request of another cluster speaks for other users, so its caller must be verified first.
+    const isEarly = end - start <= EARLY_REQUEST_BYTES && method.path !== PEER;
+    if (isEarly || !this.#isAuthEnabled()) return this.#summarize(call, bytes, start, end);
     this.#pending.set(call.id, POSTPONED);
     return null;
   }
@@ -115,7 +116,8 @@ export class AuditLog implements Interceptor {
     const { method } = call;
     const { isWrite, fields, isTruncated } = summarizeRequest(method, bytes, start, end);
     if (isRoutine(method) && !isWrite) return null;
-    let request = fields && JSON.stringify(fields);
+    const isHearsay = method.path === PEER && call.caller.user === null;
+    let request = fields && JSON.stringify(isHearsay ? withoutUsers(fields) : fields);
     let chargedBytes = 0;
     if (request !== undefined && request.length > SMALL_SUMMARY_CHARS) {
       const { heldBytes, capBytes } = this.#memory;

@@ -72,6 +72,12 @@ export function peerFields({ payload }: PeerMessage, summarize: Summarize): Fiel
   return { forwarded };
 }
 
+/** The result of `peerFields` for a caller without a login, which can claim to be any user. */
+export function withoutUsers(fields: Fields): Fields {
+  const forwarded = fields["forwarded"] as readonly Fields[] | undefined;
+  return { ...fields, forwarded: forwarded?.map((each) => ({ ...each, user: null })) };
+}
+
 /** Lists the positions of the forwarded requests that were not proposed. */
 export function peerResponseFields(bytes: Uint8Array, start: number, end: number): Fields {
   const { payload } = decodePeerMessage(bytes, start, end);
