@@ -33,6 +33,7 @@ import { Peers } from "./peers/peers.ts";
 import { raftLogger } from "./peers/raft-logger.ts";
 import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
+import { logFormerAlarms } from "./corruption/former-alarms.ts";
 import { leaseEvents } from "./lease-events.ts";
 import { commitMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics, type RequestObserver } from "./metrics/request-metrics.ts";
@@ -528,6 +529,7 @@ export class Replica implements Stores {
         // All earlier terms are applied, so the proposals that still wait from then were lost.
         clock.defer(() => proposer.expire());
         this.#keySpace.termBegun(term);
+        logFormerAlarms(logger, this.alarms, membership.list());
       },
       onSettingsChange: () => this.#keySpace.featuresChanged(membership.features),
     };

@@ -5,14 +5,17 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
+import { openBolt } from "../bolt/tree/bolt-backend.ts";
+import { readAlarms, writeAlarm } from "../schema/alarms.ts";
 import { readConsistentIndex } from "../schema/consistent-index.ts";
 import { readMembers, readRemovedMembers } from "../schema/members.ts";
 import { SnapDirectory } from "../snap/snap-directory.ts";
 import { decodeMetadata, readWal, validSnapshots, walExists } from "../wal/wal.ts";
+import { BlockingDisk } from "./blocking-disk.ts";
 import { SnapshotFileError } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
 import { removeRestored, restore, type Restore } from "./restore.ts";
-import { OLD_MEMBER } from "./testing/make-database.ts";
+import { makeDatabase, OLD_MEMBER } from "./testing/make-database.ts";
 import {
   bytesOf,
   newDigest,
@@ -179,4 +182,26 @@ test("the log elsewhere", () => {
     0,
   );
   assert.equal(rig.disk.existsSync(WAL), false);
+});
+
+test("a restore clears each alarm, and then cannot join members that etcdutl has restored", () => {
+  for (const memberId of [OLD_MEMBER, CLUSTER.memberId, 0n]) {
+    const rig = newRig();
+    const disk = new BlockingDisk(rig.disk);
+    const open = (path: string) => openBolt({ disk, path, onFailure: assert.fail });
+    makeDatabase(rig.disk, "/snap", []);
+    const alarms = [1, 2].map((type) => ({ memberId, type }));
+    const source = open("/snap");
+    for (const alarm of alarms) writeAlarm(source, alarm);
+    source.commit();
+    disk.settle();
+    source.close();
+    const reported: unknown[] = [];
+    const work = restoreIn(rig.disk, rig, {
+      skipDigest: true,
+      onAlarms: (all) => reported.push(...all),
+    });
+    assert.deepEqual([readAlarms(open(DB)), reported], [[], alarms]);
+    assert.notEqual(restore({ ...work, dataDir: "/b", walDir: "/b/wal" }), CLUSTER.clusterId);
+  }
 });

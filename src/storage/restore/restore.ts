@@ -12,6 +12,7 @@ import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { mainAt, REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
 import { checksumsPathOf, DATA_FOLDERS } from "../member-dirs.ts";
+import { type AlarmRecord, readAlarms, removeAlarm } from "../schema/alarms.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
 import { clearMembers, type MemberRecord, writeMember } from "../schema/members.ts";
@@ -40,6 +41,8 @@ const SCHEDULED = { bucket: "meta", key: "scheduledCompactRev" } as const;
  * from the others, so it must not be able to join them.
  */
 const WITH_DENIALS = 0xdd00n;
+/** Likewise. etcdutl keeps alarms, and a member with one refuses entries that the others apply. */
+const WITHOUT_ALARMS = 0xaa_0000n;
 
 /** The restored member and its cluster. */
 export interface RestoredCluster {
@@ -75,13 +78,16 @@ export interface Restore {
   readonly onBump?: (from: number, to: number) => void;
   /** Called if the snapshot has Skein features enabled, with what remains of them. */
   readonly onSettings?: (kept: ClusterSettings, disabled: readonly string[]) => void;
+  /** Called if the snapshot has alarms, which the restore clears. */
+  readonly onAlarms?: (cleared: readonly AlarmRecord[]) => void;
 }
 
 /**
  * Creates the data directory for a member of a new cluster from a database snapshot. Keys, leases,
- * users, delete denials, alarms and the cluster version are kept. The membership is replaced, and a
- * new WAL begins with it. The snapshot is not modified, and the result is durable on return. After
- * a failure, call `removeRestored`. Returns the cluster's id, which delete denials change.
+ * users, delete denials and the cluster version are kept. The membership is replaced, and a new WAL
+ * begins with it. Alarms are about the former members, and go with them. The snapshot is not
+ * modified, and the result is durable on return. After a failure, call `removeRestored`. Returns
+ * the cluster's id, which delete denials and alarms change.
  * @throws SnapshotFileError, BoltError, SchemaError, WalError, DiskError.
  */
 export function restore(restoring: Restore): bigint {
@@ -101,6 +107,12 @@ export function restore(restoring: Restore): bigint {
     const disabled = features.filter((name) => !kept.features.includes(name));
     if (features.length > 0) restoring.onSettings?.(kept, disabled);
     if (deleteDenials.length > 0) cluster.clusterId ^= WITH_DENIALS;
+    const alarms = readAlarms(backend);
+    for (const alarm of alarms) removeAlarm(backend, alarm);
+    if (alarms.length > 0) {
+      cluster.clusterId ^= WITHOUT_ALARMS;
+      restoring.onAlarms?.(alarms);
+    }
     clearMembers(backend);
     writeSettings(backend, kept);
     for (const member of restoring.cluster.members) writeMember(backend, member);

@@ -87,6 +87,25 @@ test("users are restored, refused writes stay refused, and no token is stored", 
   await rig.restored([], check);
 });
 
+test("a restored cluster takes writes, whatever alarms its backup has", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const raise = async (alarm: string): Promise<void> => {
+    const body = JSON.stringify({ action: "ACTIVATE", alarm, memberID: 171 });
+    assert.ok((await fetch(`${endpoints[0]}/v3/maintenance/alarm`, { method: "POST", body })).ok);
+  };
+  await raise("NOSPACE");
+  await rig.start(endpoints);
+  await raise("CORRUPT");
+  const { raftIndex } = await client.maintenance.status();
+  await until("the alarm's entry", async () => (await rig.reached(1)).end.index >= raftIndex);
+  await rig.stop();
+  await rig.restored([], async ({ kv }, { err }) => {
+    await kv.put("a", "1");
+    assert.match(err, /NOSPACE of the former member ab[^]*CORRUPT .* before the damage/);
+  });
+});
+
 test("--to-time leaves out later changes, and warns if it may lack earlier ones", async (t) => {
   const rig = new Rig(t);
   const { client, endpoints } = await testMember(t);

@@ -1,3 +1,4 @@
+import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alarms.ts";
 import { DiskError } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
 import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
@@ -157,6 +158,7 @@ export function destinationOf(
       else progress.show(stage, done, total);
     },
     onSettings: (kept, disabled) => reportSettings(world, kept, disabled),
+    onAlarms: (cleared) => reportAlarms(world, cleared),
     onBump: (from, to) => {
       const change = { "latest-revision": from, "bump-amount": to - from };
       logInfo(world, "bumping latest revision", { ...change, "new-latest-revision": to });
@@ -169,6 +171,18 @@ function reportSettings({ err }: World, kept: ClusterSettings, disabled: readonl
   if (disabled.length > 0) err(`Warning: the restore disables ${disabled.join(", ")}.\n`);
   const count = kept.deleteDenials.length;
   if (count > 0) err(`Delete denials kept: ${count}. To run etcd, restore with etcdutl instead.\n`);
+}
+
+function reportAlarms({ err }: World, cleared: readonly Alarm[]): void {
+  for (const { memberId, type } of cleared) {
+    const alarm = `the alarm ${alarmName(type)} of the former member ${memberId.toString(16)}`;
+    const advice =
+      type === AlarmType.corrupt
+        ? "If the data came from a member that differed, restore a state from before the damage."
+        : "It returns if the database is still above its quota.";
+    err(`Warning: the restore clears ${alarm}. ${advice}\n`);
+  }
+  err("etcdutl keeps alarms, so restore all members with skeinutl.\n");
 }
 
 /** Refuses to write over anything that exists. */
