@@ -19,6 +19,8 @@ const NORMAL = 0;
 const FEDERATION_TAG = 2045 * 8 + 2;
 /** A cluster that accepts no writes must not delay its backup for longer. */
 const ANCHOR_TIMEOUT_MS = 1000;
+/** A member confirms its stream every second. After a longer time, it may have fallen behind. */
+const LIVE_MS = 1500;
 /** The words with which a member refuses a position of another history. */
 const OTHER_HISTORY = "the position is not in this cluster's history";
 
@@ -37,6 +39,9 @@ export function anchorAfter(point: Point, entries: readonly CommittedEntry[]): A
   return { index, term, checksum };
 }
 
+/** A batch, and `StoredBatch.isLive` for it. */
+export type TimedBatch = ChangeBatch & { readonly isLive: boolean };
+
 /**
  * Yields the changes after `point`, for as long as a replay of them gives the cluster's state.
  * `isFresh` says that this member has just sent `point` with a snapshot, which needs no proof.
@@ -47,10 +52,14 @@ export async function* changesAfter(
   clusterId: string,
   point: Point,
   { isFresh = false, withoutEffects = false },
-): AsyncGenerator<ChangeBatch, never, undefined> {
+): AsyncGenerator<TimedBatch, never, undefined> {
   const after = { ...anchorAfter(point, []), clusterId: BigInt(`0x${clusterId}`) };
-  for await (const batch of client.changes.stream(after, { signal, withoutEffects })) {
+  // Until its first confirmation, a stream repeats what was committed while no stream was open.
+  let confirmedMs = Number.NEGATIVE_INFINITY;
+  for await (const sent of client.changes.stream(after, { signal, withoutEffects })) {
+    const batch = { ...sent, isLive: sent.timeMs - confirmedMs <= LIVE_MS };
     const { position, completeMs } = batch;
+    if (completeMs > 0) confirmedMs = completeMs;
     if (
       position.index === after.index &&
       !isFresh &&
@@ -152,7 +161,7 @@ function isSeed(entry: CommittedEntry): boolean {
 }
 
 /** `batch` with only its first `entries`. */
-function cutShort(batch: ChangeBatch, entries: readonly CommittedEntry[]): ChangeBatch {
+function cutShort(batch: TimedBatch, entries: readonly CommittedEntry[]): TimedBatch {
   const { index, term, data } = entries.at(-1)!;
   const position = { ...batch.position, index, term, checksum: crc32c(data) };
   return { ...batch, entries, position, completeMs: 0 };

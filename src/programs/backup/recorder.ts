@@ -1,9 +1,9 @@
-import { type ChangeBatch, EtcdError } from "../../client/index.ts";
+import { EtcdError } from "../../client/index.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
 import { type Backup, changesFile, type Point, type SourceHash } from "./catalog.ts";
 import type { CatalogWriter } from "./catalog-writer.ts";
-import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
+import { anchorAfter, changesAfter, relationAfter, type TimedBatch } from "./history.ts";
 import type { Member, Members } from "./members.ts";
 import type { Monitor } from "./monitor.ts";
 import { encodeBatch, FILE_BYTES, type Repository } from "./repository.ts";
@@ -163,7 +163,7 @@ export class Recorder {
     }
   }
 
-  #take(batch: ChangeBatch): void {
+  #take(batch: TimedBatch): void {
     const { entries, effects, position, header, appliedIndex, timeMs, completeMs } = batch;
     const before = this.#received;
     const { index, term, checksum } = position;
@@ -177,6 +177,7 @@ export class Recorder {
         revision,
         timeMs,
         completeMs: before.completeMs,
+        isLive: batch.isLive,
       });
       this.#batches.push(encoded);
       this.#batchBytes += encoded.length;

@@ -36,9 +36,17 @@ export interface StoredBatch {
   readonly timeMs: number;
   /** Applies to the state before the entries. */
   readonly completeMs: number;
+  /**
+   * True if the member sent the entries as they were committed, so that `timeMs` is their time.
+   * Otherwise they were committed at any time from `completeMs` to `timeMs`.
+   */
+  readonly isLive: boolean;
 }
 
-/** A file of changes is a sequence of these: a length, and a skeinpb.ChangesResponse. */
+/**
+ * A file of changes is a sequence of these: a length, and a skeinpb.ChangesResponse. Its
+ * `appliedIndex` is 1 for a live batch, and otherwise 0.
+ */
 export function encodeBatch(batch: StoredBatch): Buffer {
   const { entries, effects, revision, timeMs, completeMs } = batch;
   const message = pb.encodeChangesResponseToBytes({
@@ -48,6 +56,7 @@ export function encodeBatch(batch: StoredBatch): Buffer {
     effects: [...effects],
     timeMs,
     completeMs,
+    appliedIndex: Number(batch.isLive),
   });
   const length = Buffer.alloc(LENGTH_BYTES);
   length.writeUInt32LE(message.length);
@@ -59,8 +68,8 @@ export function* decodeBatches(content: Buffer): Generator<StoredBatch, void, un
   for (let at = 0; at < content.length;) {
     const start = at + LENGTH_BYTES;
     at = start + content.readUInt32LE(at);
-    const { header, ...rest } = pb.decodeChangesResponse(content, start, at);
-    yield { ...rest, revision: header?.revision ?? 0 };
+    const { header, appliedIndex, ...rest } = pb.decodeChangesResponse(content, start, at);
+    yield { ...rest, revision: header?.revision ?? 0, isLive: appliedIndex > 0 };
   }
 }
 

@@ -6,6 +6,7 @@ import { test, type TestContext } from "node:test";
 import { parseAllDocuments } from "yaml";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
+import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
 
@@ -129,6 +130,58 @@ test("a backup is read by age, and one of another history only if it is named", 
   await other.expect(`${UNDO} ${from} --backup ${id}`, 0, /p\/b skipped: its lease is gone/);
   assert.deepEqual(await other.client.kv.getAllText("p/"), { "p/a": "mine" });
   assert.deepEqual(readdirSync(rig.dir), ["target"]);
+});
+
+test("undo and restore warn of a time in a gap of the backup, however short", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints, expect } = await afterMistake(t);
+  await rig.start(endpoints);
+  await rig.stop();
+  await client.kv.put("u/1", "v");
+  const timeMs = Date.now();
+  await until("a later time", async () => Date.now() > timeMs + 1);
+  const time = `--to-time=${new Date(timeMs).toISOString()}`;
+  const warns = async (): Promise<void> => {
+    await expect(`undo u/1 ${time} --from ${rig.location} --dry-run`, 0, /undone too/);
+    assert.match(await rig.restored([time], async (_, { err }) => err), /may be missing/);
+  };
+  await warns();
+  await rig.start(endpoints);
+  await rig.put(client, "u/2");
+  await rig.stop();
+  await warns();
+});
+
+test("a backup of any cluster of a federation serves for an undo at any other", async (t) => {
+  const rigs = [new Rig(t), new Rig(t)];
+  const east = await afterMistake(t, "v", { "federation-name": "east" });
+  // This backup's snapshot is from before the federation.
+  await rigs[0]!.start(east.endpoints);
+  const flags = { "federation-name": "west", "standby-of": east.endpoints[0]! };
+  const west = await startMember({
+    inMemory: true,
+    listenClientUrls: ["http://127.0.0.1:0"],
+    flags,
+  });
+  t.after(() => west.close());
+  const { federation, kv } = west.client();
+  await until("the seed", async () => (await federation.status()).serving);
+  await rigs[1]!.start(west.clientUrls);
+  const undoes = async (endpoint: string, { location }: Rig, line = UNDO): Promise<void> => {
+    await kv.delete("p/", { prefix: true });
+    const { text } = await ctl(endpoint, `${line} --from ${location} --yes`.split(" "));
+    assert.match(text, /Put back 2 keys/);
+    assert.doesNotMatch(text, /Warning/);
+  };
+  await undoes(east.endpoints[0]!, rigs[1]!);
+  await until("the switch-over", () => federation.switchover("west"));
+  const { revision } = (await kv.put("later", "v")).header;
+  for (const rig of rigs) {
+    await rig.reached(revision);
+    await rig.stop();
+    await undoes(west.clientUrls[0]!, rig);
+    await undoes(west.clientUrls[0]!, rig, `undo --prefix p/ --to-revision ${revision}`);
+  }
 });
 
 test("get -w yaml decodes objects, and no command shows a Secret unasked", async (t) => {

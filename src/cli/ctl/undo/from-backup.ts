@@ -37,6 +37,17 @@ async function hasOtherHistory(undo: UndoOptions, revision: number, newest: numb
   });
 }
 
+/** The ids of the clusters that share this one's revisions and leases, in hexadecimal. */
+async function federatedIds(client: Client, timeoutMs: number): Promise<readonly string[]> {
+  try {
+    return (await client.federation.status({ timeoutMs })).clusterIds;
+  } catch (error) {
+    // etcd and sharded clusters refuse the call.
+    if (error instanceof EtcdError && error.code === "Unimplemented") return [];
+    throw error;
+  }
+}
+
 /**
  * Opens the backup until `target.signal` aborts. `warn` gets what the user must know to decide.
  * @throws ToolError, also for a backup of another cluster or history that `--backup` does not name.
@@ -71,10 +82,13 @@ export async function fromBackup(
   const undo = { ...target, past };
   io.out(`Using revision ${revision} of the backup ${backup.id}.\n`);
   const isSameCluster = BigInt(`0x${backup.clusterId}`) === clusterId;
+  const isRelated =
+    isSameCluster || (await federatedIds(client, how.timeoutMs)).includes(backup.clusterId);
   const newest = (await client.kv.range(key, how)).header.revision;
-  if (isSameCluster && !(await hasOtherHistory(undo, revision, newest))) return undo;
-  const finding = isSameCluster
-    ? "the backup is of another history: this cluster was emptied, restored or replaced"
+  if (isRelated && !(await hasOtherHistory(undo, revision, newest))) return undo;
+  const finding = isRelated
+    ? "the backup is of another history: this cluster was emptied, restored or replaced, " +
+      "or a fail-over has lost writes"
     : `the backup is of another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
   if (flags.text("backup") === "") {
     throw new ToolError(Exit.error, `${finding}. To use it anyway, add --backup ${backup.id}`);

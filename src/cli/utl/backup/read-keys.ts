@@ -14,7 +14,7 @@ import type { FlagSet } from "../../common/flags.ts";
 import { type Invocation, newProgress, textFlag } from "../world.ts";
 import { END, type Goal, rebuild } from "./rebuild.ts";
 import { Replay } from "./replay.ts";
-import { choose, gapWarning, parseTime, recordsRevision } from "./restore.ts";
+import { choose, parseTime, recordsRevision } from "./restore.ts";
 import { openSource } from "./source.ts";
 import { withScratchKey } from "./verify.ts";
 
@@ -91,9 +91,7 @@ export async function openBackupKeys(
     const rebuilt = await rebuild({ world, progress, repository, backup, goal, path });
     const revision = goal.revision === Infinity ? rebuilt.revision : goal.revision;
     const keys = keysOf(new Replay(world, path), backup, revision);
-    const endsEarly = goal.timeMs !== Infinity && backup.end.completeMs < goal.timeMs;
-    const hasGap = endsEarly || gapWarning(goal, rebuilt) !== "";
-    return hasGap ? { ...keys, endMs: rebuilt.completeMs } : keys;
+    return rebuilt.hasGap ? { ...keys, endMs: rebuilt.completeMs } : keys;
   } finally {
     progress.end();
     remove();

@@ -39,6 +39,8 @@ export interface Rebuilt {
   readonly revision: number;
   /** It has everything that was committed before this time. */
   readonly completeMs: number;
+  /** True if it may lack changes from between `completeMs` and the goal's time. */
+  readonly hasGap: boolean;
   /** The revisions at which its hash was compared with the cluster's. */
   readonly hashedRevisions: readonly number[];
 }
@@ -85,6 +87,8 @@ class ChangeReader {
   #unchecked: Backup["hashes"];
   #index: number;
   #completeMs: number;
+  /** True if the first change that was left out is known to be later than the goal's time. */
+  #isNextLater = false;
 
   constructor(work: Rebuild, replay: Replay) {
     this.#work = work;
@@ -95,7 +99,7 @@ class ChangeReader {
   }
 
   async run(): Promise<Rebuilt> {
-    const { backup } = this.#work;
+    const { backup, goal } = this.#work;
     this.#checkHashes();
     if (backup.hasChanges) this.#checkRevision(backup.start.revision, `${backup.id}'s snapshot`);
     if (!this.#isAtGoal && (await this.#applyFiles())) {
@@ -108,6 +112,7 @@ class ChangeReader {
       index: this.#index,
       revision: this.#replay.store.currentRevision,
       completeMs: this.#completeMs,
+      hasGap: goal.timeMs !== Infinity && this.#completeMs < goal.timeMs && !this.#isNextLater,
       hashedRevisions: this.#hashedRevisions,
     };
   }
@@ -131,9 +136,13 @@ class ChangeReader {
   }
 
   #applyFile(name: string, content: Buffer): boolean {
-    for (const { entries, effects, revision, timeMs, completeMs } of decodeBatches(content)) {
+    for (const batch of decodeBatches(content)) {
+      const { entries, effects, revision, timeMs, completeMs } = batch;
       this.#completeMs = completeMs;
-      if (timeMs > this.#work.goal.timeMs) return false;
+      if (timeMs > this.#work.goal.timeMs) {
+        this.#isNextLater = batch.isLive;
+        return false;
+      }
       this.#replay.effects.beginBatch(effects);
       for (const entry of entries) {
         if (entry.index !== this.#index + 1) {

@@ -15,8 +15,6 @@ import { type Command, type Invocation, newProgress, textFlag } from "../world.t
 import { END, type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
 
-/** The stream confirms its progress once a second. A longer silence is worth a warning. */
-const TIME_TOLERANCE_MS = 5000;
 /** RFC 3339. The zone is required, because the hosts of a cluster may differ in theirs. */
 const TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 
@@ -54,12 +52,6 @@ export function parseTime(text: string): number | null {
   if (day === undefined || Number.isNaN(timeMs)) return null;
   // Date.parse turns February 30 into a day of March.
   return timeText(Date.parse(day)).startsWith(day) ? timeMs : null;
-}
-
-/** A warning if the backup ends well before `--to-time`; otherwise empty. */
-export function gapWarning({ timeMs }: Goal, { completeMs }: Rebuilt): string {
-  if (timeMs === Infinity || timeMs - completeMs <= TIME_TOLERANCE_MS) return "";
-  return `Warning: changes between ${timeText(completeMs)} and --to-time may be missing.\n`;
 }
 
 function goalOf(flags: FlagSet): Goal {
@@ -203,7 +195,8 @@ async function run(invocation: Invocation): Promise<number> {
     },
   );
   const complete = timeText(rebuilt.completeMs);
-  world.err(gapWarning(goal, rebuilt));
+  if (rebuilt.hasGap)
+    world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
