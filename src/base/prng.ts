@@ -49,6 +49,11 @@ export class Prng {
     return this.float() < probability;
   }
 
+  /** One of `choices`, which must not be empty. */
+  pick<T>(choices: readonly T[]): T {
+    return choices[this.below(choices.length)]!;
+  }
+
   /** Fills `target` with random bytes. */
   fill(target: Uint8Array): void {
     for (let i = 0; i < target.length; i++) target[i] = this.uint32() >>> 24;

@@ -5,10 +5,6 @@ export class Choices extends Prng {
   /** The probability of each odd choice. */
   oddness = 0.1;
 
-  pick<T>(items: readonly T[]): T {
-    return items[this.below(items.length)]!;
-  }
-
   isOdd(): boolean {
     return this.chance(this.oddness);
   }
