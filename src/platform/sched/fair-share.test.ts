@@ -113,7 +113,8 @@ function fullLimit(texts: readonly string[], other = 0) {
     if (use.rankingMs > 0) clock.runFor(use.rankingMs);
     return held.values();
   };
-  const used = (): number => [...held.values()].reduce((sum, { amount }) => sum + amount, use.other);
+  const used = (): number =>
+    [...held.values()].reduce((sum, { amount }) => sum + amount, use.other);
   const share = new FairShare(clock, holdings, used);
   const claim = (text: string, excess = 0): boolean =>
     share.reclaim(holdingOf(text), holdingOf(text).amount, excess);

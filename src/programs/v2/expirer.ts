@@ -97,7 +97,8 @@ export class Expirer {
     const { node } = deadline;
     const key = keyOf(node.path);
     // In-order keys rewrite their directory with the same value, which must not delay its expiry.
-    const isSame = node.isDirectory && node.action === null;
+    // The first value of a directory lacks its created index, so no later value equals it.
+    const isSame = node.isDirectory && node.action === null && node.createdIndex !== node.revision;
     const guards = [isSame ? compare.value(key, "=", encodeNode(node)) : guard.unchanged(node)];
     const run = (success: Op[]) =>
       client.kv.runTxn({ compare: guards, success }, { timeoutMs: TIMEOUT_MS });

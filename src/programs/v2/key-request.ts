@@ -150,7 +150,8 @@ export function parseKeyRequest(
     throw new V2KeyError("refreshValue", "A value was provided on a refresh");
   }
   if (refresh && ttl === null) throw new V2KeyError("refreshTtlRequired", "No TTL value set");
-  if (isTooDeep(path)) {
+  // A POST creates its key one level below `path`.
+  if (isTooDeep(method === "POST" ? `${path}/name` : path)) {
     throw new V2KeyError("invalidField", `a key can have at most ${DEPTH_MAX} path elements`);
   }
   const action = actionOf(method, prevExist, prevValue !== "" || prevIndex !== 0n);

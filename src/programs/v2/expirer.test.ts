@@ -1,0 +1,130 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+import { Expirer } from "./expirer.ts";
+import { NO_LEADER } from "./testing/memory-cluster.ts";
+import { errorText, newTree } from "./testing/tree.ts";
+
+/** The expirer knows the tree after `writes`, and hears of later ones only by `learn`. */
+async function rig(...writes: string[]) {
+  const tree = await newTree(...writes);
+  const { clock, cluster } = tree;
+  const counts = { expired: 0, errors: 0 };
+  const expirer = new Expirer({
+    client: cluster.client,
+    clock,
+    onExpired: () => (counts.expired += 1),
+    onError: () => (counts.errors += 1),
+  });
+  const learn = (): void => {
+    for (const node of tree.nodes()) expirer.update(node.path, node);
+  };
+  /** The tree after `ms` more. */
+  const after = async (ms: number): Promise<string> => {
+    const untilMs = clock.monotonicMs() + ms;
+    while (clock.step(untilMs)) await settle();
+    clock.runFor(untilMs - clock.monotonicMs());
+    return tree.dump();
+  };
+  learn();
+  return { ...tree, expirer, counts, learn, after };
+}
+
+test("a node and its subtree are deleted at the end of its TTL, and nothing else is", async () => {
+  const { clock, cluster, counts, after } = await rig(
+    "PUT /a?ttl=2",
+    "PUT /d?dir=true&ttl=1",
+    "PUT /d/x",
+    "PUT /d0",
+  );
+  assert.equal(await after(999), "/a=~2000 /d/~1000 /d/x= /d0=");
+  assert.deepEqual([await after(1), await after(1000)], ["/a=~2000 /d0=", "/d0="]);
+  assert.deepEqual([counts.expired, cluster.kvs.at(-1)!.text(), clock.waiting], [2, "expire", 0]);
+});
+
+test("every write that sets a TTL makes its node expire", async () => {
+  for (const setup of [[], ["PUT /a?value=1"], ["PUT /a/b"]]) {
+    for (const condition of ["", "prevExist=true", "prevExist=false", "prevIndex=2"]) {
+      for (const flags of ["", "dir=true", "refresh=true", "dir=true&refresh=true"]) {
+        const { write, learn, after } = await rig(...setup);
+        const request = `PUT /a?ttl=1&${condition}&${flags}`;
+        if (typeof (await write(request).catch(errorText)) === "string") continue;
+        learn();
+        assert.equal(await after(1000), "", [...setup, request].join(", "));
+      }
+    }
+  }
+});
+
+test("a renewed or replaced node stays, although the expirer has not heard of it", async () => {
+  for (const setup of [
+    ["PUT /a?ttl=1"],
+    ["PUT /a?dir=true&ttl=1"],
+    ["PUT /a?dir=true&ttl=1", "POST /a"],
+  ]) {
+    for (const changes of [
+      ["PUT /a?prevExist=true&refresh=true&ttl=5"],
+      ["DELETE /a?recursive=true", "PUT /a/b"],
+    ]) {
+      const { counts, write, dump, after } = await rig(...setup);
+      for (const change of changes) await write(change);
+      const before = dump();
+      assert.deepEqual([await after(1000), counts.expired], [before, 0]);
+    }
+  }
+});
+
+test("a stream of in-order keys does not keep its directory alive", async () => {
+  const { write, after } = await rig("PUT /q?dir=true&ttl=1", "POST /q");
+  await write("POST /q");
+  assert.equal(await after(1000), "");
+});
+
+test("a deadline ends with its node or its TTL, and clearing leaves no timer", async () => {
+  const { clock, cluster, expirer, nodes, after } = await rig(
+    "PUT /a?ttl=1",
+    "PUT /b?ttl=1",
+    "PUT /c?ttl=9",
+  );
+  expirer.update("/a", null);
+  expirer.update("/b", { ...nodes()[1]!, expiresMs: null });
+  await after(2000);
+  expirer.clear();
+  assert.deepEqual([cluster.calls, clock.waiting], [[], 0]);
+  expirer.update("/a", nodes()[0]!);
+  assert.deepEqual([await after(0), await after(9000)], Array(2).fill("/b=~1000 /c=~9000"));
+});
+
+test("a step of the wall clock is noticed within half a second", async () => {
+  const { clock, after } = await rig("PUT /a?ttl=100");
+  clock.jumpWall(100_000);
+  assert.equal(await after(500), "");
+});
+
+test("a failed deletion is repeated ever more slowly, and holds up no other", async () => {
+  const { cluster, counts, after } = await rig("PUT /a?ttl=0", "PUT /b?ttl=1");
+  cluster.refusals.set("delete /a/", NO_LEADER);
+  assert.deepEqual([await after(3499), counts.errors], ["/a=~0", 3]);
+  cluster.refusals.clear();
+  assert.equal(await after(1), "");
+});
+
+test("a failed deletion is not repeated if its deadline has ended meanwhile", async () => {
+  const { cluster, expirer, counts, after } = await rig("PUT /a?ttl=0", "PUT /b?ttl=1");
+  cluster.beforeCalls.push(() => (expirer.update("/a", null), Promise.reject(NO_LEADER)));
+  assert.deepEqual([await after(2000), counts.errors], ["/a=~0", 0]);
+});
+
+test("at most 64 deletions are in flight, the oldest nodes first", async () => {
+  const { cluster, learn, after } = await rig(
+    ...Array.from({ length: 65 }, (_, at) => `PUT /${99 - at}?ttl=0`),
+  );
+  const slow = Promise.withResolvers<void>();
+  cluster.beforeCalls.push(() => slow.promise);
+  await after(0);
+  learn();
+  assert.equal(await after(1000), "/35=~0 /99=~0");
+  slow.resolve();
+  await settle();
+  assert.equal(await after(0), "");
+});

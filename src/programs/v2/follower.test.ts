@@ -1,0 +1,133 @@
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setImmediate as settle, setTimeout as sleep } from "node:timers/promises";
+import { stub } from "../../base/testing/stub.ts";
+import { EtcdError, ops, type WatchEvent } from "../../client/index.ts";
+import type { Expirer } from "./expirer.ts";
+import { TreeFollower } from "./follower.ts";
+import type { EventHistory } from "./history.ts";
+import { keyOf, REMOVAL_KEY } from "./layout.ts";
+import { NO_LEADER } from "./testing/memory-cluster.ts";
+import { newTree, nodeText } from "./testing/tree.ts";
+
+/** Starts a follower, and records what it tells the history and the expirer. */
+async function follow(t: TestContext, { cluster }: Awaited<ReturnType<typeof newTree>>) {
+  const [events, updates, errors] = [[] as string[], [] as string[], [] as Error[]];
+  const stopping = new AbortController();
+  t.after(() => stopping.abort());
+  const follower = new TreeFollower({
+    client: cluster.client,
+    history: stub<EventHistory>({
+      reset: (index) => events.push(`from ${index}`),
+      add: ({ index, action, path }, removed) =>
+        events.push([index, action, path, ...removed].join(" ")),
+    }),
+    expirer: stub<Expirer>({
+      clear: () => updates.splice(0),
+      update: (path, node) => updates.push(node === null ? `no ${path}` : nodeText(node)),
+    }),
+    maxBatchBytes: Infinity,
+    signal: stopping.signal,
+    onError: (error) => errors.push(error),
+  });
+  assert.equal(await follower.problem(), null);
+  await settle();
+  return { follower, events, updates, errors, stopping };
+}
+
+test("each write is one event, except for refreshes and implicit directories", async (t) => {
+  const tree = await newTree();
+  const { events } = await follow(t, tree);
+  for (const request of [
+    "PUT /d/e/a",
+    "PUT /d/e/a?refresh=true&ttl=1",
+    "DELETE /d/e/a?prevIndex=3",
+    "DELETE /d?recursive=true",
+    "PUT /q?dir=true",
+    "POST /q",
+  ])
+    await tree.write(request);
+  await settle();
+  assert.deepEqual(events, [
+    "from 1",
+    "2 set /d/e/a",
+    "4 compareAndDelete /d/e/a /d/e/a",
+    "5 delete /d /d /d/e",
+    "6 set /q",
+    "7 create /q/00000000000000000007",
+  ]);
+});
+
+test("a v3 client can remove nodes, but cannot invent an action or a root event", async (t) => {
+  const tree = await newTree("PUT /a", "PUT /b");
+  const { events } = await follow(t, tree);
+  for (const success of [
+    [ops.delete(keyOf("/a")), ops.put(REMOVAL_KEY, "expire")],
+    [
+      ops.put(keyOf("/b"), "no header"),
+      ops.put(REMOVAL_KEY, "set"),
+      ops.put(keyOf("/c"), "dir - - -\n"),
+    ],
+    [ops.put(keyOf(""), "dir set - -\n")],
+  ]) {
+    tree.cluster.commit({ success });
+  }
+  await settle();
+  assert.deepEqual(events.slice(3), ["4 expire /a /a", "5 delete /b /b"]);
+});
+
+test("the expirer gets the whole tree and later changes, but no replayed ones", async (t) => {
+  const tree = await newTree("PUT /_d/a?ttl=1", "PUT /_d/a?ttl=2");
+  const { events, updates, stopping } = await follow(t, tree);
+  assert.deepEqual(events, ["from 1", "2 set /_d/a", "3 set /_d/a"]);
+  await tree.write("PUT /_d/a?refresh=true&ttl=3");
+  await tree.write("DELETE /_d?recursive=true");
+  await settle();
+  assert.deepEqual(updates, ["/_d/", "/_d/a=~2000", "/_d/a=~3000", "no /_d", "no /_d/a"]);
+  stopping.abort();
+  await settle();
+  assert.deepEqual(updates, []);
+});
+
+test("a follower is ready only once its history begins after the compacted revision", async (t) => {
+  const tree = await newTree("PUT /a", "PUT /b", "PUT /c");
+  tree.cluster.compactRevision = 3;
+  const starting = follow(t, tree);
+  // Every call takes a turn of the event loop, so that readiness cannot come early unnoticed.
+  tree.cluster.beforeCalls.push(settle, settle, settle, settle);
+  const { events, errors } = await starting;
+  assert.deepEqual([events.slice(-2), errors], [["from 4", "4 set /c"], []]);
+});
+
+const TOO_LARGE = new EtcdError(8, "a batch is larger than max (1 bytes)");
+const BUG = new TypeError("a bug");
+
+for (const [rule, error, problem, next] of [
+  ["a broken watch resumes without a gap or a repeat", NO_LEADER, NO_LEADER, "3 set /a"],
+  ["the history begins anew after events that are too large", TOO_LARGE, null, "from 4"],
+  ["the history begins anew after events that hit a bug", BUG, BUG, "from 4"],
+  ["the history begins anew after events without their previous values", null, null, "from 4"],
+] as const) {
+  test(rule, async (t) => {
+    const tree = await newTree("PUT /a");
+    const { follower, events, updates, errors } = await follow(t, tree);
+    const { onEvents } = tree.cluster;
+    tree.cluster.onEvents = (all): WatchEvent[] => {
+      tree.cluster.onEvents = onEvents;
+      if (error !== null) throw error;
+      return [...all, { ...all[0]!, prevKv: undefined }];
+    };
+    // The next scan waits, so that the problem lasts however slow the machine is.
+    const scan = Promise.withResolvers<void>();
+    tree.cluster.beforeCalls.push(null, null, () => scan.promise);
+    await tree.write("PUT /a?ttl=1");
+    await settle();
+    assert.deepEqual([await follower.problem(), errors], [problem, error === null ? [] : [error]]);
+    scan.resolve();
+    for (let polls = 0; polls < 100 && events.length < 3; polls += 1) await sleep(10);
+    assert.deepEqual(
+      [events.slice(2), updates, await follower.problem()],
+      [[next], ["/a=~1000"], null],
+    );
+  });
+}
