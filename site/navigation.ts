@@ -1,5 +1,5 @@
 /** Where each file of the repository appears on the site, and the navigation between the pages. */
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 
 export const ROOT = path.join(import.meta.dirname, "..");
@@ -20,6 +20,20 @@ export function routeOf(file: string): string {
   return file.slice("docs".length).replace(/README\.md$/, "contents.md");
 }
 
+/**
+ * True for an English page for users that has no translation. The Chinese site has a copy of each,
+ * so that its search finds them.
+ */
+export function lacksTranslation(file: string): boolean {
+  const isForUsers = /^docs\/(tutorial|concepts|guides|reference)\/.*\.md$/.test(file);
+  return isForUsers && !existsSync(path.join(ROOT, "docs/zh", routeOf(file)));
+}
+
+/** Where a link to `file` leads from the page whose route is `from`. */
+export function routeFrom(from: string, file: string): string {
+  return (from.startsWith("/zh/") && lacksTranslation(file) ? "/zh" : "") + routeOf(file);
+}
+
 /** The headings of an index, each with the links that begin its list items. */
 export function sidebarOf(index: string): Entry[] {
   const sections: Entry[] = [];
@@ -32,7 +46,8 @@ export function sidebarOf(index: string): Entry[] {
       items = [];
       parent.push({ text: heading[2], items, collapsed: true });
     } else if (link !== null) {
-      items.push({ text: link[1], link: routeOf(path.posix.join(index, "..", link[2])) });
+      const file = path.posix.join(index, "..", link[2]);
+      items.push({ text: link[1], link: routeFrom(routeOf(index), file) });
     }
   }
   return sections;

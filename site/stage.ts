@@ -3,9 +3,12 @@ import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { render } from "mermaid";
-import { INDEXES, ROOT, routeOf } from "./navigation.ts";
+import { INDEXES, lacksTranslation, ROOT, routeFrom, routeOf, sidebarOf } from "./navigation.ts";
 
-const HOME_PAGES = ["docs/index.md", "docs/zh/index.md"];
+/** Each home page goes on with a README, so that both say the same. */
+const HOME_PAGES = { "docs/index.md": "README.md", "docs/zh/index.md": "README.zh-CN.md" };
+/** What precedes the first bold paragraph of a README. A home page has its own introduction. */
+const INTRODUCTION = /^[^]*?\n(?=\*\*)/;
 /** Comments hold the hidden steps of tested pages, which the search must not find. */
 const COMMENT = /^ *<!--[^]*?-->\n/gm;
 /** The words after a fence's language are for the tests too. */
@@ -33,9 +36,9 @@ const MERMAID = {
 export async function stagePages(dir: string): Promise<void> {
   rmSync(dir, { recursive: true, force: true });
   // The set grows during the loop.
-  const pages = new Set([...HOME_PAGES, ...Object.values(INDEXES)]);
-  for (const page of pages) {
-    const text = readFileSync(path.join(ROOT, page), "utf8")
+  const pages = new Set<string>(Object.values(INDEXES));
+  const stage = async (page: string, route: string, source: string): Promise<void> => {
+    const text = source
       .replaceAll(COMMENT, "")
       .replaceAll(FENCE_WORDS, "")
       .replaceAll(CODE_OR_LINK, (code, label: string, target?: string, anchor: string = "") => {
@@ -44,10 +47,29 @@ export async function stagePages(dir: string): Promise<void> {
         if (file === undefined) return label;
         if (!file.endsWith(".md")) return `[${label}](${copyAsset(file, dir)})`;
         pages.add(file);
-        return `[${label}](${routeOf(file)}${anchor})`;
+        return `[${label}](${routeFrom(route, file)}${anchor})`;
       });
-    write(path.join(dir, routeOf(page)), await drawDiagrams(text, dir));
+    write(path.join(dir, route), await drawDiagrams(text, dir));
+  };
+  for (const [home, readme] of Object.entries(HOME_PAGES)) {
+    await stage(readme, routeOf(home), read(home) + read(readme).replace(INTRODUCTION, ""));
   }
+  for (const page of pages) {
+    const route = routeOf(page);
+    await stage(page, route, read(page));
+    if (lacksTranslation(page)) await stage(page, `/zh${route}`, untranslatedCopy(page));
+  }
+}
+
+/** An English page under its title from the Chinese index, so that Chinese words find it. */
+function untranslatedCopy(page: string): string {
+  const entries = sidebarOf(INDEXES.zh).flatMap(({ items }) => items ?? []);
+  const title = entries.find(({ link }) => link === `/zh${routeOf(page)}`)?.text;
+  return read(page).replace(/^# (.*)/, `# ${title ?? "$1"}（英文）`);
+}
+
+function read(page: string): string {
+  return readFileSync(path.join(ROOT, page), "utf8");
 }
 
 /** The file that a link means. For a folder that is its README, or undefined if it has none. */

@@ -30,6 +30,7 @@ jobs:
           test "$(jq -r .version package.json)" = "$version"
           grep -E "^appVersion: \"?$version\"?$" deploy/helm/skein/Chart.yaml
           grep "^## $version " CHANGELOG.md
+      - run: node scripts/check/translations.ts --release
       - run: npm test -- --all
       - run: npm run long -- package
       - name: Build and start the image

@@ -52,6 +52,7 @@ function steps(): readonly Step[] {
       command: node("generate/docs-commands.ts", "--check"),
       remedy: "node scripts/generate/docs-commands.ts",
     },
+    { name: "Chinese", command: node("check/translations.ts"), remedy: "see site/README.md" },
     {
       name: "codecs",
       command: node("generate/proto-gen.ts", "--check"),
@@ -98,7 +99,7 @@ export async function runChecks(print = console.log): Promise<readonly CheckResu
       results.push(result);
       const word = result.passed ? "ok    " : "FAILED";
       print(`check ${step.name.padEnd(10)} ${word} ${result.seconds.toFixed(1)} s`);
-      if (!result.passed) print(result.output.trimEnd());
+      if (!result.passed || result.output.startsWith("warning:")) print(result.output.trimEnd());
     }
   };
   await Promise.all([work(), work()]);

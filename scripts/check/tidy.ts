@@ -8,6 +8,7 @@ import path from "node:path";
 import { checkClassNames } from "./tidy/class-names.ts";
 import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkExports } from "./tidy/exports.ts";
+import { checkFigures } from "./tidy/figures.ts";
 import { checkImports } from "./tidy/imports.ts";
 import { checkCitations, checkMarkdown } from "./tidy/markdown.ts";
 import { checkNames } from "./tidy/names.ts";
@@ -31,6 +32,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkClassNames(project),
     ...checkMarkdown(project),
     ...checkCitations(project),
+    ...checkFigures(project),
   ];
 }
 

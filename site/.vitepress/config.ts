@@ -45,13 +45,33 @@ export default defineConfig({
       provider: "local",
       options: {
         detailedView: true,
-        locales: { zh: { translations: { button: { buttonText: "搜索" } } } },
+        locales: {
+          zh: {
+            translations: {
+              button: { buttonText: "搜索" },
+              modal: {
+                noResultsText: "没有结果，可以改用英文关键词：",
+                footer: { selectText: "打开", navigateText: "切换", closeText: "关闭" },
+              },
+            },
+          },
+        },
         // These functions are sent to the browser as text, so they can use no outer variable.
         miniSearch: {
-          // Chinese has no spaces between its words, so each character is a term.
-          options: { tokenize: (text) => text.match(/\p{Script=Han}|[a-z\d]+/giu) ?? [] },
+          options: {
+            // Chinese has no spaces between its words, so a dictionary must find them.
+            tokenize: (text) => {
+              const segmenter = new Intl.Segmenter("zh", { granularity: "word" });
+              const chinese = (text.match(/\p{Script=Han}+/gu) ?? []).flatMap((run) =>
+                Array.from(segmenter.segment(run), ({ segment }) => segment),
+              );
+              return [...chinese, ...(text.match(/[a-z\d]+/gi) ?? [])];
+            },
+          },
           searchOptions: {
             combineWith: "AND",
+            // One other character is a typing error in English, but another word in Chinese.
+            fuzzy: (term: string) => (/\p{Script=Han}/u.test(term) ? false : 0.2),
             boostDocument: (id: string) => {
               if (/^\/(internals|decisions|repository)\//.test(id)) return 0.2;
               return /concepts|runbook/.test(id) ? 2 : 1;

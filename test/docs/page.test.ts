@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { globSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
+import { originalOf, translations } from "../../scripts/check/translations.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
 import { stepsOf } from "./page.ts";
 import { testedPages } from "./suite.ts";
@@ -47,9 +48,9 @@ test("every tested page has steps", () => {
   for (const page of testedPages()) assert.notEqual(stepsOf(read(page)).length, 0, page);
 });
 
-test("a translation has the same steps as its original", () => {
+test("an up-to-date translation has the same steps as its original", () => {
   const steps = (page: string) => stepsOf(read(page)).map((step) => ({ ...step, line: 0 }));
-  for (const page of globSync(["*.zh-CN.md", "docs/zh/*/*.md"], { cwd: ROOT })) {
-    assert.deepEqual(steps(page), steps(page.replace(/\.zh-CN|zh[/\\]/, "")), page);
+  for (const { page, isStale } of translations(ROOT)) {
+    if (!isStale) assert.deepEqual(steps(page), steps(originalOf(page)), page);
   }
 });

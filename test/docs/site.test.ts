@@ -2,7 +2,15 @@ import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { type Entry, INDEXES, ROOT, routeOf, sidebarOf } from "../../site/navigation.ts";
+import {
+  type Entry,
+  INDEXES,
+  lacksTranslation,
+  ROOT,
+  routeFrom,
+  routeOf,
+  sidebarOf,
+} from "../../site/navigation.ts";
 
 const DECISIONS = "docs/decisions/README.md";
 const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [entry.link!];
@@ -12,7 +20,15 @@ test("the site's navigation has every page once", () => {
   const pages = globSync(["docs/!(decisions)/**/!(README|index).md", DECISIONS], { cwd: ROOT }).map(
     routeOf,
   );
-  assert.deepEqual(links.filter((link) => !link.startsWith("/repository/")).sort(), pages.sort());
+  const isCopy = (link: string): boolean => lacksTranslation(link.replace(/^\/zh/, "docs"));
+  const own = links.filter((link) => !link.startsWith("/repository/") && !isCopy(link));
+  assert.deepEqual(own.sort(), pages.sort());
+});
+
+test("only a Chinese page links to the Chinese site's copy of an untranslated page", () => {
+  assert.equal(routeFrom("/zh/index.md", "docs/reference/kv.md"), "/zh/reference/kv.md");
+  assert.equal(routeFrom("/index.md", "docs/reference/kv.md"), "/reference/kv.md");
+  assert.equal(routeFrom("/zh/index.md", "docs/concepts/raft.md"), "/concepts/raft.md");
 });
 
 test("the index of decisions has every record once, in order", () => {

@@ -79,16 +79,17 @@ function checkLink(from: string, link: string, project: Project, report: Report)
   }
 }
 
-/** The anchors that code hosts give to headings. */
+/** The anchor that code hosts give to a heading. */
+export function anchorOf(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
+    .trim()
+    .replaceAll(" ", "-");
+}
+
 function headings(text: string): ReadonlySet<string> {
-  const anchors = [...text.matchAll(/^#+ +(.+)$/gm)].map((match) =>
-    match[1]!
-      .toLowerCase()
-      .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
-      .trim()
-      .replaceAll(" ", "-"),
-  );
-  return new Set(anchors);
+  return new Set(Array.from(text.matchAll(/^#+ +(.+)$/gm), (match) => anchorOf(match[1]!)));
 }
 
 function checkCommand(

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { test } from "node:test";
+import { checkTranslations } from "./translations.ts";
+
+for (const [english, chinese] of [
+  ["README.md", "README.zh-CN.md"],
+  ["docs/guides/a.md", "docs/zh/guides/a.md"],
+] as const) {
+  test(`a change of ${english} warns, and fails a release, until it is translated`, (t) => {
+    const root = mkdtempSync(path.join(tmpdir(), "skein-translations-"));
+    t.after(() => rmSync(root, { recursive: true }));
+    const write = (page: string, text: string): void => {
+      mkdirSync(path.join(root, page, ".."), { recursive: true });
+      writeFileSync(path.join(root, page), text);
+    };
+    const run = (...args: string[]): string => {
+      const levels: string[] = [];
+      const code = checkTranslations(root, args, (line) => levels.push(line.split(":")[0]!));
+      return [code, ...levels].join(" ");
+    };
+    write(english, "one key\n");
+    write(chinese, "一个键\n");
+    assert.equal(run("--release"), "1 error", "never recorded");
+    assert.equal(run("--record", chinese), "0");
+    write(english, "one\nkey\n");
+    assert.equal(run("--release"), "0", "only wrapped");
+    write(english, "two keys\n");
+    assert.deepEqual([run(), run("--release")], ["0 warning", "1 error"]);
+    assert.equal(run("--record", chinese), "0");
+    write(english, "one key\n");
+    assert.equal(run(), "0 warning", "an earlier record no longer counts");
+  });
+}
