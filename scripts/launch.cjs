@@ -8,6 +8,8 @@ const path = require("node:path");
 const ROOT = path.join(__dirname, "..");
 /** Covers the time before the program has installed its own SIGUSR1 listener. */
 const NO_DEBUGGER = "--disable-sigusr1";
+/** The versions of V8 that CI runs, those of Node 24 and 26, and which of our options each lacks. */
+const TESTED_V8 = { 13.6: ["--external-memory-max-growing-factor"], 14.6: [] };
 
 function fail(message) {
   process.stderr.write(`${message}\n`);
@@ -69,10 +71,9 @@ function heapOptions() {
     // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
     // after the last collection: beyond it each new buffer starts a full collection, five a second.
     "--external-memory-accounted-in-global-limit",
-    // Node 24, with V8 13, does not know this one, and would not start.
-    ...(parseInt(process.versions.v8, 10) >= 14
-      ? ["--external-memory-max-growing-factor=1.15"]
-      : []),
+    "--external-memory-max-growing-factor=1.15",
+    // This is V8's default. The server changes the factor later, if it finds the option here.
+    "--semi-space-growth-factor=2",
     // While the young generation is small, V8 would take requests in flight for long-lived objects.
     "--no-allocation-site-pretenuring",
     // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
@@ -80,6 +81,19 @@ function heapOptions() {
     // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.
     ...(isTight ? ["--optimize-for-size", "--no-maglev"] : []),
   ];
+}
+
+/**
+ * Those of V8's `options` that this Node knows: it would not start with any other. A version of V8
+ * that is not tested gets them on trial, which takes about 10 ms.
+ */
+function knownToV8(options, argumentsFor) {
+  const lacking = TESTED_V8[process.versions.v8.split(".", 2).join(".")];
+  if (lacking) return options.filter((option) => !lacking.includes(option.split("=")[0]));
+  // `NO_DEBUGGER` tells the single executable not to come here again.
+  const args = [...argumentsFor([...options, NO_DEBUGGER, "--version"]), "--version"];
+  const { stderr } = require("node:child_process").spawnSync(process.execPath, args);
+  return options.filter((option) => !String(stderr).includes(option));
 }
 
 /**
@@ -110,7 +124,8 @@ function execServer(argumentsFor) {
     ...(cache && { NODE_COMPILE_CACHE: cache }),
     ...process.env,
   };
-  const options = [...heapOptions(), helpersOption(), NO_DEBUGGER, ...process.execArgv];
+  const heap = knownToV8(heapOptions(), argumentsFor);
+  const options = [...heap, helpersOption(), NO_DEBUGGER, ...process.execArgv];
   // The server answers to the name `etcd` if it was started under it.
   const asEtcd = [process.argv0, process.argv[1]].find((file) => /(^|\/)etcd$/.test(file));
   const args = [asEtcd ?? process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];

@@ -4,8 +4,8 @@ import path from "node:path";
 import { test } from "node:test";
 
 /** The arguments that `start.cjs` executes Node with, given this version of Node or V8. */
-function argumentsFor(part: "node" | "v8", version: string): string {
-  const script = `
+function argumentsFor(part: "node" | "v8", version: string, before = ""): string {
+  const script = `${before}
     Object.defineProperty(process.versions, "${part}", { value: "${version}" });
     process.execve = (_, args) => console.log(args.filter((arg) => arg.startsWith("--")).join());
     require(${JSON.stringify(path.join(import.meta.dirname, "start.cjs"))}).start("main.ts");`;
@@ -14,7 +14,21 @@ function argumentsFor(part: "node" | "v8", version: string): string {
 
 test("Node 24 is not given an option that it does not know, as it would not start", () => {
   assert.doesNotMatch(argumentsFor("v8", "13.6.233.17-node.37"), /max-growing-factor/);
-  assert.match(argumentsFor("v8", "14.1.146.11-node.10"), /max-growing-factor/);
+  assert.match(argumentsFor("v8", "14.6.202.34-node.34"), /max-growing-factor/);
+});
+
+test("a tested V8 gets the options that a trial finds, without the time of a trial", () => {
+  const tested = argumentsFor("v8", process.versions.v8, "child_process.spawnSync = null;");
+  assert.equal(tested, argumentsFor("v8", "99.0.0"));
+});
+
+test("an untested V8 gets all options but those that it refuses", () => {
+  // The launcher is loaded with two options that no V8 has.
+  const plant = `require.extensions[".cjs"] = (module, file) =>
+    module._compile(fs.readFileSync(file, "utf8").replace(/global-limit|reducer/g, "gone"), file);`;
+  const known = argumentsFor("v8", "99.0.0").replace(/--[\w-]+(?:global-limit|reducer),/g, "");
+  assert.match(known, /--max-semi-space-size/);
+  assert.equal(argumentsFor("v8", "99.0.0", plant), known);
 });
 
 test("an old Node is refused with a remedy", () => {

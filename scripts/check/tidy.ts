@@ -7,6 +7,7 @@ import { globSync } from "node:fs";
 import path from "node:path";
 import { checkClassNames } from "./tidy/class-names.ts";
 import { checkDependencies } from "./tidy/dependencies.ts";
+import { checkDialing } from "./tidy/dialing.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkFigures } from "./tidy/figures.ts";
 import { checkImports } from "./tidy/imports.ts";
@@ -25,6 +26,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
   return [
     ...checkImports(project),
     ...checkDependencies(project),
+    ...checkDialing(project),
     ...checkSizes(project),
     ...checkWiring(project),
     ...checkNames(project),

@@ -1,18 +1,19 @@
 // Loads and validates the client's certificates, and opens verified TLS connections.
 import { existsSync, readFileSync } from "node:fs";
 import type { ClientRequestArgs } from "node:http";
-import { createRequire } from "node:module";
 import { isIP } from "node:net";
 import type * as Tls from "node:tls";
 import { getSystemErrorMap } from "node:util";
 import { withoutZone } from "../base/ip.ts";
 import type { Certificate } from "../x509/certificate.ts";
+import { dialTls } from "../x509/handshake/dial.ts";
 import { hostError } from "../x509/names.ts";
 import {
   certificatesPem,
   ECDSA_USAGE_REMEDY,
-  nodeCrypto,
+  nodeTls,
   privateKeyPem,
+  secureOptions,
   SECURITY_LEVEL,
 } from "../x509/openssl.ts";
 import {
@@ -32,11 +33,6 @@ export class TlsConfigError extends Error {
 }
 
 const HTTPS_PORT = 443;
-
-/** Loads `node:tls` on first use, so that a plaintext client starts without it. */
-function nodeTls(): typeof Tls {
-  return createRequire(process.execPath)("node:tls") as typeof Tls;
-}
 
 interface Pem {
   readonly text: string;
@@ -158,20 +154,17 @@ export function connectVerified(
   tls: TlsOptions,
   protocol: "h2" | "http/1.1",
 ): Tls.TLSSocket {
-  const { connect, DEFAULT_CIPHERS } = nodeTls();
   const name = withoutZone(tls.serverName ?? hostOf(target));
   const roots = readRoots(tls);
-  const socket = connect({
+  const socket = dialTls({
     ...(target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port }),
     ...readKeyPair(tls),
     ALPNProtocols: [protocol],
     // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
     servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",
-    ciphers: `${DEFAULT_CIPHERS}:${SECURITY_LEVEL}`,
-    // Renegotiation could change the certificate after our checks, which replace OpenSSL's.
-    secureOptions: nodeCrypto().constants.SSL_OP_NO_RENEGOTIATION,
+    ciphers: `${nodeTls().DEFAULT_CIPHERS}:${SECURITY_LEVEL}`,
+    secureOptions: secureOptions(),
     ca: [],
-    rejectUnauthorized: false,
   });
   return socket.once("secureConnect", () => {
     const error = tls.insecureSkipVerify === true ? null : serverError(socket, name, roots);

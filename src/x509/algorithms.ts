@@ -13,6 +13,8 @@ export interface KeyAbilities {
 const RSA = "1.2.840.113549.1.1.1";
 const MGF1 = "1.2.840.113549.1.1.8";
 const RSA_PSS = "1.2.840.113549.1.1.10";
+/** The identifier of RSA in X.500, which only OpenSSL knows. */
+const X500_RSA = "2.5.8.1.1";
 const ECDSA = "1.2.840.10045.2.1";
 const ED25519 = "1.3.101.112";
 const P224 = "1.3.132.0.33";
@@ -54,6 +56,19 @@ export function readKeyAbilities(keyInfo: Der): KeyAbilities | null {
   if (id !== ED25519) return null;
   check(parameters.length === 0, "Ed25519 key encoded with illegal parameters");
   return { signsCertificates: true, signsHandshakes: true, isOversized: false };
+}
+
+/**
+ * Refuses a SubjectPublicKeyInfo that makes OpenSSL slow: one with an unusual curve, a large RSA
+ * exponent, or a group of its own, as DSA has. @throws Error
+ */
+export function checkKeyCost(keyInfo: Der): void {
+  if (readKeyAbilities(new Der(keyInfo.bytes)) !== null) return;
+  const algorithm = keyInfo.next(Tag.sequence);
+  const id = algorithm.next(Tag.oid).asOid();
+  if (id === RSA_PSS || id === X500_RSA) {
+    readRsaKey(new Der(keyInfo.next(Tag.bitString).asBits()).next(Tag.sequence));
+  } else check(algorithm.optional(Tag.sequence) === undefined, "unsupported type of public key");
 }
 
 function readRsaKey(key: Der): KeyAbilities {

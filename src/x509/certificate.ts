@@ -65,8 +65,8 @@ export function readCertificate(x509: X509Certificate): Certificate {
   };
 }
 
-/** The last value of each attribute of a distinguished name. */
-function readName(name: Der): Map<string, string> {
+/** The last value of each attribute of a distinguished name. @throws Error unless all are text. */
+export function readName(name: Der): Map<string, string> {
   const attributes = name.rest(Tag.set).flatMap((set) => set.rest(Tag.sequence));
   return new Map(attributes.map((each) => [each.next(Tag.oid).asOid(), readText(each.next())]));
 }

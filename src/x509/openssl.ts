@@ -2,6 +2,7 @@
 
 import type * as Crypto from "node:crypto";
 import { createRequire } from "node:module";
+import type * as Tls from "node:tls";
 import type { Certificate } from "./certificate.ts";
 
 /**
@@ -15,9 +16,29 @@ export const ECDSA_USAGE_REMEDY =
   "with TLS 1.2, a server's ECDSA or Ed25519 certificate needs the key usage digitalSignature; " +
   "add that usage, or use TLS 1.3";
 
+/** Node has no constant for this option. A distribution's OpenSSL may compress by default. */
+const SSL_OP_NO_RX_CERTIFICATE_COMPRESSION = 2 ** 33;
+
 /** Loads `node:crypto` on first use, so that a plaintext client starts without it. */
 export function nodeCrypto(): typeof Crypto {
   return createRequire(process.execPath)("node:crypto") as typeof Crypto;
+}
+
+/** Loads `node:tls` on first use, for the same reason. */
+export function nodeTls(): typeof Tls {
+  return createRequire(process.execPath)("node:tls") as typeof Tls;
+}
+
+/**
+ * The option `secureOptions`. Renegotiation could change the certificate after our checks, and the
+ * filter cannot read compressed certificates. The number has more than 32 bits, so neither `|` nor
+ * the option `honorCipherOrder` may be used with it.
+ */
+export function secureOptions(): number {
+  // Bun, which has BoringSSL, reports version 1.
+  const canCompress = Number.parseInt(process.versions.openssl) >= 3;
+  const { SSL_OP_NO_RENEGOTIATION } = nodeCrypto().constants;
+  return SSL_OP_NO_RENEGOTIATION + (canCompress ? SSL_OP_NO_RX_CERTIFICATE_COMPRESSION : 0);
 }
 
 /** Encodes certificates for the options `cert` and `ca`. */

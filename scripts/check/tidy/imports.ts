@@ -107,7 +107,7 @@ const NODE_HOMES = [
 ];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
-const SOCKET_MODULES = ["node:events", "node:net", "node:tls"];
+const SOCKET_MODULES = ["node:events", "node:net"];
 /** Packages of the registry are for programs and for the real platform. */
 const PACKAGE_HOMES = NODE_HOMES;
 

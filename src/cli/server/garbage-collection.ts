@@ -189,9 +189,11 @@ export function startCollections(
   const limit = new LimitCollection(limitBytes, memory, trimMalloc);
   const malloc = new MallocTrim(trimMalloc);
   // V8 does not accept a factor of 1 on the command line.
-  const young = new YoungGrowth((factor) =>
-    v8.setFlagsFromString(`--semi-space-growth-factor=${factor}`),
-  );
+  const young = new YoungGrowth((factor) => {
+    // The launcher has passed the option if this V8 knows it.
+    const option = "--semi-space-growth-factor=";
+    if (process.execArgv.some((each) => each.startsWith(option))) v8.setFlagsFromString(option + factor);
+  });
   let checkedMs = performance.now();
   let resident = residentBytes();
   let idleCheckMs = 0;

@@ -1,6 +1,9 @@
 import { createHash } from "node:crypto";
+import type { Agent } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { AwsV4Signer } from "aws4fetch";
+import { socketErrorText } from "../../client/tls.ts";
+import { keepAliveAgent, sendHttp } from "../common/http-client.ts";
 import { BackupError, type Target, TargetError } from "./target.ts";
 
 /** Enough for the largest file, about 8 MiB, at 150 kB/s. */
@@ -32,6 +35,7 @@ export class S3Target implements Target {
   readonly #bucketUrl: string;
   /** Empty, or with a slash at the end. */
   readonly #prefix: string;
+  readonly #agent: Agent;
   readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string };
 
   /** `url` is `s3://BUCKET/PREFIX`. The rest comes from AWS's variables. @throws BackupError */
@@ -49,6 +53,7 @@ export class S3Target implements Target {
     this.#credentials = { accessKeyId, secretAccessKey, region, ...session };
     this.#prefix = folders.map((folder) => (folder === "" ? "" : `${folder}/`)).join("");
     this.#bucketUrl = bucketUrl(bucket, region, env);
+    this.#agent = keepAliveAgent(this.#bucketUrl);
     this.location = `s3://${bucket}/${this.#prefix}`.slice(0, -1);
   }
 
@@ -122,12 +127,16 @@ export class S3Target implements Target {
       headers: { "x-amz-content-sha256": hash.digest("hex") },
     }).sign();
     try {
-      const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
-      const request = { method, headers, signal, redirect: "manual" } as const;
-      const response = await fetch(url, body === undefined ? request : { ...request, body });
-      return { status: response.status, body: Buffer.from(await response.arrayBuffer()) };
+      return await sendHttp(url, {
+        method,
+        headers: Object.fromEntries(headers),
+        body,
+        agent: this.#agent,
+        timeout: REQUEST_TIMEOUT_MS,
+        signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+      });
     } catch (error) {
-      const { message } = ((error as Error).cause ?? error) as Error;
+      const message = socketErrorText(((error as Error).cause ?? error) as Error);
       throw new TargetError(`cannot reach ${url.origin}: ${message}`, { cause: error });
     }
   }

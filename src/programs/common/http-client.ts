@@ -5,6 +5,9 @@ import type { TlsOptions } from "../../client/platform.ts";
 import { httpsOptions } from "../../client/tls.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
 
+/** Servers commonly close an idle connection after 5 s, which could hit a new request. */
+const IDLE_MS = 4000;
+
 /** Node's request options. `timeout` limits the time without any traffic, in ms. */
 export interface HttpOptions extends Pick<
   http.RequestOptions,
@@ -12,7 +15,9 @@ export interface HttpOptions extends Pick<
 > {
   /** Used only if the server's address asks for TLS. */
   readonly tls?: TlsOptions | undefined;
-  readonly body?: string;
+  /** From `keepAliveAgent`. It replaces `tls`, and a reused connection calls no `onConnect`. */
+  readonly agent?: http.Agent;
+  readonly body?: string | Uint8Array | undefined;
   readonly responseBytesMax?: number;
   /** From this call on, the server may have received the request. */
   readonly onConnect?: () => void;
@@ -27,18 +32,29 @@ export interface HttpAnswer {
   readonly body: Buffer;
 }
 
+/** Lets requests to the server of `url` share connections. Each request needs its own `timeout`. */
+export function keepAliveAgent(url: string): http.Agent {
+  const options = { keepAlive: true, timeout: IDLE_MS };
+  if (!url.startsWith("https:")) return new http.Agent(options);
+  const { createConnection } = httpsOptions({});
+  return Object.assign(new https.Agent(options), { createConnection });
+}
+
 /**
- * Makes one HTTP/1.1 request on a new connection, and verifies certificates as the client library
- * does. Follows no redirect. @throws Error unless the whole response arrives.
+ * Makes one HTTP/1.1 request, by default on a new connection, and verifies certificates as the
+ * client library does. Follows no redirect. @throws Error unless the whole response arrives.
  */
 export async function sendHttp(server: URL | Endpoint, options: HttpOptions): Promise<HttpAnswer> {
   const { tls = {}, body, responseBytesMax = Infinity, onConnect, onHead, ...given } = options;
   const isSecure = server instanceof URL ? server.protocol === "https:" : server.tls;
-  const all = { ...addressOf(server), ...given, agent: false, ...(isSecure && httpsOptions(tls)) };
+  const all = { ...addressOf(server), agent: false, ...(isSecure && httpsOptions(tls)), ...given };
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     const request = (isSecure ? https : http).request(all, resolve).on("error", reject);
     request.on("timeout", () => request.destroy(new Error("timed out")));
+    // Node reports no error if the server answers with an upgrade.
+    request.on("close", () => reject(new Error("the connection was closed without a response")));
     request.end(body).on("socket", (socket) => {
+      if (request.reusedSocket) return;
       // A socket whose certificate was refused is already destroyed.
       socket.once(isSecure ? "secureConnect" : "connect", () => socket.destroyed || onConnect?.());
     });

@@ -2,7 +2,7 @@
 
 import { constants, sign } from "node:crypto";
 import { Tag } from "../../../src/x509/der.ts";
-import { element, field, integer, oid, sequence } from "./asn1.ts";
+import { element, field, integer, oid, sequence } from "../../../src/x509/testing/asn1.ts";
 import type { Choices } from "./choices.ts";
 import { damaged, generateExtensions, type Theme } from "./extensions.ts";
 import { KEYS, ORDINARY_KEYS, signEcdsa } from "./keys.ts";

@@ -2,7 +2,7 @@
 
 import { Tag } from "../../../src/x509/der.ts";
 import { NameTag } from "../../../src/x509/names.ts";
-import { element, field, integer, oid, sequence } from "./asn1.ts";
+import { element, field, integer, oid, sequence } from "../../../src/x509/testing/asn1.ts";
 import type { Choices } from "./choices.ts";
 
 /** The extensions that most certificates of one input have, so that their rules interact. */

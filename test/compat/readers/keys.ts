@@ -10,7 +10,7 @@ import {
 import { readFileSync } from "node:fs";
 import { Der, Tag } from "../../../src/x509/der.ts";
 import { pemBlocks } from "../../../src/x509/pem.ts";
-import { element, sequence } from "./asn1.ts";
+import { element, sequence } from "../../../src/x509/testing/asn1.ts";
 
 const FILE = readFileSync(new URL("keys.txt", import.meta.url), "latin1");
 

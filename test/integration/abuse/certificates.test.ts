@@ -9,11 +9,11 @@ import { after, test } from "node:test";
 import tls from "node:tls";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { TlsRig } from "../../../src/platform/node/testing/tls-rig.ts";
-import { CertificateFilter } from "../../../src/platform/node/tls/certificate-filter.ts";
+import { CertificateFilter } from "../../../src/x509/handshake/certificate-filter.ts";
 import { checkCost } from "../../../src/x509/cost.ts";
 import { Tag } from "../../../src/x509/der.ts";
 import { pemText } from "../../../src/x509/pem.ts";
-import { element, field, integer, oid, sequence } from "../../compat/readers/asn1.ts";
+import { element, field, integer, oid, sequence } from "../../../src/x509/testing/asn1.ts";
 import { KEYS } from "../../compat/readers/keys.ts";
 import { RawTlsClient, record, withLength } from "./raw-tls.ts";
 
@@ -51,7 +51,7 @@ const message = (der: Buffer, type = 11): Buffer =>
   withLength(3, withLength(3, withLength(3, der)), type);
 
 test("no encoding hides a relative name or a slow curve", () => {
-  checkCost(certificate([FULL]));
+  checkCost([certificate([FULL])]);
   const odd = KEYS.find(
     ({ privateKey }) => privateKey.asymmetricKeyDetails!.namedCurve === "secp256k1",
   )!;
@@ -68,12 +68,12 @@ test("no encoding hides a relative name or a slow curve", () => {
     certificate([FULL], 3, odd.keyInfo),
     ...berNames.map((name) => certificate([points(name)])),
   ]) {
-    assert.throws(() => checkCost(der), /x509: /u);
+    assert.throws(() => checkCost([der]), /x509: /u);
   }
 });
 
 test("the filter reads records of any size, and refuses those that it cannot read", () => {
-  const push = (bytes: Buffer, filter = new CertificateFilter()): void =>
+  const push = (bytes: Buffer, filter = new CertificateFilter("client")): void =>
     bytes.forEach((byte) => filter.push(Buffer.of(byte)));
   const tiny = Array.from(message(certificate([RELATIVE])), (byte) => record(Buffer.of(byte)));
   assert.throws(() => push(Buffer.concat(tiny)), /distribution point/u);
@@ -81,7 +81,7 @@ test("the filter reads records of any size, and refuses those that it cannot rea
   assert.throws(() => push(record(compressed)), /unexpected message/u);
   assert.throws(() => push(record(compressed, 23)), /unexpected record/u);
   for (const type of [22, 23]) {
-    const filter = new CertificateFilter();
+    const filter = new CertificateFilter("client");
     filter.setSecret("TLS_AES_128_GCM_SHA256", Buffer.alloc(32));
     assert.throws(() => push(record(message(certificate([])), type), filter), /authenticate/u);
   }

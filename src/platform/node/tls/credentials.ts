@@ -1,7 +1,7 @@
 import { constants } from "node:crypto";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import type { Certificate } from "../../../x509/certificate.ts";
-import { certificatesPem, SECURITY_LEVEL } from "../../../x509/openssl.ts";
+import { certificatesPem, secureOptions, SECURITY_LEVEL } from "../../../x509/openssl.ts";
 import { pemBlocks, usableCertificates } from "../../../x509/pem.ts";
 import type { Logger } from "../../logger.ts";
 import { CIPHER_SUITES, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
@@ -24,9 +24,9 @@ const DEFAULT_SUITES = /^TLS_ECDHE_(?!.*CBC_SHA256)/u;
 
 /**
  * A resumed session would skip certificate verification, so tickets are off; Node has no session
- * cache. Renegotiation could change the certificate after our checks.
+ * cache.
  */
-const SECURE_OPTIONS = constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION;
+const SECURE_OPTIONS = secureOptions() + constants.SSL_OP_NO_TICKET + constants.SSL_OP_CIPHER_SERVER_PREFERENCE;
 
 /** The last valid content of files that must change together. */
 class Reloadable<T> {
@@ -166,7 +166,6 @@ export class Credentials {
       ca: announced.map(standInFor),
       // OpenSSL takes a security level only together with a TLS 1.2 suite, even an unused one.
       ciphers: [TLS13_SUITES, suites.join(":") || "ECDHE+AESGCM", SECURITY_LEVEL].join(":"),
-      honorCipherOrder: true,
       minVersion: VERSIONS[suites.length > 0 ? minVersion : "TLS1.3"],
       maxVersion: VERSIONS[maxVersion],
       secureOptions: SECURE_OPTIONS,

@@ -8,11 +8,11 @@ import path from "node:path";
 import { Duplex } from "node:stream";
 import { after, test } from "node:test";
 import tls from "node:tls";
+import { HANDSHAKE_BYTES_MAX } from "../../../x509/handshake/metered-input.ts";
 import { pemText } from "../../../x509/pem.ts";
 import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
-import { HANDSHAKE_BYTES_MAX } from "./metered-input.ts";
 import { TestAuthority } from "../testing/authority.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
 
@@ -109,12 +109,12 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
   test(`${maxVersion}: a handshake's size is limited, but not the data behind it`, async (t) => {
     const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
     const padded = (share: number): Pair => {
-      const copies = (share * HANDSHAKE_BYTES_MAX) / leaf.certificate.rawData.byteLength;
+      const copies = (share * HANDSHAKE_BYTES_MAX.client) / leaf.certificate.rawData.byteLength;
       return { key: good.key, cert: good.cert + leaf.cert.repeat(copies) };
     };
     assert.equal(await echoes(connect(rig, padded(1))), false);
     assert.match(await rig.nextWarning(), /handshake is larger/);
-    const data = randomBytes(8 * HANDSHAKE_BYTES_MAX);
+    const data = randomBytes(8 * HANDSHAKE_BYTES_MAX.client);
     const echoed = await connect(rig, padded(0.7)).end(data).toArray();
     assert.ok(Buffer.concat(echoed).equals(data));
   });

@@ -10,7 +10,7 @@ import { NodeSocket } from "../network.ts";
 import { Credentials } from "./credentials.ts";
 import { EOF, FailureLog } from "./failures.ts";
 import { PEM_REMEDY } from "./files.ts";
-import { Handshake, type HandshakeContext } from "./handshake.ts";
+import { Handshake, type HandshakeContext, missingSocketMembers } from "./handshake.ts";
 import { HandshakeQueue, type Pending } from "./handshake-queue.ts";
 
 const DAY_MS = 86_400_000;
@@ -58,6 +58,13 @@ export class NodeTls {
 
   /** Loads the files, after generating them for auto-TLS. @throws TlsFileError by rejection. */
   async open(options: TlsEndpointOptions): Promise<TlsEndpoint> {
+    const missing = missingSocketMembers().join(", ");
+    if (missing !== "") {
+      throw new TlsFileError(
+        `cannot use TLS on Node ${process.versions.node}, whose TLS sockets have no ${missing}`,
+        "Run Skein on Node 24 or 26, or use the single executable, which contains its own Node.",
+      );
+    }
     const { selfSigned, certFile = "", keyFile = "" } = options;
     if (selfSigned !== undefined && !(existsSync(certFile) && existsSync(keyFile))) {
       const { issueCertificate, saveCertificate } = await import("./generate.ts");

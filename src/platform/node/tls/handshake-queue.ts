@@ -1,3 +1,4 @@
+import { pauseAfterMs } from "../../../x509/handshake/metered-input.ts";
 import type { Clock, TimerHandle } from "../../clock.ts";
 import { RoundRobin } from "../../sched/round-robin.ts";
 
@@ -5,10 +6,6 @@ import { RoundRobin } from "../../sched/round-robin.ts";
 export const STARTED_MAX = 256;
 /** After this time a started handshake must give up its slot to a waiting one. */
 export const STALLED_MS = 1000;
-/** Ordinary certificates are judged in a few ms. Longer work is followed by a pause as long. */
-const LONG_WORK_MS = 20;
-/** Bounds that pause, because work also seems long if the process was suspended. */
-const PAUSE_MS_MAX = 500;
 
 const OVERLOADED = "tls: too many handshakes in flight";
 
@@ -91,9 +88,9 @@ export class HandshakeQueue {
     const startMs = this.#clock.monotonicMs();
     this.#work.get(next)!();
     this.#work.delete(next);
-    const tookMs = Math.ceil(this.#clock.monotonicMs() - startMs);
-    if (tookMs < LONG_WORK_MS) this.#clock.defer(this.#nextTurn);
-    else this.#clock.startTimer(Math.min(tookMs, PAUSE_MS_MAX), this.#nextTurn);
+    const pauseMs = pauseAfterMs(Math.ceil(this.#clock.monotonicMs() - startMs));
+    if (pauseMs === 0) this.#clock.defer(this.#nextTurn);
+    else this.#clock.startTimer(pauseMs, this.#nextTurn);
   };
 
   #schedule(): void {

@@ -2,10 +2,12 @@
 // certificate. Whether that certificate is trusted is decided here, after the handshake.
 // Invariant: no application data is read or written before every check has passed.
 
-import { isIP } from "node:net";
-import { connect, TLSSocket } from "node:tls";
+import { isIP, type Socket } from "node:net";
+import { createSecureContext, TLSSocket } from "node:tls";
 import { withoutZone } from "../../../base/ip.ts";
 import type { Certificate } from "../../../x509/certificate.ts";
+import { dialTls } from "../../../x509/handshake/dial.ts";
+import { meterHandshake, missingHandleMembers, type TakeTurn } from "../../../x509/handshake/metered-input.ts";
 import { hostError, ipText } from "../../../x509/names.ts";
 import { readSentChain } from "../../../x509/sent-chain.ts";
 import { chainError, type Trust } from "../../../x509/verify.ts";
@@ -16,7 +18,6 @@ import type { TlsEndpointOptions } from "../../tls.ts";
 import type { NodeSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
 import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
-import { meterHandshake, type TakeTurn } from "./metered-input.ts";
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
@@ -38,6 +39,17 @@ const STREAM_OPTIONS: object = { highWaterMark: 1 };
 interface Untyped {
   /** Makes the socket emit the errors that follow the handshake. */
   _releaseControl(): void;
+}
+
+/** The private members of a TLS socket that handshakes need and this runtime lacks. */
+export function missingSocketMembers(): string[] {
+  // Without a connection to wrap, the socket has a handle of its own, as in `tls.connect`.
+  const none = undefined as unknown as Socket;
+  const stream = new TLSSocket(none, { secureContext: createSecureContext({ ca: [] }) });
+  const missing = missingHandleMembers(stream);
+  stream.destroy();
+  const canRelease = typeof (stream as unknown as Untyped)._releaseControl === "function";
+  return canRelease ? missing : [...missing, "_releaseControl"];
 }
 
 /** What the handshakes of one endpoint share. */
@@ -108,21 +120,19 @@ export class Handshake {
           wrong === null ? this.#establish(stream) : this.fail(wrong),
         );
     });
-    if (requiresClientCert)
-      meterHandshake(stream, this.#hello!, takeTurn, (reason) => this.fail(reason));
+    if (!requiresClientCert) return;
+    const fail = (error: Error): void => this.fail(errorText(error));
+    meterHandshake(stream, { remote: "client", hello: this.#hello!, takeTurn, fail });
   }
 
   /** Runs the client's side. */
   dial(serverName: string): void {
     const { credentials, options } = this.#context;
-    const stream = connect({
+    const stream = dialTls({
       ...STREAM_OPTIONS,
       socket: this.#raw.stream,
       secureContext: credentials.clientContext,
       servername: isIP(serverName) === 0 ? serverName : "",
-      // The checks follow below.
-      rejectUnauthorized: false,
-      checkServerIdentity: () => undefined,
     });
     this.#adopt(stream).once("secureConnect", () => {
       const error = options.selfSigned

@@ -2,7 +2,12 @@ const TEXT = String.fromCharCode;
 
 /** The type of `Buffer.prototype.latin1Slice`, which works for any byte array. */
 type Slice = (this: Uint8Array, start: number, end: number) => string;
-const LATIN1_SLICE = (Buffer.prototype as unknown as { latin1Slice: Slice }).latin1Slice;
+/** Node does not document that method. The documented way needs a Buffer for each call. */
+const LATIN1_SLICE: Slice =
+  (Buffer.prototype as unknown as { latin1Slice?: Slice }).latin1Slice ??
+  function (start, end) {
+    return Buffer.from(this.buffer, this.byteOffset + start, end - start).toString("latin1");
+  };
 
 /**
  * `bytes[start, end)` as a text with one character for each byte. Short ones are made without

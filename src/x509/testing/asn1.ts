@@ -1,6 +1,6 @@
 // Encodes ASN.1 without any checks, so that generators can write what no library would.
 
-import { encodeDer, Tag } from "../../../src/x509/der.ts";
+import { encodeDer, Tag } from "../der.ts";
 
 type Content = Buffer | string | false;
 

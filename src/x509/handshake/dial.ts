@@ -1,0 +1,61 @@
+// The only place that opens a TLS connection; `npm run check` refuses any other.
+
+import type { ConnectionOptions, TLSSocket } from "node:tls";
+import { Queue } from "../../base/queue.ts";
+import { nodeTls } from "../openssl.ts";
+import { canMeter, meterHandshake, pauseAfterMs } from "./metered-input.ts";
+
+/** Runs one piece of work per event-loop iteration, so that many handshakes are no long pause. */
+class DialTurns {
+  /** Invariant: a turn is scheduled or running if, and only if, this is not empty. */
+  readonly #waiting = new Queue<() => void>();
+  #resumeMs = 0;
+
+  readonly take = (work: () => void): void => {
+    this.#waiting.push(work);
+    if (this.#waiting.size === 1) this.#schedule();
+  };
+
+  #schedule(): void {
+    const leftMs = this.#resumeMs - performance.now();
+    if (leftMs > 0) setTimeout(this.#run, leftMs);
+    else setImmediate(this.#run);
+  }
+
+  readonly #run = (): void => {
+    const startMs = performance.now();
+    try {
+      this.#waiting.peek()!();
+    } finally {
+      const endMs = performance.now();
+      this.#resumeMs = endMs + pauseAfterMs(endMs - startMs);
+      this.#waiting.shift();
+      if (this.#waiting.size > 0) this.#schedule();
+    }
+  };
+}
+
+/** All members and clients of a thread share these turns, because they share its event loop. */
+const TURNS = new DialTurns();
+
+/**
+ * Like `tls.connect`, but the server cannot make the handshake costly: the socket fails with an
+ * error instead. On a runtime without Node's private handles, such as Bun, there is no such bound.
+ *
+ * The server is not verified. The caller must do that on "secureConnect".
+ */
+export function dialTls(options: ConnectionOptions): TLSSocket {
+  const stream = nodeTls().connect({
+    ...options,
+    rejectUnauthorized: false,
+    checkServerIdentity: () => undefined,
+  });
+  const meter = (): void => {
+    const fail = (error: Error): void => void stream.destroy(error);
+    if (canMeter(stream)) meterHandshake(stream, { remote: "server", takeTurn: TURNS.take, fail });
+  };
+  // Node replaces the handle for each address of a host that it tries.
+  if (stream.connecting) stream.once("connect", meter);
+  else meter();
+  return stream;
+}
