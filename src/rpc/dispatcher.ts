@@ -10,6 +10,7 @@ import { CallShares } from "./call-shares.ts";
 import { CallTable } from "./call-table.ts";
 import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
+import { FIELDS_MAX, hasTooManyFields } from "./field-limit.ts";
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
 import type { SlowCall } from "./slow-calls.ts";
@@ -139,6 +140,7 @@ export class Dispatcher {
 
   /** Dispatches a unary or server-streaming call with its request. */
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    if (this.#refusesFields(callId, bytes, start, end)) return;
     let refusal: WireError | null = null;
     try {
       if (this.calls.interceptors.length > 0) refusal = this.#received(callId, bytes, start, end);
@@ -147,6 +149,22 @@ export class Dispatcher {
     }
     if (refusal === null) this.#dispatch(callId, bytes, start, end);
     else this.calls.abort(callId, refusal);
+  }
+
+  /** Ends the call if decoding its message would be slow. It runs before anything decodes it. */
+  #refusesFields(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    // A field has at least one byte.
+    const call = end - start > FIELDS_MAX ? this.calls.find(callId) : null;
+    if (call === null) return false;
+    try {
+      // The handler of a long transaction takes the further steps.
+      if (hasTooManyFields(call.method.request, bytes, start, end).next().value !== true)
+        return false;
+      this.calls.abort(callId, WIRE_ERRORS.tooManyFields);
+    } catch (error) {
+      this.#caught(callId, error);
+    }
+    return true;
   }
 
   #received(callId: CallId, bytes: Uint8Array, start: number, end: number): WireError | null {
@@ -192,7 +210,7 @@ export class Dispatcher {
   /** Delivers one message of a call that was opened. */
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.calls.find(callId);
-    if (call === null) return;
+    if (call === null || this.#refusesFields(callId, bytes, start, end)) return;
     try {
       // The messages of a waiting call come here again when it starts.
       if (call.handler !== this.#waiting) {

@@ -58,6 +58,10 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "skein: the prefix overlaps that of another rule; remove that rule first",
   ),
+  tooManyFields: failure(
+    Code.invalidArgument,
+    "skein: the request has too many fields; send each field, filter or URL only once",
+  ),
   shardRulesTooMany: failure(
     Code.resourceExhausted,
     "skein: a cluster can have at most 100 rules; remove one first",

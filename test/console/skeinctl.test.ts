@@ -69,6 +69,11 @@ async function noTransactionWrites(base: string): Promise<void> {
       assert.match(await post(`${base}/v3/kv/txn`, each), expected);
     }),
   );
+  const long = {
+    compare: Array.from({ length: 20_000 }, () => ({})),
+    success: [{ requestPut: KEY }],
+  };
+  assert.match(await post(`${base}/v3/kv/txn`, long), /too many operations/, "it is not decoded");
   // Whichever of two alternatives counts, the caller checks that nothing was written.
   await post(`${base}/v3/kv/txn`, { success: [{ request_put: KEY, request_range: KEY }] });
   await post(`${base}/v3/kv/txn`, `{"success":[{"request_put":{"key":"aw=="}}],"success":[]}`);

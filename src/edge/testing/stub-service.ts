@@ -24,6 +24,8 @@ export interface FakeService extends Required<
 export function dispatcherFor(fake: FakeService, clock: Clock): Dispatcher {
   const methods = fake.methods.map((method, id) => ({
     ...METHODS[0]!,
+    // Unless a test names their type, its messages are not protobuf.
+    request: "",
     ...method,
     id,
     path: `${method.service}/${method.name}`,

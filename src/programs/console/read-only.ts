@@ -5,7 +5,8 @@
 
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { Interceptor } from "../../rpc/call.ts";
-import type { WireError } from "../../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { hasTooManyFields } from "../../rpc/field-limit.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
 
@@ -52,6 +53,8 @@ export const READ_ONLY: Interceptor = {
   admit({ method }, bytes, start, end) {
     const path = method.path as MethodPath;
     if (path !== "etcdserverpb.KV/Txn") return READS.has(path) ? null : REFUSAL;
+    const isLong = hasTooManyFields(method.request, bytes, start, end).next().done !== true;
+    if (isLong) return WIRE_ERRORS.tooManyOps;
     return onlyReads(pb.decodeTxnRequest(bytes, start, end)) ? null : REFUSAL;
   },
 };

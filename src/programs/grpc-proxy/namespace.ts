@@ -3,6 +3,7 @@ import { KeySpace } from "../../client/key-space.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { Cursor, ProtoError, readLength, readTag, skipField } from "../../proto/wire.ts";
 import { unreadableRequest, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { PARTS_PER_STEP } from "../../rpc/field-limit.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
 
@@ -12,7 +13,7 @@ const LOWEST_KEY = Uint8Array.of(0);
  * A transaction is rewritten in one piece, before a member has seen its token. This many compares
  * and operations take some 20 ms: twice what two levels hold with the default `--max-txn-ops`.
  */
-const TXN_PARTS_MAX = 8192;
+const TXN_PARTS_MAX = PARTS_PER_STEP / 2;
 /** The tags of `success` and `failure` in a TxnRequest, and of `request_txn` in a RequestOp. */
 const [SUCCESS_TAG, FAILURE_TAG, NESTED_TAG] = [0x12, 0x1a, 0x22];
 

@@ -117,6 +117,9 @@ test("long transactions are validated one at a time, without blocking other work
   calls.start(5, many([0x12, 2, 0x12, 0], 20_000));
   calls.start(6, large(false));
   calls.start(7, encodeTxnRequestToBytes({ ...createTxnRequest(), success: gets }));
+  // The last compare has its key 8,192 times.
+  const flood = [Uint8Array.of(0x0a, 0x80, 0x80, 1), many([0x1a, 0], 8192)];
+  calls.start(9, Buffer.concat([many([0x0a, 0], 20_000), ...flood]));
   calls.start(8, large(false));
   calls.cancel(6);
   assert.deepEqual(said, [], "not in the time slice in which they came");
@@ -124,7 +127,7 @@ test("long transactions are validated one at a time, without blocking other work
   for (let before = clock.readCount; clock.runIteration(); before = clock.readCount) {
     iterations += 1;
     assert.ok(clock.readCount - before <= 8, "a time slice holds a few steps");
-    if (said.length === 6) calls.cancel(8);
+    if (said.length === 7) calls.cancel(8);
   }
   assert.ok(iterations > 50, `${iterations} iterations`);
   assert.deepEqual(said, [
@@ -134,6 +137,7 @@ test("long transactions are validated one at a time, without blocking other work
     "4 proto: cannot parse invalid wire-format data",
     "5 no space",
     "7 true true",
+    "9 tooManyFields",
   ]);
   assert.equal(calls.inFlight, 0);
 });

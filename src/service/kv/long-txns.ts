@@ -4,6 +4,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { prescanTxn } from "../../state/kv/txn/prescan.ts";
+import { hasTooManyFields, TXN_REQUEST } from "../../rpc/field-limit.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { checkLongTxn } from "./check.ts";
 
@@ -73,6 +74,8 @@ export class LongTxns {
 
   *#check({ callId, bytes }: Waiting): Sliced<void> {
     const { maxTxnOps, refusesForSpace, fail, accept } = this.#options;
+    if (yield* hasTooManyFields(TXN_REQUEST, bytes, 0, bytes.length))
+      return fail(callId, "tooManyFields");
     // The log entry adds one level of nesting, and etcd panics on an entry that it cannot decode.
     const cost = yield* prescanTxn(bytes, 0, bytes.length, 1);
     if (refusesForSpace(callId, cost)) return;

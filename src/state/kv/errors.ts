@@ -11,6 +11,7 @@ export type RequestError =
   | "valueProvided"
   | "leaseProvided"
   | "tooManyOps"
+  | "tooManyFields"
   | "tooMuchWork"
   | "duplicateKey"
   | "invalidSortOption"
