@@ -1,4 +1,5 @@
 # The long suites at full size, each with a new seed. CI runs only samples, and only of some suites.
+# At this size, the suites `nodes` and `package` also run on the newest release of Node.
 name: nightly
 
 on:

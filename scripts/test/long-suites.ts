@@ -60,6 +60,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",
     inCi: true,
   },
+  nodes: {
+    module: "test/nodes/suite.ts",
+    what: "TLS and hostile certificates on the oldest Nodes; full: the newest too; --node VERSION",
+    inCi: true,
+    isPartlyInCi: true,
+  },
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",

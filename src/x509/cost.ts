@@ -22,9 +22,9 @@ const EXTENDED_USAGES = "2.5.29.37";
 const LONG_FIELD = 0xbf;
 
 /**
- * Checks the encoded certificates of a handshake in linear time, without OpenSSL. Unlike Go, OpenSSL
- * reads the extensions of any version, and accepts BER. So this check skips no element that it
- * cannot read.
+ * Checks the encoded certificates of a handshake in linear time, without OpenSSL. Unlike Go,
+ * OpenSSL reads the extensions of any version, and accepts BER. So this check skips no element that
+ * it cannot read.
  * @throws Error if the certificates are costly or malformed.
  */
 export function checkCost(sent: readonly Buffer[]): void {

@@ -7,9 +7,10 @@ import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { build } from "rolldown";
-import type { LongResult } from "../../scripts/test/long.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
+import { installNode, OLDEST_CLIENT_NODE, serverVersions } from "../nodes/versions.ts";
 import { lintTarball } from "./lint.ts";
 import { output, usePrograms } from "./programs.ts";
 
@@ -53,15 +54,17 @@ function loadExports(names: readonly string[]): string {
   })()`;
 }
 
-/** The machine's own Node 20, or else one from the registry. */
-async function node20(dir: string): Promise<string> {
-  for (const folder of process.env["PATH"]!.split(path.delimiter)) {
-    const node = path.join(folder, "node");
-    if (existsSync(node) && (await output(dir, [node, "-v"])).startsWith("v20.")) return node;
-  }
-  const name = `node-${process.platform}-${process.arch}`;
-  await output(dir, [...NPM_INSTALL, "--prefix=node20", `${name}@20.20.2`]);
-  return path.join(dir, "node20/node_modules", name, "bin/node");
+/** Runs the installed programs and an embedded member on that version of Node. */
+async function useOnNode(nodeVersion: string, { project }: Setting): Promise<void> {
+  const node = await installNode(nodeVersion);
+  const cwd = path.join(project, `run-${nodeVersion}`);
+  await usePrograms(
+    path.join(project, "node_modules/.bin"),
+    cwd,
+    cleanEnv({ PATH: path.dirname(node) }),
+  );
+  cpSync(path.join(import.meta.dirname, "consumer.ts"), path.join(cwd, "consumer.mts"));
+  assert.equal(await output(cwd, [node, "consumer.mts", "embedded"]), "done\n");
 }
 
 const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> = {
@@ -102,7 +105,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     assert.equal(await output(path.dirname(file), [process.execPath, file, "data"]), "done\n");
   },
   "Node 20 runs the client, and the server asks for a newer one": async ({ project }) => {
-    const node = await node20(project);
+    const node = await installNode(OLDEST_CLIENT_NODE);
     const run = (...args: string[]) => output(project, [node, ...args]);
     await run("-e", loadExports(["client", "raft"]));
     await assert.rejects(run("node_modules/.bin/skein"), /needs Node 24\.12 or newer/);
@@ -141,12 +144,16 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   },
 };
 
-/** The suite has no randomness, and one size. */
-export function run(): Promise<LongResult> {
+/** The suite has no randomness. Its full size adds the newest Node. */
+export function run({ size }: LongOptions): Promise<LongResult> {
   return withTempDir(async (dir) => {
     const setting = await releaseAndInstall(dir);
+    const checks = Object.entries(CHECKS);
+    for (const each of await serverVersions(size)) {
+      checks.push([`the package works on Node ${each}`, () => useOnNode(each, setting)]);
+    }
     const outcomes = await Promise.all(
-      Object.entries(CHECKS).map(([name, check]) =>
+      checks.map(([name, check]) =>
         check(setting).then(
           () => (console.log(`ok: ${name}`), true),
           (error: unknown) => (console.log(`FAILED: ${name}\n`, error), false),

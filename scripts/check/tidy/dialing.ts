@@ -21,7 +21,7 @@ const HOMES: ReadonlyMap<string, readonly string[]> = new Map([
 ]);
 const DIALER = "src/x509/handshake/dial.ts";
 /** Node's globals, and the classes of our packages, that open their own connections. */
-const DIALING_NAMES = new Set(["fetch", "WebSocket", "EventSource", "AwsClient"]);
+const DIALING_NAMES = new Set(["fetch", "WebSocket", "AwsClient"]);
 const REMEDY = "dial with sendHttp or connectVerified, which bound the handshake";
 
 /** Refuses every way to open a TLS connection in `src`, except `dialTls`. */

@@ -192,7 +192,8 @@ export function startCollections(
   const young = new YoungGrowth((factor) => {
     // The launcher has passed the option if this V8 knows it.
     const option = "--semi-space-growth-factor=";
-    if (process.execArgv.some((each) => each.startsWith(option))) v8.setFlagsFromString(option + factor);
+    if (process.execArgv.some((each) => each.startsWith(option)))
+      v8.setFlagsFromString(option + factor);
   });
   let checkedMs = performance.now();
   let resident = residentBytes();

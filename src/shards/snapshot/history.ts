@@ -77,7 +77,9 @@ export class MergedHistory {
   #after(group: number, { more, revision: first, sub: firstSub }: Part["page"]): Part["next"] {
     const { groups, compactRevision, last } = this.#source;
     const bytesMax = pageBytesOf(groups.length);
-    return more ? this.#source.fetch(group, { compactRevision, last, first, firstSub, bytesMax }) : null;
+    return more
+      ? this.#source.fetch(group, { compactRevision, last, first, firstSub, bytesMax })
+      : null;
   }
 
   #numbered(change: pb.StoredChange): pb.StoredChange {

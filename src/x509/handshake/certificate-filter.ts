@@ -11,7 +11,13 @@ export type Side = "client" | "server";
 
 // The formats of records and messages (RFC 8446 §4 and §5).
 const RecordType = { handshake: 22, encrypted: 23 } as const;
-const MessageType = { clientHello: 1, serverHello: 2, encryptedExtensions: 8, certificate: 11, certificateRequest: 13 } as const;
+const MessageType = {
+  clientHello: 1,
+  serverHello: 2,
+  encryptedExtensions: 8,
+  certificate: 11,
+  certificateRequest: 13,
+} as const;
 const RECORD_HEAD_BYTES = 5;
 const MESSAGE_HEAD_BYTES = 4;
 const NONCE_BYTES = 12;
@@ -20,7 +26,11 @@ const TAG_BYTES = 16;
 /** The messages that each side may send before its certificates. OpenSSL checks their order. */
 const EARLIER_MESSAGES: Readonly<Record<Side, readonly number[]>> = {
   client: [MessageType.clientHello],
-  server: [MessageType.serverHello, MessageType.encryptedExtensions, MessageType.certificateRequest],
+  server: [
+    MessageType.serverHello,
+    MessageType.encryptedExtensions,
+    MessageType.certificateRequest,
+  ],
 };
 
 const SUITES: Readonly<Record<string, readonly [cipher: string, keyBytes: number, hash: string]>> =

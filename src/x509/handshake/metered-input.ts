@@ -183,6 +183,8 @@ class MeteredInput {
     const { remote, fail } = this.#options;
     const remedy =
       "the remote certificate file should have only the certificate and its intermediate CAs";
-    fail(new Error(`tls: handshake is larger than ${HANDSHAKE_BYTES_MAX[remote]} bytes (${remedy})`));
+    fail(
+      new Error(`tls: handshake is larger than ${HANDSHAKE_BYTES_MAX[remote]} bytes (${remedy})`),
+    );
   }
 }

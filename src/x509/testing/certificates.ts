@@ -87,7 +87,10 @@ export function altNames(...texts: readonly string[]): Buffer {
 }
 
 /** The extension for name constraints; see `generalName`. */
-export function constraints(permitted: readonly string[], excluded: readonly string[] = []): Buffer {
+export function constraints(
+  permitted: readonly string[],
+  excluded: readonly string[] = [],
+): Buffer {
   const lists = [permitted, excluded].map(
     (texts, at) => texts.length > 0 && field(at, ...texts.map((t) => sequence(generalName(t)))),
   );

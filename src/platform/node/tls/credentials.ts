@@ -26,7 +26,8 @@ const DEFAULT_SUITES = /^TLS_ECDHE_(?!.*CBC_SHA256)/u;
  * A resumed session would skip certificate verification, so tickets are off; Node has no session
  * cache.
  */
-const SECURE_OPTIONS = secureOptions() + constants.SSL_OP_NO_TICKET + constants.SSL_OP_CIPHER_SERVER_PREFERENCE;
+const SECURE_OPTIONS =
+  secureOptions() + constants.SSL_OP_NO_TICKET + constants.SSL_OP_CIPHER_SERVER_PREFERENCE;
 
 /** The last valid content of files that must change together. */
 class Reloadable<T> {

@@ -7,7 +7,11 @@ import { createSecureContext, TLSSocket } from "node:tls";
 import { withoutZone } from "../../../base/ip.ts";
 import type { Certificate } from "../../../x509/certificate.ts";
 import { dialTls } from "../../../x509/handshake/dial.ts";
-import { meterHandshake, missingHandleMembers, type TakeTurn } from "../../../x509/handshake/metered-input.ts";
+import {
+  meterHandshake,
+  missingHandleMembers,
+  type TakeTurn,
+} from "../../../x509/handshake/metered-input.ts";
 import { hostError, ipText } from "../../../x509/names.ts";
 import { readSentChain } from "../../../x509/sent-chain.ts";
 import { chainError, type Trust } from "../../../x509/verify.ts";
