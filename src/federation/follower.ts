@@ -6,6 +6,7 @@ import { RETRY_MS } from "../platform/sched/retry.ts";
 import { FEDERATION } from "../proto/features.ts";
 import type { Epoch, View } from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
+import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { type Context, newId, Problem } from "./context.ts";
 import { callPeer, explain, type Links } from "./links.ts";
 import { CallError, Remote, type RemoteCall } from "./remote.ts";
@@ -27,8 +28,6 @@ const SNAPSHOT_IDLE_MAX_MS = 60_000;
 const IN_FLIGHT_BYTES_MAX = 4 * 1024 * 1024;
 const CHUNK_BYTES = 256 * 1024;
 const DIGEST_BYTES = 32;
-/** Part of the error with which a change stream refuses a position. */
-const OTHER_HISTORY = "the position is not in this cluster's history";
 /** How often a standby reports if no write waits for it. Each report is a log entry. */
 const REPORT_INTERVAL_MS = 1000;
 /** Reports in flight. They overlap, so that a write need not wait for an earlier round trip. */
@@ -242,7 +241,7 @@ export class Follower {
         if (error?.code === GrpcCode.outOfRange) this.#misses += 1;
         const end = (): void =>
           this.#end(session, error === null ? "the stream has ended" : explain(error));
-        if (error?.message.includes(OTHER_HISTORY) === true) this.#reportRefusal(end);
+        if (isErrorNamed(error, "OtherHistory")) this.#reportRefusal(end);
         else end();
       },
     });

@@ -1,6 +1,7 @@
 /** The state of the cluster, and the heartbeat that keeps all views live. */
 import { signal } from "@preact/signals";
 import { hexId } from "../lib/i18n.ts";
+import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { call, Code, consoleRoute, hasCode, type Header, mapCalls, needsLogin } from "./gateway.ts";
 import { type Server, server } from "./server.ts";
 
@@ -66,7 +67,7 @@ async function readStatus(): Promise<void> {
     if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
     status.value = next;
   } catch (error) {
-    if (!(error instanceof Error) || !error.message.endsWith("permission denied")) throw error;
+    if (!isErrorNamed(error, "PermissionDenied")) throw error;
     // Every user may ask for a lease that does not exist, and the answer has the revision.
     await call("lease/timetolive", {}, HEARTBEAT_TIMEOUT_MS);
     statusDenial.value ??= error;

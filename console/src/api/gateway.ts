@@ -1,5 +1,6 @@
 /** Calls to the JSON gateway of the member or the skeinctl that served the page, and the login. */
 import { computed, signal } from "@preact/signals";
+import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { isSkeinctl, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
@@ -38,7 +39,7 @@ interface Login {
 const TIMEOUT_MS = 20_000;
 const STORAGE_KEY = "skein.login";
 /** The member refuses these before it does anything, so the call can be repeated. */
-const LOGIN_ERRORS = /user name is empty|invalid auth token|revision of auth store is old/;
+const LOGIN_ERRORS = ["UserEmpty", "InvalidAuthToken", "AuthOldRevision"] as const;
 
 /** Kept in `sessionStorage`, which no other origin can read and which ends with the tab. */
 export const login = signal(
@@ -113,9 +114,9 @@ async function withLogin<T>(
   try {
     return await attempt(used === null ? {} : { Authorization: used.token });
   } catch (error) {
-    if (!(error instanceof ApiError) || !LOGIN_ERRORS.test(error.message)) throw error;
+    if (!(error instanceof ApiError) || !isErrorNamed(error, ...LOGIN_ERRORS)) throw error;
     // Another change of users or roles has overlapped with the second attempt.
-    if (isRepeated && (used !== null || error.message.includes("is old"))) throw error;
+    if (isRepeated && (used !== null || isErrorNamed(error, "AuthOldRevision"))) throw error;
     if (isRepeated || (used === null ? !isSkeinctl.peek() : password === null)) {
       needsLogin.value = true;
       throw error;
@@ -123,7 +124,7 @@ async function withLogin<T>(
     if (login.peek() === used) {
       renewal ??= renew().finally(() => (renewal = null));
       await renewal.catch((failure: Error) => {
-        if (/authentication failed/.test(failure.message)) needsLogin.value = true;
+        if (isErrorNamed(failure, "AuthFailed")) needsLogin.value = true;
         throw failure;
       });
     }

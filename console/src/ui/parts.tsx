@@ -6,6 +6,7 @@ import { Code, currentUser, hasCode, needsSkein } from "../api/gateway.ts";
 import { type Bytes, escaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
+import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import type { Query } from "./hooks.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
@@ -111,12 +112,12 @@ export function Notice(props: Parent & { tone: Tone; title: string }) {
 /** What the user can do about an error. */
 function remedyOf(error: Error, isChange: boolean): string {
   if (needsSkein(error)) return t("This member runs etcd, which does not provide this data.");
-  if (/console is read-only/.test(error.message)) return "";
+  if (isErrorNamed(error, "ReadOnlyConsole")) return "";
   if (hasCode(error, Code.denied)) {
     const user = currentUser.value ?? "";
     return t("The roles of {user} do not allow this. Ask an administrator for access.", { user });
   }
-  if (/space exceeded/.test(error.message)) return t("The database is full. See the overview.");
+  if (isErrorNamed(error, "NoSpace")) return t("The database is full. See the overview.");
   if (!hasCode(error, Code.network) && !/timed out|deadline/.test(error.message)) return "";
   return isChange
     ? t("The change may still have been applied. Check before you try again.")

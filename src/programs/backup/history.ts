@@ -9,6 +9,7 @@ import { type ChangeBatch, EtcdError } from "../../client/index.ts";
 import { decodeControl } from "../../proto/gen/federationpb.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import { Cursor, readLength, readTag, skipField } from "../../proto/wire.ts";
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import type { Anchor, Backup, Point, Relation } from "./catalog.ts";
 import type { Session } from "./members.ts";
 import { fetchHash } from "./snapshot.ts";
@@ -25,8 +26,9 @@ const LIVE_MS = 1500;
 const OTHER_HISTORY = "the position is not in this cluster's history";
 
 /** What an error of `changesAfter` says about the history; null if it says nothing. */
-export function relationAfter({ code, message }: EtcdError): Relation | null {
-  if (code === "FailedPrecondition" && message.includes(OTHER_HISTORY)) return "other";
+export function relationAfter(error: EtcdError): Relation | null {
+  const { code } = error;
+  if (code === "FailedPrecondition" && isErrorNamed(error, "OtherHistory")) return "other";
   return code === "OutOfRange" || code === "Unimplemented" ? "unknown" : null;
 }
 

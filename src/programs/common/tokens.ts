@@ -1,5 +1,6 @@
 // Makes calls for the callers of a program, who send a name and a password with each request.
 
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { hash, randomBytes } from "node:crypto";
 import { isTokenError } from "../../client/errors.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
@@ -15,17 +16,12 @@ const TOKENS_MAX = 4096;
 const LOGINS_PER_REQUEST_MAX = 3;
 /** etcd's request timeout, with its default election timeout. */
 const TIMEOUT_MS = 7000;
-const REFUSALS = ["PermissionDenied", "AuthFailed", "UserNotFound"];
+const REFUSALS = ["PermissionDenied", "UserNotFound"];
 
 /** True if the cluster has refused a login, a token or a permission. */
 export function isRefused(error: unknown): boolean {
   if (!(error instanceof EtcdError)) return false;
-  // The refusal of a user that has no password has no code of its own.
-  return (
-    isTokenError(error) ||
-    REFUSALS.includes(error.code) ||
-    error.message.includes("authentication failed")
-  );
+  return isTokenError(error) || REFUSALS.includes(error.code) || isErrorNamed(error, "AuthFailed");
 }
 
 /** Splits `name:password` at the first colon. */

@@ -1,4 +1,5 @@
 // Reads and compares any number of keys with bounded memory.
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 
 /** The size that a page should have. The number of keys per page adapts to it. */
 const PAGE_BYTES = 4 * 2 ** 20;
@@ -8,8 +9,6 @@ const PAGE_KEYS_FIRST = 16;
 const PAGE_KEYS_MAX = 10_000;
 /** A page has at most this many times the keys of the one before. */
 const GROWTH_MAX = 4;
-/** How gRPC, a member's memory budget and a shard refuse a large response. */
-const RESPONSE_TOO_LARGE = /larger than max|reply is above/;
 
 type Sized = Readonly<Record<"key" | "value", { readonly length: number }>>;
 
@@ -25,7 +24,7 @@ export async function* scanPages<T extends Sized>(
   let limit = PAGE_KEYS_FIRST;
   for (;;) {
     const page = await read(last, limit).catch((error: Error) => {
-      if (limit > 1 && RESPONSE_TOO_LARGE.test(error.message)) return null;
+      if (limit > 1 && isErrorNamed(error, "MessageTooLarge")) return null;
       throw error;
     });
     if (page === null) {

@@ -3,6 +3,7 @@
 // Invariant: a key is written only by a transaction that compares its revision with the preview's.
 
 import { assert } from "../../base/assert.ts";
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import type { Bytes } from "./store.ts";
 import { type Change, isTooLarge, TXN_BYTES_MAX, txnBytesOf, type UndoPlan } from "./undo-plan.ts";
 
@@ -110,7 +111,7 @@ class UndoWriter {
       outcome = await concurrent.except(keys, () => store.txn(expected, batch));
     } catch (error) {
       if (isTooLarge(error)) return this.#split(batch, error);
-      if (/lease not found/.test(String(error))) return this.#dropExpired(batch, error);
+      if (isErrorNamed(error, "LeaseNotFound")) return this.#dropExpired(batch, error);
       if (!REFUSALS.has(store.statusOf(error))) this.#result.uncertain = batch.length;
       throw error;
     }

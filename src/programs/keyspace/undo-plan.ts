@@ -1,5 +1,6 @@
 // The first half of an undo: which writes lead from the current keys to the past ones.
 
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { ConcurrentWrites } from "./concurrent-writes.ts";
 import { byKey, join } from "./scan.ts";
 import type { KeyRange, Kv, Store, Write } from "./store.ts";
@@ -61,7 +62,7 @@ export function txnBytesOf({ key, past }: Write): number {
 
 /** True if a request was refused for its size or for its number of operations. */
 export function isTooLarge(error: unknown): boolean {
-  return /too many operations|request is too large|larger than max/.test(String(error));
+  return isErrorNamed(error, "TooManyOps", "RequestTooLarge", "MessageTooLarge");
 }
 
 /** Compares values and leases only, because the revisions of a backup may be of another history. */

@@ -4,6 +4,7 @@ import { type Client, EtcdError, type WatchEvent } from "../../client/index.ts";
 import { WatchCompactedError } from "../../client/index.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import type { Expirer } from "./expirer.ts";
 import type { EventHistory } from "./history.ts";
 import { decodeNode, parentOf, REMOVAL_KEY, RESERVED_PREFIX, ROOT, textOf } from "./layout.ts";
@@ -16,7 +17,6 @@ import { hasCode, Snapshot } from "./snapshot.ts";
 const REPLAY_REVISIONS = 10_000;
 /** Time limit of one page of the scan. */
 const PAGE_TIMEOUT_MS = 10_000;
-const TOO_LARGE = /larger than max/;
 const NO_PATHS: ReadonlySet<string> = new Set();
 
 export interface FollowerOptions {
@@ -75,7 +75,7 @@ export class TreeFollower {
    * next scan brings the expirer up to date. @throws any other `error`.
    */
   #skipLarge(error: unknown): void {
-    if (!(error instanceof EtcdError && TOO_LARGE.test(error.message))) throw error;
+    if (!(error instanceof Error && isErrorNamed(error, "MessageTooLarge"))) throw error;
     this.#next = Infinity;
     this.#options.onError(error);
   }
