@@ -4,6 +4,7 @@ import { hostname, networkInterfaces } from "node:os";
 import { splitHostPort } from "../../base/go-url.ts";
 import { toByteString } from "../../base/go/go-text.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
+import { DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
 import { ConsulAgent } from "../../programs/consul/consul.ts";
 import type { DnsResponder, DnsSettings } from "../../programs/consul/dns/responder.ts";
 import { serveUdp, tcpAcceptor } from "../../programs/consul/dns/server.ts";
@@ -41,13 +42,20 @@ export const COMMAND: ProgramCommand = {
     flag("node", "string", "", "unique node name; default: host name, and the port unless 8500"),
     flag("node-meta", "strings", "", "metadata of the node, as key:value"),
     flag("advertise-addr", "string", "", "IP address of the node; default: that of --http-addr"),
+    flag("data-dir", "string", "", "directory in which the agent keeps its instances and checks"),
+    flag("config-dir", "strings", "", "directory with definitions of services and checks in JSON"),
+    flag("leave-on-terminate", "bool", "false", "remove the node at SIGTERM; needs --data-dir"),
+    flag("check-update-interval", "duration", "5m", "delay of a check's new output in the catalog"),
+    flag("default-user", "string", "", "name[:password] of the user for callers without a token"),
+    flag("default-password-file", "string", "", "file with the password of --default-user"),
     flag("datacenter", "string", "dc1", "name of the only data centre"),
     flag("prefix", "string", "consul/", "prefix of all keys in the cluster"),
     flag("registry-prefix", "string", "services/", "the client library's registry; empty: none"),
     flag("domain", "string", "consul", "DNS domain"),
-    flag("dns-user", "string", "", "name[:password] of the user whose permissions DNS has"),
+    flag("dns-user", "string", "", "name[:password] of the user for DNS; default: --default-user"),
     flag("dns-password-file", "string", "", "file with the password of --dns-user"),
-    flag("dns-max-stale", "duration", "10s", "how long DNS answers without reaching the cluster"),
+    flag("dns-max-stale", "duration", "0s", "how long DNS answers without a quorum; 0: for ever"),
+    flag("dns-enable-truncate", "bool", "false", "mark a UDP answer that leaves out instances"),
     CORS_FLAG,
     ...CLIENT_FLAGS,
     ...LISTENER_TLS_FLAGS,
@@ -60,33 +68,28 @@ export const COMMAND: ProgramCommand = {
 
 async function serveConsul(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { platform } = context;
-  const [prefixes, dns] = [prefixesOf(flags), dnsSettingsOf(flags)];
-  const datacenter = flags.text("datacenter").toLowerCase();
-  if (!/^[\w-]{1,63}$/.test(datacenter))
-    throw new UsageError("--datacenter may have letters, digits, - and _");
+  const [prefixes, dns, datacenter] = [
+    prefixesOf(flags),
+    dnsSettingsOf(flags),
+    datacenterOf(flags),
+  ];
   const { auth, ...connection } = clientOptions(flags);
   const client = connect(context, auth === undefined ? connection : { ...connection, auth });
   const callers = connect(context, connection);
+  const local = {
+    dataDir: lockDataDir(context, flags),
+    configDirs: flags.list("config-dir"),
+    outputDelayMs: flags.durationMs("check-update-interval"),
+    wallMs: () => platform.clock.wallMs(),
+  };
   // The agent needs the bound address, so the first requests wait for it.
   const started = Promise.withResolvers<ConsulAgent>();
-  const check = () => started.promise.then((each) => each.problem() ?? each.dns?.problem ?? null);
-  const others = getRoutes({
-    "/health": () => healthReply(check),
-    "/metrics": () => metricsReply(context),
-  });
-  const handler: ExchangeHandler = async (exchange) =>
-    exchange.request.target.startsWith("/v1/")
-      ? (await started.promise).api.handle(exchange)
-      : others(exchange);
-  // The steps run in reverse order, so the agent leaves after its last request.
-  let leave = async (): Promise<void> => {};
-  context.onStop(() => leave());
-  const address = await serveHttp(
-    context,
-    flags.text("http-addr"),
-    handler,
-    await listenerTls(context, flags),
-  );
+  const left = Promise.withResolvers<void>();
+  if (local.configDirs.length > 0) reloadOnHangUp(context, started.promise);
+  // The steps run in reverse order, so the agent stops after its last request.
+  let stop = async (): Promise<void> => {};
+  context.onStop(() => stop());
+  const address = await serveApi(context, flags, started.promise);
   const self = selfOf(flags, address);
   const agent = new ConsulAgent({
     platform,
@@ -98,13 +101,18 @@ async function serveConsul(context: ProgramContext, flags: FlagSet): Promise<voi
     nodeMeta: Object.fromEntries(
       flags.list("node-meta").map((each) => /^([^:]*):?(.*)$/s.exec(each)!.slice(1)),
     ),
+    local,
+    defaultLogin: loginOf(flags, "default"),
+    onLeft: left.resolve,
     dns,
     nowMs: () => platform.clock.monotonicMs(),
     stopping: context.signal,
   });
-  leave = () => agent.leave();
+  await agent.local.open().catch((error: Error) => {
+    throw new ToolError(Exit.error, `cannot read --data-dir or --config-dir: ${error.message}`);
+  });
   const dnsAddress = agent.dns ? await serveDns(context, flags.text("dns-addr"), agent.dns) : "";
-  await serveMetrics(context, flags, check);
+  stop = () => agent.stop(flags.flag("leave-on-terminate") ? "leave" : "stop");
   await agent.start();
   started.resolve(agent);
   platform.logger.log("info", "serving the Consul API", {
@@ -112,7 +120,82 @@ async function serveConsul(context: ProgramContext, flags: FlagSet): Promise<voi
     dns: dnsAddress,
     node: self.Node,
   });
-  await context.serve();
+  const logLeft = (): void => platform.logger.log("info", "the node has left; shutting down");
+  await Promise.race([context.serve(), left.promise.then(logLeft)]);
+}
+
+/** Opens the HTTP listeners, and returns the bound address of the API. */
+async function serveApi(
+  context: ProgramContext,
+  flags: FlagSet,
+  agent: Promise<ConsulAgent>,
+): Promise<string> {
+  const health = () => agent.then((each) => each.problem() ?? each.dns?.problem ?? null);
+  const readiness = () => agent.then((each) => each.unreadiness());
+  const others = getRoutes({
+    "/health": () => healthReply(health),
+    "/readyz": () => healthReply(readiness),
+    "/metrics": () => metricsReply(context),
+  });
+  const handler: ExchangeHandler = async (exchange) =>
+    exchange.request.target.startsWith("/v1/")
+      ? (await agent).api.handle(exchange)
+      : others(exchange);
+  await serveMetrics(context, flags, health, readiness);
+  return serveHttp(context, flags.text("http-addr"), handler, await listenerTls(context, flags));
+}
+
+function reloadOnHangUp(
+  { platform: { logger } }: ProgramContext,
+  agent: Promise<ConsulAgent>,
+): void {
+  process.on("SIGHUP", () => {
+    agent
+      .then(({ local }) => local.reload())
+      .then(
+        () => logger.log("info", "reloaded --config-dir"),
+        ({ message }: Error) =>
+          logger.log("error", "cannot reload --config-dir, so nothing has changed", {
+            error: message,
+          }),
+      );
+  });
+}
+
+/** Creates `--data-dir`, and locks it until the process ends. Returns "" if it is not set. */
+function lockDataDir({ platform: { disk } }: ProgramContext, flags: FlagSet): string {
+  const dir = flags.text("data-dir");
+  if (dir === "" && flags.flag("leave-on-terminate")) {
+    throw new UsageError(
+      "--leave-on-terminate needs --data-dir, or a restart would lose all instances",
+    );
+  }
+  if (dir === "") return dir;
+  try {
+    disk.mkdirSync(dir);
+    syncParentIfAllowed(disk, dir);
+    if (disk.tryLockSync(disk.openSync(`${dir}/lock`, { write: true, create: true }))) return dir;
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    throw new ToolError(Exit.error, `cannot use --data-dir: ${error.message}`);
+  }
+  throw new ToolError(Exit.error, `another agent uses ${dir}; give each agent its own --data-dir`);
+}
+
+function datacenterOf(flags: FlagSet): string {
+  const datacenter = flags.text("datacenter").toLowerCase();
+  if (/^[\w-]{1,63}$/.test(datacenter)) return datacenter;
+  throw new UsageError("--datacenter may have letters, digits, - and _");
+}
+
+/** `name:password` from the flags `--KIND-user` and `--KIND-password-file`. */
+function loginOf(flags: FlagSet, kind: "dns" | "default"): string | undefined {
+  const [user, file] = [flags.text(`${kind}-user`), flags.text(`${kind}-password-file`)];
+  const login = file === "" ? user : `${user}:${readPassword(file, `--${kind}-password-file`)}`;
+  if (login === "" || /^[^:]+:/.test(login)) return login || undefined;
+  throw new UsageError(
+    `--${kind}-user must be name:password, or a name with --${kind}-password-file`,
+  );
 }
 
 function prefixesOf(flags: FlagSet): Prefixes {
@@ -129,15 +212,12 @@ function prefixesOf(flags: FlagSet): Prefixes {
 function dnsSettingsOf(flags: FlagSet): DnsSettings | null {
   if (flags.text("dns-addr") === "") return null;
   const domain = flags.text("domain").toLowerCase().replace(/\.$/, "");
-  const [user, file] = [flags.text("dns-user"), flags.text("dns-password-file")];
-  const staleMsMax = flags.durationMs("dns-max-stale");
+  const staleMsMax = flags.durationMs("dns-max-stale") || Infinity;
   if (!isDnsName(domain)) throw new UsageError("--domain must be a DNS name");
-  if (staleMsMax < DNS_STALE_MS_MIN) throw new UsageError("--dns-max-stale must be at least 2s");
-  const login = file === "" ? user : `${user}:${readPassword(file, "--dns-password-file")}`;
-  if (login !== "" && !/^[^:]+:/.test(login)) {
-    throw new UsageError("--dns-user must be name:password, or a name with --dns-password-file");
-  }
-  return { domain, login: login || undefined, staleMsMax };
+  if (staleMsMax < DNS_STALE_MS_MIN)
+    throw new UsageError("--dns-max-stale must be 0, or at least 2s");
+  const login = loginOf(flags, "dns") ?? loginOf(flags, "default");
+  return { domain, login, staleMsMax, marksTruncation: flags.flag("dns-enable-truncate") };
 }
 
 /** `bound` is the address of the HTTP listener, or the path of its unix socket. */
@@ -153,7 +233,13 @@ function selfOf(flags: FlagSet, bound: string): AgentRecord {
   const Node = flags.text("node") || (port === HTTP_PORT ? hostname() : `${hostname()}-${port}`);
   if (Node.toLowerCase() === REGISTRY_NODE)
     throw new UsageError(`--node: ${REGISTRY_NODE} is reserved`);
-  return { Node, Address, Port: Number(port), Process: `${bound} on ${hostname()} (${Address})` };
+  return {
+    Node,
+    Address,
+    Port: Number(port),
+    Process: `${bound} on ${hostname()} (${Address})`,
+    IsStopped: false,
+  };
 }
 
 /** Returns the bound address, which is the same for TCP and UDP. */
@@ -166,11 +252,11 @@ async function serveDns(
   const bound = await listen(context, address, tcpAcceptor(context.platform, respond));
   const [host, port] = splitHostPort(bound) ?? [];
   if (host === undefined) throw new UsageError("--dns-addr must be host:port");
-  const socket = await serveUdp(context.platform, host, Number(port), respond).catch(
+  const close = await serveUdp(context.platform, host, Number(port), respond).catch(
     (error: Error) => {
       throw new ToolError(Exit.error, `cannot listen on ${address} for UDP: ${error.message}`);
     },
   );
-  context.onStop(() => void socket.close());
+  context.onStop(close);
   return bound;
 }

@@ -254,16 +254,18 @@ export function getRoutes(
   };
 }
 
-/** Serves `/metrics` and `/health` at `--metrics-addr`, if that is set. @throws ToolError */
+/** Serves `/metrics`, `/health` and any `/readyz` at `--metrics-addr`, if set. @throws ToolError */
 export async function serveMetrics(
   context: ProgramContext,
   flags: FlagSet,
   check: HealthCheck,
+  readiness?: HealthCheck,
 ): Promise<void> {
   if (flags.text("metrics-addr") === "") return;
   const handler = getRoutes({
     "/metrics": () => metricsReply(context),
     "/health": () => healthReply(check),
+    ...(readiness && { "/readyz": () => healthReply(readiness) }),
   });
   const address = await serveHttp(context, flags.text("metrics-addr"), handler);
   context.platform.logger.log("info", "serving metrics and health checks", { address });

@@ -20,7 +20,7 @@ const PAGE_FACTOR = 8;
 
 /** Which keys to scan, and in what pages. `timeoutMs` applies to each page. */
 export interface ScanOptions
-  extends KeySelector, Pick<RangeOptions, "revision" | "keysOnly">, CallOptions {
+  extends KeySelector, Pick<RangeOptions, "revision" | "keysOnly" | "serializable">, CallOptions {
   /** The most keys in a page. Default: 10,000. */
   readonly pageKeys?: number;
   /** The size to aim at. Only a page of one key has more than twice as much. Default: 1 MiB. */
@@ -31,6 +31,7 @@ const SCAN_OPTIONS: OptionTypes<Omit<ScanOptions, keyof CallOptions>> = {
   ...SELECTOR_OPTIONS,
   revision: "other",
   keysOnly: "boolean",
+  serializable: "boolean",
   pageKeys: "other",
   pageBytes: "other",
 };
@@ -54,7 +55,7 @@ export class KeyScan implements AsyncIterable<KeyValue> {
     const call = callOptionsOf(options, SCAN_OPTIONS);
     const { key: from, rangeEnd } = selectKeys(key, options);
     this.#read = read;
-    this.#request = { ...call, rangeEnd, keysOnly: options.keysOnly ?? false };
+    this.#request = { ...call, rangeEnd, keysOnly: options.keysOnly ?? false, serializable: options.serializable ?? false };
     this.#pageBytes = positive(options.pageBytes ?? PAGE_BYTES, "pageBytes");
     this.#pageKeys = positive(options.pageKeys ?? PAGE_KEYS, "pageKeys");
     this.#from = from;

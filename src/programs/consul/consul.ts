@@ -4,15 +4,15 @@ import type { Client } from "../../client/index.ts";
 import { orAborted } from "../../client/transport/within.ts";
 import { pause } from "../../client/transport/pause.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
-import { CheckRunner } from "./agent/checks.ts";
 import { Janitor } from "./agent/janitor.ts";
+import { LocalNode, type LocalOptions } from "./agent/local-node.ts";
 import { AgentMembership, leaderOf } from "./agent/membership.ts";
 import type { AgentParts } from "./agent/parts.ts";
 import { DnsResponder, type DnsSettings } from "./dns/responder.ts";
 import { ConsulApi } from "./http/api.ts";
 import { ConsulWriter } from "./model/writer.ts";
 import { ConsulPermissions } from "./permissions.ts";
-import { type FollowOptions, startEpoch } from "./store/follower.ts";
+import { type FollowOptions, raiseFloor } from "./store/follower.ts";
 import { ConsulMirror } from "./store/mirror.ts";
 import type { AgentRecord } from "./store/records.ts";
 import { CHECKS, type Prefixes, SERVICES, SESSIONS } from "./store/tables.ts";
@@ -21,9 +21,9 @@ import { CHECKS, type Prefixes, SERVICES, SESSIONS } from "./store/tables.ts";
 const TICK_MS = 250;
 /** A failure of the background work is logged at most this often. */
 const WARN_INTERVAL_MS = 10_000;
-/** At shutdown, the agent tries for this long to mark its node as critical. */
-const LEAVE_MS = 3000;
-/** The part of the state's memory for changed topics. A new epoch frees it. */
+/** At shutdown, the agent tries for this long to save its state and to tell the cluster. */
+const STOP_MS = 5000;
+/** The part of the state's memory for changed topics. A new floor frees it. */
 const TOPICS_FRACTION = 1 / 16;
 
 export interface ConsulOptions {
@@ -36,11 +36,15 @@ export interface ConsulOptions {
   readonly datacenter: string;
   readonly self: AgentRecord;
   readonly nodeMeta: Readonly<Record<string, string>>;
+  readonly local: LocalOptions;
+  /** See `ApiParts`. */
+  readonly defaultLogin: string | undefined;
+  readonly onLeft: () => void;
   /** Null if DNS is off. */
   readonly dns: DnsSettings | null;
   /** See `FollowOptions.nowMs`. */
   readonly nowMs: () => number;
-  /** Answers the blocking queries, and stops the checks. Call `leave` afterwards. */
+  /** Answers the blocking queries, and stops the checks. Call `stop` afterwards. */
   readonly stopping: AbortSignal;
 }
 
@@ -49,12 +53,12 @@ export class ConsulAgent {
   readonly api: ConsulApi;
   readonly dns: DnsResponder | null;
   readonly mirror: ConsulMirror;
+  readonly local: LocalNode;
   readonly #options: ConsulOptions;
   readonly #follow: FollowOptions;
   readonly #writer: ConsulWriter;
   readonly #permissions: ConsulPermissions;
   readonly #membership: AgentMembership;
-  readonly #checks: CheckRunner;
   readonly #janitor: Janitor;
   #warnedMs = -Infinity;
 
@@ -62,7 +66,8 @@ export class ConsulAgent {
     const { client, prefixes, datacenter, self, nowMs, stopping } = options;
     const { memory, metrics, logger } = options.platform;
     this.#options = options;
-    this.#follow = { client, prefixes, nowMs, bytesMax: memory.totalBytes };
+    const bytesMax = memory.totalBytes;
+    this.#follow = { client, prefixes, node: self.Node, nowMs, bytesMax };
     const mirror = (this.mirror = new ConsulMirror(this.#follow));
     const writer = (this.#writer = new ConsulWriter(this.#follow, mirror));
     const permissions = (this.#permissions = new ConsulPermissions(
@@ -71,9 +76,11 @@ export class ConsulAgent {
       mirror,
     ));
     const warn = this.#warn.bind(this);
-    const parts: AgentParts = { client, mirror, writer, self, nowMs, warn };
-    const membership = (this.#membership = new AgentMembership(parts, options.nodeMeta));
-    const checks = (this.#checks = new CheckRunner(parts));
+    const parts: AgentParts = { client, mirror, writer, self, bytesMax, nowMs, warn };
+    const membership = (this.#membership = new AgentMembership(parts, options.nodeMeta, () =>
+      this.local.send(),
+    ));
+    this.local = new LocalNode(parts, membership, options.local);
     this.#janitor = new Janitor(parts, prefixes.registry !== "");
     const timers = client.platform;
     this.api = new ConsulApi(
@@ -82,7 +89,9 @@ export class ConsulAgent {
         writer,
         permissions,
         membership,
-        checks,
+        local: this.local,
+        defaultLogin: options.defaultLogin,
+        onLeft: options.onLeft,
         datacenter,
         timers,
         stopping,
@@ -98,16 +107,31 @@ export class ConsulAgent {
 
   /** Why the agent cannot do its work; null if it can. */
   problem(): string | null {
-    return this.mirror.problem ?? this.#writer.problem ?? this.#membership.problem;
+    const { mirror, dns, local } = this;
+    if (mirror.problem !== null && dns?.isServing)
+      return `${mirror.problem}; DNS answers are stale`;
+    return mirror.problem ?? this.#writer.problem ?? this.#membership.problem ?? local.problem;
   }
 
-  /** Starts the background work. Resolves after the first attempt to register the node. */
+  /** Why the agent should get no requests; null if it can answer, even if only with stale data. */
+  unreadiness(): string | null {
+    const { mirror, dns } = this;
+    if (mirror.isLoaded && (dns?.isServing ?? true) && !this.#membership.hasRival) return null;
+    return dns?.problem ?? this.problem() ?? "DNS does not know its permissions yet";
+  }
+
+  /**
+   * Starts the background work. Call `local.open` first. Resolves after the first attempt to
+   * register the node.
+   */
   async start(): Promise<void> {
-    void this.mirror.run((reason) => this.#warn("follow the cluster", reason));
-    await this.mirror.sync().catch(() => {});
-    // A stale read in an outage needs to know that authentication was disabled.
-    this.#permissions.grant({ login: undefined, address: "" }, [], false).catch(() => {});
+    const { mirror } = this;
+    void mirror.run((reason) => this.#warn("follow the cluster", reason));
+    // In an outage, requests rely on knowing that authentication is disabled.
+    await Promise.all([mirror.firstState(), this.#permissions.tick(this.#options.nowMs())]);
     await Promise.all([this.#membership.tick(), this.dns?.tick()]);
+    // Heartbeats have had to wait for a long time.
+    if (mirror.problem !== null) this.local.records.excuse();
     void this.#tickUntilStopped();
   }
 
@@ -115,20 +139,26 @@ export class ConsulAgent {
   async tick(): Promise<void> {
     const { state } = this.mirror;
     const isWorking = this.mirror.problem === null && this.#membership.problem === null;
-    const needsEpoch = isWorking && state.topicBytes > TOPICS_FRACTION * this.#follow.bytesMax;
+    const needsFloor = isWorking && state.topicBytes > TOPICS_FRACTION * this.#follow.bytesMax;
     await Promise.all([
       this.#membership.tick(),
       this.#permissions.tick(this.#options.nowMs()),
       this.#janitor.tick(isWorking && leaderOf(state)?.Node === this.#options.self.Node),
-      isWorking ? this.#checks.tick() : null,
-      needsEpoch ? startEpoch(this.#follow) : null,
+      this.local.tick(!this.#permissions.isOpen),
+      needsFloor ? raiseFloor(this.#follow) : null,
       this.dns?.tick(),
     ]);
   }
 
-  /** Tells the other agents that this one has stopped. If that fails, its lease expires. */
-  async leave(): Promise<void> {
-    await orAborted(this.#membership.leave(), AbortSignal.timeout(LEAVE_MS)).catch(() => {});
+  /** Saves the state, and tells the other agents. See `AgentMembership` for the two ways to end. */
+  async stop(how: "stop" | "leave"): Promise<void> {
+    const warn = (error: Error): void =>
+      this.#options.platform.logger.log("warn", `cannot ${how} cleanly`, { error: error.message });
+    const done = this.local
+      .flush()
+      .catch(warn)
+      .then(() => this.#membership[how]());
+    await orAborted(done, AbortSignal.timeout(STOP_MS)).catch(warn);
   }
 
   async #tickUntilStopped(): Promise<void> {
@@ -163,6 +193,9 @@ export class ConsulAgent {
       mirror.state.under(CHECKS.dir).filter(({ record }) => record.Status === "critical");
     gauge("up", "1 if the agent follows the cluster, can write, and has its node.", () =>
       Number(this.problem() === null),
+    );
+    gauge("stale", "1 if the agent is cut off, and DNS and stale reads show an old state.", () =>
+      Number(mirror.problem !== null),
     );
     gauge("instances", "Instances in the catalog.", () => mirror.state.under(SERVICES.dir).length);
     gauge("critical_checks", "Critical checks in the catalog.", () => critical().length);

@@ -58,8 +58,8 @@ export class ConsulPermissions {
   readonly #prefixes: Prefixes;
   readonly #mirror: ConsulMirror;
   readonly #tokens: CallerTokens;
-  /** True if the cluster's last answer has shown that authentication is disabled. */
-  #isOpen = false;
+  /** See `isOpen`. Null before the cluster's first answer. */
+  #isOpen: boolean | null = null;
   #nextAskMs = -Infinity;
   /** By `isStale`: a question without a login that is not sent yet, which callers can share. */
   readonly #unsent = new Map<boolean, Promise<number>>();
@@ -70,6 +70,17 @@ export class ConsulPermissions {
     this.#prefixes = prefixes;
     this.#mirror = mirror;
     this.#tokens = new CallerTokens(client);
+  }
+
+  /** True if authentication was disabled when the cluster last answered. */
+  get isOpen(): boolean {
+    return this.#isOpen === true;
+  }
+
+  /** Like `isOpen`, but first asks a cluster that still has a quorum. Never rejects. */
+  async confirmOpen(): Promise<boolean> {
+    if (this.isOpen && !this.#mirror.isLate) await this.#learn(STALE_TIMEOUT_MS, false);
+    return this.isOpen;
   }
 
   /**
@@ -88,31 +99,47 @@ export class ConsulPermissions {
    * that when it cannot ask the cluster. Never rejects.
    */
   async tick(nowMs: number): Promise<void> {
-    if (!this.#isOpen || nowMs < this.#nextAskMs) return;
+    if (this.#isOpen === false || nowMs < this.#nextAskMs) return;
     this.#nextAskMs = nowMs + OPEN_INTERVAL_MS;
+    await this.#learn(CALL_TIMEOUT_MS, true);
+  }
+
+  async #learn(timeoutMs: number, serializable: boolean): Promise<void> {
     try {
-      await this.#ask(ANY_READ, { token: NO_LOGIN, timeoutMs: CALL_TIMEOUT_MS }, true);
+      await this.#ask(ANY_READ, { token: NO_LOGIN, timeoutMs }, serializable);
+      this.#isOpen ??= true;
     } catch (error) {
       if (isRefused(error)) this.#isOpen = false;
     }
   }
 
-  /** @throws HttpError 403 unless the caller has all `needs`. */
-  async require(caller: ConsulCaller, needs: readonly Need[]): Promise<void> {
+  /** @throws HttpError 403 unless the caller has all `needs`. See `denial` for `isNamed`. */
+  async require(caller: ConsulCaller, needs: readonly Need[], isNamed = true): Promise<void> {
     // One transaction may not name a key in both a put and a deletion.
     for (const group of Map.groupBy(needs, ({ action }) => action).values()) {
       await this.#as(caller, async (options) => {
         await this.#ask(group, options, false).catch((error: unknown) => {
-          throw isDenied(error) ? this.denial(group) : error;
+          throw isDenied(error) ? this.denial(group, isNamed) : error;
         });
       });
     }
   }
 
-  /** The refusal of `needs`, which all have the same action. */
-  denial(needs: readonly Need[]): HttpError {
+  /**
+   * The refusal of `needs`, which all have the same action. It shows the name of a service or of a
+   * session's user only if the caller has named it, because the caller may be unable to read it.
+   */
+  denial(needs: readonly Need[], isNamed = true): HttpError {
+    const shown = (key: string): string =>
+      isNamed
+        ? key
+        : key
+            .replace(/^services\/.*/s, "services/NAME/")
+            .replace(/^sessions\/.*/s, "sessions/USER/");
     const verb = { get: "read", put: "write", delete: "delete" }[needs[0].action];
-    const keys = needs.map(({ key }) => clusterKey(this.#prefixes, key).toString()).join(", ");
+    const keys = needs
+      .map(({ key }) => clusterKey(this.#prefixes, shown(key)).toString())
+      .join(", ");
     return new HttpError(403, `Permission denied: the user needs a role that may ${verb} ${keys}`);
   }
 
@@ -149,7 +176,8 @@ export class ConsulPermissions {
         const revision = await (user === null
           ? this.#askWithoutLogin(isStale)
           : this.#ask(scope.length > 0 ? scope : ANY_READ, options, isStale));
-        if (user === null) this.#isOpen = true;
+        // A lagging member must not undo what a quorum has said.
+        if (user === null && !(isStale && this.#isOpen === false)) this.#isOpen = true;
         return { user, revision, mayRead: () => scope.length > 0 };
       } catch (error) {
         if (!isDenied(error) || user === null) throw error;

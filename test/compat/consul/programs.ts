@@ -52,7 +52,7 @@ async function dig(scene: Scene): Promise<void> {
       ID: `${at}`,
       Address: `10.0.0.${at}`,
     });
-  assert.match(await ask("+noedns", "many.service.consul"), /Truncated[^]*ANSWER: 50/);
+  assert.match(await ask("+noedns", "many.service.consul"), /ANSWER: 3,/);
   assert.match(await ask("+ignore", "many.service.consul"), /ANSWER: 50/);
   assert.match(await ask("+edns=1", "+noednsnegotiation", "many.service.consul"), /BADVERS/);
 }

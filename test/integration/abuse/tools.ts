@@ -11,7 +11,7 @@ const TOOLS: Readonly<Record<string, readonly [listen: string, args: string, rea
   confd: ["metrics-addr", "--backend=etcdv3 --confdir=DIR --user=root:pw", /serving metrics/],
   consul: [
     "http-addr",
-    "--dns-addr=ANY --metrics-addr=ANY --user=root:pw --dns-user=root:pw",
+    "--dns-addr=ANY --metrics-addr=ANY --user=root:pw --dns-user=root:pw --dns-enable-truncate",
     /serving the Consul API/,
   ],
   gateway: ["listen-addr", "start --metrics-addr=ANY", /ready to proxy/],

@@ -36,12 +36,14 @@ test("a client that only makes blocking queries sees every change", async (t) =>
     await writer.send(request);
     const check = async (view: (typeof views)[number]): Promise<void> => {
       const now = await a.http.send(view.line);
-      if (now.index > view.last.index) {
+      if (now.text !== view.last.text) assert.ok(now.index > view.last.index, view.line);
+      // A query that was sent after a change which it cannot see returns the same answer at once.
+      while (now.text !== view.last.text && now.index > view.last.index) {
         view.last = (await view.next)!;
         view.next = block(view.line, view.last.index);
       }
       assert.deepEqual(
-        [view.last.index, view.last.text],
+        [(await b.http.send(view.line)).index, view.last.text],
         [now.index, now.text],
         `${view.line} after ${JSON.stringify(request)}`,
       );

@@ -9,7 +9,7 @@ import type { Listener } from "../../../src/platform/network.ts";
 import { memoryDisk } from "../../../src/embed/memory-disk.ts";
 import { createNodeLogger } from "../../../src/platform/node/logger.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
-import { withResources } from "../../../src/platform/sched/resources.ts";
+import { type ProcessPlatform, withResources } from "../../../src/platform/sched/resources.ts";
 import { ConsulAgent } from "../../../src/programs/consul/consul.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { ConsulHttp } from "./http.ts";
@@ -22,6 +22,8 @@ export interface RigOptions {
   /** Null turns DNS off. */
   readonly dnsLogin?: string | null;
   readonly memoryBytes?: number;
+  readonly dataDir?: string;
+  readonly defaultLogin?: string;
 }
 
 /** A running agent. */
@@ -33,7 +35,7 @@ export async function startAgent(
   endpoints: readonly string[],
   options: RigOptions = {},
 ) {
-  const { node = "a", clock = { nowMs: 0 }, auth, dnsLogin, memoryBytes } = options;
+  const { node = "a", clock = { nowMs: 0 }, auth, dnsLogin, memoryBytes, dataDir = "" } = options;
   const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "console" });
   const platform = withResources(nodePlatform(logger, memoryDisk()), memoryBytes);
   const [client, callers] = [
@@ -47,23 +49,25 @@ export async function startAgent(
     callers,
     prefixes: { own: "consul/", registry: "services/" },
     datacenter: "dc1",
-    self: { Node: node, Address: "127.0.0.1", Port: 8500, Process: `process of ${node}` },
+    self: {
+      Node: node,
+      Address: "127.0.0.1",
+      Port: 8500,
+      Process: `process of ${node}`,
+      IsStopped: false,
+    },
     nodeMeta: {},
-    dns: dnsLogin === null ? null : { domain: "consul", login: dnsLogin, staleMsMax: Infinity },
+    local: { dataDir, configDirs: [], outputDelayMs: 300_000, wallMs: () => 1e12 + clock.nowMs },
+    defaultLogin: options.defaultLogin,
+    onLeft: () => {},
+    dns:
+      dnsLogin === null
+        ? null
+        : { domain: "consul", login: dnsLogin, staleMsMax: Infinity, marksTruncation: false },
     nowMs: () => clock.nowMs,
     stopping: stopping.signal,
   });
-  const [server, exchanges] = [new Http1Server(platform), new Exchanges(platform)];
-  const handler: HttpHandler = (request, response) =>
-    exchanges.serve((each) => agent.api.handle(each), request, response);
-  const listener = (await new Promise<unknown>((resolve) => {
-    const address = { kind: "tcp", host: "127.0.0.1", port: 0 } as const;
-    platform.network.listen(
-      address,
-      (socket) => socket.attach(server.accept(socket, handler)!),
-      resolve,
-    );
-  })) as Listener & { address: { port: number } };
+  const { server, listener } = await serve(platform, agent);
   /** Ends the agent without telling the cluster. */
   const crash = async (): Promise<void> => {
     client.close();
@@ -74,6 +78,7 @@ export async function startAgent(
   };
   t.after(crash);
   const http = new ConsulHttp(`127.0.0.1:${listener.address.port}`);
+  await agent.local.open();
   await agent.start();
   /** Moves the clock, and waits for the work that has become due. */
   const advance = async (ms: number): Promise<void> => {
@@ -87,6 +92,21 @@ export async function startAgent(
       String(platform.metrics.expose()).includes(`skein_consul_blocking_queries ${count}\n`),
     );
   return { agent, client, http, clock, crash, advance, waitsFor, lookUp: lookUp.bind(null, agent) };
+}
+
+async function serve(platform: ProcessPlatform, agent: ConsulAgent) {
+  const [server, exchanges] = [new Http1Server(platform), new Exchanges(platform)];
+  const handler: HttpHandler = (request, response) =>
+    exchanges.serve((each) => agent.api.handle(each), request, response);
+  const listener = (await new Promise<unknown>((resolve) => {
+    const address = { kind: "tcp", host: "127.0.0.1", port: 0 } as const;
+    platform.network.listen(
+      address,
+      (socket) => socket.attach(server.accept(socket, handler)!),
+      resolve,
+    );
+  })) as Listener & { address: { port: number } };
+  return { server, listener };
 }
 
 /** The sorted data of the answers, or the response code if there is none. */

@@ -1,14 +1,14 @@
 // Keeps this process registered as the agent of its node.
 
 import { hash } from "node:crypto";
-import { isIPv6 } from "node:net";
 import type { KeptLease } from "../../../client/index.ts";
-import { OWN_SERVICE } from "../model/catalog.ts";
+import { addressTags } from "../model/catalog.ts";
 import { CALL_TIMEOUT_MS } from "../store/follower.ts";
+import { runningAgents } from "../store/handover.ts";
 import type { WritePlan } from "../store/plan.ts";
-import { AGENT_CHECK, type AgentRecord, type NodeRecord } from "../store/records.ts";
+import { AGENT_CHECK, type AgentRecord, type NodeRecord, OWN_SERVICE } from "../store/records.ts";
 import type { ConsulState } from "../store/state.ts";
-import { agentKey, AGENTS, checkKey, nodeKey, serviceKey } from "../store/tables.ts";
+import { agentKey, checkKey, nodeKey, serviceKey } from "../store/tables.ts";
 import type { AgentParts } from "./parts.ts";
 
 /** A dead agent is noticed after this time, about as fast as by Consul. It outlasts an election. */
@@ -16,13 +16,7 @@ const LEASE_TTL_S = 10;
 
 /** The agent that has run for the longest time. It is the janitor, and is shown as the leader. */
 export function leaderOf(state: ConsulState): AgentRecord | undefined {
-  return state.under(AGENTS.dir).sort((a, b) => a.createRevision - b.createRevision)[0]?.record;
-}
-
-/** Consul's names for the variants of an IP address. */
-export function addressTags<T>(address: string, value: T): Record<string, T> {
-  const family = isIPv6(address) ? "ipv6" : "ipv4";
-  return { [`lan_${family}`]: value, [`wan_${family}`]: value };
+  return runningAgents(state)[0];
 }
 
 /** Invariant: a node has at most one agent. A second process with the same name waits. */
@@ -33,8 +27,16 @@ export class AgentMembership {
   /** False once the lease has been used, so that two live processes do not replace each other. */
   #mayReplace = true;
   #running: Promise<void> | null = null;
+  #hasEnded = false;
+  readonly #sendInstances: () => Promise<void>;
 
-  constructor(parts: AgentParts, meta: Readonly<Record<string, string>>) {
+  /** `sendInstances` brings the node's instances in the catalog up to date. */
+  constructor(
+    parts: AgentParts,
+    meta: Readonly<Record<string, string>>,
+    sendInstances: () => Promise<void>,
+  ) {
+    this.#sendInstances = sendInstances;
     this.#parts = parts;
     const { Node, Address } = parts.self;
     this.node = {
@@ -50,9 +52,32 @@ export class AgentMembership {
   get problem(): string | null {
     const { mirror, self } = this.#parts;
     const agent = mirror.state.get(agentKey(self.Node));
-    if (agent === undefined) return `the node "${self.Node}" is not registered yet`;
-    if (agent.lease === this.#lease?.id) return null;
+    if (agent && agent.lease === this.#lease?.id) return null;
+    if (!agent || this.#isPredecessor(agent.record))
+      return `the node "${self.Node}" is not registered yet`;
     return `the name "${self.Node}" is in use by ${agent.record.Process}; set another --node`;
+  }
+
+  /** True if another process is the agent of this node. */
+  get hasRival(): boolean {
+    const { mirror, self } = this.#parts;
+    const agent = mirror.state.get(agentKey(self.Node));
+    if (!agent || mirror.problem !== null) return false;
+    return agent.lease !== this.#lease?.id && !this.#isPredecessor(agent.record);
+  }
+
+  /** True if the catalog shows this process as the healthy agent of its node. */
+  get isAlive(): boolean {
+    const { mirror, self } = this.#parts;
+    const check = mirror.state.get(checkKey(self.Node, AGENT_CHECK));
+    return this.problem === null && check?.record.Status === "passing";
+  }
+
+  /** True if the node exists, and this process is its agent. The plan then depends on both. */
+  holdsNode(plan: WritePlan): boolean {
+    const { Node } = this.#parts.self;
+    const agent = plan.get(nodeKey(Node)) && plan.get(agentKey(Node));
+    return agent !== undefined && agent.lease === this.#lease?.id;
   }
 
   /** Registers the node, or restores its records. Never rejects. */
@@ -62,17 +87,47 @@ export class AgentMembership {
       .finally(() => (this.#running = null)));
   }
 
-  /** Makes the node critical at once. Its services stay in the catalog, for a restart. */
-  async leave(): Promise<void> {
-    const { mirror, writer, self } = this.#parts;
+  /** Frees the name for a successor. The node keeps its health and sessions for one more lease. */
+  async stop(): Promise<void> {
+    const { client, mirror, writer, self } = this.#parts;
+    this.#hasEnded = true;
     await this.#running;
-    if (mirror.problem !== null) return;
-    await writer.write((plan) => (this.problem === null ? plan.delete(agentKey(self.Node)) : null));
-    await this.#lease?.revoke();
+    if (mirror.problem !== null || this.problem !== null) return;
+    const { id } = this.#lease!;
+    this.#lease!.release();
+    await writer.write((plan) => {
+      if (this.holdsNode(plan)) plan.put(agentKey(self.Node), { ...self, IsStopped: true }, id);
+    });
+    await client.lease.keepAliveOnce(id);
+  }
+
+  /** Removes the node with its instances and sessions. After an error, the agent stays. */
+  async leave(): Promise<void> {
+    const { writer, self } = this.#parts;
+    this.#hasEnded = true;
+    try {
+      await this.#running;
+      await writer.write((plan) => {
+        if (this.hasRival) return;
+        plan.delete(agentKey(self.Node));
+        plan.delete(nodeKey(self.Node));
+      });
+    } catch (error) {
+      this.#hasEnded = false;
+      throw error;
+    }
+    // The copies in the registry end with the lease, at the latest when it expires.
+    await this.#lease?.revoke().catch(() => {});
+  }
+
+  /** This process has the listener, so an earlier process with the same listener has ended. */
+  #isPredecessor({ IsStopped, Process }: AgentRecord): boolean {
+    return IsStopped || (this.#mayReplace && Process === this.#parts.self.Process);
   }
 
   async #join(): Promise<void> {
     const { client, mirror, writer } = this.#parts;
+    if (this.#hasEnded) return;
     // An agent that cannot follow the cluster reports no checks, so it must not look alive.
     if (this.#lease?.lost || mirror.ageMs > LEASE_TTL_S * 1000) {
       this.#lease?.release();
@@ -82,22 +137,29 @@ export class AgentMembership {
     const { id } = (this.#lease ??= await client.lease.keep(LEASE_TTL_S, {
       timeoutMs: CALL_TIMEOUT_MS,
     }));
-    const trial = writer.newPlan();
-    this.#register(trial, id);
-    if (trial.writes.size > 0) await writer.write((plan) => this.#register(plan, id));
+    const wasAlive = this.isAlive;
+    await writer.ensure((plan) => this.#register(plan, id));
     this.#mayReplace = false;
+    // The node must not become healthy while the catalog has old results of its checks.
+    if (!wasAlive) await this.#sendInstances();
+    await writer.ensure((plan) => (this.holdsNode(plan) ? this.#markAlive(plan) : undefined));
   }
 
   #register(plan: WritePlan, lease: bigint): void {
     const { self } = this.#parts;
     const { Node, Port } = self;
     const other = plan.get(agentKey(Node));
-    // This process has the listener, so an earlier process with the same listener has ended.
-    const isPredecessor = this.#mayReplace && other?.record.Process === self.Process;
-    if (other && other.lease !== lease && !isPredecessor) throw new Error(this.problem!);
+    if (other && other.lease !== lease && !this.#isPredecessor(other.record))
+      throw new Error(this.problem!);
     plan.put(agentKey(Node), self, lease);
     plan.put(nodeKey(Node), this.node);
     plan.put(serviceKey(Node, OWN_SERVICE), { Node, ID: OWN_SERVICE, Service: OWN_SERVICE, Port });
+    // Without this check, nobody would notice if the agent died now.
+    if (!plan.get(checkKey(Node, AGENT_CHECK))) this.#markAlive(plan);
+  }
+
+  #markAlive(plan: WritePlan): void {
+    const { Node } = this.#parts.self;
     plan.put(checkKey(Node, AGENT_CHECK), {
       Node,
       CheckID: AGENT_CHECK,

@@ -9,6 +9,8 @@ export interface AgentParts {
   readonly mirror: ConsulMirror;
   readonly writer: ConsulWriter;
   readonly self: AgentRecord;
+  /** See `FollowOptions.bytesMax`. */
+  readonly bytesMax: number;
   /** See `FollowOptions.nowMs`. */
   readonly nowMs: () => number;
   /** Logs that `work` has failed, and will be tried again. */

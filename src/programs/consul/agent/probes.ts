@@ -1,32 +1,30 @@
 // One run of an HTTP, TCP or gRPC check.
 
 import { once } from "node:events";
-import { STATUS_CODES } from "node:http";
+import { validateHeaderName, validateHeaderValue } from "node:http";
 import net from "node:net";
+import { addAbortSignal } from "node:stream";
+import { urlToHttpOptions } from "node:url";
 import { splitHostPort } from "../../../base/go-url.ts";
+import { toByteString } from "../../../base/go/go-text.ts";
 import { Client, type TlsOptions } from "../../../client/index.ts";
 import {
   decodeHealthCheckResponse,
   encodeHealthCheckRequestToBytes,
 } from "../../../proto/gen/grpc-health-v1.ts";
-import { orAborted } from "../../../client/transport/within.ts";
-import { type HttpAnswer, sendHttp } from "../../common/http-client.ts";
-import type { Definition } from "../store/records.ts";
+import { connectVerified } from "../../../client/tls.ts";
+import type { CheckResult } from "../local/checks.ts";
+import { type Definition, OUTPUT_CHARACTERS_MAX } from "../store/records.ts";
+import { type ProbeReply, readReply } from "./http-reply.ts";
 
-/** Consul's limit on the output of a check. */
-export const OUTPUT_CHARACTERS_MAX = 4096;
-/** Of a longer response, only the status counts. */
+/** Of the reply to a gRPC check, which has one small field. */
 const RESPONSE_BYTES_MAX = 32 * 1024;
 /** Go's limit. */
 const REDIRECTS_MAX = 10;
-const REDIRECTS = [301, 302, 303, 307, 308];
+const REDIRECTS_TO_GET = [301, 302, 303];
+const REDIRECTS = [...REDIRECTS_TO_GET, 307, 308];
+const PORTS: Readonly<Record<string, number>> = { "http:": 80, "https:": 443 };
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
-
-/** The fields of a check that a probe sets. */
-export interface CheckResult {
-  readonly Status: string;
-  readonly Output: string;
-}
 
 /** Calls the address of a check. Never rejects. */
 export async function runProbe(definition: Definition, signal: AbortSignal): Promise<CheckResult> {
@@ -36,14 +34,13 @@ export async function runProbe(definition: Definition, signal: AbortSignal): Pro
     : TCP
       ? [probeTcp, `TCP connect ${TCP}`]
       : [probeGrpc, `gRPC check ${GRPC}`];
-  // Node never ends a request that a server answers with an upgrade, not even by its signal.
-  const { Status, Output } = await orAborted(probe(definition, signal), signal).catch(
+  const { Status, Output } = await probe(definition, signal).catch(
     (error: NodeJS.ErrnoException) => ({
       Status: "critical",
       Output: signal.aborted ? "timeout" : error.message || error.code,
     }),
   );
-  return { Status, Output: `${title}: ${Output}`.slice(0, OUTPUT_CHARACTERS_MAX) };
+  return { Status, Output: `${title}: ${Output}`.slice(0, OUTPUT_CHARACTERS_MAX).toWellFormed() };
 }
 
 function tlsOf({ TLSSkipVerify, TLSServerName }: Definition): TlsOptions {
@@ -57,38 +54,62 @@ function hostAndPort(address: string): { host: string; port: number } {
   return { host, port: Number(port) };
 }
 
+/** The request as a byte string. @throws Error if the method or a header could break its form. */
+function requestOf(url: URL, { Method, Header, Body }: Definition): string {
+  const { auth, path } = urlToHttpOptions(url);
+  const lines = new Map<string, string>();
+  const set = (name: string, value: string): void => {
+    validateHeaderName(name);
+    validateHeaderValue(name, toByteString(value));
+    lines.set(name.toLowerCase(), `${name}: ${value}\r\n`);
+  };
+  validateHeaderName(Method);
+  set("Host", url.host);
+  set("User-Agent", "Consul Health Check");
+  set("Accept", "text/plain, text/*, */*");
+  if (auth) set("Authorization", `Basic ${Buffer.from(auth).toString("base64")}`);
+  for (const [name, values] of Object.entries(Header ?? {}))
+    if (!/^(content-length|transfer-encoding)$/i.test(name)) set(name, values.join(", "));
+  if (Body !== "" || !["GET", "HEAD"].includes(Method))
+    set("Content-Length", String(Buffer.byteLength(Body)));
+  set("Connection", "close");
+  return toByteString(`${Method} ${path} HTTP/1.1\r\n${[...lines.values()].join("")}\r\n${Body}`);
+}
+
+async function askHttp(url: URL, definition: Definition, signal: AbortSignal): Promise<ProbeReply> {
+  if (!(url.protocol in PORTS)) throw new Error(`the protocol ${url.protocol} is not supported`);
+  const request = requestOf(url, definition);
+  const [host, port] = [urlToHttpOptions(url).hostname!, Number(url.port || PORTS[url.protocol])];
+  const isSecure = url.protocol === "https:";
+  const socket = isSecure
+    ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1")
+    : net.connect({ host, port });
+  addAbortSignal(signal, socket).on("error", () => {});
+  try {
+    await once(socket, isSecure ? "secureConnect" : "connect", { signal });
+    if (socket.destroyed) throw socket.errored ?? new Error("the connection was closed");
+    socket.write(request, "latin1");
+    return await readReply(socket, definition.Method);
+  } finally {
+    socket.destroy();
+  }
+}
+
 async function probeHttp(definition: Definition, signal: AbortSignal): Promise<CheckResult> {
   const first = new URL(definition.HTTP);
-  const own = Object.entries(definition.Header ?? {}).map(([name, values]) => [
-    name,
-    values.join(", "),
-  ]);
+  let request = { ...definition, Method: definition.Method || "GET" };
   for (let url = first, redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-    let head: HttpAnswer | undefined;
     // The headers and the body may hold a secret, which another server must not get.
-    const isSameServer = url.origin === first.origin;
-    const { status, headers, body } = await sendHttp(url, {
-      method: definition.Method || "GET",
-      headers: {
-        "User-Agent": "Consul Health Check",
-        Accept: "text/plain, text/*, */*",
-        ...Object.fromEntries(isSameServer ? own : []),
-      },
-      body: isSameServer ? definition.Body : "",
-      tls: tlsOf(definition),
-      signal,
-      responseBytesMax: RESPONSE_BYTES_MAX,
-      onHead: (answer) => (head = answer),
-    }).catch((error: Error) => head ?? Promise.reject(error));
-    if (!REDIRECTS.includes(status) || !headers.location || definition.DisableRedirects) {
+    if (url.origin !== first.origin) request = { ...request, Header: null, Body: "" };
+    const { status, statusText, location, body } = await askHttp(url, request, signal);
+    if (!REDIRECTS.includes(status) || !location || definition.DisableRedirects) {
       const Status =
         status >= 200 && status < 300 ? "passing" : status === 429 ? "warning" : "critical";
-      return {
-        Status,
-        Output: `${status} ${STATUS_CODES[status] ?? ""} Output: ${body.toString()}`,
-      };
+      return { Status, Output: `${statusText} Output: ${body}` };
     }
-    url = new URL(headers.location, url);
+    if (REDIRECTS_TO_GET.includes(status) && request.Method !== "HEAD")
+      request = { ...request, Method: "GET", Body: "" };
+    url = new URL(location, url);
   }
   throw new Error(`stopped after ${REDIRECTS_MAX} redirects`);
 }

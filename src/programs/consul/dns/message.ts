@@ -18,10 +18,17 @@ export type Rcode = keyof typeof RCODES;
 
 /** Has room for the longest name, with a cookie and padding. */
 export const QUERY_BYTES_MAX = 1024;
-/** The largest response by UDP without EDNS, with EDNS (RFC 6891 §6.2.5), and by TCP. */
+/** The largest response by UDP without EDNS, with EDNS (a whole datagram), and by TCP. */
 const PLAIN_BYTES_MAX = 512;
-const EDNS_BYTES_MAX = 4096;
+const EDNS_BYTES_MAX = 65_507;
 const TCP_BYTES_MAX = 0xffff;
+/** Consul gives this many answers to a client that accepts only 512 bytes. */
+const PLAIN_ANSWERS_MAX = 3;
+/** A compressed name is this mark plus an offset of 14 bits (RFC 1035 §4.1.4). */
+const POINTER = 0xc000;
+const POINTER_OFFSET_MAX = 0x3fff;
+/** Where the host begins in an SRV record whose own name is compressed. */
+const SRV_HOST_OFFSET = 18;
 const RESPONSE = 0x8000;
 const OPCODE = 0x7800;
 const LABEL_BYTES_MAX = 63;
@@ -30,7 +37,7 @@ const [OPT, BADVERS_OPT] = [0, 1].map((extendedRcode) =>
   encodeRecord({
     name: ".",
     type: "OPT",
-    udpPayloadSize: EDNS_BYTES_MAX,
+    udpPayloadSize: QUERY_BYTES_MAX,
     extendedRcode,
   } as dns.OptAnswer),
 );
@@ -59,6 +66,14 @@ function decode(bytes: Buffer): dns.Packet | null {
   }
 }
 
+/** The address of the host of an SRV record that begins at `offset` in the response. */
+function glueOf({ record, glue }: DnsTarget, offset: number): Buffer {
+  if (offset + SRV_HOST_OFFSET > POINTER_OFFSET_MAX) return glue!;
+  const compressed = Buffer.from(record);
+  compressed.writeUInt16BE(POINTER + offset + SRV_HOST_OFFSET);
+  return compressed;
+}
+
 /** A query and its growing response. */
 export class DnsMessage {
   /** Why the query cannot be answered; null if it can. */
@@ -73,6 +88,7 @@ export class DnsMessage {
   readonly #head: Buffer;
   readonly #hasEdns: boolean = false;
   readonly #isTcp: boolean;
+  readonly #answersMax: number = Infinity;
   #freeBytes = 0;
   #isTruncated = false;
 
@@ -92,6 +108,7 @@ export class DnsMessage {
     this.name = question.name.toLowerCase();
     this.type = question.type;
     this.#hasEdns = opt !== undefined;
+    if (!isTcp && udpBytes === PLAIN_BYTES_MAX) this.#answersMax = PLAIN_ANSWERS_MAX;
     this.#freeBytes =
       (isTcp ? TCP_BYTES_MAX : udpBytes) - this.#head.length - (opt ? OPT.length : 0);
     if (opt && opt.ednsVersion !== 0) this.fault = "BADVERS";
@@ -109,21 +126,29 @@ export class DnsMessage {
   /** Adds the records of the question's type. It begins at `first`, to spread the load. */
   addTargets(targets: readonly DnsTarget[], first: number): void {
     const { type } = this;
-    const added = new Map<string, DnsTarget>();
-    for (let at = 0; at < targets.length && !this.#isTruncated; at++) {
+    const added = new Set<string>();
+    const glues = new Map<string, Buffer>();
+    let [offset, glueBytes] = [this.#head.length, 0];
+    for (let at = 0; at < targets.length; at++) {
       const target = targets[(first + at) % targets.length];
       const isAddress = type === target.type || (type === "ANY" && target.type !== "CNAME");
       const record = type === "SRV" ? target.srv : isAddress ? target.record : undefined;
       const id = type === "SRV" ? `${target.address} ${target.service?.Port}` : target.address;
       if (record === undefined || added.has(id)) continue;
-      if (this.add(this.answers, record)) added.set(id, target);
-      else this.#isTruncated = true;
+      const host = type === "SRV" ? target.host : undefined;
+      const glue = host === undefined || glues.has(host) ? null : glueOf(target, offset);
+      // HAProxy needs the address beside each SRV record. A client of TCP wants all instances.
+      if (!this.#isTcp) glueBytes += glue?.length ?? 0;
+      this.#isTruncated =
+        added.size === this.#answersMax || record.length + glueBytes > this.#freeBytes;
+      if (this.#isTruncated) break;
+      this.add(this.answers, record);
+      added.add(id);
+      offset += record.length;
+      if (glue) glues.set(host!, glue);
     }
     if (type === "SRV") {
-      const glue = new Map(
-        Array.from(added.values(), (each) => [each.glue?.toString("latin1"), each.glue]),
-      );
-      for (const record of glue.values()) if (record) this.add(this.#additionals, record);
+      for (const glue of glues.values()) this.add(this.#additionals, glue);
     } else if (
       added.size === 0 &&
       targets.length > 0 &&
@@ -134,8 +159,8 @@ export class DnsMessage {
     }
   }
 
-  /** The response. It never offers recursion. */
-  encode(rcode: Rcode): Buffer {
+  /** The response. It never offers recursion. See `DnsSettings` for `marksTruncation`. */
+  encode(rcode: Rcode, marksTruncation: boolean): Buffer {
     if (this.#hasEdns) this.#additionals.push(rcode === "BADVERS" ? BADVERS_OPT : OPT);
     const bytes = Buffer.concat([
       this.#head,
@@ -147,7 +172,8 @@ export class DnsMessage {
       RESPONSE | (bytes.readUInt16BE(2) & (OPCODE | dns.RECURSION_DESIRED)) | (RCODES[rcode] & 0xf);
     if (rcode === "NOERROR" || rcode === "NXDOMAIN") flags |= dns.AUTHORITATIVE_ANSWER;
     // After TCP, a client has nothing else to try.
-    if (this.#isTruncated && !this.#isTcp) flags |= dns.TRUNCATED_RESPONSE;
+    const needsTcp = marksTruncation || this.answers.length === 0;
+    if (this.#isTruncated && needsTcp && !this.#isTcp) flags |= dns.TRUNCATED_RESPONSE;
     bytes.writeUInt16BE(flags, 2);
     bytes.writeUInt16BE(this.#head.length > HEADER_BYTES ? 1 : 0, 4);
     bytes.writeUInt16BE(this.answers.length, 6);

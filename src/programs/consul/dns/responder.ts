@@ -5,9 +5,9 @@ import { HttpError } from "../../../edge/http/exchange.ts";
 import { type Logger, logRequestFault } from "../../../platform/logger.ts";
 import type { Counter, Labelled, Metrics } from "../../../platform/metrics.ts";
 import { WHOLE_CATALOG } from "../http/catalog.ts";
-import { OWN_SERVICE } from "../model/catalog.ts";
 import type { ConsulPermissions, Grant } from "../permissions.ts";
 import type { ConsulMirror } from "../store/mirror.ts";
+import { OWN_SERVICE } from "../store/records.ts";
 import { DnsMessage, isQuery, type Rcode } from "./message.ts";
 import { DnsZone, encodeRecord } from "./zone.ts";
 
@@ -24,6 +24,8 @@ export interface DnsSettings {
   readonly login: string | undefined;
   /** Queries fail when the data or the permissions were last confirmed longer ago than this. */
   readonly staleMsMax: number;
+  /** Sets the truncation bit if instances were left out. HAProxy discards such an answer. */
+  readonly marksTruncation: boolean;
 }
 
 interface DnsParts {
@@ -75,17 +77,27 @@ export class DnsResponder {
     return 'DNS queries are refused; set a valid --dns-user, or turn DNS off with --dns-addr=""';
   }
 
+  /** True if queries get answers, which may be stale. */
+  get isServing(): boolean {
+    const { mirror, timers } = this.#parts;
+    if (this.#grant === null || this.#grant === "refused" || !mirror.isLoaded) return false;
+    const ageMs = Math.max(mirror.ageMs, timers.monotonicMs() - this.#grantedMs);
+    return ageMs <= this.#settings.staleMsMax;
+  }
+
   /** Reads the permissions again, if that is due. Never rejects. */
   async tick(): Promise<void> {
     const { permissions, timers, logger, mirror } = this.#parts;
     const nowMs = timers.monotonicMs();
-    if (nowMs < this.#nextGrantMs || mirror.problem !== null) return;
+    const isStale = mirror.problem !== null;
+    // In an outage, the last permissions stay with the last state.
+    if (nowMs < this.#nextGrantMs || !mirror.isLoaded || (isStale && this.#grant !== null)) return;
     this.#nextGrantMs = Infinity;
     try {
       this.#grant = await permissions.grant(
         { login: this.#settings.login, address: "" },
         WHOLE_CATALOG,
-        false,
+        isStale,
       );
       this.#grantedMs = nowMs;
     } catch (error) {
@@ -105,7 +117,7 @@ export class DnsResponder {
       const message = new DnsMessage(bytes, isTcp);
       const rcode = message.fault ?? this.#fill(message);
       this.#answers.with(rcode).add(1);
-      return message.encode(rcode);
+      return message.encode(rcode, this.#settings.marksTruncation);
     } catch (error) {
       logRequestFault(this.#parts.logger, error);
       return null;
@@ -114,12 +126,11 @@ export class DnsResponder {
 
   #fill(message: DnsMessage): Rcode {
     const { name, type, answers } = message;
-    const { domain, staleMsMax } = this.#settings;
-    const { mirror, timers } = this.#parts;
+    const { domain } = this.#settings;
+    const { timers } = this.#parts;
     if (this.#grant === "refused") return "REFUSED";
     if (name !== domain && !name.endsWith(`.${domain}`)) return "REFUSED";
-    const ageMs = Math.max(mirror.ageMs, timers.monotonicMs() - this.#grantedMs);
-    if (this.#grant === null || ageMs > staleMsMax) return "SERVFAIL";
+    if (this.#grant === null || !this.isServing) return "SERVFAIL";
     const found = this.#zone.lookUp(name.slice(0, -domain.length - 1), this.#grant.mayRead);
     if (found === "unsupported" || type === "AXFR" || type === "IXFR") return "NOTIMP";
     if (found !== "unknown") message.addTargets(found, Math.floor(timers.random() * found.length));

@@ -3,6 +3,7 @@
 import dgram from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
+import { networkInterfaces } from "node:os";
 import { hostOf } from "../../../base/address.ts";
 import type { ByteSocket, SocketHandler } from "../../../platform/network.ts";
 import { type ClientConnection, ClientTable } from "../../../platform/sched/client-table.ts";
@@ -13,22 +14,81 @@ import { QUERY_BYTES_MAX } from "./message.ts";
 const CONNECTIONS_MAX = 256;
 /** A connection is closed after this time without a complete query (RFC 7766 §6.2.3). */
 const IDLE_MS = 10_000;
-/** Datagrams that wait for a time slice or for the network. More are dropped, and sent again. */
+/** Datagrams that wait for a time slice. More are dropped, and sent again. */
 const DATAGRAMS_MAX = 2048;
 const DATAGRAMS_PER_HOST_MAX = 256;
+/** Of the responses that one socket has not sent yet. */
+const UNSENT_BYTES_MAX = 1024 * 1024;
+/** A new address of the host, such as that of a container bridge, is served after this time. */
+const ADDRESS_SCAN_MS = 2000;
 const LENGTH_BYTES = 2;
 
 type Respond = (query: Buffer, isTcp: boolean) => Buffer | null;
 type World = Pick<ProcessPlatform, "clock" | "scheduler">;
 
-/** Serves UDP at an IP address, until the socket is closed. @throws Error if it cannot bind. */
+/** The addresses of this host that a wildcard stands for. */
+function addressesBehind(wildcard: string): string[] {
+  try {
+    return Object.entries(networkInterfaces()).flatMap(([name, all]) =>
+      all!
+        .filter(({ family }) => wildcard === "::" || family === "IPv4")
+        .map(({ address, scopeid }) => (scopeid ? `${address}%${name}` : address)),
+    );
+  } catch {
+    // A sandbox may forbid the listing. The wildcard's own socket still answers.
+    return [];
+  }
+}
+
+/**
+ * Serves UDP at an IP address. Returns the function that stops it. @throws Error if it cannot bind.
+ *
+ * A client accepts a response only from the address that it has asked. Node does not report that
+ * address, so a wildcard gets one more socket for each address of the host.
+ */
 export async function serveUdp(
-  { scheduler }: World,
+  world: World,
   host: string,
   port: number,
   respond: Respond,
-): Promise<dgram.Socket> {
-  const socket = dgram.createSocket(isIPv6(host) ? "udp6" : "udp4");
+): Promise<() => void> {
+  const isWildcard = host === "0.0.0.0" || host === "::";
+  // On Linux, `reuseAddr` would let any other user bind the port too.
+  const sharing = process.platform === "linux" ? "reusePort" : "reuseAddr";
+  const receive = udpReceiver(world, respond);
+  const sockets = new Map<string, dgram.Socket>();
+  const close = (address: string): void => {
+    sockets.get(address)?.close();
+    sockets.delete(address);
+  };
+  const open = async (address: string): Promise<void> => {
+    const socket = dgram.createSocket({
+      type: isIPv6(address) ? "udp6" : "udp4",
+      [sharing]: isWildcard,
+    });
+    sockets.set(address, socket);
+    socket.on("message", (query, from) => receive(socket, query, from)).on("error", () => {});
+    await once(socket.bind(port, address), "listening");
+  };
+  let timer = 0;
+  const scan = async (): Promise<void> => {
+    timer = world.clock.startTimer(ADDRESS_SCAN_MS, () => void scan());
+    const wanted = new Set([host, ...addressesBehind(host)]);
+    for (const address of sockets.keys()) if (!wanted.has(address)) close(address);
+    const added = [...wanted].filter((address) => !sockets.has(address));
+    // A new IPv6 address cannot be bound at first, so the next scan tries again.
+    await Promise.all(added.map((address) => open(address).catch(() => close(address))));
+  };
+  await open(host);
+  if (isWildcard) await scan();
+  return () => {
+    world.clock.cancelTimer(timer);
+    for (const address of sockets.keys()) close(address);
+  };
+}
+
+/** Returns the function that answers or queues a datagram. All sockets share its limits. */
+function udpReceiver({ scheduler }: World, respond: Respond) {
   const waiting = new Map<string, number>();
   let waitingCount = 0;
   const count = (address: string, change: number): void => {
@@ -36,29 +96,28 @@ export async function serveUdp(
     waiting.set(address, (waiting.get(address) ?? 0) + change);
     if (waiting.get(address) === 0) waiting.delete(address);
   };
-  const answer = (query: Buffer, from: dgram.RemoteInfo): void => {
+  const answer = (socket: dgram.Socket, query: Buffer, from: dgram.RemoteInfo): void => {
     try {
-      const response = socket.getSendQueueCount() < DATAGRAMS_MAX ? respond(query, false) : null;
+      const response = socket.getSendQueueSize() < UNSENT_BYTES_MAX ? respond(query, false) : null;
       if (response !== null) socket.send(response, from.port, from.address);
     } catch {
       // The socket has been closed, or the sender has forged the port 0.
     }
   };
-  socket.on("message", (query, from) => {
+  return (socket: dgram.Socket, query: Buffer, from: dgram.RemoteInfo): void => {
     if (query.length > QUERY_BYTES_MAX) return;
-    if (scheduler.hasTime("request") && !waiting.has(from.address)) return answer(query, from);
+    if (scheduler.hasTime("request") && !waiting.has(from.address))
+      return answer(socket, query, from);
     if (waitingCount >= DATAGRAMS_MAX || waiting.get(from.address) === DATAGRAMS_PER_HOST_MAX)
       return;
     count(from.address, 1);
     const step = (): true => {
       count(from.address, -1);
-      answer(query, from);
+      answer(socket, query, from);
       return true;
     };
     scheduler.add({ step }, "request", from.address);
-  });
-  await once(socket.bind(port, host), "listening");
-  return socket.on("error", () => {});
+  };
 }
 
 /** Returns the function that serves an accepted TCP connection. */

@@ -26,9 +26,10 @@ export interface DnsTarget {
   readonly address: string;
   readonly type: "A" | "AAAA" | "CNAME";
   readonly record: Buffer;
-  /** Only for an instance of a service. `glue` gives the address of the host that `srv` names. */
+  /** Only for an instance of a service. `glue` has the address of `host`, which `srv` names. */
   readonly service?: ServiceRecord;
   readonly srv?: Buffer;
+  readonly host?: string;
   readonly glue?: Buffer;
 }
 
@@ -147,6 +148,7 @@ export class DnsZone {
       record,
       service,
       srv: srvTo(name),
+      host: name,
       glue: encodeRecord({ name, type, data: address }),
     };
   }

@@ -2,27 +2,16 @@
 
 import { hash } from "node:crypto";
 import { joinHostPort } from "../../../base/address.ts";
+import { HttpError } from "../../../edge/http/exchange.ts";
 import { leaderOf } from "../agent/membership.ts";
 import { type CatalogInstance, instanceOf, statusOf } from "../model/catalog.ts";
-import {
-  AGENT_CHECK,
-  type AgentRecord,
-  type CheckRecord,
-  type NodeRecord,
-  type ServiceRecord,
-} from "../store/records.ts";
+import { runningAgents } from "../store/handover.ts";
+import { AGENT_CHECK, type AgentRecord, type NodeRecord } from "../store/records.ts";
 import { type ConsulState, type Stored, TOPICS } from "../store/state.ts";
-import {
-  agentKey,
-  AGENTS,
-  checkKey,
-  CHECKS,
-  NODES,
-  serviceKey,
-  SERVICES,
-} from "../store/tables.ts";
+import { agentKey, checkKey, CHECKS, NODES, serviceKey, SERVICES } from "../store/tables.ts";
 import { WHOLE_CATALOG } from "./catalog.ts";
-import { allUnder, serveQuery } from "./query.ts";
+import { SHAPES } from "./filter-shapes.ts";
+import { allUnder, type Query, serveQuery } from "./query.ts";
 import { items, json, plain, type Reply, streamed } from "./replies.ts";
 import type { ConsulRequest, Endpoints } from "./request.ts";
 import { agentCheckView, agentServiceView } from "./views.ts";
@@ -34,10 +23,14 @@ const [ALIVE, FAILED] = [1, 4];
 const WORST_FIRST = ["critical", "maintenance", "warning", "passing"];
 const HTTP_STATUSES: Readonly<Record<string, number>> = { passing: 200, warning: 429 };
 
-const isLocal = ({ record }: Stored<ServiceRecord>): boolean => record.IsLocal;
-const isLocalCheck = ({ record }: Stored<CheckRecord>): boolean =>
-  record.IsLocal && record.CheckID !== AGENT_CHECK;
 const addressOf = ({ Address, Port }: AgentRecord): string => joinHostPort(Address, Port);
+
+async function serveLocal<Row>(request: ConsulRequest, query: Query<Row>): Promise<Reply> {
+  const { local } = request.parts;
+  if (!local.isRestored) await request.awaitNode();
+  if (!local.isRestored) throw new HttpError(500, local.refusal!);
+  return serveQuery(request, { ...query, source: "local" });
+}
 
 function memberView(state: ConsulState, node: NodeRecord, dc: string) {
   const agent = state.get(agentKey(node.Node))?.record;
@@ -70,10 +63,10 @@ async function showSelf(request: ConsulRequest): Promise<Reply> {
 /** One instance. This query waits by `?hash`. */
 function showService(request: ConsulRequest): Promise<Reply> {
   const id = request.required("service ID");
-  const rows = (state: ConsulState) => state.only(serviceKey(request.node, id)).filter(isLocal);
+  const rows = (state: ConsulState) => state.only(serviceKey(request.node, id));
   const hashOf = ({ record }: Stored): string =>
     hash("sha256", JSON.stringify(record)).slice(0, 16);
-  return serveQuery(request, {
+  return serveLocal(request, {
     scope: allUnder("services/"),
     topics: [TOPICS.node(request.node, SERVICES)],
     isKnown: (state) => rows(state).some((row) => hashOf(row) === request.params.get("hash")),
@@ -101,15 +94,15 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
   const view = ({ service, checks }: CatalogInstance) => ({
     AggregatedStatus: aggregate(checks),
     Service: agentServiceView(service),
-    Checks: checks.filter(isLocalCheck).map(agentCheckView),
+    Checks: checks.map(agentCheckView),
   });
-  return serveQuery(request, {
+  return serveLocal(request, {
     scope: allUnder("services/"),
     topics: [TOPICS.node(node, SERVICES), TOPICS.node(node, CHECKS)],
     rows: (state) =>
       state
         .under(serviceKey(node))
-        .filter((each) => isLocal(each) && each.record[field] === name)
+        .filter((each) => each.record[field] === name)
         .flatMap((each) => instanceOf(state, each) ?? []),
     entryOf: ({ service }) => service,
     view,
@@ -129,32 +122,35 @@ function showHealth(request: ConsulRequest, field: "ID" | "Service"): Promise<Re
   });
 }
 
-/** They show the catalog's records of this node. The agent has no state of its own. */
+/** None of them needs a quorum, except to check a caller's permissions. */
 export const AGENT_READ_ENDPOINTS: Endpoints = {
   "GET agent/self": showSelf,
   "GET agent/service/": showService,
   "GET agent/health/service/id/": (request) => showHealth(request, "ID"),
   "GET agent/health/service/name/": (request) => showHealth(request, "Service"),
   "GET agent/services": (request) =>
-    serveQuery(request, {
+    serveLocal(request, {
       scope: allUnder("services/"),
       topics: [TOPICS.node(request.node, SERVICES)],
-      rows: (state) => state.under(serviceKey(request.node)).filter(isLocal),
+      rows: (state) => state.under(serviceKey(request.node)),
       entryOf: (row) => row,
       view: agentServiceView,
+      shape: SHAPES.service,
       reply: (rows) => streamed(items(rows, agentServiceView, ({ record }) => record.ID)),
     }),
   "GET agent/checks": (request) =>
-    serveQuery(request, {
+    serveLocal(request, {
       scope: WHOLE_CATALOG,
       topics: [TOPICS.node(request.node, CHECKS)],
-      rows: (state) => state.under(checkKey(request.node)).filter(isLocalCheck),
+      rows: (state) => state.under(checkKey(request.node)),
       entryOf: (row) => row,
       view: agentCheckView,
+      shape: SHAPES.check,
       reply: (rows) => streamed(items(rows, agentCheckView, ({ record }) => record.CheckID)),
     }),
   "GET agent/members": (request) =>
     serveQuery(request, {
+      source: "stale",
       scope: allUnder("nodes/"),
       topics: [TOPICS.table(NODES), TOPICS.table(CHECKS)],
       rows: (state) =>
@@ -170,6 +166,5 @@ export const AGENT_READ_ENDPOINTS: Endpoints = {
     const leader = leaderOf(mirror.state);
     return json(leader && mirror.problem === null ? addressOf(leader) : "");
   },
-  "GET status/peers": async ({ parts }) =>
-    json(parts.mirror.state.under(AGENTS.dir).map(({ record }) => addressOf(record))),
+  "GET status/peers": async ({ parts }) => json(runningAgents(parts.mirror.state).map(addressOf)),
 };

@@ -1,104 +1,83 @@
-// The writes of `/v1/agent`: instances and checks on this agent's node.
+// The writes of `/v1/agent`: instances and checks on this agent's node, and the node's own end.
 
-import { isIP } from "node:net";
 import { HttpError } from "../../../edge/http/exchange.ts";
-import { addressTags } from "../agent/membership.ts";
-import { OUTPUT_CHARACTERS_MAX } from "../agent/probes.ts";
-import { checkFieldsOf, OWN_SERVICE, STATUSES } from "../model/catalog.ts";
+import {
+  addChecks,
+  addService,
+  refuseReserved,
+  removeService,
+  setMaintenance,
+} from "../local/changes.ts";
+import { STATUSES } from "../model/catalog.ts";
+import { AGENT_SERVICE_BODY, SINGLE_CHECK_BODY } from "../model/definitions.ts";
+import { FORCED_TO_LEAVE } from "../model/repair.ts";
 import type { Planner } from "../model/writer.ts";
-import type { WritePlan } from "../store/plan.ts";
-import { AGENT_CHECK, type CheckRecord } from "../store/records.ts";
-import { listOf, struct, text } from "../store/schema.ts";
-import { checkKey, LINKS, nodeKey, serviceKey } from "../store/tables.ts";
-import { AGENT_CHECK_BODY, putChecks, SERVICE_BODY } from "./registration.ts";
+import type { Need } from "../store/plan.ts";
+import { AGENT_CHECK, type CheckRecord, OUTPUT_CHARACTERS_MAX } from "../store/records.ts";
+import { strictStruct, text } from "../store/schema.ts";
+import { agentKey, checkKey, nodeKey, rightOf, RIGHTS, serviceKey } from "../store/tables.ts";
 import { EMPTY, type Reply } from "./replies.ts";
 import type { ConsulRequest, Endpoints } from "./request.ts";
 
-const OWN_CHECKS = struct({ Check: AGENT_CHECK_BODY, Checks: listOf(AGENT_CHECK_BODY) });
-const UPDATE = struct({ Status: text, Output: text });
+const UPDATE = strictStruct({ Status: text, Output: text });
 
-/** Only the node's agent may write, because no other process would run the checks. */
-async function writeLocal(request: ConsulRequest, planner: Planner<void>): Promise<Reply> {
-  const { node, parts } = request;
-  await request.awaitNode();
-  await request.write((plan) => {
-    const problem = plan.get(nodeKey(node))
-      ? parts.membership.problem
-      : "Missing node registration";
-    if (problem !== null) throw new HttpError(500, problem);
+const toWrite = (key: string): Need[] => [{ action: "put", key }];
+
+/**
+ * Changes the agent's own records, and restarts the TTLs of the checks with the ids `renewed`.
+ *
+ * Invariant: the plan that is applied is made after the last wait, and needs no other permission.
+ */
+async function writeLocal(
+  request: ConsulRequest,
+  planner: Planner<void>,
+  renewed: readonly string[] = [],
+  isHeartbeat = false,
+): Promise<Reply> {
+  const { local, mirror } = request.parts;
+  const keys = renewed.map((id) => checkKey(request.node, id));
+  const attempt = async (): Promise<Need[] | null> => {
+    if (local.refusal !== null) throw new HttpError(500, local.refusal);
+    const plan = local.records.newPlan();
     planner(plan);
-    if (
-      plan.writes.has(checkKey(node, AGENT_CHECK)) ||
-      plan.writes.has(serviceKey(node, OWN_SERVICE))
-    ) {
-      throw new HttpError(
-        400,
-        `The ids ${AGENT_CHECK} and ${OWN_SERVICE} belong to the agent itself`,
-      );
-    }
-  });
+    // The write will also replace what was registered through the catalog under the same id.
+    const replaced = [...plan.writes.keys()].flatMap((key) => mirror.state.only(key));
+    const needs = plan.needs.concat(replaced.flatMap((entry) => toWrite(rightOf(entry))));
+    if (!request.isAuthorized(needs)) return needs;
+    await local.commit(plan, keys, isHeartbeat);
+    return null;
+  };
+  if (!local.isRestored) await request.awaitNode();
+  for (let needs: Need[] | null = []; needs !== null; needs = await request.step(attempt))
+    await request.authorize(needs);
   return EMPTY;
 }
 
-/** A check that is registered again keeps its state. */
-function withState(plan: WritePlan, check: CheckRecord): CheckRecord {
-  const { Status, Output } = plan.get(checkKey(check.Node, check.CheckID))?.record ?? check;
-  return { ...check, Status, Output };
+/** Probes count against the share of the user that has registered them. */
+function owned({ user }: ConsulRequest, check: CheckRecord): CheckRecord {
+  return check.Type === "ttl" ? check : { ...check, Owner: user ?? "" };
 }
 
 async function registerService(request: ConsulRequest): Promise<Reply> {
-  const [given, own] = await request.json(
-    (value, name) => [SERVICE_BODY(value, name), OWN_CHECKS(value, name)] as const,
+  const { service, checks } = await request.json(AGENT_SERVICE_BODY);
+  const definition = { service, checks: checks.map((check) => owned(request, check)) };
+  await request.authorize(toWrite(RIGHTS.service(service.Service)), true);
+  return writeLocal(
+    request,
+    (plan) => addService(plan, request.node, definition, request.flag("replace-existing-checks")),
+    checks.map(({ CheckID }) => CheckID),
   );
-  const { ID, Service, Address, Port } = given;
-  const Node = request.node;
-  if (Service === "") throw new HttpError(400, "Missing service name");
-  if (["0.0.0.0", "::", "[::]"].includes(Address))
-    throw new HttpError(400, "Invalid service address");
-  const TaggedAddresses = isIP(Address)
-    ? { ...addressTags(Address, { Address, Port }), ...given.TaggedAddresses }
-    : given.TaggedAddresses;
-  const checks = [own.Check, ...own.Checks]
-    .filter((check) => check !== null)
-    .map((check, at, all) => ({
-      ...check,
-      Node,
-      ServiceID: ID,
-      CheckID: check.CheckID || (all.length > 1 ? `service:${ID}:${at + 1}` : `service:${ID}`),
-      Name: check.Name || `Service '${Service}' check`,
-    }));
-  await writeLocal(request, (plan) => {
-    const service = { ...given, Node, TaggedAddresses, IsLocal: true };
-    plan.put(serviceKey(Node, ID), service);
-    for (const { key, record } of plan.state.linked(LINKS.checks(Node, ID))) {
-      if (checks.some(({ CheckID }) => CheckID === record.CheckID)) continue;
-      if (request.flag("replace-existing-checks")) plan.delete(key);
-      else plan.put(key, { ...record, ...checkFieldsOf(service) });
-    }
-    putChecks(
-      plan,
-      checks.map((check) => withState(plan, check)),
-    );
-  });
-  for (const { CheckID } of checks) await request.parts.checks.renew(checkKey(Node, CheckID));
-  return EMPTY;
 }
 
 async function registerCheck(request: ConsulRequest): Promise<Reply> {
-  const given = await request.json(AGENT_CHECK_BODY);
-  if (!given?.Name) throw new HttpError(400, "Missing check name");
-  const check = { ...given, Node: request.node, CheckID: given.CheckID || given.Name };
-  await writeLocal(request, (plan) => {
-    if (check.ServiceID !== "" && !plan.get(serviceKey(check.Node, check.ServiceID))) {
-      throw new HttpError(500, `ServiceID "${check.ServiceID}" does not exist`);
-    }
-    putChecks(plan, [withState(plan, check)]);
-  });
-  await request.parts.checks.renew(checkKey(check.Node, check.CheckID));
-  return EMPTY;
+  const check = await request.json(SINGLE_CHECK_BODY);
+  if (check.Name === "") throw new HttpError(400, "Missing check name");
+  return writeLocal(request, (plan) => addChecks(plan, request.node, [owned(request, check)]), [
+    check.CheckID,
+  ]);
 }
 
-/** Sets the state of a TTL check. An unchanged state costs no write. */
+/** A heartbeat, which sets the state of a TTL check. */
 async function report(
   request: ConsulRequest,
   Status: string,
@@ -106,59 +85,78 @@ async function report(
 ): Promise<Reply> {
   if (!STATUSES.includes(Status)) throw new HttpError(400, `Invalid check status: '${Status}'`);
   const key = checkKey(request.node, request.name);
-  const write = () =>
-    writeLocal(request, (plan) => {
-      const check = plan.get(key)?.record;
-      if (!check?.IsLocal || check.Type !== "ttl") {
-        throw new HttpError(500, `CheckID "${request.name}" does not have associated TTL`);
-      }
-      plan.put(key, { ...check, Status, Output: output.slice(0, OUTPUT_CHARACTERS_MAX) });
-    });
-  await write();
-  return (await request.parts.checks.renew(key)) ? write() : EMPTY;
+  const planner: Planner<void> = (plan) => {
+    const check = plan.get(key)?.record;
+    if (check?.Type !== "ttl") {
+      throw new HttpError(500, `CheckID "${request.name}" does not have associated TTL`);
+    }
+    plan.put(key, { ...check, Status, Output: output.slice(0, OUTPUT_CHARACTERS_MAX) });
+  };
+  try {
+    return await writeLocal(request, planner, [request.name], true);
+  } catch (error) {
+    // A cluster that only reads, as with a full disk, knows the user but cannot check a write.
+    if (request.user && !(error instanceof HttpError)) request.parts.local.records.excuse([key]);
+    throw error;
+  }
 }
 
-/** Maintenance is a critical check. The service id "" stands for the whole node. */
-function setMaintenance(request: ConsulRequest, serviceId: string): Promise<Reply> {
-  const { node: Node, params } = request;
+function maintain(request: ConsulRequest, serviceId: string): Promise<Reply> {
+  const { node, params } = request;
   if (!params.get("enable")) throw new HttpError(400, "Missing value for enable");
-  const [CheckID, Name, what] = serviceId
-    ? [`_service_maintenance:${serviceId}`, "Service Maintenance Mode", "service"]
-    : ["_node_maintenance", "Node Maintenance Mode", "node"];
-  const Notes =
-    params.get("reason") ||
-    `Maintenance mode is enabled for this ${what}, but no reason was provided. ` +
-      "This is a default message.";
-  const key = checkKey(Node, CheckID);
-  return writeLocal(request, (plan) => {
-    const service = serviceId ? plan.get(serviceKey(Node, serviceId)) : null;
-    if (service === undefined)
-      throw new HttpError(404, `No service registered with ID "${serviceId}"`);
-    if (!request.flag("enable")) return plan.delete(key);
-    plan.put(key, {
-      ...(service && checkFieldsOf(service.record)),
-      Node,
-      CheckID,
-      Name,
-      Status: "critical",
-      Notes: plan.get(key)?.record.Notes ?? Notes,
-      Type: "maintenance",
-      IsLocal: true,
-    });
-  });
+  const reason = request.flag("enable") ? (params.get("reason") ?? "") : null;
+  return writeLocal(request, (plan) => setMaintenance(plan, node, serviceId, reason));
 }
 
-/** Each answers with an empty body, once the catalog has the change. */
-export const AGENT_WRITE_ENDPOINTS: Endpoints = {
+async function reload(request: ConsulRequest): Promise<Reply> {
+  const { local } = request.parts;
+  await request.authorize(toWrite(RIGHTS.node(request.node)));
+  await local.reload().catch((error: Error) => {
+    throw new HttpError(500, `Failed to reload, so nothing has changed: ${error.message}`);
+  });
+  await local.flush();
+  return EMPTY;
+}
+
+async function leave(request: ConsulRequest): Promise<Reply> {
+  await request.authorize(toWrite(RIGHTS.node(request.node)));
+  await request.parts.membership.leave();
+  request.parts.onLeft();
+  return EMPTY;
+}
+
+/** As in Consul, an agent that is alive keeps its node. */
+async function forceLeave(request: ConsulRequest): Promise<Reply> {
+  const name = request.required("node name");
+  await request.write(
+    (plan) => {
+      const check = plan.get(checkKey(name, AGENT_CHECK));
+      if (!check?.record.IsLocal)
+        throw new HttpError(500, `agent: No node found with name '${name}'`);
+      if (plan.get(agentKey(name))?.record.IsStopped ?? true) plan.delete(nodeKey(name));
+      else plan.put(check.key, { ...check.record, Notes: FORCED_TO_LEAVE });
+    },
+    toWrite(RIGHTS.node(name)),
+  );
+  return EMPTY;
+}
+
+/** They need the cluster only to check a caller's permissions. Each answers with an empty body. */
+export const LOCAL_WRITE_ENDPOINTS: Endpoints = {
   "PUT agent/service/register": registerService,
   "PUT agent/service/deregister/": (request) =>
-    writeLocal(request, (plan) => plan.delete(serviceKey(request.node, request.name))),
-  "PUT agent/service/maintenance/": (request) =>
-    setMaintenance(request, request.required("service ID")),
-  "PUT agent/maintenance": (request) => setMaintenance(request, ""),
+    writeLocal(request, (plan) => {
+      refuseReserved(request.node, serviceKey(request.node, request.name));
+      removeService(plan, request.node, request.name);
+    }),
+  "PUT agent/service/maintenance/": (request) => maintain(request, request.required("service ID")),
+  "PUT agent/maintenance": (request) => maintain(request, ""),
   "PUT agent/check/register": registerCheck,
   "PUT agent/check/deregister/": (request) =>
-    writeLocal(request, (plan) => plan.delete(checkKey(request.node, request.name))),
+    writeLocal(request, (plan) => {
+      refuseReserved(request.node, checkKey(request.node, request.name));
+      plan.delete(checkKey(request.node, request.name));
+    }),
   "PUT agent/check/pass/": (request) => report(request, "passing"),
   "PUT agent/check/warn/": (request) => report(request, "warning"),
   "PUT agent/check/fail/": (request) => report(request, "critical"),
@@ -166,4 +164,11 @@ export const AGENT_WRITE_ENDPOINTS: Endpoints = {
     const { Status, Output } = await request.json(UPDATE);
     return report(request, Status, Output);
   },
+  "PUT agent/reload": reload,
+};
+
+/** They remove a node from the catalog, with its instances and sessions. */
+export const LEAVE_ENDPOINTS: Endpoints = {
+  "PUT agent/leave": leave,
+  "PUT agent/force-leave/": forceLeave,
 };

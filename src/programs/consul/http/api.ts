@@ -2,14 +2,15 @@
 
 import { EtcdError, GrpcCode } from "../../../client/index.ts";
 import { type Answer, type Exchange, HttpError } from "../../../edge/http/exchange.ts";
+import { notSupported } from "../model/definitions.ts";
 import type { Counter, Labelled, Metrics } from "../../../platform/metrics.ts";
 import { AGENT_READ_ENDPOINTS } from "./agent-reads.ts";
-import { AGENT_WRITE_ENDPOINTS } from "./agent-writes.ts";
+import { LEAVE_ENDPOINTS, LOCAL_WRITE_ENDPOINTS } from "./agent-writes.ts";
 import { CATALOG_ENDPOINTS } from "./catalog.ts";
 import { KV_ENDPOINTS } from "./kv.ts";
 import { REGISTRATION_ENDPOINTS } from "./registration.ts";
 import { plain, untilAborted } from "./replies.ts";
-import { type ApiParts, ConsulRequest, notSupported } from "./request.ts";
+import { type ApiParts, ConsulRequest } from "./request.ts";
 import { SESSION_ENDPOINTS } from "./sessions.ts";
 
 /** Has room for the longest key with every byte escaped. It bounds the work for parameters. */
@@ -22,13 +23,15 @@ export const ROUTES = [
   CATALOG_ENDPOINTS,
   REGISTRATION_ENDPOINTS,
   AGENT_READ_ENDPOINTS,
-  AGENT_WRITE_ENDPOINTS,
+  LOCAL_WRITE_ENDPOINTS,
+  LEAVE_ENDPOINTS,
 ]
   .flatMap((endpoints) => Object.entries(endpoints))
   .map(([line, serve]) => ({
     method: line.split(" ")[0],
     path: `/v1/${line.split(" ")[1]}`,
     serve,
+    isLocal: line in LOCAL_WRITE_ENDPOINTS,
   }))
   .sort((a, b) => b.path.length - a.path.length);
 
@@ -119,6 +122,7 @@ export class ConsulApi {
     const request = await exchange.step(
       () => new ConsulRequest(this.#parts, exchange, path.slice(route.path.length), query),
     );
+    request.isLocal = route.isLocal;
     request.checkDatacenter(request.params.get("dc"));
     for (const name of ["ns", "partition", "peer"]) {
       if ((request.params.get(name) || "default") !== "default")

@@ -6,6 +6,7 @@ import type { Need } from "../store/plan.ts";
 import type { CheckRecord, NodeRecord } from "../store/records.ts";
 import { type ConsulState, type Stored, TOPICS } from "../store/state.ts";
 import { checkKey, CHECKS, nodeKey, NODES, RIGHTS, serviceKey, SERVICES } from "../store/tables.ts";
+import { SHAPES } from "./filter-shapes.ts";
 import { allUnder, serveQuery } from "./query.ts";
 import { items, json, type Reply, streamed } from "./replies.ts";
 import type { ConsulRequest, Endpoints } from "./request.ts";
@@ -40,14 +41,17 @@ function instancesQuery(request: ConsulRequest, hasHealth: boolean) {
     topics: hasHealth ? [TOPICS.service(name), TOPICS.health(name)] : [TOPICS.service(name)],
     rows: (state: ConsulState) => instancesOf(state, name).filter(isWanted),
     entryOf: ({ service }: CatalogInstance) => service,
+    joined: ({ node, checks }: CatalogInstance) => (hasHealth ? [node, ...checks] : [node]),
   };
 }
 
 function listServices(request: ConsulRequest): Promise<Reply> {
   const isWanted = nodeFilter(request);
+  const dependsOnNodes = request.params.has("node-meta") || request.params.has("filter");
   return serveQuery(request, {
     scope: allUnder("services/"),
-    topics: [TOPICS.table(SERVICES), TOPICS.table(NODES)],
+    shape: SHAPES.catalogService,
+    topics: [dependsOnNodes ? TOPICS.allServices : TOPICS.table(SERVICES)],
     rows: (state) =>
       state
         .under(NODES.dir)
@@ -74,6 +78,8 @@ function showNode(request: ConsulRequest, isArray: boolean): Promise<Reply> {
   return serveQuery(request, {
     scope: WHOLE_CATALOG,
     topics: [TOPICS.node(name, NODES), TOPICS.node(name, SERVICES)],
+    shape: SHAPES.service,
+    heading: (state) => state.only(nodeKey(name)),
     rows(state) {
       node = state.get(nodeKey(name));
       return state.under(serviceKey(name));
@@ -105,6 +111,7 @@ function listChecks(
     rows,
     entryOf: (row) => row,
     view: checkView,
+    shape: SHAPES.check,
   });
 }
 
@@ -125,6 +132,7 @@ export const CATALOG_ENDPOINTS: Endpoints = {
     serveQuery(request, {
       scope: allUnder("nodes/"),
       topics: [TOPICS.table(NODES)],
+      shape: SHAPES.node,
       rows: (state) => state.under(NODES.dir).filter(nodeFilter(request)),
       entryOf: (row) => row,
       view: (row) => nodeView(row, request.parts.datacenter),
@@ -133,10 +141,12 @@ export const CATALOG_ENDPOINTS: Endpoints = {
     serveQuery(request, {
       ...instancesQuery(request, false),
       view: (row) => catalogServiceView(row, request.parts.datacenter),
+      shape: SHAPES.catalogService,
     }),
   "GET health/service/": (request) =>
     serveQuery(request, {
       ...instancesQuery(request, true),
+      shape: SHAPES.health,
       view: ({ node, service, checks }) => ({
         Node: nodeView(node, request.parts.datacenter),
         Service: serviceView(service),
@@ -157,7 +167,10 @@ export const CATALOG_ENDPOINTS: Endpoints = {
   },
   "GET health/state/": (request) => {
     const status = request.required("check state");
-    return listChecks(request, [TOPICS.table(CHECKS), TOPICS.table(NODES)], (state) =>
+    const ofNodes = request.params.has("node-meta")
+      ? [TOPICS.table(NODES), TOPICS.allServices]
+      : [];
+    return listChecks(request, [TOPICS.table(CHECKS), ...ofNodes], (state) =>
       state
         .under(NODES.dir)
         .filter(nodeFilter(request))

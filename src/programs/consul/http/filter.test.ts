@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseFilter } from "./filter.ts";
+import { type Shape, SHAPES } from "./filter-shapes.ts";
 
 const ITEM = {
   Port: 80,
@@ -9,6 +10,7 @@ const ITEM = {
   Checks: [{ S: "x" }, { S: "y" }],
   None: null,
 };
+const SHAPE: Shape = { Port: 0, Tags: [""], Meta: { "*": "" }, Checks: [{ S: "" }], None: [""], Kind: "", On: false };
 
 test("operators, selectors and precedence", () => {
   for (const [holds, fails] of [
@@ -17,10 +19,12 @@ test("operators, selectors and precedence", () => {
     ["Meta contains `k.1`", "Meta contains constructor"],
     ['Meta["k.1"] == "v w"', "Meta.other == v"],
     ["Checks.S == y", "Checks.S == z"],
+    ['Kind == ""', 'Meta.other == ""'],
+    ["On == false", "On == T"],
     ["None is empty", "None is not empty"],
     ["Port == 80 or Port == 1 and b in Tags", "(Port == 80 or Port == 1) and not a in Tags"],
   ]) {
-    assert.deepEqual([parseFilter(holds)!(ITEM), parseFilter(fails)!(ITEM)], [true, false], holds);
+    assert.deepEqual([parseFilter(holds, SHAPE)!(ITEM), parseFilter(fails, SHAPE)!(ITEM)], [true, false], holds);
   }
 });
 
@@ -34,6 +38,24 @@ test("a filter that is not understood is refused, and never ignored", () => {
     "a matches b",
     "(".repeat(5000),
   ]) {
-    assert.throws(() => parseFilter(text), { status: 400 }, text);
+    assert.throws(() => parseFilter(text, SHAPE), { status: 400 }, text);
+  }
+});
+
+test("a misspelt field, or an operator or value of the wrong type, is refused without any row", () => {
+  for (const [valid, wrong] of [
+    ["Service.Port == 1", "service.Port == 1"],
+    ["Service.Port != -1", "Service.Port == x"],
+    ["x in Service.Tags", "x not in Service.Tag"],
+    ["Service.Tags is empty", "Service.Tags == x"],
+    ["Service.Meta.a == 1", "Service.Meta.a.b == 1"],
+    ["Checks.Status != passing", "Checks.State != passing"],
+    ["Checks is empty", "Service is empty"],
+    ["x in Service.Service", "1 in Service.Port"],
+    ["Service.Connect.Native == true", "Service.Connect.Native == yes"],
+    ["Node.Meta.constructor == x", "Node.constructor == x"],
+  ]) {
+    parseFilter(valid, SHAPES.health);
+    assert.throws(() => parseFilter(`${valid} or ${wrong}`, SHAPES.health), { status: 400 }, wrong);
   }
 });

@@ -1,7 +1,8 @@
 // The language of `?filter`, such as `Service.Meta.version == 2 and canary not in Service.Tags`.
 
 import { HttpError } from "../../../edge/http/exchange.ts";
-import { notSupported } from "./request.ts";
+import { notSupported } from "../model/definitions.ts";
+import { type Shape, shapeAt } from "./filter-shapes.ts";
 
 /** Bounds the depth of an expression and its work for each row. */
 const FILTER_CHARACTERS_MAX = 1024;
@@ -10,11 +11,11 @@ const TOKEN = /"(?:[^"\\]|\\.)*"|`[^`]*`|[=!]=|[\w./-]+|\S/g;
 type Test = (item: unknown) => boolean;
 
 /** Null for an empty filter. @throws HttpError 400 */
-export function parseFilter(text: string): Test | null {
+export function parseFilter(text: string, shape: Shape): Test | null {
   if (text.trim() === "") return null;
   if (text.length > FILTER_CHARACTERS_MAX) refuse(`at most ${FILTER_CHARACTERS_MAX} characters`);
   const tokens: string[] = text.match(TOKEN)!;
-  const test = parseOr(tokens);
+  const test = parseOr(tokens, shape);
   return tokens.length === 0 ? test : refuse(`the end instead of ${tokens[0]}`);
 }
 
@@ -27,27 +28,27 @@ function take(tokens: string[], word: string): boolean {
   return tokens[0] === word && tokens.shift() === word;
 }
 
-function parseOr(tokens: string[]): Test {
-  const groups = [[parseTerm(tokens)]];
+function parseOr(tokens: string[], shape: Shape): Test {
+  const groups = [[parseTerm(tokens, shape)]];
   for (;;) {
     if (take(tokens, "or")) groups.push([]);
     else if (!take(tokens, "and")) break;
-    groups.at(-1)!.push(parseTerm(tokens));
+    groups.at(-1)!.push(parseTerm(tokens, shape));
   }
   return (item) => groups.some((terms) => terms.every((test) => test(item)));
 }
 
-function parseTerm(tokens: string[]): Test {
+function parseTerm(tokens: string[], shape: Shape): Test {
   if (take(tokens, "not")) {
-    const test = parseTerm(tokens);
+    const test = parseTerm(tokens, shape);
     return (item) => !test(item);
   }
-  if (!take(tokens, "(")) return parseMatch(tokens);
-  const test = parseOr(tokens);
+  if (!take(tokens, "(")) return parseMatch(tokens, shape);
+  const test = parseOr(tokens, shape);
   return take(tokens, ")") ? test : refuse(")");
 }
 
-function parseMatch(tokens: string[]): Test {
+function parseMatch(tokens: string[], shape: Shape): Test {
   const left = parseOperand(tokens);
   take(tokens, "is");
   const isNegated = take(tokens, "not") || tokens[0] === "!=";
@@ -57,14 +58,31 @@ function parseMatch(tokens: string[]): Test {
   if (!["==", "!=", "in", "contains", "empty"].includes(operator)) refuse("an operator");
   const right = operator === "empty" ? [] : parseOperand(tokens);
   const [path, value] = operator === "in" ? [right, left.join(".")] : [left, right.join(".")];
+  const type =
+    shapeAt(shape, path) ?? refuse(`a field, but Selector "${path.join(".")}" is not valid`);
+  const isEquality = operator.endsWith("=");
+  const isCollection = Array.isArray(type) || (typeof type === "object" && "*" in type);
+  if (isEquality ? typeof type === "object" : !isCollection && type !== "") {
+    refuse(`another operator than ${operator} for ${path.join(".")}`);
+  }
+  const wanted = coerce(value, type);
+  // A view leaves out some fields that are zero. A missing key of a map equals nothing.
+  const zero = shapeAt(shape, [...path.slice(0, -1), "*"]) === undefined ? type : undefined;
   const holds = (field: unknown): boolean => {
-    if (operator.endsWith("="))
-      return [field].flat().some((each) => each === value || JSON.stringify(each) === value);
+    if (isEquality) return (field ?? zero) === wanted;
     const parts =
       typeof field === "string" || Array.isArray(field) ? field : Object.keys(field ?? {});
     return operator === "empty" ? parts.length === 0 : parts.includes(value);
   };
   return (item) => select(item, path).some((field) => holds(field) !== isNegated);
+}
+
+function coerce(value: string, type: Shape): unknown {
+  if (type === 0)
+    return /^-?\d+$/.test(value) ? Number(value) : refuse(`a number instead of ${value}`);
+  if (type !== false) return value;
+  if (!/^(1|t|true|0|f|false)$/i.test(value)) refuse(`true or false instead of ${value}`);
+  return /^[1t]/i.test(value);
 }
 
 /** A value or a selector, as its parts between dots and in brackets. */

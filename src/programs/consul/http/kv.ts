@@ -3,15 +3,25 @@
 import { parseUint64 } from "../../../base/go/go-number.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { notSupported } from "../model/definitions.ts";
 import { applyKeyOp, type KeyOp, needOf, type Pair, pairOf, refusalOf } from "../model/keys.ts";
 import { PENDING, type WritePlan } from "../store/plan.ts";
-import { decodeJson, integer, listOf, nullable, struct, text, uint64 } from "../store/schema.ts";
+import {
+  decodeJson,
+  integer,
+  listOf,
+  nullable,
+  strictStruct,
+  struct,
+  text,
+  uint64,
+} from "../store/schema.ts";
 import type { KeyMeta } from "../store/records.ts";
 import { type Stored, TOPICS } from "../store/state.ts";
-import { type Key, KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
+import { KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
 import { replyBytes, ROW_BYTES, serveQuery } from "./query.ts";
 import { items, json, NOT_FOUND, plain, type Reply, streamed } from "./replies.ts";
-import { type ConsulRequest, type Endpoints, notSupported } from "./request.ts";
+import { type ConsulRequest, type Endpoints } from "./request.ts";
 
 /** Consul's limits. */
 const BODY_BYTES_MAX = 512 * 1024;
@@ -25,7 +35,10 @@ const TREE_KEY_BYTES = 1024;
 const TXN = listOf(
   struct({
     KV: nullable(
-      struct({ Verb: text, Key: text, Value: text, Flags: uint64, Index: integer, Session: text }),
+      strictStruct(
+        { Verb: text, Key: text, Value: text, Flags: uint64, Index: integer, Session: text },
+        ["Namespace", "Partition"],
+      ),
     ),
   }),
 );
@@ -65,35 +78,36 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
     const at = separator === "" ? -1 : name.indexOf(separator, nameBytes.length);
     return at < 0 ? name : name.slice(0, at + separator.length);
   };
-  const metas = new Map<string, Stored<KeyMeta>>();
-  const nameOf = (row: Stored): string => row.key.slice(VALUES.dir.length);
-  const view = (row: Stored<string>) =>
-    pairView(pairOf(row, metas.get(keyIn(KEY_METAS, nameOf(row)))));
+  type Row = readonly [value: Stored<string>, meta: Stored<KeyMeta> | undefined];
+  const nameOf = (value: Stored): string => value.key.slice(VALUES.dir.length);
+  const view = ([value, meta]: Row) => pairView(pairOf(value, meta));
   return serveQuery(request, {
     scope: [{ action: "get", key, prefix }],
     isRefusable: !prefix,
     topics: [prefix ? key : TOPICS.key(key)],
     index: (state) => (prefix ? undefined : state.get(key)?.modRevision),
-    rows(state) {
-      const select = <T>(at: Key<T>): Stored<T>[] => (prefix ? state.under(at) : state.only(at));
-      for (const meta of select(keyIn(KEY_METAS, nameBytes))) metas.set(meta.key, meta);
-      return select(key);
-    },
-    entryOf: (row) => row,
-    view: (row) => ({ Key: fromByteString(nameOf(row)) }),
+    rows: (state) =>
+      (prefix ? state.under(key) : state.only(key)).map((value): Row => [
+        value,
+        state.get(keyIn(KEY_METAS, nameOf(value))),
+      ]),
+    entryOf: ([value]) => value,
+    view,
     reply(rows) {
       if (params.has("keys") && (rows.length > 0 || nameBytes === "")) {
-        return streamed(items(new Set(rows.map((row) => shortened(nameOf(row)))), fromByteString));
+        return streamed(
+          items(new Set(rows.map(([value]) => shortened(nameOf(value)))), fromByteString),
+        );
       }
       if (rows.length === 0) return NOT_FOUND;
-      if (!prefix && params.has("raw")) return plain(200, Buffer.from(rows[0].record, "latin1"));
+      if (!prefix && params.has("raw")) return plain(200, Buffer.from(rows[0][0].record, "latin1"));
       return streamed(items(rows, view));
     },
   });
 }
 
 /** Runs all operations or none. Returns the keys for the answer. @throws RolledBack */
-function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
+async function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
   if (ops.some(({ Key }) => Key.length > KEY_BYTES_MAX)) {
     throw new HttpError(413, `A key is longer than ${KEY_BYTES_MAX} bytes`);
   }
@@ -103,8 +117,12 @@ function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
     );
     if (errors.length > 0) throw new RolledBack(errors);
   };
+  const needs = ops.map(needOf);
+  const puts = needs.filter(({ action }) => action === "put");
+  const [mayRead] = await Promise.all([request.mayRead(puts), request.authorize(needs)]);
   let chargedCount = 0;
   const planner = (plan: WritePlan): Pair[] => {
+    plan.writesUnchangedKeys = !mayRead;
     let count = 0;
     for (const { Verb, Key } of ops) {
       if (Verb === "get-tree") count += plan.state.under(keyIn(VALUES, Key)).length;
@@ -121,7 +139,7 @@ function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
       ops[at].Verb.startsWith("get") ? pairs : pairs.map((pair) => ({ ...pair, Value: "" })),
     );
   };
-  return request.write(planner, ops.map(needOf));
+  return request.write(planner);
 }
 
 function numberParam({ params }: ConsulRequest, name: string): bigint {

@@ -8,8 +8,9 @@ import {
   HttpError,
   SMALL_BODY_BYTES,
 } from "../../../edge/http/exchange.ts";
-import type { CheckRunner } from "../agent/checks.ts";
+import type { LocalNode } from "../agent/local-node.ts";
 import type { AgentMembership } from "../agent/membership.ts";
+import { notSupported } from "../model/definitions.ts";
 import type { Committed, ConsulWriter, Planner, Requester } from "../model/writer.ts";
 import type { ConsulCaller, ConsulPermissions, Grant } from "../permissions.ts";
 import type { ConsulMirror } from "../store/mirror.ts";
@@ -26,7 +27,11 @@ export interface ApiParts {
   readonly writer: ConsulWriter;
   readonly permissions: ConsulPermissions;
   readonly membership: AgentMembership;
-  readonly checks: CheckRunner;
+  readonly local: LocalNode;
+  /** `user:password` for callers without a token. */
+  readonly defaultLogin: string | undefined;
+  /** Ends the process, once the node has left. */
+  readonly onLeft: () => void;
   readonly datacenter: string;
   readonly timers: ClientPlatform;
   readonly stopping: AbortSignal;
@@ -39,10 +44,7 @@ export type Endpoints = Readonly<
   Record<`${"GET" | "PUT" | "DELETE"} ${string}`, (request: ConsulRequest) => Promise<Answer>>
 >;
 
-/** The error for a feature of Consul that this program does not have. */
-export function notSupported(feature: string, status = 501): HttpError {
-  return new HttpError(status, `${feature}: not supported by skein consul`);
-}
+const idOf = ({ action, prefix, key }: Need): string => `${action} ${prefix === true} ${key}`;
 
 /** The argument of an endpoint. Its methods throw HttpError or EtcdError. */
 export class ConsulRequest implements ConsulCaller, Requester {
@@ -56,6 +58,8 @@ export class ConsulRequest implements ConsulCaller, Requester {
   readonly address: string;
   /** The result of the last `grant`: null without authentication, undefined before the first. */
   user: string | null | undefined;
+  /** True for a write to the agent's own state, which needs no quorum without authentication. */
+  isLocal = false;
   readonly #authorized = new Set<string>();
 
   constructor(parts: ApiParts, exchange: Exchange, rest: string, query: string) {
@@ -71,7 +75,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
     const header =
       headers.get("x-consul-token") ||
       /^Bearer (.*)$/i.exec(headers.get("authorization") ?? "")?.[1];
-    this.login = this.params.get("token") || fromByteString(header ?? "") || undefined;
+    this.login = this.params.get("token") || fromByteString(header ?? "") || parts.defaultLogin;
   }
 
   /** The name of this agent's node. */
@@ -82,7 +86,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
   /** If the cluster has just become reachable, waits for the registration of this agent's node. */
   async awaitNode(): Promise<void> {
     const { membership, mirror, stopping } = this.parts;
-    if (membership.problem === null) return;
+    if (membership.isAlive && this.parts.local.isRestored) return;
     await mirror.sync();
     if (!stopping.aborted) await membership.tick();
   }
@@ -119,16 +123,21 @@ export class ConsulRequest implements ConsulCaller, Requester {
     return grant;
   }
 
+  async #logIn(): Promise<void> {
+    if (this.isLocal && (await this.parts.permissions.confirmOpen())) this.user = null;
+    else await this.grant([]);
+  }
+
   /** Reads the body and then checks the login. A large body is read only for a known caller. */
   async body(bytesMax: number): Promise<Buffer> {
     let body = await this.exchange.body(SMALL_BODY_BYTES);
     if (body === null) {
-      await this.grant([]);
+      await this.#logIn();
       body = await this.exchange.body(bytesMax);
     }
     if (body === null)
       throw new HttpError(413, `Request body too large, max size: ${bytesMax} bytes`);
-    await this.grant([]);
+    await this.#logIn();
     return body;
   }
 
@@ -138,15 +147,30 @@ export class ConsulRequest implements ConsulCaller, Requester {
     return this.step(() => decodeJson(decode, body.toString()));
   }
 
-  async authorize(needs: readonly Need[]): Promise<void> {
-    if (this.user === undefined) await this.grant([]);
+  /** See `ConsulPermissions.denial` for `isNamed`. */
+  async authorize(needs: readonly Need[], isNamed = false): Promise<void> {
+    if (this.user === undefined) await this.#logIn();
     if (this.user === null) return;
-    const open = new Map(
-      needs.map((need) => [`${need.action} ${need.prefix === true} ${need.key}`, need]),
-    );
+    const open = new Map(needs.map((need) => [idOf(need), need]));
     for (const id of this.#authorized) open.delete(id);
-    await this.parts.permissions.require(this, [...open.values()]);
+    await this.parts.permissions.require(this, [...open.values()], isNamed);
     for (const id of open.keys()) this.#authorized.add(id);
+  }
+
+  /** True if `authorize` has already accepted all of `needs`. */
+  isAuthorized(needs: readonly Need[]): boolean {
+    return this.user === null || needs.every((need) => this.#authorized.has(idOf(need)));
+  }
+
+  /** True if the caller may read the keys of all `needs`. */
+  async mayRead(needs: readonly Need[]): Promise<boolean> {
+    try {
+      await this.authorize(needs.map(({ key }) => ({ action: "get", key })));
+      return true;
+    } catch (error) {
+      if (error instanceof HttpError && error.status === 403) return false;
+      throw error;
+    }
   }
 
   /** Skips the work if the client has left, or the request has lost its memory. */
@@ -159,7 +183,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
 
   /** Writes with the permissions of the caller. `needs` are checked before any work is done. */
   async write<T>(planner: Planner<T>, needs: readonly Need[] = []): Promise<Committed<T>> {
-    await this.authorize(needs);
+    await this.authorize(needs, true);
     return this.parts.writer.write(planner, this);
   }
 }

@@ -76,7 +76,7 @@ async function create(request: ConsulRequest): Promise<Reply> {
     throw new HttpError(400, `A session may have at most ${CHECKS_MAX} checks`);
   }
   await request.awaitNode();
-  await request.authorize([{ action: "put", key: RIGHTS.session(session.Owner) }]);
+  await request.authorize([{ action: "put", key: RIGHTS.session(session.Owner) }], true);
   await request.write((plan) => {
     const problem = sessionProblem(plan, session);
     if (problem !== null) throw new HttpError(500, problem);

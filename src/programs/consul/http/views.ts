@@ -1,7 +1,7 @@
 // Records in the JSON forms of Consul 1.7. An undefined field is left out.
 
 import { durationText } from "../../../base/units.ts";
-import type { CatalogInstance } from "../model/catalog.ts";
+import { type CatalogInstance, DEFAULT_WEIGHTS } from "../model/catalog.ts";
 import type {
   CheckRecord,
   Definition,
@@ -12,8 +12,6 @@ import type {
 import { NS_PER_MS } from "../store/schema.ts";
 import type { Stored } from "../store/state.ts";
 
-/** The weights in SRV records, unless an instance has its own. */
-export const DEFAULT_WEIGHTS = { Passing: 1, Warning: 1 };
 const NO_PROXY = { MeshGateway: {}, Expose: {} };
 
 function indexesOf({ createRevision, modRevision }: Stored) {
@@ -101,7 +99,13 @@ function definitionView(definition: Definition) {
 
 /** As in Consul, the definition of an agent's check is not shown. Its headers may be secret. */
 export function checkView(entry: Stored<CheckRecord>) {
-  const { IsLocal, Definition: definition, ...fields } = entry.record;
+  const {
+    IsLocal,
+    IsFromFile: _isFromFile,
+    Owner: _owner,
+    Definition: definition,
+    ...fields
+  } = entry.record;
   return {
     ...fields,
     Definition: IsLocal || !definition ? {} : definitionView(definition),

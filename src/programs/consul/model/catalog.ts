@@ -1,11 +1,12 @@
 // Instances of services, with their nodes and their health.
 
+import { isIPv6 } from "node:net";
 import type { CheckRecord, NodeRecord, ServiceRecord } from "../store/records.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
 import { LINKS, nodeKey } from "../store/tables.ts";
 
-/** The service of which each agent is an instance. */
-export const OWN_SERVICE = "consul";
+/** The weights in SRV records, unless an instance has its own. */
+export const DEFAULT_WEIGHTS = { Passing: 1, Warning: 1 };
 /** The states of a check, the worst first. */
 export const STATUSES = ["critical", "warning", "passing"];
 
@@ -38,6 +39,12 @@ export function statusOf(checks: readonly Stored<CheckRecord>[]): string {
   return (
     STATUSES.find((status) => checks.some(({ record }) => record.Status === status)) ?? "passing"
   );
+}
+
+/** Consul's names for the variants of an IP address. */
+export function addressTags<T>(address: string, value: T): Record<string, T> {
+  const family = isIPv6(address) ? "ipv6" : "ipv4";
+  return { [`lan_${family}`]: value, [`wan_${family}`]: value };
 }
 
 /** Tags ignore case. */

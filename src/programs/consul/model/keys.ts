@@ -65,7 +65,8 @@ function write(
   Holder: KeyMeta["Holder"],
 ): Pair[] {
   const before = read(plan, Key);
-  if (isDeepStrictEqual(before, { ...before, Value, Flags, LockIndex, Holder })) return [before!];
+  const isUnchanged = isDeepStrictEqual(before, { ...before, Value, Flags, LockIndex, Holder });
+  if (isUnchanged && !plan.writesUnchangedKeys) return [before!];
   const created = before?.CreateIndex ?? PENDING;
   const createdInCluster = plan.state.get(keyIn(VALUES, Key))?.createRevision ?? PENDING;
   const meta = {

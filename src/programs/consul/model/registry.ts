@@ -5,11 +5,11 @@ import { joinHostPort } from "../../../base/address.ts";
 import { splitHostPort } from "../../../base/go-url.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { WritePlan } from "../store/plan.ts";
-import { AGENT_CHECK, type ServiceRecord } from "../store/records.ts";
+import { AGENT_CHECK, OWN_SERVICE, type ServiceRecord } from "../store/records.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
 import { agentKey, checkKey, FAILURES, idPart, keyIn, namePart, nodeKey } from "../store/tables.ts";
 import { REGISTRY, serviceKey, SERVICES, tableOf } from "../store/tables.ts";
-import { checkFieldsOf, instanceOf, OWN_SERVICE } from "./catalog.ts";
+import { checkFieldsOf, instanceOf } from "./catalog.ts";
 
 /** The node on which the catalog shows the instances of the client library. */
 export const REGISTRY_NODE = "skein-registry";

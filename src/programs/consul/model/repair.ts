@@ -14,6 +14,8 @@ import {
   AGENTS,
   checkKey,
   CHECKS,
+  deadlineKey,
+  DEADLINES,
   DELAYS,
   KEY_METAS,
   keyIn,
@@ -32,6 +34,8 @@ import { isDelayed, repairKey } from "./keys.ts";
 
 /** A node whose agent has been dead for this long is removed, as in Consul. */
 const DEAD_NODE_MS = 72 * 3600 * 1000;
+/** As the notes of an agent's check, removes the node once it fails. A live agent clears them. */
+export const FORCED_TO_LEAVE = "An operator has asked to remove this node";
 
 /** The key that the renewals of a session write. */
 export function renewalKey(session: Stored<SessionRecord>) {
@@ -63,7 +67,8 @@ function repairCheck(plan: WritePlan, { key, record, seenMs }: Stored<CheckRecor
     return plan.delete(key);
   }
   if (CheckID !== AGENT_CHECK || !IsLocal || plan.get(agentKey(Node))) return;
-  if (Status === "critical" && plan.nowMs >= seenMs + DEAD_NODE_MS) plan.delete(nodeKey(Node));
+  const isLongDead = Status === "critical" && plan.nowMs >= seenMs + DEAD_NODE_MS;
+  if (isLongDead || record.Notes === FORCED_TO_LEAVE) plan.delete(nodeKey(Node));
   else plan.put(key, { ...record, Status: "critical", Output: "Agent not live or unreachable" });
 }
 
@@ -80,7 +85,7 @@ function isObsolete(plan: WritePlan, entry: Stored): boolean {
   const { key } = entry;
   if (isIn(SESSIONS, entry))
     return sessionProblem(plan, entry.record) !== null || hasExpired(plan, entry);
-  if (isIn(SERVICES, entry)) return !plan.get(nodeKey(entry.record.Node));
+  if (isIn(SERVICES, entry) || isIn(DEADLINES, entry)) return !plan.get(nodeKey(entry.record.Node));
   if (isIn(RENEWALS, entry)) return !plan.get(keyIn(SESSIONS, key.slice(RENEWALS.dir.length)));
   return isIn(DELAYS, entry) && !isDelayed(plan, key.slice(DELAYS.dir.length));
 }
@@ -110,6 +115,7 @@ function dependents(state: ConsulState, entry: Stored): (Stored | undefined)[] {
     ...state.linked(LINKS.sessions(key)),
     ...state.under(serviceKey(Node)),
     ...state.under(checkKey(Node)),
+    ...state.under(deadlineKey(Node)),
   ];
 }
 

@@ -9,9 +9,10 @@ import { isIn, type Stored } from "../store/state.ts";
 import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
 import { cascade, repairSome } from "./repair.ts";
 
-/** The parts of the state's memory that callers may fill. Keys leave room for the catalog. */
+/** The part of the state's memory that keys may fill. It leaves room for the catalog. */
 const KEYS_FRACTION = 0.4;
-const RECORDS_FRACTION = 0.6;
+/** The part that all records of callers may fill. It leaves room for the results of checks. */
+export const RECORDS_FRACTION = 0.6;
 /**
  * The state does not count the writes that are in flight. While they exceed this part of its
  * memory, large writes wait, so that a burst cannot pass the limits above by much.
@@ -26,7 +27,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
 /** Such a refusal is reported for this long. Most checks try again sooner. */
 const REFUSAL_MS = 30_000;
 /** Enough for the address and the status of a probe. */
-const SHORT_OUTPUT_CHARACTERS = 128;
+export const SHORT_OUTPUT_CHARACTERS = 128;
 
 /** The caller of a write. */
 export interface Requester {
@@ -93,6 +94,13 @@ export class ConsulWriter {
     return done;
   }
 
+  /** Like the program's own `write`, but asks the cluster nothing if the state needs no change. */
+  async ensure(planner: Planner<void>): Promise<void> {
+    const trial = this.newPlan();
+    planner(trial);
+    if (trial.writes.size > 0) await this.write(planner);
+  }
+
   /** One try, on the state as it is now. @throws HttpError, EtcdError */
   async attempt<T>(planner: Planner<T>, requester?: Requester): Promise<Attempt<T>> {
     const { client, prefixes, bytesMax, nowMs } = this.#options;
@@ -101,7 +109,7 @@ export class ConsulWriter {
       const result = planner(plan);
       // The consequences of a permitted write need no permission.
       const needs = [...plan.needs];
-      this.#limitGrowth(plan, requester !== undefined);
+      limitGrowth(plan, plan.state.bytes / bytesMax, requester !== undefined);
       const bytes = [...plan.writes.values()].reduce(
         (sum, each) => sum + (each ? sizeOf(each) : 0),
         0,
@@ -150,23 +158,23 @@ export class ConsulWriter {
     this.#queues.set(key, turn);
     return turn.finally(() => this.#queues.get(key) === turn && this.#queues.delete(key));
   }
+}
 
-  /** In a full store, shortens the outputs of checks, and refuses all other growth for callers. */
-  #limitGrowth(plan: WritePlan, mayRefuse: boolean): void {
-    const { state } = plan;
-    for (const entry of plan.writes.values()) {
-      if (entry === undefined || tableOf(entry.key) === RENEWALS) continue;
-      const fraction = tableOf(entry.key) === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
-      if (state.bytes < fraction * this.#options.bytesMax) continue;
-      const before = state.get(entry.key);
-      if (mayRefuse && (before === undefined || sizeOf(entry) > sizeOf(before))) {
-        const remedy = "delete keys or services, or raise --memory-limit";
-        throw new HttpError(507, `No memory for more data; ${remedy}`);
-      }
-      if (!isIn(CHECKS, entry)) continue;
-      const Output = entry.record.Output.slice(0, SHORT_OUTPUT_CHARACTERS);
-      plan.write(entry.key, { ...entry.record, Output });
+/** In a full store, shortens the outputs of checks, and refuses all other growth for callers. */
+export function limitGrowth(plan: WritePlan, usedFraction: number, mayRefuse: boolean): void {
+  const { state } = plan;
+  for (const entry of plan.writes.values()) {
+    if (entry === undefined || tableOf(entry.key) === RENEWALS) continue;
+    const fraction = tableOf(entry.key) === VALUES ? KEYS_FRACTION : RECORDS_FRACTION;
+    if (usedFraction < fraction) continue;
+    const before = state.get(entry.key);
+    if (mayRefuse && (before === undefined || sizeOf(entry) > sizeOf(before))) {
+      const remedy = "delete keys or services, or raise --memory-limit";
+      throw new HttpError(507, `No memory for more data; ${remedy}`);
     }
+    if (!isIn(CHECKS, entry)) continue;
+    const Output = entry.record.Output.slice(0, SHORT_OUTPUT_CHARACTERS);
+    plan.write(entry.key, { ...entry.record, Output });
   }
 }
 

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Client, WatchEvent } from "../../../client/index.ts";
 import { SortedMap } from "./sorted-map.ts";
 import { ConsulState, decodeEntry, type Stored } from "./state.ts";
-import { clusterKey, EPOCH, type Prefixes, relativeKey } from "./tables.ts";
+import { clusterKey, EPOCH, FLOOR, HANDOVER, type Prefixes, relativeKey } from "./tables.ts";
 
 /** The time limit of a call to the cluster. It is etcd's, and also Consul's wait for a leader. */
 export const CALL_TIMEOUT_MS = 7000;
@@ -16,6 +16,8 @@ export interface FollowOptions {
   /** May read and write both prefixes. */
   readonly client: Client;
   readonly prefixes: Prefixes;
+  /** The name of this agent's node. */
+  readonly node: string;
   /** The monotonic clock of sessions, lock delays and checks. */
   readonly nowMs: () => number;
   /** The memory for the state. */
@@ -26,7 +28,7 @@ export interface FollowOptions {
 export interface StateChange {
   /** The entries that were removed, replaced or written. */
   readonly entries: readonly Stored[];
-  /** Null if every index may have changed. */
+  /** Null if every record may have changed. */
   readonly topics: SortedMap<true> | null;
 }
 
@@ -37,10 +39,15 @@ interface Feed {
   attempt: AbortController;
 }
 
-/** Starts a new epoch, and returns its revision; see `ConsulState.indexOf`. */
+/** Starts a new epoch, and returns its revision. The running agents answer with a handover. */
 export async function startEpoch({ client, prefixes }: FollowOptions): Promise<number> {
   const [key, value] = [clusterKey(prefixes, EPOCH.dir), JSON.stringify(randomUUID())];
   return (await client.kv.put(key, value, { timeoutMs: CALL_TIMEOUT_MS })).header.revision;
+}
+
+/** Raises all indexes, and frees the memory for removed keys, at all agents. */
+export async function raiseFloor({ client, prefixes }: FollowOptions): Promise<void> {
+  await client.kv.put(clusterKey(prefixes, FLOOR.dir), '""', { timeoutMs: CALL_TIMEOUT_MS });
 }
 
 /** Follows one unbroken history of the cluster. After any gap, a new follower replaces it. */
@@ -82,11 +89,12 @@ export class StateFollower {
   }
 
   /** Reads all records. Shares unchanged entries with `previous`. @throws Error */
-  async load(previous: ConsulState): Promise<void> {
+  async load(previous: ConsulState, serializable = false): Promise<void> {
     const { client, prefixes, nowMs } = this.#options;
     for (const feed of this.#feeds) {
       const scan = client.kv.scan(feed.prefix, {
         prefix: true,
+        serializable,
         pageKeys: PAGE_KEYS,
         signal: this.signal,
         timeoutMs: CALL_TIMEOUT_MS,
@@ -99,6 +107,11 @@ export class StateFollower {
         this.#set(key, isSame ? known : entry);
       }
       feed.revision = scan.revision;
+    }
+    this.state.revision = this.#feeds[0].revision;
+    for (const [at, entry] of this.state.under("").entries()) {
+      this.state.touch(entry, entry.modRevision);
+      if (at % PAGE_KEYS === 0) await new Promise<void>((done) => client.platform.defer(done));
     }
   }
 
@@ -131,9 +144,10 @@ export class StateFollower {
     const { state } = this;
     const { prefixes, nowMs } = this.#options;
     const keys = events.map(({ kv }) => relativeKey(prefixes, kv.key));
-    if (events.some(({ type }, at) => type === "delete" && keys[at] === EPOCH.dir)) {
-      throw new Error("the epoch record was deleted");
-    }
+    const lost = keys.find(
+      (key, at) => events[at].type === "delete" && (key === EPOCH.dir || key === FLOOR.dir),
+    );
+    if (lost) throw new Error(`the record ${lost} was deleted`);
     const entries: Stored[] = [];
     const topics = new SortedMap<true>();
     for (const [at, { type, kv }] of events.entries()) {
@@ -141,13 +155,14 @@ export class StateFollower {
       if (key === null) continue;
       const before = state.get(key);
       this.#set(key, type === "put" ? decodeEntry(key, kv, nowMs()) : undefined);
+      if (key === HANDOVER.dir) state.addRemovals(state.get(HANDOVER.dir)?.record.Removals ?? []);
       for (const entry of [before, state.get(key)]) {
         if (entry === undefined) continue;
         entries.push(entry);
         for (const topic of state.touch(entry, kv.modRevision)) topics.set(topic, true);
       }
     }
-    return { entries, topics: keys.includes(EPOCH.dir) ? null : topics };
+    return { entries, topics };
   }
 
   #set(key: string, entry: Stored | undefined): void {

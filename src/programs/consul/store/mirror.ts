@@ -1,14 +1,15 @@
 // Keeps the state up to date, and knows whether it is.
 
-import { EtcdError } from "../../../client/index.ts";
+import { compare, EtcdError, ops } from "../../../client/index.ts";
 import { pause } from "../../../client/transport/pause.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { backoffMs, POLL_MS, RETRY_MS } from "../../../platform/sched/retry.ts";
 import { isRefused } from "../../common/tokens.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions, startEpoch } from "./follower.ts";
-import { type StateChange, StateFollower } from "./follower.ts";
+import { raiseFloor, type StateChange, StateFollower } from "./follower.ts";
+import { handoverPages, hasSameAnswers, isHandedOver, runningAgents } from "./handover.ts";
 import { ConsulState } from "./state.ts";
-import { clusterKey, EPOCH } from "./tables.ts";
+import { clusterKey, EPOCH, HANDOVER, nodeKey } from "./tables.ts";
 
 /** An idle mirror confirms its state this often. */
 const HEARTBEAT_MS = 1000;
@@ -19,6 +20,9 @@ const ATTEMPT_MS = 1500;
  * holder of a lock hears of it before the lease of this agent can expire.
  */
 const CUT_OFF_MS = 5000;
+/** A new agent waits this long for a handover. The running agents try in turn, the oldest first. */
+const HANDOVER_MS = 3000;
+const HANDOVER_TURN_MS = 300;
 /** What to do if the cluster refuses the agent's own user. */
 export const RIGHTS_REMEDY =
   "give skein consul a --user that may read and write --prefix and --registry-prefix";
@@ -41,6 +45,7 @@ export class ConsulMirror {
   readonly #rounds = { started: 0, wanted: 0, confirmed: 0 };
   #confirmedMs = -Infinity;
   #cutOffTimer = 0;
+  #isHandingOver = false;
   #failure = "it has not answered yet";
 
   constructor(options: FollowOptions) {
@@ -55,9 +60,19 @@ export class ConsulMirror {
     });
   }
 
-  /** The time since the state was last known to be current; Infinity before it is loaded. */
+  /** The time since the state was last known to be current; Infinity if it never was. */
   get ageMs(): number {
     return this.#options.client.platform.monotonicMs() - this.#confirmedMs;
+  }
+
+  /** False until some member has sent all records. */
+  get isLoaded(): boolean {
+    return this.state.revision > 0;
+  }
+
+  /** True if a confirmation is overdue. This is the first sign of an outage. */
+  get isLate(): boolean {
+    return this.ageMs > HEARTBEAT_MS + ATTEMPT_MS;
   }
 
   /** Why the mirror is cut off; null if it is not. */
@@ -78,9 +93,16 @@ export class ConsulMirror {
       rounds.wanted = round;
       this.#wake();
     }
-    const isCutOff = rounds.confirmed > 0 && this.problem !== null;
+    const isCutOff = this.isLoaded && this.problem !== null;
     const limitMs = isCutOff ? ATTEMPT_MS : CALL_TIMEOUT_MS;
     if (!(await this.#until(() => rounds.confirmed >= round, limitMs))) throw this.unavailable();
+  }
+
+  /** Waits for the first state, which may be stale, or until a time limit. */
+  async firstState(): Promise<void> {
+    await this.#until(() => this.isLoaded, CALL_TIMEOUT_MS);
+    // A cluster that was only slow gets the time to confirm the state.
+    if (this.isLoaded) await this.#until(() => this.problem === null, ATTEMPT_MS);
   }
 
   /** Waits a short time for the events of a write, so that stale reads and DNS show it too. */
@@ -93,6 +115,7 @@ export class ConsulMirror {
     const { platform, closed } = this.#options.client;
     closed.addEventListener("abort", () => this.#follower?.stop(closed.reason));
     for (let failures = 0; !closed.aborted; failures++) {
+      if (!this.isLoaded && (failures > 0 || !(await this.#hasQuorum()))) await this.#loadStale();
       const follower = (this.#follower = new StateFollower(this.#options));
       follower.signal.addEventListener("abort", () => this.#wake());
       await this.#follow(follower).catch((error: unknown) => follower.stop(error));
@@ -104,17 +127,40 @@ export class ConsulMirror {
     platform.cancelTimer(this.#cutOffTimer);
   }
 
+  #hasQuorum(): Promise<boolean> {
+    const { client, prefixes } = this.#options;
+    return client.kv.range(clusterKey(prefixes, EPOCH.dir), { timeoutMs: ATTEMPT_MS }).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** Reads the records of any one member, for DNS and stale reads. Never rejects. */
+  async #loadStale(): Promise<void> {
+    const follower = new StateFollower(this.#options);
+    await follower.load(this.state, true).catch((error: unknown) => follower.stop(error));
+    if (follower.signal.aborted) return this.#fail(follower.signal.reason as Error);
+    this.state = follower.state;
+    this.state.floor = this.state.revision;
+    this.#tell(EVERYTHING);
+    this.#wake();
+  }
+
   async #follow(follower: StateFollower): Promise<void> {
     const { platform } = this.#options.client;
     const { signal, state } = follower;
     const rounds = this.#rounds;
     await follower.load(this.state);
     signal.throwIfAborted();
-    await startEpoch(this.#options);
+    const knowsIndexes = hasSameAnswers(this.state, state);
+    if (knowsIndexes) state.addRemovals(this.state.removals());
+    const epoch = await startEpoch(this.#options);
     follower.watch((change) => {
       if (this.state === state && change.entries.length > 0) this.#tell(change);
+      if (this.state === state) void this.#handOver(follower);
       this.#wake();
     });
+    if (!knowsIndexes) await this.#awaitHandover(follower, epoch);
     while (!signal.aborted) {
       const [round, startMs] = [++rounds.started, platform.monotonicMs()];
       try {
@@ -131,7 +177,42 @@ export class ConsulMirror {
       }
       rounds.confirmed = round;
       this.#publish(state, startMs);
+      void this.#handOver(follower);
       await this.#until(() => rounds.wanted > round || signal.aborted, HEARTBEAT_MS);
+    }
+  }
+
+  async #awaitHandover({ state, signal }: StateFollower, epoch: number): Promise<void> {
+    const own = nodeKey(this.#options.node);
+    const hasOthers = runningAgents(state).some(({ Node }) => nodeKey(Node) !== own);
+    const isDone = (): boolean => isHandedOver(state, epoch) || signal.aborted;
+    if (!hasOthers || !(await this.#until(isDone, HANDOVER_MS))) await raiseFloor(this.#options);
+  }
+
+  /** Answers a new epoch, unless an older agent does so first. Never rejects. */
+  async #handOver({ state, signal }: StateFollower): Promise<void> {
+    const { client, prefixes, node } = this.#options;
+    const isDone = (): boolean =>
+      isHandedOver(state, state.revisionOf(EPOCH.dir)) || signal.aborted;
+    if (this.#isHandingOver || isDone()) return;
+    this.#isHandingOver = true;
+    try {
+      const turn = runningAgents(state).findIndex(({ Node }) => Node === node);
+      if (await this.#until(isDone, Math.max(turn, 0) * HANDOVER_TURN_MS)) return;
+      const epoch = JSON.stringify(state.get(EPOCH.dir)?.record ?? null);
+      const conditions = [compare.value(clusterKey(prefixes, EPOCH.dir), "=", epoch)];
+      const pages = handoverPages(state);
+      if (pages === null) await raiseFloor(this.#options);
+      for (const page of pages ?? []) {
+        const success = [ops.put(clusterKey(prefixes, HANDOVER.dir), JSON.stringify(page))];
+        const limits = { signal, timeoutMs: CALL_TIMEOUT_MS };
+        if (!(await client.kv.runTxn({ compare: conditions, success }, limits)).succeeded) return;
+      }
+      await this.#until(isDone, HANDOVER_TURN_MS);
+    } catch {
+      // The next confirmation tries again, until the new agent gives up and raises the floor.
+    } finally {
+      this.#isHandingOver = false;
     }
   }
 

@@ -33,6 +33,8 @@ export class WritePlan {
   readonly needs: Need[] = [];
   /** The new entries; undefined for a deletion. */
   readonly writes = new Map<string, Stored | undefined>();
+  /** Set for a caller that may not read. A skipped write would confirm its guess of a value. */
+  writesUnchangedKeys = false;
   readonly #guards = new Set<string>();
   readonly #guardedTrees = new Set<string>();
   readonly #deletedTrees: string[] = [];

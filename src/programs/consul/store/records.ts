@@ -3,8 +3,12 @@
 import { anything, boolean, type Decoder, duration, integer, listOf, mapOf } from "./schema.ts";
 import { nullable, struct, text, uint64 } from "./schema.ts";
 
+/** The service of which each agent is an instance. */
+export const OWN_SERVICE = "consul";
 /** The check that says whether the agent of a node runs. */
 export const AGENT_CHECK = "serfHealth";
+/** Consul's limit on the output of a check. */
+export const OUTPUT_CHARACTERS_MAX = 4096;
 
 /** The Consul properties of a key. A key for which all are zero has no such record. */
 export const KEY_META = struct({
@@ -52,7 +56,14 @@ export const NODE = struct({
 export type NodeRecord = ReturnType<typeof NODE>;
 
 /** A running `skein consul`. `Process` names its host and its listener. */
-export const AGENT = struct({ Node: text, Address: text, Port: integer, Process: text });
+export const AGENT = struct({
+  Node: text,
+  Address: text,
+  Port: integer,
+  Process: text,
+  /** The process has ended. Until its lease expires, the node stays healthy for a successor. */
+  IsStopped: boolean,
+});
 /** A decoded `AGENT`. */
 export type AgentRecord = ReturnType<typeof AGENT>;
 
@@ -71,6 +82,8 @@ export const SERVICE = struct({
   EnableTagOverride: boolean,
   /** True if it was registered with the agent of its node, and not through the catalog. */
   IsLocal: boolean,
+  /** True if a file in `--config-dir` defines it. */
+  IsFromFile: boolean,
 });
 /** A decoded `SERVICE`. */
 export type ServiceRecord = ReturnType<typeof SERVICE>;
@@ -113,9 +126,29 @@ export const CHECK = struct({
   Definition: nullable(DEFINITION),
   /** True if the agent of its node maintains it. No other check is ever run. */
   IsLocal: boolean,
+  IsFromFile: boolean,
+  /** The user that has registered a probe; empty without authentication. */
+  Owner: text,
 });
 /** A decoded `CHECK`. */
 export type CheckRecord = ReturnType<typeof CHECK>;
+
+/** When the TTL checks of one instance, or of the node itself, expire. No query shows it. */
+export const DEADLINE = struct({
+  Node: text,
+  ServiceID: text,
+  /** By a hash of the check's id. */
+  UnixMs: mapOf(integer),
+});
+
+/** One page of the removals that an agent knew at `Revision`; see handover.ts. */
+export const HANDOVER_PAGE = struct({
+  Revision: integer,
+  Removals: listOf(struct({ Topic: text, Revision: integer })),
+  IsLast: boolean,
+});
+/** A decoded `HANDOVER_PAGE`. */
+export type HandoverRecord = ReturnType<typeof HANDOVER_PAGE>;
 
 /** The ids of all checks on which a session depends. */
 export function checksOfSession(session: SessionRecord): string[] {

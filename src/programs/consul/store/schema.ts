@@ -10,7 +10,7 @@ export type Decoder<T> = (value: unknown, name: string) => T;
 /** Consul's durations are in nanoseconds. */
 export const NS_PER_MS = 1e6;
 /** Items of a list or map. Traefik's configuration, the largest known use, takes dozens of tags. */
-const ITEMS_MAX = 512;
+export const ITEMS_MAX = 512;
 
 function refuse(name: string, expected: string): never {
   throw new HttpError(400, `Request decode failed: ${name} must be ${expected}`);
@@ -99,9 +99,12 @@ export function struct<T>(fields: { [Name in keyof T]: Decoder<T[Name]> }): Deco
   };
 }
 
-/** Like `struct`, but refuses another field that has a value. */
-export function strictStruct<T>(fields: Parameters<typeof struct<T>>[0]): Decoder<Readonly<T>> {
-  const [decode, known] = [struct<T>(fields), Object.keys(fields).map(normalized)];
+/** Like `struct`, but refuses another field that has a value, unless it is one of `ignored`. */
+export function strictStruct<T>(
+  fields: Parameters<typeof struct<T>>[0],
+  ignored: readonly string[] = [],
+): Decoder<Readonly<T>> {
+  const [decode, known] = [struct<T>(fields), [...Object.keys(fields), ...ignored].map(normalized)];
   return (value, name) => {
     const other = entriesOf(value, name).find(
       ([key, each]) => each && !known.includes(normalized(key)),

@@ -2,10 +2,11 @@
 
 import type { KeyValue } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { type HandoverRecord, OWN_SERVICE } from "./records.ts";
 import { decodeJson } from "./schema.ts";
 import { SortedMap } from "./sorted-map.ts";
-import { AGENTS, CHECKS, EPOCH, type Key, namePart, NODES, serviceKey } from "./tables.ts";
-import { SERVICES, SESSIONS, type Table, tableOf, VALUES } from "./tables.ts";
+import { AGENTS, CHECKS, FLOOR, type Key, namePart, NODES, serviceKey } from "./tables.ts";
+import { rightOf, RIGHTS, SERVICES, SESSIONS, type Table, tableOf, VALUES } from "./tables.ts";
 
 /** The JSON of one record. It has room for Consul's 64 metadata pairs of the largest size. */
 export const RECORD_BYTES_MAX = 64 * 1024;
@@ -33,27 +34,58 @@ export function isIn<T>(table: Table<T>, entry: Stored): entry is Stored<T> {
   return entry.key.startsWith(table.dir);
 }
 
-/** What a query can depend on. It names topics by prefix; a key's topic begins with the key. */
+/**
+ * What a query can depend on. It names topics by prefix. A key's topic begins with the key. Every
+ * other topic ends with a space and the permission that is needed to learn of its changes.
+ */
 export const TOPICS = {
   key: (key: string) => `${key}\0`,
   table: ({ dir }: Table) => `table ${dir}`,
   /** The instances of a service, and their nodes. */
-  service: (name: string) => `service ${namePart(name)} `,
+  service: (name: string) => `service ${RIGHTS.service(name)}`,
+  allServices: "service ",
   /** The checks of those instances and nodes. */
-  health: (name: string) => `health ${namePart(name)} `,
+  health: (name: string) => `health ${RIGHTS.service(name)}`,
   /** The records of a table that belong to a node. */
   node: (name: string, { dir }: Table) => `node ${namePart(name)} ${dir}`,
 } as const;
 
+/** The last change of a topic. */
+export interface TopicChange {
+  readonly topic: string;
+  readonly revision: number;
+  /** True if no record shows this change. */
+  readonly isRemoval: boolean;
+}
+
+/** The highest revision of the changes that a caller may see, but at least `floor`. */
+export function visibleIndex(
+  changes: readonly TopicChange[],
+  floor: number,
+  mayRead: (key: string) => boolean,
+): number {
+  const rightFor = (topic: string): string =>
+    topic.startsWith(VALUES.dir) ? topic.slice(0, -1) : topic.slice(topic.lastIndexOf(" ") + 1);
+  return changes.reduce(
+    (index, { topic, revision }) =>
+      revision > index && mayRead(rightFor(topic)) ? revision : index,
+    floor,
+  );
+}
+
+/** The estimated memory of an entry whose value has `valueBytes` in the cluster. */
+export function entryBytes(key: string, record: unknown, valueBytes: number): number {
+  const table = tableOf(key)!;
+  let bytes = ENTRY_BYTES + key.length;
+  if (record === undefined) return bytes;
+  for (const link of table.linksOf?.(record, key) ?? []) bytes += SLOT_BYTES + link.length;
+  return bytes + valueBytes * (table === VALUES ? 1 : DECODED_FACTOR);
+}
+
 /** Decodes a key of the cluster. The record is undefined if the value is malformed. */
 export function decodeEntry(key: string, kv: KeyValue, seenMs: number): Stored {
-  const table = tableOf(key)!;
-  const record = decodeRecord(table, key, kv);
-  let bytes = ENTRY_BYTES + key.length;
-  if (record !== undefined) {
-    bytes += kv.value.length * (table === VALUES ? 1 : DECODED_FACTOR);
-    for (const link of table.linksOf?.(record, key) ?? []) bytes += SLOT_BYTES + link.length;
-  }
+  const record = decodeRecord(tableOf(key)!, key, kv);
+  const bytes = entryBytes(key, record, kv.value.length);
   const { createRevision, modRevision, lease } = kv;
   return { key, record, createRevision, modRevision, lease, seenMs, bytes };
 }
@@ -74,13 +106,14 @@ function decodeRecord(table: Table, key: string, kv: KeyValue): unknown {
 export class ConsulState {
   /** The state has all writes up to this revision. The records of the registry may differ. */
   revision = 0;
-  /** Estimated memory of the entries, and of the topics that have changed in this epoch. */
+  /** The lowest index. Changes up to this revision are forgotten. */
+  floor = 0;
+  /** Estimated memory of the entries, and of the topics that have changed since the floor. */
   bytes = 0;
   topicBytes = 0;
   readonly #entries = new SortedMap<Stored>();
   readonly #links = new SortedMap<Stored>();
-  /** The revision of the last change of each topic in this epoch. */
-  #topics = new SortedMap<number>();
+  #topics = new SortedMap<TopicChange>();
 
   get<T>(key: Key<T>): Stored<T> | undefined {
     const entry = this.#entries.get(key);
@@ -112,15 +145,21 @@ export class ConsulState {
     return this.#entries.get(key)?.modRevision ?? 0;
   }
 
-  /**
-   * The revision of the last change to these topics, or of the start of the epoch if that is later.
-   * A process that has not seen all deletions of the epoch starts a new one before it serves.
-   *
-   * Invariant: at one revision all processes compute the same index, and it never falls.
-   */
-  indexOf(topics: readonly string[]): number {
-    const revisions = topics.flatMap((prefix) => this.#topics.under(prefix));
-    return revisions.reduce((a, b) => Math.max(a, b), this.revisionOf(EPOCH.dir));
+  /** The changes since the floor of the topics with these prefixes; see `visibleIndex`. */
+  changesOf(topics: readonly string[]): TopicChange[] {
+    return topics.flatMap((prefix) => this.#topics.under(prefix));
+  }
+
+  /** The changes that an agent cannot learn by reading all records. */
+  *removals(): Generator<HandoverRecord["Removals"][number]> {
+    for (const { topic, revision, isRemoval } of this.#topics.under(""))
+      if (isRemoval) yield { Topic: topic, Revision: revision };
+  }
+
+  /** Takes over the `removals` of another state. Lowers no index. */
+  addRemovals(removals: Iterable<HandoverRecord["Removals"][number]>): void {
+    for (const { Topic, Revision } of removals)
+      this.#note({ topic: Topic, revision: Revision, isRemoval: true });
   }
 
   /** Replaces or deletes the entry of `key`. */
@@ -133,16 +172,15 @@ export class ConsulState {
     for (const link of linksOf(entry)) this.#links.set(link, entry!);
     if (entry === undefined) this.#entries.delete(key);
     else this.#entries.set(key, entry);
-    if (key === EPOCH.dir) [this.#topics, this.topicBytes] = [new SortedMap(), 0];
+    if (key !== FLOOR.dir) return;
+    [this.floor, this.#topics, this.topicBytes] = [this.revisionOf(key), new SortedMap(), 0];
   }
 
   /** Records that `entry` was written or removed at `revision`. Returns the topics of the entry. */
   touch(entry: Stored, revision: number): string[] {
     const topics = this.#topicsOf(entry);
-    for (const topic of topics) {
-      if (this.#topics.get(topic) === undefined) this.topicBytes += SLOT_BYTES + topic.length;
-      this.#topics.set(topic, revision);
-    }
+    const isRemoval = this.get(entry.key) !== entry;
+    for (const topic of topics) this.#note({ topic, revision, isRemoval });
     return topics;
   }
 
@@ -156,14 +194,29 @@ export class ConsulState {
     return isOfNode ? this.under(serviceKey(entry.record.Node)) : [];
   }
 
+  #note(change: TopicChange): void {
+    const last = this.#topics.get(change.topic);
+    if (change.revision <= this.floor || change.revision < (last?.revision ?? 0)) return;
+    if (last === undefined) this.topicBytes += SLOT_BYTES + change.topic.length;
+    this.#topics.set(change.topic, change);
+  }
+
   #topicsOf(entry: Stored): string[] {
     const table = tableOf(entry.key)!;
     // The metadata of a key changes only together with its value.
     if (table === VALUES) return [TOPICS.key(entry.key)];
-    if (table === SESSIONS) return [TOPICS.table(table)];
+    const right = rightOf(entry);
+    const ofTable = `${TOPICS.table(table)} ${right}`;
+    if (table === SESSIONS) return [ofTable];
     if (!(isIn(NODES, entry) || isIn(SERVICES, entry) || isIn(CHECKS, entry))) return [];
     const names = new Set(this.instancesOf(entry).map(({ record }) => record.Service));
     const services = Array.from(names, table === CHECKS ? TOPICS.health : TOPICS.service);
-    return [TOPICS.table(table), TOPICS.node(entry.record.Node, table), ...services];
+    const topics = [`${TOPICS.node(entry.record.Node, table)} ${right}`, ...services];
+    // The list of services has the agents' own service anyway, so a new agent does not change it.
+    const isAgent =
+      isIn(SERVICES, entry) &&
+      entry.record.Service === OWN_SERVICE &&
+      entry.record.Tags.length === 0;
+    return isAgent ? topics : [ofTable, ...topics];
   }
 }

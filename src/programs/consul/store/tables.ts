@@ -3,7 +3,7 @@
 
 import { toByteString } from "../../../base/go/go-text.ts";
 import { AGENT, CHECK, checksOfSession, FAILING, KEY_META, LISTED } from "./records.ts";
-import { NODE, SERVICE, SESSION } from "./records.ts";
+import { DEADLINE, HANDOVER_PAGE, NODE, SERVICE, SESSION } from "./records.ts";
 import { type Decoder, integer, struct, text } from "./schema.ts";
 
 /** A key, or a prefix of keys or links, whose records have the type `T`. */
@@ -122,7 +122,21 @@ export const CHECKS: TableOf<typeof CHECK> = {
     ServiceID === "" ? RIGHTS.node(Node) : RIGHTS.service(ServiceName),
 };
 
-/** One record with a random text; see `ConsulState.indexOf`. */
+/** By node and instance. Only an agent without a data directory writes them. */
+export const DEADLINES: TableOf<typeof DEADLINE> = {
+  dir: "state/deadlines/",
+  decode: DEADLINE,
+  keyOf: ({ Node, ServiceID }) => deadlineKey(Node, ServiceID),
+};
+
+/** One record with an empty text. Its revision is the lowest index of a query. */
+export const FLOOR: Table<string> = { dir: "state/floor", decode: text };
+/** One record, which each page replaces. */
+export const HANDOVER: TableOf<typeof HANDOVER_PAGE> = {
+  dir: "state/handover",
+  decode: HANDOVER_PAGE,
+};
+/** One record with a random text, which tells this history of the cluster from a restored one. */
 export const EPOCH: Table<string> = { dir: "state/epoch", decode: text };
 
 /** The client library's registry. In the cluster, it has a prefix of its own. */
@@ -143,6 +157,9 @@ const TABLES: readonly Table[] = [
   NODES,
   AGENTS,
   EPOCH,
+  DEADLINES,
+  FLOOR,
+  HANDOVER,
 ];
 
 /** The table that `key` belongs to. */
@@ -161,6 +178,20 @@ export const serviceKey = (node: string, id = "") =>
   keyIn(SERVICES, `${namePart(node)}/${idPart(id)}`);
 /** Without `id`, the prefix of all checks on the node. */
 export const checkKey = (node: string, id = "") => keyIn(CHECKS, `${namePart(node)}/${idPart(id)}`);
+/** Without `serviceId`, the key for the node's own checks, and the prefix of the other keys. */
+export const deadlineKey = (node: string, serviceId = "") =>
+  keyIn(DEADLINES, `${namePart(node)}/${idPart(serviceId)}`);
+
+/** The key on which a caller needs a permission for an entry. */
+export function rightOf({
+  key,
+  record,
+}: {
+  readonly key: string;
+  readonly record: unknown;
+}): string {
+  return tableOf(key)!.rightOf?.(record) ?? key;
+}
 
 /** The prefixes in the cluster, as byte strings. An empty `registry` turns the registry off. */
 export interface Prefixes {
