@@ -123,7 +123,7 @@ function verifyUnit(name: string): Promise<void> {
 const CHECKS: Record<string, () => unknown> = {
   "helm lint": lint,
   "systemd-analyze verify": () =>
-    Promise.all(["skein.service", "skein-backup.service"].map(verifyUnit)),
+    Promise.all(["skein.service", "skein-backup.service", "skein-consul.service"].map(verifyUnit)),
   "kubeadm applies the patch": () => withKubernetes(patchKubeadm),
   "a control plane installs, repairs and upgrades the chart": () => withKubernetes(secondDay),
   ...Object.fromEntries(

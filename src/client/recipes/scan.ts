@@ -55,7 +55,12 @@ export class KeyScan implements AsyncIterable<KeyValue> {
     const call = callOptionsOf(options, SCAN_OPTIONS);
     const { key: from, rangeEnd } = selectKeys(key, options);
     this.#read = read;
-    this.#request = { ...call, rangeEnd, keysOnly: options.keysOnly ?? false, serializable: options.serializable ?? false };
+    this.#request = {
+      ...call,
+      rangeEnd,
+      keysOnly: options.keysOnly ?? false,
+      serializable: options.serializable ?? false,
+    };
     this.#pageBytes = positive(options.pageBytes ?? PAGE_BYTES, "pageBytes");
     this.#pageKeys = positive(options.pageKeys ?? PAGE_KEYS, "pageKeys");
     this.#from = from;

@@ -9,9 +9,15 @@ import { withTempDir } from "../program.ts";
 import { type Rig, startAgent } from "./rig.ts";
 
 const register = ({ http }: Rig, Name: string, fields: object = {}) =>
-  http.ok("PUT agent/service/register", { Name, Check: { CheckID: Name, TTL: "10s", Status: "passing" }, ...fields });
+  http.ok("PUT agent/service/register", {
+    Name,
+    Check: { CheckID: Name, TTL: "10s", Status: "passing" },
+    ...fields,
+  });
 const lists = ({ http }: Rig, names: string) =>
-  until(async () => Object.keys((await http.send("GET catalog/services")).body).join(" ") === names);
+  until(
+    async () => Object.keys((await http.send("GET catalog/services")).body).join(" ") === names,
+  );
 
 test("the catalog agrees again after a restore and after foreign writes", async (t) => {
   const { endpoints, client } = await testMember(t);
@@ -21,7 +27,9 @@ test("the catalog agrees again after a restore and after foreign writes", async 
   await a.http.ok("PUT agent/service/deregister/old");
   await register(a, "new", { EnableTagOverride: true });
   await client.kv.delete("consul/", { prefix: true });
-  await client.kv.runTxn({ success: kvs.map(({ key, value, lease }) => ops.put(key, value, { lease })) });
+  await client.kv.runTxn({
+    success: kvs.map(({ key, value, lease }) => ops.put(key, value, { lease })),
+  });
   await lists(a, "consul new");
   for (const target of [{ ServiceID: "new" }, { CheckID: "new" }, {}]) {
     await a.http.ok("PUT catalog/deregister", { Node: "a", ...target });
@@ -44,14 +52,19 @@ test("without a cluster, the agent answers, takes heartbeats and lets TTLs expir
   await a.http.ok("PUT agent/check/pass/web");
   a.clock.nowMs += 9000;
   await until(async () => (await a.http.send("GET agent/health/service/id/db")).status === 503);
-  for (const path of ["agent/health/service/id/web", "agent/self", "agent/members", "health/service/web?cached"])
+  for (const path of [
+    "agent/health/service/id/web",
+    "agent/self",
+    "agent/members",
+    "health/service/web?cached",
+  ])
     await a.http.ok(`GET ${path}`);
   assert.deepEqual([a.lookUp("web.service.consul"), a.agent.unreadiness()], ["127.0.0.1", null]);
   assert.match(a.agent.problem()!, /DNS answers are stale/);
 });
 
 for (const hasDir of [true, false]) {
-  test(`a restart ${hasDir ? "with" : "without"} a directory keeps sessions, instances and deadlines`, (t) =>
+  test(`a restart ${hasDir ? "with" : "without"} a directory keeps sessions and TTLs`, (t) =>
     withTempDir(async (dir) => {
       const { endpoints } = await testMember(t);
       const options = { dataDir: hasDir ? dir : "", clock: { nowMs: 0 } };
@@ -65,7 +78,10 @@ for (const hasDir of [true, false]) {
       a.clock.nowMs += 5000;
       a = await startAgent(t, endpoints, options);
       await a.http.ok(`PUT session/renew/${session}`);
-      assert.deepEqual([a.lookUp("dead.service.consul"), a.lookUp("live.service.consul")], ["NXDOMAIN", "127.0.0.1"]);
+      assert.deepEqual(
+        [a.lookUp("dead.service.consul"), a.lookUp("live.service.consul")],
+        ["NXDOMAIN", "127.0.0.1"],
+      );
       await a.advance(5000);
       assert.equal(a.lookUp("live.service.consul"), "NXDOMAIN");
       await a.crash();
@@ -77,7 +93,8 @@ test("a registration that the disk lacks is not acknowledged, and health says so
     mkdirSync(`${dir}/a`);
     const a = await startAgent(t, (await testMember(t)).endpoints, { dataDir: `${dir}/a` });
     renameSync(`${dir}/a`, `${dir}/b`);
-    for (let attempt = 0; attempt < 2; attempt++) await assert.rejects(register(a, "web"), /may be lost/);
+    for (let attempt = 0; attempt < 2; attempt++)
+      await assert.rejects(register(a, "web"), /may be lost/);
     assert.match(a.agent.problem()!, /cannot write to --data-dir/);
     renameSync(`${dir}/b`, `${dir}/a`);
     await a.advance(0);
@@ -107,7 +124,8 @@ test("neither a new agent, a new note nor a row that a query leaves out wakes it
   await register(a, "web", { Tags: ["x"] });
   for (const line of ["PUT kv/c/1", "PUT kv/c/2", "DELETE kv/c/2"]) await a.http.ok(line);
   const lines = ["kv/c?recurse", "kv/none?", "catalog/services?", "health/service/web?tag=x"];
-  const indexes = ({ http }: Rig) => Promise.all(lines.map(async (line) => (await http.send(`GET ${line}`)).index));
+  const indexes = ({ http }: Rig) =>
+    Promise.all(lines.map(async (line) => (await http.send(`GET ${line}`)).index));
   const before = await indexes(a);
   const blocked = a.http.ok(`GET ${lines[3]}&index=${before[3]}`);
   await a.waitsFor(1);

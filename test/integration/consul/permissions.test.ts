@@ -59,7 +59,7 @@ test("no endpoint shows or changes the data of others", async (t) => {
     ],
     "agent/check/register": [
       { ...probe, Name: "c" },
-      { ...probe, Name: "c", ServiceID: "x", ServiceName: "own" },
+      { ...probe, Name: "c", ServiceID: "x" },
     ],
     "catalog/register": [
       { Node: "x", Address: "b", Service: { Service: "own" } },
@@ -167,32 +167,52 @@ test("no index and no refusal tells a caller what it may not read", async (t) =>
   const { a, admin, root, app, session } = await setUp(t);
   await root.ok("PUT agent/service/register", { Name: "secret", ID: "i" });
   const indexes = new Set<number>();
-  for (const path of ["kv/x/s?keys", "kv/x/t?keys", "kv/?recurse", "health/service/secret", "catalog/node/x", "catalog/services", "session/list"])
+  for (const path of [
+    "kv/x/s?keys",
+    "kv/x/t?keys",
+    "kv/?recurse",
+    "health/service/secret",
+    "catalog/node/x",
+    "catalog/services",
+    "session/list",
+  ])
     indexes.add((await app.send(`GET ${path}`)).index);
   assert.equal(indexes.size, 1);
   for (const path of ["agent/service/deregister/i", `session/destroy/${session}`])
     assert.match((await app.send(`PUT ${path}`)).text, /may write consul\/\w+\/(NAME|USER)\/$/);
   await admin.auth.roleGrantPermission("keys", { type: "write", key: "consul/kv/x" });
   const guess = async (token: string) =>
-    (await a.http.as(token).ok("PUT txn", [{ KV: { Verb: "set", Key: "x", Value: btoa("secret") } }])).Results[0].KV.ModifyIndex;
+    (
+      await a.http
+        .as(token)
+        .ok("PUT txn", [{ KV: { Verb: "set", Key: "x", Value: btoa("secret") } }])
+    ).Results[0].KV.ModifyIndex;
   const { index } = await root.send("GET kv/x");
   assert.equal(await guess("root:pw"), index);
   assert.ok((await guess("keys:pw")) > index);
 });
 
-test("an agent's instance does not replace another service's instance in the catalog", async (t) => {
+test("an agent's instance does not replace another service's in the catalog", async (t) => {
   const { root, app } = await setUp(t);
-  await root.ok("PUT catalog/register", { Node: "a", SkipNodeUpdate: true, Service: { Service: "i" } });
-  assert.equal((await app.send("PUT agent/service/register", { Name: "own", ID: "i" })).status, 403);
+  await root.ok("PUT catalog/register", {
+    Node: "a",
+    SkipNodeUpdate: true,
+    Service: { Service: "i" },
+  });
+  assert.equal(
+    (await app.send("PUT agent/service/register", { Name: "own", ID: "i" })).status,
+    403,
+  );
 });
 
-test("a caller that cannot be checked is refused, and its TTL does not expire meanwhile", async (t) => {
+test("a caller that cannot be checked is refused, and its TTL does not expire", async (t) => {
   const { a, root } = await setUp(t);
   const { mirror } = a.agent;
   const status = async () => (await root.ok("GET agent/checks")).x.Status;
   const late = t.mock.getter(mirror, "ageMs", () => 60_000);
   const down = t.mock.method(mirror, "sync", () => Promise.reject(mirror.unavailable()));
-  for (const http of [root, a.http]) assert.equal((await http.send("PUT agent/check/fail/x")).status, 500);
+  for (const http of [root, a.http])
+    assert.equal((await http.send("PUT agent/check/fail/x")).status, 500);
   a.clock.nowMs += 7_200_000;
   await a.agent.tick();
   for (const { mock } of [late, down]) mock.restore();
@@ -204,7 +224,11 @@ test("a caller that cannot be checked is refused, and its TTL does not expire me
 
 test("the default user stands in for a missing token, and never for a wrong one", async (t) => {
   const auth = { username: "agent", password: "pw" };
-  const { http } = await startAgent(t, (await setUp(t)).endpoints, { node: "b", auth, defaultLogin: "app:pw" });
+  const { http } = await startAgent(t, (await setUp(t)).endpoints, {
+    node: "b",
+    auth,
+    defaultLogin: "app:pw",
+  });
   await http.ok("PUT agent/service/register", { Name: "own" });
   assert.equal((await http.send("GET kv/x")).status, 403);
   assert.equal((await http.as("app:wrong").send("PUT kv/own/k")).status, 403);

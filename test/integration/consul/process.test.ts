@@ -46,8 +46,12 @@ test("it serves DNS, keeps its node from a second agent, and stops gracefully", 
 test("it reloads its files, keeps its directory to itself, and leaves at SIGTERM if told", (t) =>
   withTempDir(async (dir) => {
     const { endpoints, client } = await testMember(t);
-    const define = (name: string) => writeFileSync(`${dir}/a.json`, JSON.stringify({ service: { name } }));
-    const listed = async () => (await client.kv.range("consul/state/services/", { prefix: true })).kvs.map((kv) => JSON.parse(kv.text()).ID).join(" ");
+    const define = (name: string) =>
+      writeFileSync(`${dir}/a.json`, JSON.stringify({ service: { name } }));
+    const listed = async () =>
+      (await client.kv.range("consul/state/services/", { prefix: true })).kvs
+        .map((kv) => JSON.parse(kv.text()).ID)
+        .join(" ");
     const flags = [`--data-dir=${dir}/data`, `--config-dir=${dir}`, "--leave-on-terminate"];
     define("one");
     using first = await startConsul(endpoints, ...flags);

@@ -14,6 +14,8 @@ import { ConsulAgent } from "../../../src/programs/consul/consul.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { ConsulHttp } from "./http.ts";
 
+const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "console" });
+
 export interface RigOptions {
   readonly node?: string;
   /** Agents may share a clock. */
@@ -36,7 +38,6 @@ export async function startAgent(
   options: RigOptions = {},
 ) {
   const { node = "a", clock = { nowMs: 0 }, auth, dnsLogin, memoryBytes, dataDir = "" } = options;
-  const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "console" });
   const platform = withResources(nodePlatform(logger, memoryDisk()), memoryBytes);
   const [client, callers] = [
     new Client({ endpoints, ...(auth && { auth }) }),

@@ -48,7 +48,8 @@ spec:
           ports:
             - { name: metrics, containerPort: 2383 }
           readinessProbe:
-            httpGet: { path: /health, port: metrics }
+            # Unlike /health, this keeps an agent in service while its DNS answers are stale.
+            httpGet: { path: /readyz, port: metrics }
             timeoutSeconds: 5
           resources: {{ toJson .Values.consul.resources }}
           volumeMounts:

@@ -20,7 +20,13 @@ test("a directory gives back what was saved, and refuses foreign and damaged fil
   await assert.rejects(load("b"), /belongs to the node "a"/);
   const file = `${dir.path}/${readdirSync(dir.path).find((name) => name.endsWith(".json"))}`;
   const json = readFileSync(file, "utf8");
-  for (const text of ["", "{}", json.slice(0, -9), json.replace('"a"', '"b"'), json.replace("Checks", "Chicks")]) {
+  for (const text of [
+    "",
+    "{}",
+    json.slice(0, -9),
+    json.replace('"a"', '"b"'),
+    json.replace("Checks", "Chicks"),
+  ]) {
     writeFileSync(file, text);
     await assert.rejects(load(), /is damaged/);
   }

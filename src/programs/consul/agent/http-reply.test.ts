@@ -19,9 +19,15 @@ test("a reply passes exactly if Consul accepts it, however it is split", async (
 });
 
 test("an endless reply ends the probe", async () => {
-  const read = (head: string, rest: string, method = "GET") => readReply(chunks(head, 99, rest.repeat(5000)), method);
+  const read = (head: string, rest: string, method = "GET") =>
+    readReply(chunks(head, 99, rest.repeat(5000)), method);
   await assert.rejects(read("", "x"), /too large/);
   await assert.rejects(read("", "HTTP/1.1 100\n\n"), /too many/);
   assert.equal((await read("HTTP/1.1 200\n\n", "x")).body.length, 4096);
-  assert.deepEqual(await read("HTTP/1.1 302 Go\nLOCATION: /a\n\n", "x", "HEAD"), { status: 302, statusText: "302 Go", location: "/a", body: "" });
+  assert.deepEqual(await read("HTTP/1.1 302 Go\nLOCATION: /a\n\n", "x", "HEAD"), {
+    status: 302,
+    statusText: "302 Go",
+    location: "/a",
+    body: "",
+  });
 });

@@ -10,7 +10,15 @@ const ITEM = {
   Checks: [{ S: "x" }, { S: "y" }],
   None: null,
 };
-const SHAPE: Shape = { Port: 0, Tags: [""], Meta: { "*": "" }, Checks: [{ S: "" }], None: [""], Kind: "", On: false };
+const SHAPE: Shape = {
+  Port: 0,
+  Tags: [""],
+  Meta: { "*": "" },
+  Checks: [{ S: "" }],
+  None: [""],
+  Kind: "",
+  On: false,
+};
 
 test("operators, selectors and precedence", () => {
   for (const [holds, fails] of [
@@ -24,7 +32,11 @@ test("operators, selectors and precedence", () => {
     ["None is empty", "None is not empty"],
     ["Port == 80 or Port == 1 and b in Tags", "(Port == 80 or Port == 1) and not a in Tags"],
   ]) {
-    assert.deepEqual([parseFilter(holds, SHAPE)!(ITEM), parseFilter(fails, SHAPE)!(ITEM)], [true, false], holds);
+    assert.deepEqual(
+      [parseFilter(holds, SHAPE)!(ITEM), parseFilter(fails, SHAPE)!(ITEM)],
+      [true, false],
+      holds,
+    );
   }
 });
 
@@ -42,7 +54,7 @@ test("a filter that is not understood is refused, and never ignored", () => {
   }
 });
 
-test("a misspelt field, or an operator or value of the wrong type, is refused without any row", () => {
+test("a misspelt field, a wrong operator or a wrong value is refused without any row", () => {
   for (const [valid, wrong] of [
     ["Service.Port == 1", "service.Port == 1"],
     ["Service.Port != -1", "Service.Port == x"],

@@ -8,8 +8,12 @@ import { type CheckResult, CheckRunner } from "./checks.ts";
 function setUp() {
   const node = testNode();
   const probes: { target: string; timeoutMs: number; end: (result: CheckResult) => void }[] = [];
-  const runner = new CheckRunner(node.records, ({ TCP: target }, timeoutMs) => new Promise((end) => probes.push({ target, timeoutMs, end })));
-  const add = (fields: object) => node.register({ Name: "web", Check: { CheckID: "c", TCP: "h:1", Interval: "5s", ...fields } });
+  const runner = new CheckRunner(
+    node.records,
+    ({ TCP: target }, timeoutMs) => new Promise((end) => probes.push({ target, timeoutMs, end })),
+  );
+  const add = (fields: object) =>
+    node.register({ Name: "web", Check: { CheckID: "c", TCP: "h:1", Interval: "5s", ...fields } });
   /** Starts what is due, and ends all probes with `Status`. Returns those probes. */
   const run = async (nowMs: number, Status = "passing") => {
     const done = runner.tick(nowMs);
@@ -67,9 +71,14 @@ test("places are shared by permission and by user, go round, and a TTL needs non
   ] as const) {
     const { records, runner, probes, register, advance, check, run } = setUp();
     for (const ID of names.split(" ").flatMap((name) => [0, 1, 2, 3].map((at) => name + at))) {
-      const Checks = Array.from({ length: 26 }, (_, at) => ({ TCP: `${ID}:${at}`, Interval: "1s" }));
+      const Checks = Array.from({ length: 26 }, (_, at) => ({
+        TCP: `${ID}:${at}`,
+        Interval: "1s",
+      }));
       const { service, checks } = AGENT_SERVICE_BODY({ ID, Name: ID.slice(0, -1), Checks }, "");
-      records.change((plan) => addService(plan, "a", { service, checks: checks.map((each) => ({ ...each, Owner })) }));
+      records.change((plan) =>
+        addService(plan, "a", { service, checks: checks.map((each) => ({ ...each, Owner })) }),
+      );
     }
     register({ Name: "other", Check: { CheckID: "t", TTL: "1s", Status: "passing" } });
     void runner.tick(0);

@@ -6,7 +6,13 @@ import { ConsulState } from "../store/state.ts";
 import { checkKey, deadlineKey, serviceKey } from "../store/tables.ts";
 import { applyPlan, testNode } from "../testing/node.ts";
 import { removeService, setMaintenance } from "./changes.ts";
-import { adoptable, adoptTags, instancesToCompare, reconcile, reconcileDeadlines } from "./reconcile.ts";
+import {
+  adoptable,
+  adoptTags,
+  instancesToCompare,
+  reconcile,
+  reconcileDeadlines,
+} from "./reconcile.ts";
 
 const WEB = { Name: "web", Check: { CheckID: "c", TTL: "100s", Status: "passing" } };
 const recordsOf = (state: ConsulState) =>
@@ -16,7 +22,8 @@ function setUp() {
   const [node, catalog] = [testNode(), new ConsulState()];
   const { records } = node;
   const write = (planner: (plan: WritePlan) => void): void => {
-    for (const id of instancesToCompare(records, catalog, applyPlan(catalog, planner))) records.unsent.add(id);
+    for (const id of instancesToCompare(records, catalog, applyPlan(catalog, planner)))
+      records.unsent.add(id);
   };
   /** Sends until nothing is left, and returns the number of transactions. */
   const send = (): number => {
@@ -45,7 +52,10 @@ test("after any changes, restores and foreign writes, the catalog equals the age
       const [ID, CheckID] = [pick("1", "2", "x/y"), pick("c", "d", "e")];
       const key = pick<string>(serviceKey("a", ID), checkKey("a", CheckID));
       const registration = () =>
-        register({ ID, Name: pick("web", "db"), Tags: [pick("x", "y")], Check: { ...WEB.Check, CheckID } }, pick(true, false));
+        register(
+          { ID, Name: pick("web", "db"), Tags: [pick("x", "y")], Check: { ...WEB.Check, CheckID } },
+          pick(true, false),
+        );
       pick<() => unknown>(
         registration,
         registration,
@@ -53,7 +63,14 @@ test("after any changes, restores and foreign writes, the catalog equals the age
         () => records.change((plan) => setMaintenance(plan, "a", "", pick("", null))),
         () => advance(60_000),
         () => write((plan) => plan.delete(key)),
-        () => write((plan) => catalog.only<object>(key).forEach(({ record }) => plan.put<object>(key, { ...record, Tags: [], ServiceID: "z" }))),
+        () =>
+          write((plan) =>
+            catalog
+              .only<object>(key)
+              .forEach(({ record }) =>
+                plan.put<object>(key, { ...record, Tags: [], ServiceID: "z" }),
+              ),
+          ),
         () => (backup = catalog.under("")),
         () => {
           for (const entry of catalog.under("")) catalog.set(entry.key, undefined);
@@ -64,7 +81,8 @@ test("after any changes, restores and foreign writes, the catalog equals the age
       if (random.chance(0.6)) continue;
       send();
       assert.deepEqual(recordsOf(catalog), recordsOf(records.state), `seed ${seed}`);
-      for (const { record } of catalog.under(deadlineKey("a"))) assert.ok(records.instance(record.ServiceID).Service);
+      for (const { record } of catalog.under(deadlineKey("a")))
+        assert.ok(records.instance(record.ServiceID).Service);
     }
     send();
     const successor = testNode().records;
@@ -73,7 +91,7 @@ test("after any changes, restores and foreign writes, the catalog equals the age
   }
 });
 
-test("records of the catalog, of other nodes and of the agent itself are neither removed nor adopted", () => {
+test("records that no caller gave to this agent are neither removed nor adopted", () => {
   const { catalog, write, send } = setUp();
   write((plan) => {
     plan.put(serviceKey("a", "x"), { Node: "a", ID: "x" });
@@ -110,7 +128,11 @@ test("a new status is sent at once, and a new note only after the delay", () => 
 test("a successor finds each deadline, early by at most a quarter of the TTL", () => {
   const { register, beat, advance, send, catalog } = setUp();
   register({ ...WEB, Checks: [{ CheckID: "d", TTL: "1s" }] });
-  for (const [ms, deadlineMs] of [[0, 100_000], [25_000, 100_000], [1, 125_001]]) {
+  for (const [ms, deadlineMs] of [
+    [0, 100_000],
+    [25_000, 100_000],
+    [1, 125_001],
+  ]) {
     advance(ms);
     beat("c");
     send();
@@ -118,14 +140,23 @@ test("a successor finds each deadline, early by at most a quarter of the TTL", (
   }
 });
 
-test("the catalog decides only tags, only with EnableTagOverride, and until the next registration", () => {
-  for (const [EnableTagOverride, Service, expected] of [[true, "web", "theirs"], [false, "web", "own"], [true, "db", "own"]] as const) {
+test("with EnableTagOverride, the catalog decides the tags until the next registration", () => {
+  for (const [EnableTagOverride, Service, expected] of [
+    [true, "web", "theirs"],
+    [false, "web", "own"],
+    [true, "db", "own"],
+  ] as const) {
     const { register, send, write, catalog, check } = setUp();
     const listed = () => (send(), catalog.get(serviceKey("a", "web"))!.record);
     register({ ...WEB, Tags: ["own"], EnableTagOverride });
     const before = listed();
-    write((plan) => plan.put(serviceKey("a", "web"), { ...before, Service, Tags: ["theirs"], Port: 9 }));
-    assert.deepEqual([listed(), check("c")!.ServiceTags], [{ ...before, Tags: [expected] }, [expected]]);
+    write((plan) =>
+      plan.put(serviceKey("a", "web"), { ...before, Service, Tags: ["theirs"], Port: 9 }),
+    );
+    assert.deepEqual(
+      [listed(), check("c")!.ServiceTags],
+      [{ ...before, Tags: [expected] }, [expected]],
+    );
     register({ ...WEB, Tags: ["new"], EnableTagOverride });
     assert.deepEqual(listed().Tags, ["new"]);
   }

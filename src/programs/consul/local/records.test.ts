@@ -4,7 +4,10 @@ import { checkKey } from "../store/tables.ts";
 import { testNode } from "../testing/node.ts";
 import { addChecks, removeService, setMaintenance } from "./changes.ts";
 
-const web = (fields: object = {}) => ({ Name: "web", Check: { CheckID: "c", TTL: "10s", Status: "passing", ...fields } });
+const web = (fields: object = {}) => ({
+  Name: "web",
+  Check: { CheckID: "c", TTL: "10s", Status: "passing", ...fields },
+});
 type Node = ReturnType<typeof testNode>;
 
 function expiresIn({ advance, check, records, clock }: Node, ms: number): void {
@@ -39,7 +42,10 @@ test("only a heartbeat, a refusal of heartbeats or a new TTL moves a deadline", 
 
 test("a probe has no deadline, and a refusal of heartbeats revives no check", () => {
   const { register, records, advance, check, beat } = testNode();
-  register({ Name: "web", Checks: [web().Check, { CheckID: "p", TCP: "h:1", Interval: "1s", Status: "passing" }] });
+  register({
+    Name: "web",
+    Checks: [web().Check, { CheckID: "p", TCP: "h:1", Interval: "1s", Status: "passing" }],
+  });
   beat("c", "warning", "slow");
   advance(10_000);
   records.excuse();
@@ -82,7 +88,9 @@ test("an instance is removed only after an unbroken critical period of at least 
     const node = testNode();
     node.register(web({ Status: "critical", DeregisterCriticalServiceAfter }));
     node.register({ ...web({ CheckID: "kept", Status: "critical" }), Name: "db" });
-    node.records.change((plan) => addChecks(plan, "a", [{ ...node.check("c")!, CheckID: "own", ServiceID: "" }]));
+    node.records.change((plan) =>
+      addChecks(plan, "a", [{ ...node.check("c")!, CheckID: "own", ServiceID: "" }]),
+    );
     node.advance(30_000);
     event(node);
     node.advance(leftMs - 1);
@@ -97,13 +105,20 @@ test("a new registration keeps the state of its checks, and the other checks unl
   const { register, beat, check, records } = testNode();
   register(web());
   beat("c", "warning", "note");
-  for (const reason of ["first", "second"]) records.change((plan) => setMaintenance(plan, "a", "web", reason));
+  for (const reason of ["first", "second"])
+    records.change((plan) => setMaintenance(plan, "a", "web", reason));
   register({ ...web(), Tags: ["x"], Address: "::1", Port: 1 });
   const { Status, Notes, ServiceTags } = check("_service_maintenance:web")!;
   assert.deepEqual([Status, Notes, ServiceTags], ["critical", "first", ["x"]]);
-  assert.deepEqual(records.instance("web").Service!.TaggedAddresses!["lan_ipv6"], { Address: "::1", Port: 1 });
+  assert.deepEqual(records.instance("web").Service!.TaggedAddresses!["lan_ipv6"], {
+    Address: "::1",
+    Port: 1,
+  });
   register(web(), true);
-  assert.deepEqual(records.instance("web").Checks.map(({ Check }) => Check.Status + Check.Output), ["warningnote"]);
+  assert.deepEqual(
+    records.instance("web").Checks.map(({ Check }) => Check.Status + Check.Output),
+    ["warningnote"],
+  );
   for (const reason of ["", null]) {
     records.change((plan) => setMaintenance(plan, "a", "", reason));
     assert.equal(check("_node_maintenance")?.IsLocal, reason === null ? undefined : true);
@@ -114,7 +129,9 @@ test("a refused change leaves nothing behind", () => {
   const { register, records } = testNode();
   for (const body of [{ Name: "consul" }, web({ CheckID: "serfHealth" }), web({ Status: "fine" })])
     assert.throws(() => register(body), { status: 400 });
-  assert.throws(() => records.change((plan) => setMaintenance(plan, "a", "web", "")), { status: 404 });
+  assert.throws(() => records.change((plan) => setMaintenance(plan, "a", "web", "")), {
+    status: 404,
+  });
   records.change((plan) => removeService(plan, "a", "web"));
   assert.deepEqual([records.instance("web").Service, records.unsent.size], [null, 0]);
 });

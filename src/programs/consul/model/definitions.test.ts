@@ -1,6 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AGENT_SERVICE_BODY, CATALOG_CHECK_BODY, CATALOG_SERVICE_BODY, SINGLE_CHECK_BODY } from "./definitions.ts";
+import {
+  AGENT_SERVICE_BODY,
+  CATALOG_CHECK_BODY,
+  CATALOG_SERVICE_BODY,
+  SINGLE_CHECK_BODY,
+} from "./definitions.ts";
 
 const PROBE = { HTTP: "http://h", Interval: "1s", tls_skip_verify: true };
 const INSTANCE = { ID: "i", Port: 1, Tags: ["x"], Weights: { Passing: 2, Warning: 1 } };
@@ -15,7 +20,10 @@ test("each misspelt field is refused, at every depth, and so is each internal fi
     decode({ ...body, FieldOfANewerClient: "" }, "");
     const json = JSON.stringify(body);
     for (const { index } of json.matchAll(/":/g))
-      assert.throws(() => decode(JSON.parse(`${json.slice(0, index)}x${json.slice(index)}`), ""), /unknown field/);
+      assert.throws(
+        () => decode(JSON.parse(`${json.slice(0, index)}x${json.slice(index)}`), ""),
+        /unknown field/,
+      );
     for (const field of [{ IsLocal: true }, { is_from_file: true }, { Owner: "root" }])
       assert.throws(() => decode({ ...body, ...field }, ""), /unknown field/);
   }

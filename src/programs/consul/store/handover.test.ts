@@ -4,9 +4,19 @@ import { Prng } from "../../../base/prng.ts";
 import { applyPlan } from "../testing/node.ts";
 import { handoverPages, hasSameAnswers, isHandedOver } from "./handover.ts";
 import { ConsulState, TOPICS, visibleIndex } from "./state.ts";
-import { checkKey, CHECKS, FLOOR, HANDOVER, nodeKey, NODES, serviceKey, SERVICES } from "./tables.ts";
+import {
+  checkKey,
+  CHECKS,
+  FLOOR,
+  HANDOVER,
+  nodeKey,
+  NODES,
+  serviceKey,
+  SERVICES,
+} from "./tables.ts";
 
-const write = (state: ConsulState, key: string, value?: string) => applyPlan(state, (plan) => plan.write(key, value));
+const write = (state: ConsulState, key: string, value?: string) =>
+  applyPlan(state, (plan) => plan.write(key, value));
 
 function newState(): ConsulState {
   const state = new ConsulState();
@@ -26,13 +36,19 @@ function loaded(from: ConsulState): ConsulState {
 const QUERIES = [
   ["kv/"],
   [TOPICS.key("kv/own")],
-  ...[NODES, SERVICES, CHECKS].flatMap((table) => [[TOPICS.table(table)], [TOPICS.node("own", table)]]),
-  ...["own", "secret"].flatMap((name) => [[TOPICS.service(name)], [TOPICS.service(name), TOPICS.health(name)]]),
+  ...[NODES, SERVICES, CHECKS].flatMap((table) => [
+    [TOPICS.table(table)],
+    [TOPICS.node("own", table)],
+  ]),
+  ...["own", "secret"].flatMap((name) => [
+    [TOPICS.service(name)],
+    [TOPICS.service(name), TOPICS.health(name)],
+  ]),
 ];
 const indexes = (state: ConsulState, mayRead = (_: string) => true) =>
   QUERIES.map((topics) => visibleIndex(state.changesOf(topics), state.floor, mayRead));
 
-test("a new agent gets the same indexes, none falls, and none shows what a caller may not read", () => {
+test("a new agent gets the same indexes, none falls, and none shows a secret", () => {
   const [random, state] = [new Prng(1), newState()];
   const mayRead = (key: string): boolean => /^(kv\/own|(services|nodes)\/own\/)$/.test(key);
   for (let step = 0; step < 400; step++) {
@@ -46,21 +62,33 @@ test("a new agent gets the same indexes, none falls, and none shows what a calle
       [checkKey("own", name), { Node: "own", CheckID: name, ServiceID: name, ServiceName: name }],
     ];
     const [key, record] = writes[random.below(writes.length)];
-    const changed = applyPlan(state, (plan) => (random.chance(0.4) ? plan.delete(key) : plan.put(key, record as object)));
+    const changed = applyPlan(state, (plan) =>
+      random.chance(0.4) ? plan.delete(key) : plan.put(key, record as object),
+    );
     if (name === "secret") assert.deepEqual(indexes(state, mayRead), visible);
     else if (changed.length > 0) assert.ok(indexes(state, mayRead).includes(state.revision));
     assert.ok(indexes(state).every((index, at) => index >= before[at]));
     const other = loaded(state);
     for (const page of handoverPages(state)!) other.addRemovals(page.Removals);
-    assert.deepEqual([indexes(other), indexes(other, mayRead)], [indexes(state), indexes(state, mayRead)]);
+    assert.deepEqual(
+      [indexes(other), indexes(other, mayRead)],
+      [indexes(state), indexes(state, mayRead)],
+    );
   }
 });
 
 test("a handover counts with its last page, and only for agents that watched all pages", () => {
-  for (const [count, length, pageCount] of [[513, 1, 2], [64, 40_000, 64], [65, 40_000], [1, 66_000]]) {
+  for (const [count, length, pageCount] of [
+    [513, 1, 2],
+    [64, 40_000, 64],
+    [65, 40_000],
+    [1, 66_000],
+  ]) {
     const state = newState();
     state.revision = 5;
-    state.addRemovals(Array.from({ length: count }, (_, at) => ({ Topic: `${at}`.padEnd(length), Revision: 2 })));
+    state.addRemovals(
+      Array.from({ length: count }, (_, at) => ({ Topic: `${at}`.padEnd(length), Revision: 2 })),
+    );
     const pages = handoverPages(state);
     assert.equal(pages?.length, pageCount);
     if (pages) assert.equal(pages.flatMap(({ Removals }) => Removals).length, count);

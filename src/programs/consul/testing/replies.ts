@@ -13,7 +13,10 @@ export const PROBE_REPLIES: readonly (readonly [reply: string, body: string | nu
   [`${OK}Content-Length: 0\r\n\r\nhi`, ""],
   [`${OK}Content-Length: 9\r\n\r\nhi`, "hi"],
   [`${OK}Content-Length: \r\nTransfer-Encoding: identity\r\n\r\nhi`, "hi"],
-  [`${OK}Content-Length: 1\r\nTransfer-Encoding: Chunked\r\n\r\n1\r\nh\r\n1;x\r\ni\r\n0\r\n\r\n`, "hi"],
+  [
+    `${OK}Content-Length: 1\r\nTransfer-Encoding: Chunked\r\n\r\n1\r\nh\r\n1;x\r\ni\r\n0\r\n\r\n`,
+    "hi",
+  ],
   [`${OK}Transfer-Encoding: chunked\r\n\r\nzz\r\n`, ""],
   ["HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nhi", "hi"],
   [`${OK}no colon\r\n\r\n`, null],
