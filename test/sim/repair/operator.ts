@@ -3,15 +3,21 @@
 
 import type { Disk } from "../../../src/platform/disk.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { makeDurableDirectory } from "../../../src/replica/storage/directories.ts";
 import { clusterId, memberId } from "../../../src/state/membership/identity.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { restore } from "../../../src/storage/restore/restore.ts";
 import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
 import { peerUrl } from "../cluster/world.ts";
+import { Violation } from "../seeds/violation.ts";
 import type { RepairCluster } from "./cluster.ts";
 import { contentOf, DATABASE, DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
+
+/** The limit for each step of a join. The strict checks refuse an addition for five seconds. */
+const JOIN_MS = 20_000;
+const RETRY_MS = 500;
 
 /** A data directory, and what the checks know about it. */
 export interface Volume {
@@ -40,6 +46,33 @@ export class Operator {
 
   volumeOf(host: RepairHost): Volume {
     return this.#mounted.get(host)!;
+  }
+
+  /**
+   * Starts the first member alone, and adds the others as kubeadm does: each joins as a learner, and
+   * its flags name only the members before it. Calls `onStep` before each change. @throws Violation
+   */
+  grow(onStep: () => void): void {
+    const cluster = this.#cluster;
+    const { machines, world } = cluster;
+    const change = (method: string, request: Uint8Array): void => {
+      onStep();
+      for (let waitedMs = 0; waitedMs < JOIN_MS; waitedMs += RETRY_MS) {
+        if (world.call(machines[0]!.machine, `Cluster/${method}`, request).ok) return;
+        cluster.run(RETRY_MS);
+      }
+      throw new Violation("liveness", `${method} is refused`);
+    };
+    for (const [at, host] of machines.entries()) {
+      const addition = { peerURLs: [peerUrl(host.name)], isLearner: true };
+      host.machine.cluster = machines.slice(0, at + 1).map(({ name }) => name);
+      host.machine.state = at === 0 ? "new" : "existing";
+      if (at > 0) change("MemberAdd", pb.encodeMemberAddRequestToBytes(addition));
+      host.start();
+      cluster.run(JOIN_MS, () => host.isServing);
+      if (at > 0) change("MemberPromote", pb.encodeMemberPromoteRequestToBytes({ id: host.id }));
+    }
+    cluster.tally.count("grown from one member");
   }
 
   /** Gives `host` another directory, by default an empty one. Returns the one that it had. */

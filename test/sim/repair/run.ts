@@ -14,6 +14,7 @@ import { isEncryptedSeed } from "../encryption.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Violation, type ViolationKind } from "../seeds/violation.ts";
 import { SILENT } from "../sim-member.ts";
+import { accidentSimulation } from "./accidents.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, readableFiles } from "./damage.ts";
 import { DamageFaults } from "./faults.ts";
@@ -229,15 +230,17 @@ function newWorld(prng: Prng, logger: Logger = SILENT): ClusterWorld {
 }
 
 /**
- * Runs one simulation: odd seeds have damage, and even seeds have operators' events. The plan
- * determines everything that happens. `log` gets all log lines.
+ * Runs one simulation: odd seeds have damage, and even seeds have operators' events. In a third of
+ * the even seeds, these are accidents of one member at a time. The plan determines everything that
+ * happens. `log` gets all log lines.
  */
 export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
   const prng = new Prng(plan.seed);
   const world: ClusterWorld = newWorld(prng, log && loggerOf(log, () => world.clock.monotonicMs()));
   world.isEncrypted = isEncryptedSeed(plan.seed, []);
   const Simulation = plan.seed % 2 === 1 ? RepairSimulation : OperatorSimulation;
-  const simulation = new Simulation(plan, prng, world);
+  const simulation =
+    plan.seed % 6 === 0 ? accidentSimulation(plan, prng, world) : new Simulation(plan, prng, world);
   let wrong: ViolationKind | null = null;
   let message = "";
   try {

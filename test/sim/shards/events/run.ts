@@ -5,6 +5,7 @@ import { Prng } from "../../../../src/base/prng.ts";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
 import { putBytes } from "../../cluster/world.ts";
 import { probe } from "../../probe.ts";
+import { accidentSimulation } from "../../repair/accidents.ts";
 import { RepairCluster } from "../../repair/cluster.ts";
 import type { RepairHost } from "../../repair/host.ts";
 import { Operator, type Volume } from "../../repair/operator.ts";
@@ -156,8 +157,17 @@ class OperatorSimulation {
   }
 }
 
-/** Runs one simulation. The plan determines everything that happens. */
+function newAccidents(plan: Plan): ReturnType<typeof accidentSimulation> {
+  const prng = new Prng(plan.seed);
+  const shape = { members: prng.between(3, MEMBERS), config: { shards: prng.between(2, 16) } };
+  return accidentSimulation(plan, prng, shardedWorld(prng.uint32(), shape));
+}
+
+/**
+ * Runs one simulation. Every fourth seed has accidents of one member at a time instead. The plan
+ * determines everything that happens.
+ */
 export function runPlan(plan: Plan): Outcome {
-  const simulation = new OperatorSimulation(plan);
+  const simulation = plan.seed % 4 === 0 ? newAccidents(plan) : new OperatorSimulation(plan);
   return outcomeOf(simulation.cluster, () => simulation.live());
 }

@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ClusterWorld } from "../cluster/world.ts";
+import { shardedWorld } from "../shards/world.ts";
+import { Accidents } from "./accidents.ts";
+import { RepairCluster } from "./cluster.ts";
+import type { RepairHost } from "./host.ts";
+
+function founded(shape: "grown" | "static" | "sharded") {
+  const config = { snapshotCount: 5, snapshotCatchupEntries: 1 };
+  const world =
+    shape === "sharded"
+      ? shardedWorld(1, { members: 3, config: { shards: 128 } })
+      : new ClusterWorld(1, 3, { config });
+  world.tuning = { ...world.tuning, walSegmentBytes: 32 * 1024 };
+  const cluster = new RepairCluster(world);
+  const accidents = new Accidents(cluster);
+  accidents.found(shape === "grown");
+  return { cluster, accidents, hosts: cluster.machines as [RepairHost, RepairHost, RepairHost] };
+}
+
+for (const [shape, kind, frozenStarts, exit] of [
+  ["grown", "wipe", 1, /another history/u],
+  ["grown", "roll back", 3, /another history/u],
+  ["grown", "restore", 0, /was restored from a snapshot/u],
+  ["grown", "restore", 2, /^runs$/u],
+  ["static", "restore", 1, /^runs$/u],
+] as const) {
+  test(`a ${shape} cluster outlives "${kind}" with ${frozenStarts} unheard starts`, () => {
+    const { accidents, hosts } = founded(shape);
+    accidents.strike(hosts[0], kind, frozenStarts);
+    assert.match(hosts[0].exit?.message ?? "runs", exit);
+    accidents.rejoin(hosts[0]);
+    accidents.requireKeys(hosts[0]);
+  });
+}
+
+for (const shape of ["static", "sharded"] as const) {
+  test(`a rollout that waits for /readyz may wipe all members of a ${shape} cluster`, () => {
+    const { accidents, hosts } = founded(shape);
+    for (const host of hosts) accidents.rejoin(host);
+    accidents.requireWrites(hosts);
+    accidents.requireKeys(hosts[0]);
+  });
+}
