@@ -28,11 +28,13 @@ import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
 import { StartGate } from "../edge/http/start-gate.ts";
 import { NO_CALL } from "../rpc/rpc.ts";
 
-const REPAIRING: Refusal = {
-  name: "REPAIRING",
-  message: "this member is repairing its data; use another member, and see its log for progress",
-  refusesReads: true,
-};
+function repairing(obstacle: string): Refusal {
+  const message =
+    obstacle === ""
+      ? "this member is repairing its data; use another member, and see its log for progress"
+      : `the repair of this member waits: ${obstacle}`;
+  return { name: "REPAIRING", message, refusesReads: true };
+}
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
@@ -48,7 +50,7 @@ export class FrontEnds {
   readonly #platform: ProcessPlatform;
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
-  #refusesGrpc = false;
+  #repair: (() => string) | null = null;
   readonly #startGate = new StartGate();
   readonly #mounts: HttpMount[];
   readonly #console: ConsoleMount;
@@ -80,11 +82,11 @@ export class FrontEnds {
     const isSplit = config.listenClientHttpUrls.length > 0;
     this.#grpc = openGrpc(config, platform, dispatcher, isSplit ? undefined : handlers.client);
     this.#grpc.counters.register(metrics);
-    dispatcher.addRefusals(() => (this.#refusesGrpc ? [REPAIRING] : NO_REFUSALS));
+    dispatcher.addRefusals(() => (this.#repair ? [repairing(this.#repair())] : NO_REFUSALS));
     registerRefusals(metrics, dispatcher);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
     this.#http = new Http1Server(platform);
-    const http2: Takeover = (socket) => (this.#refusesGrpc ? null : this.#grpc.accept(socket));
+    const http2: Takeover = (socket) => (this.#repair ? null : this.#grpc.accept(socket));
     const http1: Takeover = (socket) => this.#http.accept(socket, handlers.client);
     const grpcOnly = { clock, memory, http2 };
     this.clientPort = new ClientPort(isSplit ? grpcOnly : { ...grpcOnly, http1 });
@@ -128,9 +130,12 @@ export class FrontEnds {
     this.#console.start();
   }
 
-  /** While `isRefused`, closes new HTTP/2 connections to the client port. */
-  refuseGrpc(isRefused: boolean): void {
-    this.#refusesGrpc = isRefused;
+  /**
+   * Reports a repair, or with null its end. Meanwhile new HTTP/2 connections to the client port are
+   * closed. `obstacle` says what the repair waits for, or returns an empty text.
+   */
+  setRepair(obstacle: (() => string) | null): void {
+    this.#repair = obstacle;
   }
 
   /** Bytes that gRPC calls in flight hold. */

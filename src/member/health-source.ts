@@ -16,6 +16,7 @@ export function healthSource(host: ReplicaHost, dispatcher: Dispatcher): HealthS
     refusals: () => dispatcher.refusals(),
     hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
     isLearner: () => host.isOpen && host.replica.service.cluster.isRestricted,
+    missingShare: () => (host.isOpen ? host.replica.keySpace.storage.missingShare() : null),
     keySpaceCheck: (name) =>
       host.isOpen ? host.replica.keySpace.storage.healthChecks.get(name) : undefined,
     read: (kind, done) => {

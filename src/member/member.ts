@@ -178,7 +178,7 @@ class RunningMember implements MemberRun {
       host: this.#host,
       peerPort: this.#peerPort,
       // Until this member serves again, gRPC clients should send their calls to the others.
-      onRepair: () => this.#frontEnds.refuseGrpc(true),
+      onRepair: () => this.#frontEnds.setRepair(() => this.#sequence.repairObstacle),
     });
     this.#stopWaitLog = logWaits(platform, { config, host: this.#host, transport, dispatcher });
   }
@@ -202,7 +202,7 @@ class RunningMember implements MemberRun {
     const error = await new Promise((resolve) => this.#sequence.start(this.clientUrls, resolve));
     if (error !== null) throw error;
     this.#frontEnds.serve();
-    this.#frontEnds.refuseGrpc(false);
+    this.#frontEnds.setRepair(null);
     this.#platform.logger.log("info", "ready to serve client requests", {
       "member-id": this.#host.replica.start.memberId.toString(16),
       "listen-client-urls": this.clientUrls,

@@ -263,7 +263,7 @@ export class ReplicaHost {
     });
     peerPort.attach(
       (exchange, connection) =>
-        refuseFork(exchange, transport) ??
+        refuseFork(exchange, replica.start.clusterId, replica.forks) ??
         this.keySpaces.servePeer(exchange, connection) ??
         routes.serve(exchange, connection),
     );

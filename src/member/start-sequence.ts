@@ -4,9 +4,12 @@
 import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import type { Joining } from "../replica/bootstrap/joining.ts";
+import { noteNewCluster, refuseOtherHistory } from "../replica/peers/lone-member.ts";
+import { listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
-import { checkRestoredStart } from "./bootstrap/first-start.ts";
-import { joinCluster } from "./bootstrap/join.ts";
+import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
+import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
 import { publish } from "./bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "./initial-check.ts";
@@ -28,6 +31,9 @@ import {
 import { prepareDirectories } from "../replica/storage/directories.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { ReplicaHost } from "./replica-host.ts";
+
+/** After a power loss of this machine, the other members take over 5 s to notice and dial again. */
+const CALLERS_WAIT_MS = 10_000;
 
 export interface StartSequenceOptions {
   readonly platform: ProcessPlatform;
@@ -68,6 +74,11 @@ export class StartSequence {
     });
   }
 
+  /** What the running repair waits for; empty if it does not wait. */
+  get repairObstacle(): string {
+    return this.#repairs.obstacle;
+  }
+
   /** Ends the start at its next safe point, with `reason`. Only the first call counts. */
   abort(reason: Error): void {
     this.#abortReason ??= reason;
@@ -97,12 +108,14 @@ export class StartSequence {
     const { platform, config, host } = this.#options;
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
+    if (!config.forceNewCluster) refuseOtherHistory(platform.disk, config);
     yield* this.#repairs.cure(config, pendingDamage(platform.disk, config));
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
-    if (!config.forceNewCluster) yield* this.#checkReplica();
+    if (config.forceNewCluster) noteNewCluster(platform.disk, config);
+    else yield* this.#checkReplica();
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
@@ -123,11 +136,27 @@ export class StartSequence {
       return given;
     }
     const config = needsLookup(given) ? yield* this.#lookUp(given) : given;
-    const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
-      joinCluster(scoped, config, done);
-    });
-    yield* this.#repairs.cure(config, refusal);
+    const refusal = yield* this.#join(config);
+    if (config.rejoin && refusal instanceof UnreachedError) yield* this.#rejoinCallers(config);
+    else yield* this.#repairs.cure(config, refusal);
     return config;
+  }
+
+  *#join(config: MemberConfig): Steps<StartError | null> {
+    return yield* this.#routine.request((scoped, done) => joinCluster(scoped, config, done));
+  }
+
+  /** For `--rejoin` with flags that name no running member: adds those that dial this member. */
+  *#rejoinCallers(given: MemberConfig): Steps<void> {
+    const { platform, peerPort } = this.#options;
+    platform.logger.log("info", "waiting for a member of the cluster to connect to this member");
+    const callers = yield* listenForMembers(this.#routine, peerPort, CALLERS_WAIT_MS);
+    // If two clusters list this member's URL, only the flags can say which one is meant.
+    const isOneCluster = callers.every(({ clusterId }) => clusterId === callers[0]!.clusterId);
+    const heard = callers.map(({ id, peerUrls }) => ({ name: id.toString(16), peerUrls }));
+    const initialCluster = [...given.initialCluster, ...(isOneCluster ? heard : [])];
+    const config = { ...given, initialCluster };
+    yield* this.#repairs.cure(config, yield* this.#join(config));
   }
 
   /** Asks DNS or the discovery service. This is the only step that waits for a promise. */
@@ -161,14 +190,12 @@ export class StartSequence {
     const { config, host } = this.#options;
     const { start, membership } = host.replica;
     const members = membership.list();
-    let refusal = learnersError(members, config.maxLearners);
+    const refusal = learnersError(members, config.maxLearners);
+    if (refusal !== null) throw refusal;
     // A restore ends the log with a snapshot. The first leader raises the term.
     if (start.snapshotTerm === BOOTSTRAP_TERM && start.hardState.term === BOOTSTRAP_TERM) {
-      refusal ??= yield* this.#routine.request<StartError | null>((scoped, done) => {
-        checkRestoredStart(scoped, { ...start, members }, done);
-      });
+      yield* this.#checkRestored({ memberId: start.memberId, clusterId: start.clusterId, members });
     }
-    if (refusal !== null) throw refusal;
     if (!config.featureGates.InitialCorruptCheck) return;
     const error = yield* this.#routine.request<StartError | null>((scoped, done) => {
       checkBeforeServing(scoped, config, host.replica, done);
@@ -176,5 +203,17 @@ export class StartSequence {
     if (error === null) return;
     this.wantsRestart = host.fail(config, error);
     throw error;
+  }
+
+  *#checkRestored(restored: Joining): Steps<void> {
+    const { platform, config, peerPort } = this.#options;
+    const refusal =
+      restored.members.length === 1
+        ? checkRestoredAlone(restored, yield* listenForMembers(this.#routine, peerPort, 0))
+        : yield* this.#routine.request<StartError | null>((scoped, done) => {
+            checkRestoredStart(scoped, restored, done);
+          });
+    if (refusal !== null) throw refusal;
+    noteNewCluster(platform.disk, config);
   }
 }

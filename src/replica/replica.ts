@@ -368,6 +368,7 @@ export class Replica implements Stores {
       alarms: this.alarms,
       history: this.history,
       lessor: this.lessor,
+      revision: () => this.store.currentRevision,
       group: () => this.group,
       service: () => this.service,
       keySpace: () => this.#keySpace,

@@ -106,6 +106,16 @@ export function forkRemedy({ clusterLayout }: { readonly clusterLayout: string }
     "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
     "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
     `If it has no majority, stop all members, ${recovery}. Otherwise move the other side's ` +
-    "directories aside, start those members with --rejoin, and run skeinctl alarm disarm."
+    "directories aside, start those members with --rejoin, and run skeinctl alarm disarm if " +
+    "the CORRUPT alarm was raised."
   );
 }
+
+/** How to go on after a majority has lost its data, as the end of a sentence. */
+export function majorityRecovery({ clusterLayout }: { readonly clusterLayout: string }): string {
+  return clusterLayout === ""
+    ? "start a member that still has its data with --force-new-cluster"
+    : "stop all members, run skeinutl shard export on the remaining data directories, and " +
+        "restore its snapshot with skeinutl snapshot restore --shards";
+}
+

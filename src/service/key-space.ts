@@ -39,6 +39,8 @@ export interface KeyStorage {
   readonly renewalCheck: RenewalCheck | null;
   /** More checks below `/readyz/`, by name. Each returns its problem, or null. */
   readonly healthChecks: ReadonlyMap<string, () => string | null>;
+  /** For a member that has joined: why it does not hold and vote for its keys yet, or null. */
+  readonly missingShare: () => string | null;
   readonly newHub: (options: WatchHubOptions) => WatcherHub;
   readonly newChangeSource: NewChangeSource;
   /** Registers the storage's own metrics, and returns the figures for etcd's. */

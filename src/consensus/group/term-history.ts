@@ -74,6 +74,17 @@ export class TermHistory {
     return history;
   }
 
+  /** The `origin` with which the log began; 0 if it is unknown. */
+  get origin(): number {
+    return this.#spans[0]?.term === BOOTSTRAP_TERM ? this.#spans[0].digest : UNKNOWN;
+  }
+
+  /** The index of the newest entry that a leader has committed; 0 if no leader has. */
+  get lastElectedIndex(): number {
+    const span = this.#spans.at(-1);
+    return span === undefined || span.term === BOOTSTRAP_TERM ? 0 : span.last;
+  }
+
   /** Records a committed entry. Entries that the history has reached already are ignored. */
   add({ term, index, data }: Pick<Entry, "term" | "index"> & { data?: Uint8Array }): void {
     const spans = this.#spans;

@@ -11,6 +11,8 @@ export interface Identity {
   readonly peerUrls: readonly string[];
   /** The terms of its committed log. Its text goes into HISTORY_FIELD. */
   readonly history?: { toString(): string };
+  /** The text for VOTERS_FIELD. */
+  readonly voters?: () => string;
 }
 
 /** The oldest version that this member accepts; etcd sends this value, whatever its own version. */
@@ -21,6 +23,20 @@ export const CAPABILITIES_FIELD: HeadField = ["X-Skein-Capabilities", CAPABILITI
 
 /** In peer requests: the `TermHistory` of the sender. etcd ignores the field and never sends it. */
 export const HISTORY_FIELD = "x-skein-history";
+
+/**
+ * Beside HISTORY_FIELD: the members that vote or have voted in the sender's cluster, except removed
+ * ones, as hexadecimal ids with commas.
+ */
+export const VOTERS_FIELD = "x-skein-voters";
+
+/** The ids in VOTERS_FIELD; null if the field is missing, empty or malformed. */
+export function readVoters(fields: ReadonlyMap<string, string>): readonly bigint[] | null {
+  const ids = (fields.get(VOTERS_FIELD) ?? "").split(",");
+  return ids.every((id) => /^[0-9a-f]{1,16}$/u.test(id))
+    ? ids.map((id) => BigInt(`0x${id}`))
+    : null;
+}
 
 /** In the response to `/members` of a sharded cluster: its layout. */
 export const LAYOUT_FIELD = "x-skein-shards";
@@ -49,6 +65,7 @@ export function identityFields(identity: Identity): HeadField[] {
     ["X-PeerURLs", identity.peerUrls.join(",")],
     CAPABILITIES_FIELD,
     [HISTORY_FIELD, String(identity.history ?? "")],
+    [VOTERS_FIELD, identity.voters?.() ?? ""],
   ];
 }
 

@@ -19,6 +19,8 @@ export interface HealthSource {
   refusals(): readonly Refusal[];
   hasLeader(): boolean;
   isLearner(): boolean;
+  /** See `KeyStorage.missingShare`. It fails `non_learner`, although the member serves. */
+  missingShare?(): string | null;
   /**
    * The key space's check for `/readyz/NAME`, if it has one, which returns its problem or null. It
    * is no part of `/readyz`: it fails on all members at once, and a load balancer would then also

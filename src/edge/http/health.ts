@@ -45,7 +45,7 @@ const dataCorruption: Check = (source, done) =>
   done(source.alarms().includes("CORRUPT") ? "alarm activated: CORRUPT" : null);
 
 const nonLearner: Check = (source, done) =>
-  done(source.isLearner() ? "not supported for learner" : null);
+  done(source.isLearner() ? "not supported for learner" : (source.missingShare?.() ?? null));
 
 /** The checks of each endpoint, as in etcd. */
 const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {

@@ -19,7 +19,7 @@ export type PeerHandler = (exchange: Exchange, connection: PeerConnection) => Re
  * Answers at once instead of holding the request: members that bootstrap together query each other
  * before any of them runs.
  */
-const UNAVAILABLE: PeerHandler = (exchange) => {
+export const UNAVAILABLE: PeerHandler = (exchange) => {
   exchange.reply(errorReply(503, "this member does not serve peers at the moment"));
   return { onBody: () => {}, onEnd: () => {} };
 };

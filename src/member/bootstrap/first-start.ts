@@ -12,6 +12,7 @@ import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../../replica/s
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import type { CallingMember } from "./callers.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
 const RESPONSE_TIMEOUT_MS = 1000;
@@ -72,12 +73,28 @@ export function checkFirstJoin(platform: PeerPlatform, joining: Joining, done: D
 export function checkRestoredStart(platform: PeerPlatform, restored: Joining, done: Done): void {
   const others = restored.members.filter(({ id }) => id !== restored.memberId);
   const remembers = (cluster: ReportedCluster): boolean => remembersFirstMember(cluster, restored);
+  askAll(platform, others, remembers, (isKnown) => done(isKnown ? oldClusterRuns(restored) : null));
+}
+
+/**
+ * The same for a member that was restored as a cluster of one, and so has nobody to ask. The old
+ * cluster still runs if `callers` are a majority of it. Fewer are what a disaster has left.
+ */
+export function checkRestoredAlone(
+  restored: Omit<Joining, "members">,
+  callers: readonly CallingMember[],
+): StartError | null {
+  const former = callers.filter((each) => each.clusterId === restored.clusterId.toString(16));
+  const hasMajority = ({ voters }: CallingMember): boolean =>
+    voters !== null && former.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
+  return former.some(hasMajority) ? oldClusterRuns(restored) : null;
+}
+
+function oldClusterRuns(restored: Pick<Joining, "memberId">): StartError {
   const message =
     `member ${restored.memberId.toString(16)} was restored from a snapshot, ` +
     "but other members still run the cluster that it belonged to";
-  askAll(platform, others, remembers, (isKnown) => {
-    done(isKnown ? new StartError(message, OLDER_DATA_REMEDY) : null);
-  });
+  return new StartError(message, OLDER_DATA_REMEDY);
 }
 
 /** A member publishes its client URLs at each start. Only a member itself replaces its id. */

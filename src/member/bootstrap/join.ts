@@ -60,7 +60,7 @@ export function joinCluster(
     logger.log("warn", "failed to get cluster response", { address, error });
   tryUrls(platform, { ...request, onFailure }, readCluster, (reported) => {
     clock.cancelTimer(timer);
-    if (reported === null) return done(unreached(urls));
+    if (reported === null) return done(new UnreachedError(urls));
     const { layout } = reported;
     const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
     if (config.rejoin) {
@@ -79,14 +79,17 @@ export function joinCluster(
   });
 }
 
-function unreached(urls: readonly string[]): StartError {
-  return new StartError(
-    "cannot fetch cluster info from peer urls: " +
-      "could not retrieve cluster information from the given URLs",
-    urls.length === 0
-      ? "--initial-cluster has to name the members that are there, beside this one."
-      : `Nobody answered at ${urls.join(", ")}: check --initial-cluster, and that they run.`,
-  );
+/** No member that `--initial-cluster` names has answered. */
+export class UnreachedError extends StartError {
+  constructor(urls: readonly string[]) {
+    super(
+      "cannot fetch cluster info from peer urls: " +
+        "could not retrieve cluster information from the given URLs",
+      urls.length === 0
+        ? "--initial-cluster has to name the members that are there, beside this one."
+        : `Nobody answered at ${urls.join(", ")}: check --initial-cluster, and that they run.`,
+    );
+  }
 }
 
 /** The local configuration, and the membership that the cluster reports. */

@@ -36,6 +36,8 @@ export interface RepairContext {
   readonly routine: Routine;
   /** True if `--rejoin` has asked for this repair, and false if damage has caused it. */
   readonly isRequested: boolean;
+  /** Reports why the repair waits, for the log and the health signals. Empty if it goes on. */
+  readonly onWait: (message: string, reason: string) => void;
   /** The peer port, which no replica uses during a repair. */
   readonly peerPort: {
     attach(handler: (exchange: Exchange, connection: PeerConnection) => ReturnType<Serve>): void;
@@ -121,15 +123,13 @@ export function* findMajority(
 ): Steps<HealthyCluster> {
   const { platform, config, routine } = context;
   const endMs = platform.clock.monotonicMs() + PATIENCE_ELECTIONS * config.electionTimeoutMs;
-  for (let logged = ""; ;) {
+  for (;;) {
     const isLast = platform.clock.monotonicMs() >= endMs;
     const view = yield* viewCluster(context, contacts);
     const found = typeof view === "string" ? view : yield* compare(context, view, isOwn);
+    context.onWait("waiting for a healthy majority", typeof found === "string" ? found : "");
     if (typeof found !== "string") return found;
     if (isLast) throw new RepairRefused(found);
-    if (found !== logged)
-      platform.logger.log("warn", "waiting for a healthy majority", { reason: found });
-    logged = found;
     yield* routine.sleep(config.electionTimeoutMs / 2);
   }
 }
@@ -159,7 +159,9 @@ function* compare(
   yield* routine.sleep(config.heartbeatIntervalMs);
   const majority = yield* routine.request<readonly MemberHash[] | null>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
-      const found = healthyMajority(members, hashes);
+      // A member without data has nothing that copies could outvote. And without this member, the
+      // others may be too few ever to confirm a copy.
+      const found = healthyMajority(members, hashes, { countsCopies: isRequested });
       const hasDonor = found?.some((hash) => hash.reporter !== null) === true;
       if (hasDonor || isComplete) done(hasDonor ? found : null);
     });

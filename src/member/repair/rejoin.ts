@@ -23,6 +23,8 @@ import { encodeMember, readMembers } from "../../storage/schema/members.ts";
 import { createWal, DAMAGED_DIRECTORY, encodeMetadata } from "../../storage/wal/wal.ts";
 import { saveJoining } from "../../replica/bootstrap/joining.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { majorityRecovery } from "../../replica/start-error.ts";
 import { setAside, setDatabaseAside } from "../../replica/repair/damage.ts";
 import {
   type ClusterView,
@@ -40,6 +42,8 @@ import { requestHash } from "../../replica/repair/member-hashes.ts";
 
 /** The page cache can be small, because only the member list is read from the old database. */
 const CACHE_BYTES = 1024 * 1024;
+/** An election or another change can swallow a few proposals. These take about three seconds. */
+const QUIET_REMOVALS = 7;
 
 /**
  * The plan to replace this member's id, as stored in the mark `rejoining`. Every step of the plan
@@ -164,7 +168,7 @@ function hasLearnerCapacity(
 
 /** Proposes to remove the old id and then to add the new id, until the cluster lists the new id. */
 function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly ClusterMember[]> {
-  const { platform, config, routine } = context;
+  const { config, routine } = context;
   const { clusterId, oldId, newId } = plan;
   const learner = plan.members.find(({ id }) => id === newId)!;
   const { peerUrls } = learner;
@@ -172,25 +176,39 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
   const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: NO_DATA };
   const type = ConfChangeType.addLearnerNode;
   const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };
-  let obstacle = "";
+  let removals = 0;
   for (let attempt = 1; ; attempt += 1) {
     const view = yield* viewCluster(context, { clusterId, urls, ids: null });
-    let found = typeof view === "string" ? view : "";
-    if (typeof view !== "string") {
+    let obstacle = "";
+    if (typeof view === "string") {
+      obstacle =
+        `${view}. Start the other members. If a majority has lost its data, ` +
+        majorityRecovery(config);
+    } else {
       const holder = view.members.find((member) => urlsKey(member.peerUrls) === urlsKey(peerUrls));
       if (holder?.id === newId) return view.members;
       if (holder !== undefined && holder.id !== oldId) {
         abandon(context, "another member id has taken this member's peer URLs");
       }
-      if (!hasLearnerCapacity(context, view.members, oldId)) found = "too many learners";
-      else yield* propose(context, plan, view, holder === undefined ? addition : removal);
+      if (hasLearnerCapacity(context, view.members, oldId)) {
+        removals = holder === undefined ? 0 : removals + 1;
+        if (removals > QUIET_REMOVALS) obstacle = removalObstacle(config);
+        yield* propose(context, plan, view, holder === undefined ? addition : removal);
+      } else obstacle = "too many learners. Promote or remove one";
     }
-    if (found !== "" && found !== obstacle) {
-      platform.logger.log("warn", "waiting to rejoin the cluster", { reason: found });
-    }
-    obstacle = found;
+    context.onWait("waiting to rejoin the cluster", obstacle);
     yield* routine.sleep(Math.min(attempt * config.heartbeatIntervalMs, config.electionTimeoutMs));
   }
+}
+
+/** Only `MembershipRules.canLose` refuses the removal for good. */
+function removalObstacle(config: MemberConfig): string {
+  const refusal = "the cluster does not remove this member's old id";
+  if (config.clusterLayout === "") return `${refusal}. Remove it with skeinctl member remove`;
+  return (
+    `${refusal}, because some keys have no majority without its old data. If you still have ` +
+    `its old data directory, start it on that. Otherwise ${majorityRecovery(config)}`
+  );
 }
 
 /** Forwards `change` as a follower would. The members refuse a duplicate when they apply it. */

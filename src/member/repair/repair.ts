@@ -2,7 +2,7 @@
 
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { type DamagedPart, MissingDataError, StartError } from "../../replica/start-error.ts";
+import { type DamagedPart, majorityRecovery, MissingDataError, StartError } from "../../replica/start-error.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
 import { type RepairContext, RepairRefused } from "./find-majority.ts";
 import { rejoin } from "./rejoin.ts";
@@ -15,16 +15,20 @@ import type { Steps } from "../../replica/repair/routine.ts";
  */
 const REPAIRS_MAX = 3;
 
+type Parts = Pick<RepairContext, "platform" | "routine" | "peerPort">;
+
 /** Runs the repairs of one start, one at a time. */
 export class Repairs {
-  readonly #parts: Omit<RepairContext, "config" | "isRequested">;
+  /** What the running repair waits for; empty if it does not wait. */
+  obstacle = "";
+  readonly #parts: Parts;
   readonly #onRepair: () => void;
   readonly #repaired: Labelled<Counter>;
   #count = 0;
   #isRunning = false;
 
   /** `onRepair` is called when a repair begins. */
-  constructor(parts: Omit<RepairContext, "config" | "isRequested">, onRepair: () => void) {
+  constructor(parts: Parts, onRepair: () => void) {
     const { platform } = parts;
     this.#parts = parts;
     this.#onRepair = onRepair;
@@ -51,7 +55,7 @@ export class Repairs {
     const isRequested = config.rejoin && cause instanceof MissingDataError;
     const part = isRequested ? "log" : damagedPart(cause);
     const isAllowed = config.selfRepair !== "off" && !config.forceNewCluster;
-    if (isRequested && !isAllowed) throw cannotRejoin("self-repair is off for this start");
+    if (isRequested && !isAllowed) throw cannotRejoin(config, "self-repair is off for this start");
     this.#count += 1;
     if (part === null || !isAllowed || this.#count > REPAIRS_MAX) throw cause;
     const fields = { part, error: reasonOf(cause) };
@@ -59,16 +63,23 @@ export class Repairs {
     this.#isRunning = true;
     this.#onRepair();
     try {
-      yield* this.#repair({ ...this.#parts, config, isRequested }, part);
+      yield* this.#repair({ ...this.#parts, config, isRequested, onWait: this.#onWait }, part);
     } catch (error) {
       if (!(error instanceof RepairRefused)) throw error;
       logger.log("warn", "cannot repair this member", { reason: error.message });
-      throw isRequested ? cannotRejoin(error.message) : cause;
+      throw isRequested ? cannotRejoin(config, error.message) : cause;
     } finally {
       this.#isRunning = false;
+      this.obstacle = "";
     }
     this.#parts.routine.throwIfStopped();
   }
+
+  readonly #onWait = (message: string, reason: string): void => {
+    const isNew = reason !== "" && reason !== this.obstacle;
+    if (isNew) this.#parts.platform.logger.log("warn", message, { reason });
+    this.obstacle = reason;
+  };
 
   *#repair(context: RepairContext, damaged: DamagedPart): Steps<void> {
     const { clock, logger } = context.platform;
@@ -89,11 +100,11 @@ export class Repairs {
   }
 }
 
-function cannotRejoin(reason: string): StartError {
+function cannotRejoin(config: MemberConfig, reason: string): StartError {
   return new StartError(
     `this member cannot rejoin its cluster: ${reason}`,
     "Try again when the other members are a healthy majority, or remove this member from the " +
       "cluster, add it again, and start it without --rejoin. If a majority has lost its data, " +
-      "start a member that still has its data with --force-new-cluster.",
+      `${majorityRecovery(config)}.`,
   );
 }

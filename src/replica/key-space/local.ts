@@ -38,6 +38,7 @@ export class LocalKeySpace implements KeySpace {
       lockStore: new LocalLockStore(store, platform.clock),
       renewalCheck: null,
       healthChecks: new Map(),
+      missingShare: () => null,
       newHub: (options) => new WatchHub(options),
       newChangeSource: logSource,
       registerMetrics: () => ({

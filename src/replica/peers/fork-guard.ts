@@ -1,28 +1,57 @@
+// Who stops when two members have different histories (ADR 0035). They never exchange data.
+//
+//   the peer is                        and                                  then
+//   a member                           one of us has voted in its history   our side raises CORRUPT
+//   a member                           none of us has                       we go on without it
+//   unknown, but it knows this member  this member is the only voter        this member stops
+//   unknown                            there are other voters               we go on without it
+//   removed                                                                 we go on without it
+
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
-import { HISTORY_FIELD, type Identity } from "../../consensus/transport/identity.ts";
+import { HISTORY_FIELD, VOTERS_FIELD } from "../../consensus/transport/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
+import { EntryType } from "../../raft/types.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
-import type { Service } from "../../service/service.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
-import { raiseCorrupt } from "../corruption/monitor.ts";
+import { Marks } from "../repair/marks.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
 import { forkRemedy } from "../start-error.ts";
 import { saveHistory } from "../storage/history-file.ts";
+import type { StartState } from "../storage/open-log.ts";
+
+/** More unknown peers than this are not remembered: they outnumber any majority already. */
+const STRANGERS_MAX = 16;
+/** This keeps VOTERS_FIELD near 1 KiB. Without the field, a peer assumes that it has voted. */
+const VOTERS_MAX = 64;
 
 export interface ForkGuardOptions {
-  readonly platform: Platform;
+  readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
   readonly config: MemberConfig;
-  readonly start: Pick<Identity, "memberId" | "clusterId">;
+  readonly start: Pick<StartState, "memberId" | "clusterId" | "joining">;
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly history: TermHistory;
-  readonly group: () => Group;
-  readonly service: () => Service;
+  /** The revision of the store. The origin of a history is such a revision. */
+  readonly revision: () => number;
+  readonly group: () => Pick<
+    Group,
+    "leader" | "leaderChanges" | "isLeader" | "term" | "appliedTerm" | "lastIndex" | "commitIndex" | "unapplied"
+  >;
+}
+
+/** What the guard does about a peer with another history. */
+export interface ForkActions {
+  /** Closes all streams, so that the peers present their histories again. */
+  readonly reconnect: () => void;
+  /** Stops the writes of this side, until an operator has chosen between the sides. */
+  readonly raiseAlarm: (peer: bigint) => void;
+  /** Ends this member, and keeps it from starting again on this data. */
+  readonly stop: (peer: bigint) => void;
 }
 
 /**
@@ -31,9 +60,11 @@ export interface ForkGuardOptions {
  */
 export class ForkGuard {
   readonly #options: ForkGuardOptions;
-  readonly #reconnect: () => void;
+  readonly #actions: ForkActions;
   /** The members that were refused at their last request. */
   readonly #forked = new Set<bigint>();
+  /** The same for peers that this member has never known. */
+  readonly #strangers = new Set<bigint>();
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
@@ -41,21 +72,25 @@ export class ForkGuard {
   #isSaving = false;
   #isSuspicious = false;
 
-  /** `reconnect` closes all streams, so that the peers present their histories again. */
-  constructor(options: ForkGuardOptions, reconnect: () => void) {
+  constructor(options: ForkGuardOptions, actions: ForkActions) {
     this.#options = options;
-    this.#reconnect = reconnect;
+    this.#actions = actions;
   }
 
-  /** True if so many voters have another history that the rest can elect no leader. */
+  /** True if this member finds no leader because so many peers have another history. */
   get isOutnumbered(): boolean {
-    if (this.#forked.size === 0) return false;
-    const members = this.#options.membership.list();
+    const refused = this.#forked.size + this.#strangers.size;
+    if (refused === 0) return false;
+    const { membership, group } = this.#options;
+    const members = membership.list();
+    const quorum = quorumOf(members);
+    // On the directory of an earlier cluster, this member knows its peers by other ids.
+    const isAstray = this.#strangers.size > 0 && quorum > 1 && group().leaderChanges === 0;
     const rest = members.filter(({ id, isLearner }) => !isLearner && !this.#forked.has(id));
-    return rest.length < quorumOf(members);
+    return rest.length < quorum || (isAstray && refused >= quorum);
   }
 
-  /** For `Dispatcher.refusals`. The side that has a leader shows the CORRUPT alarm instead. */
+  /** For `Dispatcher.refusals`. */
   refusals(): readonly Refusal[] {
     if (!this.isOutnumbered) return NO_REFUSALS;
     const remedy = forkRemedy(this.#options.config);
@@ -70,26 +105,50 @@ export class ForkGuard {
       ["X-Server-From", start.memberId.toString(16)],
       ["X-Etcd-Cluster-ID", start.clusterId.toString(16)],
       [HISTORY_FIELD, String(history)],
+      [VOTERS_FIELD, this.votersText()],
     ];
+  }
+
+  /** The value of VOTERS_FIELD. It needs no removed members: this member never dials them. */
+  votersText(): string {
+    const members = this.#options.membership.list();
+    const voters = members.filter(({ isLearner, isDemoted }) => !isLearner || isDemoted === true);
+    return voters.length > VOTERS_MAX ? "" : voters.map(({ id }) => id.toString(16)).join();
+  }
+
+  /** Like `admits`, but also decides who stops. `voters` are those that the peer has presented. */
+  hear(id: bigint, text: string, voters: readonly bigint[] | null): boolean {
+    if (this.admits(id, text)) return true;
+    const { platform, config, membership } = this.#options;
+    const theirs = TermHistory.parse(text);
+    if (membership.get(id) !== undefined) {
+      if (this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
+    } else if (!membership.isRemoved(id) && theirs.lastElectedIndex > 0 && this.#decidesAlone()) {
+      if (!new Marks(platform.disk, config.dataDir).has("new-cluster")) this.#actions.stop(id);
+    }
+    return false;
   }
 
   /** Whether to serve a request of peer `id`, which has presented the history `text`. */
   admits(id: bigint, text: string): boolean {
-    const { platform, config, history, membership } = this.#options;
+    const { platform, config, history, membership, group } = this.#options;
     const theirs = TermHistory.parse(text);
     const isMember = membership.get(id) !== undefined;
     if (isMember) this.#presented.set(id, { theirs, version: -1 });
-    if (!history.hasForkedFrom(theirs)) {
+    // The only voter has every committed entry, unless it has lost data. This shows a fork before
+    // its first commit, and also where a history has gaps.
+    const hasLost = theirs.lastElectedIndex > group().lastIndex && this.#decidesAlone();
+    if (!hasLost && !history.hasForkedFrom(theirs)) {
       this.#forked.delete(id);
+      this.#strangers.delete(id);
       return true;
     }
-    if (!isMember) return false;
-    if (!this.#forked.has(id)) {
-      this.#forked.add(id);
-      const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
-      platform.logger.log("error", "refusing a member whose data has another history", fields);
-    }
-    this.#raiseAlarm(id);
+    const refused = isMember ? this.#forked : this.#strangers;
+    if (refused.has(id) || membership.isRemoved(id)) return false;
+    if (!isMember && refused.size === STRANGERS_MAX) return false;
+    refused.add(id);
+    const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
+    platform.logger.log("error", "refusing a member whose data has another history", fields);
     return false;
   }
 
@@ -108,6 +167,7 @@ export class ForkGuard {
 
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */
   accepts(message: Message): boolean {
+    if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
     this.#isSuspicious = true;
@@ -116,7 +176,7 @@ export class ForkGuard {
 
   /** Call once a tick. */
   tick(): void {
-    if (this.#isSuspicious) this.#reconnect();
+    if (this.#isSuspicious) this.#actions.reconnect();
     this.#isSuspicious = false;
     const { platform, config, history, membership } = this.#options;
     const { version } = history;
@@ -140,13 +200,40 @@ export class ForkGuard {
     return entries.some((entry) => this.#options.history.rulesOut(entry));
   }
 
-  /** The side with a leader stops its writes, until an operator has chosen between the sides. */
+  /** True if no entry can be committed without this member, now or after those in its log. */
+  #decidesAlone(): boolean {
+    const { membership, start, group } = this.#options;
+    // A member that has just joined passes through the cluster's early memberships.
+    if (start.joining !== null || !membership.isOnlyVoter(start.memberId)) return false;
+    return group()
+      .unapplied()
+      .every(({ type }) => type === EntryType.normal);
+  }
+
+  /**
+   * Whether this side may have acknowledged writes that only peer `id` still has. A removed member
+   * counts for this side, because its successor has copied this side's data.
+   */
+  #mayHaveLost(id: bigint, theirs: TermHistory, voters: readonly bigint[] | null): boolean {
+    if (voters?.some((voter) => voter !== id && this.#knows(voter)) === false) return false;
+    if (theirs.lastElectedIndex > 0) return true;
+    // The peer was restored, and nobody has voted since. Its snapshot shows a loss only if it is
+    // newer than this side's data, which only a leader that has applied its log knows.
+    const { isLeader, term, appliedTerm } = this.#options.group();
+    return isLeader && appliedTerm === term && theirs.origin > this.#options.revision();
+  }
+
+  #knows(id: bigint): boolean {
+    const { membership } = this.#options;
+    return membership.get(id) !== undefined || membership.isRemoved(id);
+  }
+
   #raiseAlarm(id: bigint): void {
-    const { platform, config, alarms, group, service } = this.#options;
+    const { platform, config, alarms, group } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     if (group().leader === 0n || nowMs - this.#alarmMs < config.electionTimeoutMs) return;
     if (alarms.list(AlarmType.corrupt).length > 0) return;
     this.#alarmMs = nowMs;
-    raiseCorrupt(platform.logger, service(), id, "its data has another history");
+    this.#actions.raiseAlarm(id);
   }
 }

@@ -17,11 +17,12 @@ import type { Entry } from "../../raft/types.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
-import { CorruptionMonitor } from "../corruption/monitor.ts";
+import { CorruptionMonitor, raiseCorrupt } from "../corruption/monitor.ts";
 import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { ForkGuard } from "./fork-guard.ts";
+import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
 import { SelfPromotion } from "./self-promotion.ts";
 import { VersionMonitor } from "./version-monitor.ts";
@@ -44,6 +45,7 @@ export interface PeersOptions {
   readonly alarms: Alarms;
   readonly history: TermHistory;
   readonly lessor: Lessor;
+  readonly revision: () => number;
   readonly group: () => Group;
   readonly service: () => Service;
   readonly keySpace: () => KeySpace;
@@ -123,10 +125,7 @@ export class Peers {
       service,
       onMismatch: options.onMismatch,
     });
-    this.forks = new ForkGuard(options, () => {
-      this.transport.setMembers([]);
-      this.transport.setMembers(this.#members());
-    });
+    this.forks = this.#newForkGuard();
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = new VersionMonitor({
       platform,
@@ -138,6 +137,25 @@ export class Peers {
       propose: (ver) => {
         const request = encodeClusterVersionSetRequestToBytes({ ver });
         service().proposer.proposeInternal(RequestField.clusterVersionSet, request, () => {});
+      },
+    });
+  }
+
+  #newForkGuard(): ForkGuard {
+    const { platform, config, service, onFatal } = this.#options;
+    return new ForkGuard(this.#options, {
+      reconnect: () => {
+        this.transport.setMembers([]);
+        this.transport.setMembers(this.#members());
+      },
+      raiseAlarm: (id) => {
+        raiseCorrupt(platform.logger, service(), id, "its data has another history");
+      },
+      // Deferred, because the peer port is in the middle of a request.
+      stop: (id) => {
+        platform.clock.defer(() => {
+          if (this.#isRunning) onFatal(noteOtherHistory(platform.disk, config, id));
+        });
       },
     });
   }
@@ -154,6 +172,7 @@ export class Peers {
         serverVersion: EMULATED_VERSION,
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
         history: this.#options.history,
+        voters: () => this.forks.votersText(),
       },
       admits: (id, history) => this.forks.admits(id, history),
       features: () => this.#options.membership.features,
@@ -263,11 +282,9 @@ export class Peers {
    * answer "removed" would shut them down.
    */
   #isForcedAlone(members: readonly ClusterMember[]): boolean {
-    const { membership, start } = this.#options;
-    const { memberId, forceRemoved } = start;
+    const { memberId, forceRemoved } = this.#options.start;
     if (forceRemoved === undefined || forceRemoved.size === 0) return false;
-    const isAlone = members.every(({ id }) => id === memberId);
-    return isAlone && membership.removed.every((id) => forceRemoved.has(id));
+    return members.every(({ id }) => id === memberId);
   }
 
   /** Disconnects, and releases the transport. Idempotent. */

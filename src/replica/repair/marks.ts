@@ -7,9 +7,19 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `copied`: the database came from another member, and no comparison has confirmed it since.
  * - `rejoining`: this member is being replaced in the membership, and must not run until then.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
+ * - `other-history`, `new-cluster`: see `lone-member.ts`.
+ * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
  */
-export type Mark = "needs-repair" | "copied" | "rejoining" | "separate-wal" | "history";
+export type Mark =
+  | "needs-repair"
+  | "copied"
+  | "rejoining"
+  | "separate-wal"
+  | "other-history"
+  | "new-cluster"
+  | "joined"
+  | "history";
 
 /**
  * Stores each mark as a small file in `member/`, which etcd ignores. Changes are atomic and

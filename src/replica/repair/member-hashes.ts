@@ -98,16 +98,17 @@ export function quorumOf(members: readonly ClusterMember[]): number {
 
 /**
  * The members that share the hash of a healthy majority, or null if there is no such majority. Only
- * voters that computed their state themselves count. A member with a copied database does not
- * count: a leader with a wrong value could otherwise use its copies to outvote the last good
- * member.
+ * voters that computed their state themselves count. A member with a copied database counts only
+ * with `countsCopies`: a leader with a wrong value could otherwise use its copies to outvote the
+ * last good member.
  */
 export function healthyMajority(
   members: readonly ClusterMember[],
   hashes: readonly MemberHash[],
+  { countsCopies } = { countsCopies: false },
 ): readonly MemberHash[] | null {
   const counts = ({ member, reporter }: MemberHash): boolean =>
-    !member.isLearner && reporter?.isCopy !== true;
+    !member.isLearner && (countsCopies || reporter?.isCopy !== true);
   const groups = [...Map.groupBy(hashes, compareText).values()];
   return groups.find((group) => group.filter(counts).length >= quorumOf(members)) ?? null;
 }

@@ -43,7 +43,9 @@ export class ShardMonitor {
     if (problem === null) return NO_REFUSALS;
     const message =
       `${problem}; start the members that skeinctl shard status shows as down, ` +
-      "and check that all members can connect to each other's peer ports";
+      "and check that all members can connect to each other's peer ports. If those members " +
+      "have lost their data, stop all members, run skeinutl shard export on the remaining data " +
+      "directories, and restore its snapshot with skeinutl snapshot restore --shards";
     const refusesReads = this.#options.ledger.routing.all.every((group) =>
       this.#lacksLeader(group),
     );

@@ -147,6 +147,7 @@ export class ShardedKeySpace implements KeySpace {
       }),
       renewalCheck: this.#leaseChecks,
       healthChecks: new Map([["shards", () => this.#monitor.problem()]]),
+      missingShare: () => node().missingShare(),
       newHub: (hubOptions) => this.#newHub(hubOptions),
       newChangeSource: this.#newChangeSource,
       registerMetrics: (metrics) => this.#monitor.registerMetrics(metrics),

@@ -7,9 +7,11 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
+import { Marks } from "../../replica/repair/marks.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { Balancer, type GroupSplits } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
+import { missingShare, STILL_JOINING } from "../placement/share.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { GroupChecks } from "../repair/group-checks.ts";
 import { RollbackGuard } from "../repair/rollback-guard.ts";
@@ -70,6 +72,8 @@ export class ShardNode {
   #timer: TimerHandle = 0;
   /** This process has created its replicas of the groups below this id. */
   #createdBelow = 0;
+  /** Null once this member has held its share. Later moves and absences do not change that. */
+  #missingShare: string | null = STILL_JOINING;
 
   /** @throws Error if the log is damaged, DamagedStoreError, DiskError. */
   constructor(options: ShardNodeOptions) {
@@ -200,12 +204,16 @@ export class ShardNode {
 
   /** At the first start, creates the groups of the first placement. @throws DamagedFileError */
   start(): void {
-    const { platform, config, files } = this.#options;
+    const { platform, config, files, layout, memberId } = this.#options;
     for (const group of [...files.all.keys(), ...files.damaged.keys()]) {
       const isUnused = files.all.get(group)?.state.progress.index === 0;
       if (this.raft.status(group) !== undefined || isUnused) continue;
       throw damaged(`${sharedDirOf(config)}/log`, `it has lost group ${group}`);
     }
+    const marks = new Marks(platform.disk, config.dataDir);
+    const joinedId = marks.has("joined") ? marks.read("joined") : "";
+    if (layout.isFirstMember(memberId) || joinedId === memberId.toString(16))
+      this.#missingShare = null;
     this.#createGroups();
     files.deleteSuperseded();
     for (const group of this.raft.groups()) this.driver.changed(group);
@@ -221,6 +229,26 @@ export class ShardNode {
       // A failure of the disk is reported through `onFailure`.
       if (creation !== undefined) this.raft.createGroup(creation.group, creation.members, () => {});
     }
+  }
+
+  /** See `KeyStorage.missingShare`. */
+  missingShare(): string | null {
+    return this.#missingShare;
+  }
+
+  #checkShare(): void {
+    const { platform, config, memberId, host, control, isReachable } = this.#options;
+    this.#missingShare = missingShare({
+      memberId,
+      members: host().membership.list(),
+      placement: control().placement,
+      routing: control().ledger.routing,
+      statusOf: (group) => this.raft.status(group),
+      isReachable,
+    });
+    if (this.#missingShare !== null) return;
+    new Marks(platform.disk, config.dataDir).set("joined", memberId.toString(16));
+    platform.logger.log("info", "this member holds its share of the shards");
   }
 
   /** Sends new writes to other members, and transfers all leaderships. */
@@ -259,5 +287,7 @@ export class ShardNode {
     this.#rollbacks.tick(nowMs);
     this.#checks.tick(nowMs);
     this.#rebuilds.tick(this.raft, nowMs);
+    // Right after a start, the other members only seem to be absent.
+    if (this.#missingShare !== null && this.#options.host().group.leader !== 0n) this.#checkShare();
   };
 }

@@ -18,6 +18,11 @@ export class Layout {
     this.replicas = replicas;
   }
 
+  /** False for a member that has joined the cluster later. */
+  isFirstMember(id: bigint): boolean {
+    return this.#members.includes(id);
+  }
+
   /** True if `group` has keys from a restore, which are in no log. */
   beginsWithKeys(group: number): boolean {
     return this.#isRestored && this.routing.all.includes(group);

@@ -43,3 +43,32 @@ for (const shape of ["static", "sharded"] as const) {
     accidents.requireKeys(hosts[0]);
   });
 }
+
+test("a forced member does not stop a cluster from which a member was removed earlier", () => {
+  const { accidents, hosts } = founded("static");
+  accidents.rejoin(hosts[1]);
+  accidents.requireWrites(hosts);
+  accidents.strike(hosts[0], "force", 2);
+  assert.ok(hosts.every(({ isServing }) => isServing));
+});
+
+test("a forced start keeps the data of a stopped member, and no peer stops it again", () => {
+  const { cluster, accidents, hosts } = founded("grown");
+  const [host] = hosts;
+  accidents.strike(host, "wipe", 1);
+  for (const forceNewCluster of [true, false]) {
+    host.crash("kill");
+    host.flags = { forceNewCluster };
+    host.start();
+    cluster.run(1000);
+    assert.ok(host.isServing && host.machine.member!.replica.store.currentRevision > 1);
+  }
+});
+
+test("a member that has joined shards is ready after a restart, while another is absent", () => {
+  const { accidents, hosts } = founded("sharded");
+  accidents.rejoin(hosts[0]);
+  for (const host of hosts.slice(0, 2)) host.crash("kill");
+  hosts[0].start();
+  accidents.awaitReady(hosts[0]);
+});

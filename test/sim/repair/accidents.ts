@@ -155,10 +155,12 @@ function live(cluster: RepairCluster, plan: Plan, prng: Prng): void {
   const { machines, tally, world } = cluster;
   const accidents = new Accidents(cluster);
   accidents.found(prng.chance(0.6));
-  for (let round = 0; round < 2; round += 1) {
+  const isSharded = world.config.shards !== undefined;
+  // The second accident meets a cluster that has replaced a member. Shards make a run slow.
+  for (let round = 0; round < (isSharded ? 1 : 2); round += 1) {
     // Only the first member of a grown cluster has flags that name no other member.
     const host = machines[prng.chance(0.7) ? 0 : prng.below(machines.length)]!;
-    const kind = ACCIDENTS[prng.below(world.config.shards === undefined ? ACCIDENTS.length : 2)]!;
+    const kind = ACCIDENTS[prng.below(isSharded ? 2 : ACCIDENTS.length)]!;
     const [frozenStarts, copyAt] = [prng.below(4), prng.below(3)];
     if (plan.without.includes(kind)) continue;
     accidents.strike(host, kind, frozenStarts, copyAt);

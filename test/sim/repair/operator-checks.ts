@@ -74,8 +74,10 @@ export class OperatorChecks {
       return running.includes(peer) && peer.membership.get(start.memberId)?.clientUrls.length === 1;
     });
     const isFirst = origin === "restored" || (origin === "empty" && start.isNew);
+    // In a grown cluster, the flags of the early members do not name the later ones.
+    const mayMissPeers = this.mayMissPeers || host.machine.cluster.length < machines.length;
     // A forced start is the operator's command to go on without asking the peers.
-    if (isFirst && isKnown && !this.mayMissPeers && host.flags.forceNewCluster !== true) {
+    if (isFirst && isKnown && !mayMissPeers && host.flags.forceNewCluster !== true) {
       problems.push(`${host.name} runs on a directory that is ${origin}, although a peer knows it`);
     }
     volume.origin = "used";

@@ -62,6 +62,7 @@ export class OperatorSimulation {
   live(): void {
     const { cluster } = this;
     const { machines, clock } = cluster;
+    if (this.#onlyVictim === null && this.#prng.chance(0.3)) this.#operator.grow(() => {});
     for (const host of machines) host.start();
     cluster.run(SETTLE_MS, () => machines.every(({ isServing }) => isServing));
     this.#keepWriting(this.#prng.fork());

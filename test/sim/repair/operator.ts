@@ -49,8 +49,9 @@ export class Operator {
   }
 
   /**
-   * Starts the first member alone, and adds the others as kubeadm does: each joins as a learner, and
-   * its flags name only the members before it. Calls `onStep` before each change. @throws Violation
+   * Starts the first member alone, and adds the others as kubeadm does: each joins as a learner,
+   * and its flags name only the members before it. Calls `onStep` before each change.
+   * @throws Violation
    */
   grow(onStep: () => void): void {
     const cluster = this.#cluster;

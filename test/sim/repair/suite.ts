@@ -21,7 +21,10 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["whole again", "left to the operator"],
       "event during a repair",
       "remedy followed",
-      "other history refused", "grown from one member", "majority kept serving", "wiped in turn"
+      "other history refused",
+      "grown from one member",
+      "majority kept serving",
+      "wiped in turn",
     ],
   };
   return runSeeds(suite, options);

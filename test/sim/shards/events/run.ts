@@ -164,10 +164,10 @@ function newAccidents(plan: Plan): ReturnType<typeof accidentSimulation> {
 }
 
 /**
- * Runs one simulation. Every fourth seed has accidents of one member at a time instead. The plan
+ * Runs one simulation. Every eighth seed has accidents of one member at a time instead. The plan
  * determines everything that happens.
  */
 export function runPlan(plan: Plan): Outcome {
-  const simulation = plan.seed % 4 === 0 ? newAccidents(plan) : new OperatorSimulation(plan);
+  const simulation = plan.seed % 8 === 0 ? newAccidents(plan) : new OperatorSimulation(plan);
   return outcomeOf(simulation.cluster, () => simulation.live());
 }

@@ -13,7 +13,13 @@ export function run(options: LongOptions): Promise<LongResult> {
     twiceEvery: { ci: 20, full: 50 },
     troubleMsMax: TROUBLE_MS,
     faults: OPERATOR_EVENTS,
-    happenings: ["serves", "stopped", "grown from one member", "majority kept serving", "wiped in turn"],
+    happenings: [
+      "serves",
+      "stopped",
+      "grown from one member",
+      "majority kept serving",
+      "wiped in turn",
+    ],
   };
   return runSeeds(suite, options);
 }

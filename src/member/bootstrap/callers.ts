@@ -1,0 +1,53 @@
+// The flags of a cluster's first member often name no other member. But the other members keep
+// dialling its peer URL, and each of their requests says who they are.
+
+import { readVoters } from "../../consensus/transport/identity.ts";
+import { callerOf } from "../../consensus/transport/raft-routes.ts";
+import { type PeerPort, UNAVAILABLE } from "../../edge/peer/peer-port.ts";
+import type { Routine, Steps } from "../../replica/repair/routine.ts";
+import { readPeerUrls } from "../../state/membership/peer-urls.ts";
+
+/** Skein and etcd dial a lost peer ten times a second, so all that run are heard in this time. */
+const ROUND_MS = 500;
+/** More callers than this are not needed to find a cluster. */
+const CALLERS_MAX = 16;
+
+/** A member that has tried to connect to this member. */
+export interface CallingMember {
+  readonly id: bigint;
+  /** Hexadecimal. */
+  readonly clusterId: string;
+  readonly peerUrls: readonly string[];
+  /** The voters of its cluster. Null for an etcd member. */
+  readonly voters: readonly bigint[] | null;
+}
+
+/**
+ * Listens on the peer port, which no replica may be using, and refuses all requests. Returns the
+ * callers after half a second. If there are none, it goes on listening for up to `patienceMs`.
+ */
+export function* listenForMembers(
+  routine: Routine,
+  peerPort: Pick<PeerPort, "attach" | "detach">,
+  patienceMs: number,
+): Steps<readonly CallingMember[]> {
+  const callers = new Map<bigint, CallingMember>();
+  peerPort.attach((exchange, connection) => {
+    const { headers } = exchange.request;
+    const id = callerOf(exchange.request);
+    const clusterId = headers.get("x-etcd-cluster-id") ?? "";
+    const peerUrls = readPeerUrls((headers.get("x-peerurls") ?? "").split(","));
+    if (id !== null && peerUrls !== null && callers.size < CALLERS_MAX) {
+      callers.set(id, { id, clusterId, peerUrls, voters: readVoters(headers) });
+    }
+    return UNAVAILABLE(exchange, connection);
+  });
+  try {
+    for (let waitedMs = 0; callers.size === 0 && waitedMs <= patienceMs; waitedMs += ROUND_MS) {
+      yield* routine.sleep(ROUND_MS);
+    }
+  } finally {
+    peerPort.detach();
+  }
+  return [...callers.values()];
+}
