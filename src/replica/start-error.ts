@@ -118,4 +118,3 @@ export function majorityRecovery({ clusterLayout }: { readonly clusterLayout: st
     : "stop all members, run skeinutl shard export on the remaining data directories, and " +
         "restore its snapshot with skeinutl snapshot restore --shards";
 }
-

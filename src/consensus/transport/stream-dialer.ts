@@ -22,7 +22,9 @@ const READ_TIMEOUT_MS = 5000;
 const STATUS_CAUSES: Readonly<Record<string, string>> = {
   400: "; it may expect https",
   404: "; it does not know this member, or this is not its peer port",
-  412: "; cluster ID mismatch (another --initial-cluster, token or restore), " + "another history, or a wrong version",
+  412:
+    "; cluster ID mismatch (another --initial-cluster, token or restore), " +
+    "another history, or a wrong version",
 };
 
 export interface StreamDialerOptions {

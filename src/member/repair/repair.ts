@@ -2,7 +2,12 @@
 
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { type DamagedPart, majorityRecovery, MissingDataError, StartError } from "../../replica/start-error.ts";
+import {
+  type DamagedPart,
+  majorityRecovery,
+  MissingDataError,
+  StartError,
+} from "../../replica/start-error.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
 import { type RepairContext, RepairRefused } from "./find-majority.ts";
 import { rejoin } from "./rejoin.ts";

@@ -40,7 +40,14 @@ export interface ForkGuardOptions {
   readonly revision: () => number;
   readonly group: () => Pick<
     Group,
-    "leader" | "leaderChanges" | "isLeader" | "term" | "appliedTerm" | "lastIndex" | "commitIndex" | "unapplied"
+    | "leader"
+    | "leaderChanges"
+    | "isLeader"
+    | "term"
+    | "appliedTerm"
+    | "lastIndex"
+    | "commitIndex"
+    | "unapplied"
   >;
 }
 
