@@ -109,3 +109,16 @@ export function forkOf(own: Shared | undefined, other: Shared): Fork {
   }
   return { revision: FIRST_REVISION, sequence: 0 };
 }
+
+/**
+ * True if a standby with the history `own` may install a seed from the site `sourceId`. It never
+ * installs an older state: the witness may rely on what it has acknowledged.
+ */
+export function mayInstall(own: Shared | undefined, sourceId: number, theirs: Shared): boolean {
+  const epoch = epochOf(theirs);
+  if (epoch.primary !== sourceId) return false;
+  if (own === undefined) return true;
+  if (theirs.lineage !== own.lineage) return false;
+  if (epoch.number > epochOf(own).number) return true;
+  return contains(theirs, pointOf(own));
+}

@@ -3,7 +3,6 @@ import type { Sliced } from "../base/sliced.ts";
 import { copyOfSpan } from "../base/span.ts";
 import { assert } from "../base/assert.ts";
 import { POLL_MS } from "../platform/sched/retry.ts";
-import type { Shared, Stored } from "../proto/gen/federationpb.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../storage/bolt/tree/bolt-backend.ts";
 import { writeConsistentIndex } from "../storage/schema/consistent-index.ts";
@@ -14,7 +13,7 @@ import { FEDERATION } from "../proto/features.ts";
 import type { Context } from "./context.ts";
 import { writingReport } from "./divergence.ts";
 import { chunkPlace, readStored, writeStored } from "./records.ts";
-import { contains, epochOf, forkOf, pointOf } from "./history.ts";
+import { forkOf, mayInstall } from "./history.ts";
 
 /** The number of chunks between two syncs, about 4 MB. A sync blocks the event loop. */
 const SYNC_CHUNKS = 16;
@@ -71,7 +70,8 @@ export class Installer {
     const next = yield* openingBolt({ disk, path: this.#temporary, onFailure: this.#onFatal });
     this.#next = next;
     const theirs = readSettings(next).features.includes(FEDERATION) ? readStored(next) : null;
-    if (theirs?.shared === undefined || !isUsable(own, theirs.id, theirs.shared)) return false;
+    if (theirs?.shared === undefined || !mayInstall(own.shared, theirs.id, theirs.shared))
+      return false;
     yield* writingReport(this.#context, forkOf(own.shared, theirs.shared), next);
     copyLocalRecords(host.storage.backend, next);
     const cursor = own.seed!.position;
@@ -122,16 +122,6 @@ export class Installer {
     state.rejectSeed();
     wake();
   }
-}
-
-/** A standby never installs an older state: the witness may rely on what it has acknowledged. */
-function isUsable(own: Stored, sourceId: number, theirs: Shared): boolean {
-  const epoch = epochOf(theirs);
-  if (epoch.primary !== sourceId) return false;
-  if (own.shared === undefined) return true;
-  if (theirs.lineage !== own.shared.lineage) return false;
-  if (epoch.number > epochOf(own.shared).number) return true;
-  return contains(theirs, pointOf(own.shared));
 }
 
 function copyLocalRecords(from: Backend, to: Backend): void {

@@ -1,0 +1,150 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Addressee, Claim } from "../proto/gen/federationpb.ts";
+import { claimOf, Fencing } from "./fencing.ts";
+import { leaveLineage } from "./records.ts";
+import { EAST, federation, LINEAGE, synchronous, TestSite, WEST } from "./testing/test-site.ts";
+
+const ignore = (): void => {};
+
+/** A member of `site` that has compared these claims with its history. */
+function told(site: TestSite, ...claims: (Claim | undefined)[]): Fencing {
+  const fencing = new Fencing(site.context(), () => false);
+  const answers: boolean[] = [];
+  for (const claim of claims) fencing.check(claim, (isChecked) => answers.push(isChecked));
+  assert.deepEqual(
+    answers,
+    claims.map(() => true),
+  );
+  return fencing;
+}
+
+/** The claim of a standby that has one more write than a new federation. */
+function laterClaim(): Claim {
+  const { east, west } = federation();
+  east.put("a");
+  west.mirror(east);
+  return claimOf(west)!;
+}
+
+test("a primary is fenced exactly by a history of its epoch number that it lacks", () => {
+  const { east, west, north } = federation();
+  const equal = claimOf(west)!;
+  const harmless = [claimOf(new TestSite(WEST)), { ...equal, point: undefined }, equal];
+  assert.equal(told(east, ...harmless, { ...laterClaim(), lineage: 5 }).fence, undefined);
+  for (const claim of [laterClaim(), { ...equal, wasRefused: true }]) {
+    const remedies = /west remembers.*latest data.*newest data.*give up.*promote --force/u;
+    assert.match(told(east, claim).fence!.reason, remedies);
+    assert.equal(told(north, claim).fence, undefined, "a standby is merely behind");
+  }
+  west.promote();
+  north.promote();
+  assert.equal(told(west, laterClaim()).fence, undefined);
+  assert.equal(told(east, claimOf(west)).fence, undefined, "it steps down instead");
+  assert.match(
+    told(west, claimOf(north)).fence!.reason,
+    /two promotions to epoch 2, and north.*--force/u,
+  );
+});
+
+test("a member that may be behind its own cluster fences nothing", () => {
+  for (const outcome of ["caught up", "no quorum", "still lacking"]) {
+    const { east, west } = federation();
+    const reads: ((isCurrent: boolean) => void)[] = [];
+    const answers: boolean[] = [];
+    const fencing = new Fencing(
+      east.context({ afterLocalRead: (done) => reads.push(done) }),
+      () => false,
+    );
+    fencing.check(claimOf(west), ignore);
+    assert.ok(!fencing.isChecking, "a claim without a conflict needs no read");
+    fencing.check(laterClaim(), (isChecked) => answers.push(isChecked));
+    assert.deepEqual([fencing.isChecking, fencing.fence, answers], [true, undefined, []]);
+    if (outcome === "caught up") east.put("a");
+    reads[0]!(outcome !== "no quorum");
+    assert.deepEqual(
+      [fencing.isChecking, fencing.fence !== undefined, answers],
+      [false, outcome === "still lacking", [outcome !== "no quorum"]],
+    );
+  }
+});
+
+test("a fence is proposed until it is in the log, and only a later epoch ends it", () => {
+  const { east } = federation();
+  told(east).update();
+  const fencing = told(east, laterClaim());
+  east.hasQuorum = false;
+  fencing.update();
+  fencing.changed();
+  fencing.check(laterClaim(), assert.ok);
+  assert.ok(fencing.fence !== undefined && east.stored.fence === undefined);
+  east.hasQuorum = true;
+  fencing.update();
+  fencing.update();
+  assert.equal(east.log.length, 4);
+  assert.match(told(east).fence!.reason, /lacks changes/u, "the other members stop too");
+  east.promote();
+  fencing.changed();
+  fencing.changed();
+  assert.equal(fencing.fence, undefined);
+});
+
+test("only one proposal of a fence is in flight", (t) => {
+  const propose = t.mock.fn(() => true);
+  const fencing = new Fencing(federation().east.context({ propose }), () => false);
+  fencing.check(laterClaim(), ignore);
+  fencing.update();
+  fencing.update();
+  assert.equal(propose.mock.callCount(), 1);
+});
+
+test("the highest epoch of the own lineage is remembered", () => {
+  const { east, west, north } = federation();
+  west.promote();
+  assert.equal(told(east, claimOf(west), claimOf(north)).highestEpoch, 2);
+  assert.equal(told(east, { ...claimOf(west)!, lineage: 5 }).highestEpoch, 0);
+});
+
+test("a cluster is ahead if it has released a request of this epoch that this one lacks", () => {
+  const { east, west, north } = synchronous();
+  east.put("a");
+  assert.deepEqual([told(north).ahead, told(north, claimOf(east)).ahead], [undefined, undefined]);
+  east.progress(WEST);
+  const behind = claimOf(west);
+  west.promote();
+  const fencing = told(north, behind, claimOf(east), behind, claimOf(west));
+  assert.equal(fencing.ahead, "east");
+  north.control({ case: "begin", value: west.state.epoch! });
+  assert.equal(fencing.ahead, undefined);
+  west.put("b");
+  fencing.check(claimOf(west), ignore);
+  assert.equal(fencing.ahead, "west");
+  north.mirror(west);
+  assert.equal(fencing.ahead, undefined);
+});
+
+test("a cluster without the state is fenced if it is the one that the sender expects", () => {
+  const fenceOf = (site: TestSite, to: Partial<Addressee>, flag = "", wantsPrimary = false) => {
+    const fencing = new Fencing(site.context({}, flag), () => wantsPrimary);
+    const addressee = { name: "east", isAdvertised: false, otherUrls: ["u"], ...to };
+    fencing.check({ ...laterClaim(), addressee }, ignore);
+    if (site.state.stored === null) fencing.update();
+    return fencing.fence;
+  };
+  const wiped = new TestSite(EAST);
+  const { reason, ...rest } = fenceOf(wiped, {})!;
+  assert.deepEqual(rest, { lineage: LINEAGE, urls: ["u"], isRejoining: false });
+  assert.match(reason, /west remembers this cluster as east.*wiped.*right data.*rejoin here/u);
+  assert.ok(fenceOf(wiped, {}, "east"));
+  assert.ok(fenceOf(wiped, { name: "x", isAdvertised: true }));
+  assert.ok(!fenceOf(wiped, { name: "x", isAdvertised: true }, "east"), "it has its own name");
+  assert.ok(!fenceOf(wiped, { name: "x" }), "a mistake in a URL");
+  assert.ok(!fenceOf(wiped, {}, "", true), "a new standby");
+  assert.deepEqual(wiped.log, []);
+  wiped.init();
+  assert.ok(!fenceOf(wiped, {}), "an unseeded standby");
+  wiped.init({ lineage: 5 });
+  assert.match(fenceOf(wiped, {})!.reason, /directories aside/u);
+  leaveLineage(wiped.backend, LINEAGE);
+  assert.ok(!fenceOf(wiped, {}), "the operator has given up that federation");
+});
