@@ -1,6 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Backup, retained } from "./catalog.ts";
+import {
+  type Backup,
+  beforeHistoryOf,
+  chainOf,
+  changesFiles,
+  hasGap,
+  link,
+  manifestFile,
+  retained,
+  snapshotFiles,
+} from "./catalog.ts";
+import { backupOf } from "./testing/backups.ts";
 
 test("retention keeps the backup that covers its oldest time, and always the newest", () => {
   const backups = [10, 20, 30].map((completeMs) => ({ start: { completeMs } }) as Backup);
@@ -15,5 +26,53 @@ test("retention keeps the last backup of each history", () => {
   assert.deepEqual(
     retained(backups, 99).map(({ start }) => start.completeMs),
     [1, 2, 5],
+  );
+});
+
+test("a backup begins a history on proof of another, and a chain on any doubt", () => {
+  for (const [relation, history, chain] of [
+    ["same", "h", "c"],
+    ["unknown", "h", "next"],
+    ["other", "next", "next"],
+  ] as const) {
+    const backups = [backupOf(1, 2, { chain: "c" }), backupOf(2, 3, { id: "next" })] as const;
+    const [previous, next] = backups;
+    link(next, previous, relation);
+    assert.deepEqual([next.history, chainOf(next)], [history, chain]);
+    assert.deepEqual(beforeHistoryOf(backups, next), relation === "other" ? [previous] : []);
+    assert.equal(retained(backups, 99).includes(previous), relation !== "same");
+  }
+});
+
+test("two backups with changes have a gap unless they meet in one history", () => {
+  for (const [start, fields, expected] of [
+    [4, {}, false],
+    [5, {}, false],
+    [6, {}, true],
+    [5, { followsGap: true }, true],
+    [5, { history: "other" }, true],
+    [6, { hasChanges: false }, false],
+  ] as const)
+    assert.equal(hasGap(backupOf(1, 5), backupOf(start, 9, fields)), expected);
+  assert.ok(!hasGap(backupOf(1, 1, { hasChanges: false }), backupOf(6, 9)));
+});
+
+test("the names of a backup's files stay as stored targets have them", () => {
+  const backup = backupOf(1, 2, {
+    id: "b",
+    runs: [
+      { id: "y", files: 2 },
+      { id: "x", files: 1 },
+    ],
+  });
+  assert.deepEqual(
+    [manifestFile(backup), ...snapshotFiles(backup), ...changesFiles(backup)],
+    [
+      "b/manifest",
+      "b/snapshot-000001",
+      "b/changes-y-00000001",
+      "b/changes-y-00000002",
+      "b/changes-x-00000001",
+    ],
   );
 });

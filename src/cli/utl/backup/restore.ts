@@ -103,7 +103,7 @@ export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): 
     if (other === undefined) return chosen;
     throw new BackupError(
       `${other.id} and ${chosen.id} both have a revision ${revision}, because the cluster was ` +
-        "restored or replaced between them; choose one with --backup",
+        "restored, replaced or switched over between them; choose one with --backup",
     );
   }
   if (revision === Infinity) {
@@ -158,7 +158,9 @@ function historyWarning(backups: readonly Backup[], backup: Backup): string {
     earlier === undefined
       ? ""
       : `Warning: the cluster ${verb} restored, emptied or replaced after ` +
-        `${timeText(earlier.end.completeMs)}. For its data from before ` +
+        timeText(earlier.end.completeMs) +
+        (earlier.clusterId === backup.clusterId ? "" : ", or a standby took its place") +
+        ". For its data from before " +
         `(revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`;
   return warning(certain, "was") + (possible === certain ? "" : warning(possible, "may have been"));
 }

@@ -1,0 +1,27 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { backupOf } from "../../../programs/backup/testing/backups.ts";
+import { END } from "./rebuild.ts";
+import { choose } from "./restore.ts";
+
+test("a restore uses the newest backup that reaches its goal, unless two histories do", () => {
+  const backups = [
+    backupOf(10, 20),
+    backupOf(20, 30),
+    backupOf(40, 50),
+    backupOf(50, 60, { history: "other" }),
+    backupOf(70, 70, { history: "other", hasChanges: false }),
+  ];
+  const chosen = (goal: object): number => backups.indexOf(choose(backups, { ...END, ...goal }));
+  assert.deepEqual(
+    [10, 19, 20, 30, 49, 51].map((revision) => chosen({ revision })),
+    [0, 0, 1, 1, 2, 3],
+  );
+  assert.deepEqual(
+    [10, 19, 20, 39, 50, Infinity].map((timeMs) => chosen({ timeMs })),
+    [0, 0, 1, 1, 3, 4],
+  );
+  for (const revision of [9, 31, 70]) assert.throws(() => chosen({ revision }), /no backup has/);
+  assert.throws(() => chosen({ revision: 50 }), /both have a revision 50/);
+  assert.throws(() => chosen({ timeMs: 9 }), /that old/);
+});
