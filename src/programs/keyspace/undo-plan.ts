@@ -134,3 +134,28 @@ export async function planUndo(
   const changes = () => kept ?? changesAt(options, revision);
   return { ...options, revision, counts, writes, leased, isAtomic, txnOps, concurrent, changes };
 }
+
+/** True if no history leads from `past` at `revision` to `later`. */
+function contradicts(past: Kv | undefined, revision: number, later: Kv): boolean {
+  if (later.createRevision > revision) return false;
+  if (later.createRevision !== past?.createRevision) return true;
+  if (later.modRevision > revision) return false;
+  return later.modRevision !== past.modRevision || later.value !== past.value;
+}
+
+/**
+ * True if the cluster's keys at the revision `at` cannot have followed from `past`, the state of a
+ * backup at `revision`. A cluster that was emptied keeps its id, so only its keys show that. At a
+ * later revision, only the surviving keys can be compared. @throws the errors of the store.
+ */
+export async function hasOtherHistory(
+  undo: Pick<UndoOptions, "store" | "keys" | "past">,
+  revision: number,
+  at: number,
+): Promise<boolean> {
+  if (at < revision) return true;
+  for await (const [past, later] of join(undo.past(), undo.store.scan(undo.keys, at), byKey)) {
+    if (later === undefined ? at === revision : contradicts(past, revision, later)) return true;
+  }
+  return false;
+}

@@ -1,9 +1,8 @@
 // The past keys of `undo --from`. Only that flag loads this module, and with it the state machine.
 
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { byKey, join } from "../../../programs/keyspace/scan.ts";
 import type { Kv } from "../../../programs/keyspace/store.ts";
-import type { UndoOptions } from "../../../programs/keyspace/undo-plan.ts";
+import { hasOtherHistory, type UndoOptions } from "../../../programs/keyspace/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { openBackupKeys } from "../../utl/backup/read-keys.ts";
 import { timeText } from "../../utl/backup/source.ts";
@@ -11,29 +10,11 @@ import type { Invocation } from "../io.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { kvOf, wireRange } from "./client-store.ts";
 
-/** True if no history leads from `past` at `revision` to `later`. */
-function contradicts(past: Kv | undefined, revision: number, later: Kv): boolean {
-  if (later.createRevision > revision) return false;
-  if (later.createRevision !== past?.createRevision) return true;
-  if (later.modRevision > revision) return false;
-  return later.modRevision !== past.modRevision || later.value !== past.value;
-}
-
-/**
- * A cluster that was emptied keeps its id, so only its keys show that it has another history. They
- * are compared at the backup's `revision`. After a compaction, only the surviving keys can be.
- */
-async function hasOtherHistory(undo: UndoOptions, revision: number, newest: number) {
-  const differsAt = async (at: number): Promise<boolean> => {
-    for await (const [past, later] of join(undo.past(), undo.store.scan(undo.keys, at), byKey)) {
-      if (later === undefined ? at === revision : contradicts(past, revision, later)) return true;
-    }
-    return false;
-  };
-  if (newest < revision) return true;
-  return differsAt(revision).catch((error: unknown) => {
-    if (error instanceof EtcdError && error.code === "Compacted") return differsAt(newest);
-    throw error;
+/** Compares at the backup's `revision`, or at the newest one if the cluster does not have that. */
+function isContradicted(undo: UndoOptions, revision: number, newest: number): Promise<boolean> {
+  return hasOtherHistory(undo, revision, Math.min(revision, newest)).catch((error: unknown) => {
+    if (!(error instanceof EtcdError && error.code === "Compacted")) throw error;
+    return hasOtherHistory(undo, revision, newest);
   });
 }
 
@@ -85,7 +66,7 @@ export async function fromBackup(
   const isRelated =
     isSameCluster || (await federatedIds(client, how.timeoutMs)).includes(backup.clusterId);
   const newest = (await client.kv.range(key, how)).header.revision;
-  if (isRelated && !(await hasOtherHistory(undo, revision, newest))) return undo;
+  if (isRelated && !(await isContradicted(undo, revision, newest))) return undo;
   const finding = isRelated
     ? "the backup is of another history: this cluster was emptied, restored or replaced, " +
       "or a fail-over has lost writes"

@@ -1,0 +1,157 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { MemoryStore, refusal } from "./testing/memory-store.ts";
+import { applyUndo } from "./undo-apply.ts";
+import { TXN_BYTES_MAX, type UndoPlan } from "./undo-plan.ts";
+
+const PAST = { a: "1", b: "1@7", z: "1" };
+const NONE = { changed: 0, leaseGone: 0, tooLarge: 0 };
+
+/** An undo updates `a`, creates `b`, deletes `c` and leaves `z`. */
+function afterMistake(opsMax = 128): MemoryStore {
+  return Object.assign(new MemoryStore(PAST, { a: "2", b: null, c: "2" }), { opsMax });
+}
+
+async function apply(plan: UndoPlan, maySplit = true) {
+  const told: string[] = [];
+  const result = await applyUndo(plan, {
+    onStart: (revision) => told.push(`from ${revision}`),
+    onProgress: (written) => told.push(`wrote ${written}`),
+    onSkip: (key, reason) => told.push(`${key} ${reason}`),
+    async confirmSplit() {
+      told.push("split?");
+      return maySplit;
+    },
+  });
+  return { ...result, told: told.join(", ") };
+}
+
+test("an undo restores the past in as few transactions as the server allows", async () => {
+  for (const [opsMax, told] of [
+    [3, "from 2, wrote 3"],
+    [1, "from 2, wrote 1, wrote 2, wrote 3"],
+  ] as const) {
+    const store = afterMistake(opsMax);
+    assert.deepEqual(await apply(await store.plan()), {
+      written: 3,
+      uncertain: 0,
+      skipped: NONE,
+      error: null,
+      told,
+    });
+    assert.deepEqual(store.values, PAST);
+    assert.doesNotMatch((await apply(await store.plan())).told, /wrote/);
+  }
+  const half = "x".repeat(TXN_BYTES_MAX / 2 - 67);
+  const store = new MemoryStore({ a: half, b: half, c: half }, { a: "", b: "", c: "", d: "" });
+  await apply(await store.plan());
+  assert.deepEqual(store.commits, ["ab", "cd"]);
+});
+
+test("a change by another client after the preview is kept and reported", async () => {
+  for (const isSeenByWatch of [true, false]) {
+    for (const key of ["a", "b", "c", "new", "z"]) {
+      const store = afterMistake();
+      const plan = await store.plan();
+      store.beforeTxn = () => {
+        store.beforeTxn = () => {};
+        store.write({ [key]: "theirs" });
+      };
+      if (isSeenByWatch) store.beforeTxn([]);
+      const { skipped, error, told } = await apply(plan);
+      assert.deepEqual(
+        [store.values, skipped, error],
+        [{ ...PAST, [key]: "theirs" }, { ...NONE, changed: 1 }, null],
+      );
+      assert.ok(told.endsWith(`${key} changed`));
+    }
+  }
+});
+
+test("a key that was created and deleted again after the preview stays deleted", async () => {
+  const store = afterMistake();
+  const plan = await store.plan();
+  for (const b of ["theirs", null]) store.write({ b });
+  assert.equal((await apply(plan)).told, "from 4, wrote 2, b changed");
+});
+
+test("a key is skipped if its lease ends before or after the preview", async () => {
+  for (const isBefore of [true, false]) {
+    const store = new MemoryStore({ ...PAST, d: "1@8" }, { a: "2", b: "2", c: "2", d: null });
+    if (isBefore) store.leases.delete("7");
+    const plan = await store.plan();
+    // The preview is binding, even if a lease with that id is granted again.
+    store.leases[isBefore ? "add" : "delete"]("7");
+    assert.equal((await apply(plan)).told, "from 2, b leaseGone, wrote 3");
+    assert.deepEqual(store.values, { ...PAST, b: "2", d: "1@8" });
+  }
+});
+
+test("an atomic plan is split only with consent, and an oversized key is skipped", async () => {
+  for (const [isAtomic, maySplit, expected] of [
+    [true, false, "from 2, split?"],
+    [true, true, "from 2, split?, wrote 1, b tooLarge, wrote 2"],
+    [false, false, "from 2, wrote 1, b tooLarge, wrote 2"],
+  ] as const) {
+    const store = afterMistake();
+    store.beforeTxn = (writes) => {
+      if (writes.some(({ key }) => key === "b"))
+        throw refusal("etcdserver: request is too large", 3);
+    };
+    const { told, error } = await apply({ ...(await store.plan()), isAtomic }, maySplit);
+    assert.deepEqual([told, error !== null], [expected, isAtomic && !maySplit]);
+  }
+});
+
+test("a failed transaction is never repeated, and is uncertain unless it was refused", async () => {
+  for (let status = 1; status <= 16; status += 1) {
+    const store = afterMistake();
+    const error = refusal(status === 5 ? "etcdserver: requested lease not found" : "no", status);
+    let attempts = 0;
+    store.beforeTxn = () => {
+      attempts += 1;
+      // The event of `a` may be the transaction's own.
+      store.write({ a: "1", z: "theirs" });
+      void store.syncWatch();
+      throw error;
+    };
+    const result = await apply(await store.plan());
+    const uncertain = [3, 5, 7, 9, 16].includes(status) ? 0 : 3;
+    assert.partialDeepStrictEqual(result, {
+      written: 0,
+      uncertain,
+      error,
+      told: "from 2, z changed",
+    });
+    assert.equal(attempts, 1);
+  }
+});
+
+test("nothing is written if the preview is unreliable, or after an interruption", async () => {
+  const events: [(store: MemoryStore, stop: AbortController) => unknown, RegExp][] = [
+    [(store) => store.states.pop(), /restored or replaced/],
+    [(store) => store.endWatch(), /watch .* has ended/],
+    [(store) => store.endWatch(new Error("compacted")), /compacted/],
+    [(store) => store.write({ ["k".repeat(32 * 2 ** 20 - 99)]: "" }), /too many/],
+    [(_, stop) => stop.abort(new Error("stop")), /stop/],
+  ];
+  for (const [happen, message] of events) {
+    const [store, stop] = [afterMistake(), new AbortController()];
+    const plan = await store.plan({ signal: stop.signal });
+    happen(store, stop);
+    assert.match((await apply(plan)).error!.message, message);
+    assert.deepEqual(store.commits, []);
+  }
+});
+
+test("an undo whose watch stays silent reports its writes, and that it is unsure", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const store = afterMistake();
+  store.watch = () => new Promise(() => {});
+  const applying = apply(await store.plan());
+  await setImmediate();
+  t.mock.timers.tick(20_000);
+  const { written, error } = await applying;
+  assert.match(`${written} ${error!.message}`, /^3 .*does not respond/);
+});
