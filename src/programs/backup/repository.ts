@@ -43,20 +43,16 @@ export interface StoredBatch {
   readonly isLive: boolean;
 }
 
-/**
- * A file of changes is a sequence of these: a length, and a skeinpb.ChangesResponse. Its
- * `appliedIndex` is 1 for a live batch, and otherwise 0.
- */
+/** A file of changes is a sequence of these: a length, and a skeinpb.StoredChanges. */
 export function encodeBatch(batch: StoredBatch): Buffer {
-  const { entries, effects, revision, timeMs, completeMs } = batch;
-  const message = pb.encodeChangesResponseToBytes({
-    ...pb.createChangesResponse(),
+  const { entries, effects, revision, timeMs, completeMs, isLive } = batch;
+  const message = pb.encodeStoredChangesToBytes({
     header: { ...createResponseHeader(), revision },
-    entries: entries as pb.ChangesResponse["entries"],
+    entries: entries as pb.StoredChanges["entries"],
     effects: [...effects],
     timeMs,
     completeMs,
-    appliedIndex: Number(batch.isLive),
+    isLive,
   });
   const length = Buffer.alloc(LENGTH_BYTES);
   length.writeUInt32LE(message.length);
@@ -68,8 +64,8 @@ export function* decodeBatches(content: Buffer): Generator<StoredBatch, void, un
   for (let at = 0; at < content.length;) {
     const start = at + LENGTH_BYTES;
     at = start + content.readUInt32LE(at);
-    const { header, appliedIndex, ...rest } = pb.decodeChangesResponse(content, start, at);
-    yield { ...rest, revision: header?.revision ?? 0, isLive: appliedIndex > 0 };
+    const { header, ...rest } = pb.decodeStoredChanges(content, start, at);
+    yield { ...rest, revision: header?.revision ?? 0 };
   }
 }
 

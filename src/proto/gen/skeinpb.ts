@@ -2252,6 +2252,142 @@ export function encodeChangesResponseToBytes(m: ChangesResponse): Uint8Array {
   return into;
 }
 
+/** skeinpb.StoredChanges */
+export interface StoredChanges {
+  header: ResponseHeader | undefined;
+  entries: Entry[];
+  timeMs: number;
+  completeMs: number;
+  isLive: boolean;
+  effects: Effect[];
+}
+
+export function createStoredChanges(): StoredChanges {
+  return {
+    header: undefined,
+    entries: [],
+    timeMs: 0,
+    completeMs: 0,
+    isLive: false,
+    effects: [],
+  };
+}
+
+export function decodeStoredChanges(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): StoredChanges {
+  const m = createStoredChanges();
+  const c = new Cursor(bytes, start, end);
+  mergeStoredChanges(m, c);
+  return m;
+}
+
+export function mergeStoredChanges(m: StoredChanges, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createEntry();
+        m.entries.push(value);
+        mergeEntry(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 40:
+        m.timeMs = readInt(c);
+        break;
+      case 48:
+        m.completeMs = readInt(c);
+        break;
+      case 56:
+        m.isLive = readBool(c);
+        break;
+      case 322: {
+        const outer = enter(c, readUint(c));
+        const value = createEffect();
+        m.effects.push(value);
+        mergeEffect(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeStoredChanges(m: StoredChanges): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  for (const v of m.entries) {
+    n += 1 + delimitedSize(sizeEntry(v));
+  }
+  if (m.timeMs !== 0) {
+    n += 1 + varintSize(m.timeMs);
+  }
+  if (m.completeMs !== 0) {
+    n += 1 + varintSize(m.completeMs);
+  }
+  if (m.isLive) {
+    n += 1 + 1;
+  }
+  for (const v of m.effects) {
+    n += 2 + delimitedSize(sizeEffect(v));
+  }
+  return n;
+}
+
+export function encodeStoredChanges(m: StoredChanges, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  for (const v of m.entries) {
+    into[at++] = 18;
+    at = writeVarint(sizeEntry(v), into, at);
+    at = encodeEntry(v, into, at);
+  }
+  if (m.timeMs !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.timeMs, into, at);
+  }
+  if (m.completeMs !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.completeMs, into, at);
+  }
+  if (m.isLive) {
+    into[at++] = 56;
+    into[at++] = m.isLive ? 1 : 0;
+  }
+  for (const v of m.effects) {
+    into[at++] = 194;
+    into[at++] = 2;
+    at = writeVarint(sizeEffect(v), into, at);
+    at = encodeEffect(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeStoredChangesToBytes(m: StoredChanges): Uint8Array {
+  const into = new Uint8Array(sizeStoredChanges(m));
+  encodeStoredChanges(m, into, 0);
+  return into;
+}
+
 /** skeinpb.Effect */
 export interface Effect {
   index: number;
