@@ -4,7 +4,7 @@ import { inOneGo } from "../base/sliced.ts";
 import { createInternalAuthenticateRequest } from "../proto/gen/etcdserverpb.ts";
 import { createFence, createSite } from "../proto/gen/federationpb.ts";
 import { EntryType } from "../raft/types.ts";
-import { readEntry } from "../storage/schema/entry.ts";
+import { readEntry, writeEntry } from "../storage/schema/entry.ts";
 import { chunkPlace, hasLeftLineage, readLeft, writeLeft } from "./records.ts";
 import { isEnd, REVISION_BUMP } from "./state.ts";
 import {
@@ -266,6 +266,8 @@ test("a seed is complete only with all its chunks in order, and never at a prima
 
 test("leaving erases the federation's records, and keeps the mark of that very cluster", () => {
   const { east } = federation();
+  const version = { bucket: "cluster", key: "clusterVersion" } as const;
+  for (const place of [version, chunkPlace(0)]) writeEntry(east.backend, place, "3.7.0");
   east.control(mode("west"));
   east.put("queued");
   east.state.save();
@@ -273,7 +275,8 @@ test("leaving erases the federation's records, and keeps the mark of that very c
   writeLeft(east.backend, 26n);
   east.state.erase();
   east.restart();
-  assert.equal(east.state.stored, null);
+  assert.deepEqual([east.state.stored, chunksOf(east)], [null, []]);
+  assert.notEqual(readEntry(east.backend, version), null);
   east.init({ lineage: 8 });
   east.restart();
   assert.deepEqual(

@@ -294,3 +294,11 @@ test("a plan is void once this cluster has followed another promotion", () => {
     assert.deepEqual([failures, west.state.isPrimary], [["the promotion timed out"], false]);
   }
 });
+
+test("a standby reads the witness twice a second", (t) => {
+  const { west, record } = withWitness();
+  const { third, byItself } = leaderOf(west, record);
+  const read = t.mock.method(third, "read");
+  byItself([0, 499, 1, 499]);
+  assert.equal(read.mock.callCount(), 2);
+});

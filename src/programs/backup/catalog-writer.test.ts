@@ -179,3 +179,26 @@ test("a rebuilt backup has the longest chain of files without a gap", async () =
     assert.partialDeepStrictEqual(end, { index, revision: index, completeMs: index });
   }
 });
+
+test("a file that cannot be read now counts as neither damaged nor missing", async () => {
+  for (const part of ["manifest", "changes"]) {
+    const { files, target, repository, c } = await stored();
+    await repository.write(changesFile(c, "aa", 1), changesOf([31]));
+    files.delete(CATALOG);
+    const read = repository.read.bind(repository);
+    repository.read = (name) =>
+      name.includes(part) ? Promise.reject(new TargetError(target.location)) : read(name);
+    await assert.rejects(CatalogWriter.open(repository), TargetError);
+  }
+});
+
+test("an unsaved first backup is kept, and is saved even if the catalog is lost", async () => {
+  const { files, repository, add, listed } = await stored();
+  files.clear();
+  const writer = await CatalogWriter.open(repository);
+  writer.backups.push(await add(10));
+  assert.deepEqual(await writer.prune(99), []);
+  files.delete(CATALOG);
+  await writer.save();
+  assert.deepEqual(await listed(), [10]);
+});

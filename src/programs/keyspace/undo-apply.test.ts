@@ -155,3 +155,19 @@ test("an undo whose watch stays silent reports its writes, and that it is unsure
   const { written, error } = await applying;
   assert.match(`${written} ${error!.message}`, /^3 .*does not respond/);
 });
+
+test("changed keys count once, and every key is recorded until the limit is exceeded", async () => {
+  const { concurrent } = await afterMistake().plan();
+  const filling = "k".repeat(32 * 2 ** 20 - 100);
+  for (const key of [filling, filling]) concurrent.add(key);
+  concurrent.check();
+  for (const key of ["a", "b"]) concurrent.add(key);
+  assert.throws(() => concurrent.check(), /too many/);
+  assert.equal(concurrent.keys.size, 2);
+});
+
+test("an undo does not wait for its watch if nothing has changed since the preview", async () => {
+  const store = afterMistake();
+  store.syncWatch = () => Promise.reject(new Error("waited"));
+  assert.equal((await apply(await store.plan())).error, null);
+});
