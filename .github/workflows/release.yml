@@ -19,9 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 26
+      - uses: ./.github/actions/setup
       - name: Compare the tag with the package, the chart and the changelog
         if: github.event_name == 'push'
         run: |
@@ -104,7 +102,11 @@ jobs:
       - run: |
           registry=$(npm config get registry)
           npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          npm publish ./skeindb-*.tgz --provenance --access public
+          for tarball in ./skeindb-*.tgz; do
+            # A repeated job leaves out the packages that it has published already.
+            npm view "$(basename "${tarball%-*}")@${GITHUB_REF_NAME#v}" version | grep . ||
+              npm publish "$tarball" --provenance --access public
+          done
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
 

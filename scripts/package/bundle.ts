@@ -2,12 +2,14 @@
  * Compiles the sources and their libraries into `dist`. The result is CommonJS that a user can
  * bundle again, also into an ES module, which has neither `require` nor `__dirname`.
  */
+import assert from "node:assert/strict";
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { builtinModules, createRequire } from "node:module";
 import path from "node:path";
 import { build, type OutputBundle, type OutputChunk } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { exportedSources, type Manifest, stemOf } from "./manifest.ts";
+import { sharedClasses } from "./shared-classes.ts";
 
 /** What the files in `bin` load. */
 const PROGRAMS = ["src/cli/server/main.ts", "src/cli/ctl/program.ts", "src/cli/utl/program.ts"];
@@ -36,7 +38,7 @@ function escapeWideCharacters(code: string): string {
   return code.replaceAll(/(?<!\\)[\u0100-\uffff]/g, escape);
 }
 
-/** Keeps all lines in their places, so that the source maps stay valid. */
+/** Replaces what a second bundler could not follow. */
 function allowRebundling(code: string, natives: readonly string[]): string {
   const builtin = new RegExp(`\\brequire\\(("(?:node:[^"]+|${builtinModules.join("|")})")\\)`, "g");
   const native = new RegExp(`\\brequire(?=\\("(?:${natives.join("|")})"\\))`, "g");
@@ -71,19 +73,35 @@ async function tableOfNames(natives: readonly string[], dist: string): Promise<s
     .join("");
 }
 
-/** Writes the JavaScript and its source maps. Returns the paths of all files that went into it. */
+/** Writes the server's JavaScript. Returns the paths of all files that went into it. */
 export async function writeBundle(manifest: Manifest, dist: string): Promise<string[]> {
-  // Libraries with native code, and those that the user's program must share with us.
-  const external = Object.keys({ ...manifest.optionalDependencies, ...manifest.peerDependencies });
-  const named = [...namesPassedTo("loadModule"), ...namesPassedTo("startWorker")];
-  const entries = [...exportedSources(manifest), ...PROGRAMS, ...named].filter(
-    (name) => !external.includes(name),
-  );
   const natives = Object.keys(manifest.optionalDependencies ?? {});
   writeFileSync(
     path.join(dist, BY_NAME),
     allowRebundling(await tableOfNames(natives, dist), natives),
   );
+  cpSync(path.join(import.meta.dirname, "bin"), dist, { recursive: true });
+  cpSync(path.join(import.meta.dirname, "../launch.cjs"), path.join(dist, "launch.cjs"));
+  const named = [...namesPassedTo("loadModule"), ...namesPassedTo("startWorker")];
+  return writeEntries(manifest, [...PROGRAMS, ...named], dist);
+}
+
+/** Writes the JavaScript of the client's package, or of the Raft library's. */
+export async function writeLibraryBundle(manifest: Manifest, dist: string): Promise<void> {
+  for (const file of await writeEntries(manifest, [], dist)) {
+    const isForServer = /node_modules|platform.node.assets/.test(path.relative(PACKAGE_ROOT, file));
+    assert.ok(!isForServer, `${manifest.name} has no licence notices or assets, but needs ${file}`);
+  }
+}
+
+/** Bundles the exports and the `others`. Returns the paths of all files that went into them. */
+async function writeEntries(manifest: Manifest, others: string[], dist: string): Promise<string[]> {
+  // Libraries with native code, and those that the user's program must share with us.
+  const external = Object.keys({ ...manifest.optionalDependencies, ...manifest.peerDependencies });
+  const entries = [...exportedSources(manifest), ...others].filter(
+    (name) => !external.includes(name),
+  );
+  const natives = Object.keys(manifest.optionalDependencies ?? {});
   const generateBundle = (_options: unknown, bundle: OutputBundle): void => {
     for (const file of Object.values(bundle)) {
       if (file.type === "chunk")
@@ -97,7 +115,7 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
     makeAbsoluteExternalsRelative: false,
     platform: "node",
     transform: { target: "node20" },
-    plugins: [{ name: "rewrite", generateBundle }],
+    plugins: [await sharedClasses(), { name: "rewrite", generateBundle }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },
@@ -110,7 +128,6 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
       dynamicImportInCjs: false,
       keepNames: true,
       comments: false,
-      sourcemap: true,
     },
   });
   for (const stem of exportedSources(manifest).map(stemOf)) {
@@ -119,7 +136,5 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
     const text = `export { ${exports.join(", ")} } from "./${stem}.cjs";\n`;
     writeFileSync(path.join(dist, `${stem}.mjs`), text);
   }
-  cpSync(path.join(import.meta.dirname, "bin"), dist, { recursive: true });
-  cpSync(path.join(import.meta.dirname, "../launch.cjs"), path.join(dist, "launch.cjs"));
   return output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : []));
 }

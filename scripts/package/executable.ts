@@ -1,8 +1,7 @@
 /** Builds the single executable: the running Node, with the files of the package as its assets. */
 import { execFileSync } from "node:child_process";
-import { globSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { globSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
 import path from "node:path";
 
 /** The links to `skein`, which runs the program whose name it was started by. */
@@ -13,26 +12,13 @@ export function run(command: string, args: readonly string[], cwd?: string): voi
   execFileSync(command, args, { cwd, stdio: ["ignore", "pipe", 2] });
 }
 
-/** Runs `npm pack` on `root`, and gives `use` the tarball and a folder with its contents. */
-export function withPackage(root: string, use: (tarball: string, folder: string) => void): void {
-  const scratch = mkdtempSync(path.join(tmpdir(), "skein-package-"));
-  try {
-    run("npm", ["pack", "--loglevel=error", "--pack-destination", scratch], root);
-    const tarball = path.join(scratch, globSync("*.tgz", { cwd: scratch })[0]!);
-    run("tar", ["-xzf", tarball], scratch);
-    use(tarball, path.join(scratch, "package"));
-  } finally {
-    rmSync(scratch, { recursive: true, force: true });
-  }
-}
-
 /** Writes `skein` and the links to it into `target`, from the unpacked package in `folder`. */
 export function writeExecutable(folder: string, target: string): void {
   if (parseInt(process.versions.node, 10) < 26) {
     throw new Error(`building the executable needs Node 26, and this is ${process.versions.node}`);
   }
   const files = globSync("**/*", { cwd: folder, withFileTypes: true })
-    .filter((entry) => entry.isFile() && !/\.(map|mjs|d\.[cm]?ts)$/.test(entry.name))
+    .filter((entry) => entry.isFile() && !/\.(mjs|d\.[cm]?ts)$/.test(entry.name))
     .map((entry) => path.join(entry.parentPath, entry.name));
   const loader = path.join(import.meta.dirname, "loader.cjs");
   const main = [loader, path.join(import.meta.dirname, "executable-main.cjs")];

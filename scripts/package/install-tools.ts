@@ -1,8 +1,8 @@
 /** `npm run install-tools [-- FOLDER]`: builds the single executable, and puts it on the PATH. */
 import { accessSync, constants, mkdirSync } from "node:fs";
 import path from "node:path";
-import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
-import { withPackage, writeExecutable } from "./executable.ts";
+import { writeExecutable } from "./executable.ts";
+import { stageServer } from "./packages.ts";
 
 const { INIT_CWD = ".", PATH = "", npm_config_global_prefix: prefix = "/usr/local" } = process.env;
 const target = path.resolve(INIT_CWD, process.argv[2] ?? path.join(prefix, "bin"));
@@ -14,7 +14,7 @@ try {
   console.error(`Cannot write to ${target}. Name a folder: npm run install-tools -- ~/.local/bin`);
   process.exit(1);
 }
-withPackage(PACKAGE_ROOT, (_, folder) => writeExecutable(folder, target));
+writeExecutable((await stageServer()).folder, target);
 console.log(`Installed skein, skeinctl and skeinutl in ${target}.`);
 if (!PATH.split(path.delimiter).includes(target)) {
   console.log(`That folder is not on your PATH. Add it: export PATH="${target}:$PATH"`);

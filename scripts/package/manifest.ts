@@ -1,6 +1,6 @@
 /** The package.json of the tarball, derived from the clone's, whose exports name source files. */
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 
@@ -11,7 +11,10 @@ export interface Manifest {
   readonly name: string;
   readonly version: string;
   readonly license?: string;
-  readonly bin: Table;
+  readonly repository?: object;
+  readonly files: readonly string[];
+  readonly scripts?: Table;
+  readonly bin?: Table;
   readonly exports: Table;
   readonly dependencies?: Table;
   readonly optionalDependencies?: Table;
@@ -26,8 +29,35 @@ const CLONE_FIELDS = [
   "scripts",
   "dependencies",
   "devDependencies",
+  "devEngines",
   "overrides",
 ];
+
+/** The exports that are also packages of their own. */
+const LIBRARIES = {
+  client: "A client for etcd and Skein, with locks, elections and a service registry",
+  raft: "The Raft consensus algorithm as a library, without its own I/O",
+};
+
+/** What the package.json of each library would be, if it had a clone of its own. */
+export function libraryManifests(server: Manifest): Manifest[] {
+  return Object.entries(LIBRARIES).map(([part, description]) => ({
+    name: `${server.name}-${part}`,
+    version: server.version,
+    description,
+    keywords: ["etcd", part],
+    license: server.license!,
+    ...(server.repository && { repository: server.repository }),
+    files: ["dist"],
+    exports: { ".": server.exports[`./${part}`]! },
+    engines: { node: ">=20" },
+  }));
+}
+
+/** Writes the package.json in `folder`. */
+export function writeManifest(folder: string, manifest: object): void {
+  writeFileSync(path.join(folder, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
+}
 
 /** Reads the package.json in `folder`. */
 export function readManifest(folder = PACKAGE_ROOT): Manifest {
@@ -60,7 +90,11 @@ export function packedManifest(manifest: Manifest): object {
   return {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
     type: "commonjs",
-    bin: Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),
+    // This leaves out the folder that pack.ts describes.
+    files: manifest.files.filter((name) => !name.startsWith("scripts/")),
+    bin:
+      manifest.bin &&
+      Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),
     exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
     // These three are for tools that do not read `exports`.
     main: main.default,
@@ -72,8 +106,6 @@ export function packedManifest(manifest: Manifest): object {
     },
     peerDependencies: { "@types/node": "*", ...manifest.peerDependencies },
     peerDependenciesMeta: { "@types/node": { optional: true }, ...manifest.peerDependenciesMeta },
-    // For the client and the Raft library. The server checks for a newer Node when it starts.
-    engines: { node: ">=20" },
     gitHead: git.status === 0 ? git.stdout.trim() : "unknown",
   };
 }

@@ -1,29 +1,28 @@
 /**
  * The `prepack` step of `npm pack`. The clone's package.json names source files, and npm cannot
  * pack another one. So this builds `dist` and replaces package.json, and `postpack` puts it back.
+ *
+ * With `ignore-scripts`, npm would leave out this step and pack no library. The last of the `files`
+ * in the clone's package.json prevents that: npm cannot read the `.npmignore` of that folder, which
+ * is a dangling link, and its error shows the folder's name.
  */
-import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, renameSync } from "node:fs";
 import path from "node:path";
-import { buildConsole } from "../../console/build.ts";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
-import { writeBundle } from "./bundle.ts";
-import { exportedSources, packedManifest, readManifest } from "./manifest.ts";
-import { bundledComponents, noticesText } from "./notices.ts";
-import { writeTypes } from "./types.ts";
+import { packedManifest, readManifest, writeManifest } from "./manifest.ts";
+import { buildServer } from "./packages.ts";
 
-const DIST = path.join(PACKAGE_ROOT, "dist");
 const MANIFEST = path.join(PACKAGE_ROOT, "package.json");
-const SAVED_MANIFEST = path.join(PACKAGE_ROOT, "package.clone.json");
+const SCRATCH = path.join(PACKAGE_ROOT, ".cache");
 
+// Other package managers may pack the package.json that they have read before this step.
+if (!process.env["npm_execpath"]?.endsWith("npm-cli.js")) {
+  console.error('skein: only npm can pack a clone. Run "npm run package".');
+  process.exit(1);
+}
 const manifest = readManifest();
-rmSync(DIST, { recursive: true, force: true });
-mkdirSync(DIST);
-await buildConsole();
-const components = bundledComponents(await writeBundle(manifest, DIST));
-writeFileSync(path.join(DIST, "THIRD-PARTY-NOTICES.txt"), noticesText(components));
-// For release.ts.
-writeFileSync(path.join(DIST, ".components.json"), JSON.stringify(components));
-writeTypes(exportedSources(manifest), DIST);
-const packed = `${JSON.stringify(packedManifest(manifest), null, 2)}\n`;
-renameSync(MANIFEST, SAVED_MANIFEST);
-writeFileSync(MANIFEST, packed);
+await buildServer(PACKAGE_ROOT);
+// If npm is interrupted, the next of these scripts puts the clone's package.json back.
+writeManifest(SCRATCH, { ...packedManifest(manifest), scripts: manifest.scripts });
+copyFileSync(MANIFEST, path.join(PACKAGE_ROOT, "package.clone.json"));
+renameSync(path.join(SCRATCH, "package.json"), MANIFEST);

@@ -3,9 +3,10 @@ import { createHash } from "node:crypto";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
-import { run, withPackage, writeExecutable } from "./executable.ts";
+import { run, writeExecutable } from "./executable.ts";
 import { readManifest } from "./manifest.ts";
 import { type Component, licenseTexts, noticesText, sbomText } from "./notices.ts";
+import { stageServer, writeTarballs } from "./packages.ts";
 
 const RELEASE = path.join(PACKAGE_ROOT, "release");
 const NOTICES = "THIRD-PARTY-NOTICES.txt";
@@ -37,15 +38,13 @@ function checksumLine(name: string): string {
 
 rmSync(RELEASE, { recursive: true, force: true });
 mkdirSync(RELEASE);
-withPackage(PACKAGE_ROOT, (tarball, folder) => {
-  const libraries = readFileSync(path.join(PACKAGE_ROOT, "dist/.components.json"), "utf8");
-  const components = [...(JSON.parse(libraries) as Component[]), nodeComponent()];
-  const notices = noticesText(components);
-  copyFileSync(tarball, path.join(RELEASE, path.basename(tarball)));
-  writeArchive(folder, notices);
-  writeFileSync(path.join(RELEASE, NOTICES), notices);
-  writeFileSync(path.join(RELEASE, "sbom.cdx.json"), sbomText(manifest, components));
-});
+const server = await stageServer();
+const components = [...server.components, nodeComponent()];
+const notices = noticesText(components);
+await writeTarballs(server, RELEASE);
+writeArchive(server.folder, notices);
+writeFileSync(path.join(RELEASE, NOTICES), notices);
+writeFileSync(path.join(RELEASE, "sbom.cdx.json"), sbomText(manifest, components));
 const checksums = readdirSync(RELEASE).sort().map(checksumLine).join("");
 writeFileSync(path.join(RELEASE, "SHA256SUMS"), checksums);
 process.stdout.write(checksums);

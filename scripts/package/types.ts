@@ -1,28 +1,27 @@
 /** Writes the type declarations of the exports into `dist`. */
 import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { stemOf } from "./manifest.ts";
 
 const RELATIVE_IMPORT = /(from |import\(|import )"(\.[^"]*)\.ts"/g;
+/** With this line, TypeScript would refuse an object of the same class from another package. */
+const PRIVATE_MARK = /^ *#private;\n/gm;
 
-/** `sources` are paths from the root. Only the declarations that they refer to are kept. */
-export function writeTypes(sources: readonly string[], dist: string): void {
-  const scratch = path.join(dist, "all-types");
-  emitDeclarations(sources, scratch);
+/** Copies those of the `declarations` that `sources`, which are paths from the root, refer to. */
+export function copyTypes(sources: readonly string[], declarations: string, dist: string): void {
   // A set's iterator also visits what is added on the way.
   const modules = new Set(sources.map((source) => source.replace(/^src\/|\.ts$/g, "")));
   for (const name of modules) {
-    const text = readFileSync(path.join(scratch, `${name}.d.ts`), "utf8");
+    const text = readFileSync(path.join(declarations, `${name}.d.ts`), "utf8");
     for (const [, , target] of text.matchAll(RELATIVE_IMPORT)) {
       modules.add(path.posix.join(name, "..", target!));
     }
     const file = path.join(dist, "types", `${name}.d.ts`);
     mkdirSync(path.dirname(file), { recursive: true });
-    writeFileSync(file, text.replaceAll(RELATIVE_IMPORT, '$1"$2.js"'));
+    writeFileSync(file, text.replaceAll(RELATIVE_IMPORT, '$1"$2.js"').replaceAll(PRIVATE_MARK, ""));
   }
-  rmSync(scratch, { recursive: true });
   for (const source of sources) {
     const text = `export * from "${source.replace(/^src/, "./types").replace(/ts$/, "js")}";\n`;
     writeFileSync(path.join(dist, `${stemOf(source)}.d.cts`), text);
@@ -30,7 +29,8 @@ export function writeTypes(sources: readonly string[], dist: string): void {
   }
 }
 
-function emitDeclarations(sources: readonly string[], outDir: string): void {
+/** Writes the declarations of `sources`, and of all that they import, into a new folder. */
+export function emitDeclarations(sources: readonly string[], outDir: string): void {
   const project = {
     extends: path.join(PACKAGE_ROOT, "tsconfig.json"),
     compilerOptions: {

@@ -1,9 +1,13 @@
-/** `node run-page.ts PAGE LOG_DIR`: runs the steps of one page in the working directory. */
+/**
+ * `node run-page.ts [--install] PAGE... LOG_DIR`: runs the steps of pages in one shell, in the
+ * working directory. Without `--install`, it leaves out the blocks that install packages.
+ */
 import { spawn } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parseArgs } from "node:util";
 import { matches, type Step, stepsOf } from "./page.ts";
 
 /** Ends a step that hangs, or that never gives the expected output. */
@@ -12,7 +16,11 @@ const RETRY_MS = 500;
 /** How much of each log a failure shows. */
 const TAIL_CHARS = 1500;
 
-const [page, logDir] = process.argv.slice(2) as [string, string];
+const { values, positionals: pages } = parseArgs({
+  options: { install: { type: "boolean" } },
+  allowPositionals: true,
+});
+const logDir = pages.pop()!;
 const shell = spawn("bash", { stdio: ["pipe", "pipe", "ignore"] });
 const replies = createInterface(shell.stdout)[Symbol.asyncIterator]();
 /** The log file of each background block. */
@@ -44,6 +52,7 @@ async function printsExpected({ text, expected }: Step & { kind: "command" }): P
 async function succeeds(step: Step): Promise<boolean> {
   switch (step.kind) {
     case "install":
+      return values.install !== true || succeeds({ ...step, kind: "script" });
     case "download":
       // The suite has run it already, outside the network namespace.
       return true;
@@ -77,7 +86,7 @@ async function succeeds(step: Step): Promise<boolean> {
   }
 }
 
-function fail(step: Step, why: string): never {
+function fail(page: string, step: Step, why: string): never {
   const tail = (file: string): string => readFileSync(file, "utf8").slice(-TAIL_CHARS);
   for (const [name, log] of backgrounds) console.error(`--- background ${name}\n${tail(log)}`);
   console.error(`--- ${page}:${step.line} ${why}\n${step.text}`);
@@ -86,10 +95,12 @@ function fail(step: Step, why: string): never {
   process.exit(1);
 }
 
-for (const step of stepsOf(readFileSync(page, "utf8"))) {
-  const timer = setTimeout(() => fail(step, "timed out"), STEP_MS);
-  if (!(await succeeds(step))) fail(step, "failed");
-  clearTimeout(timer);
+for (const page of pages) {
+  for (const step of stepsOf(readFileSync(page, "utf8"))) {
+    const timer = setTimeout(() => fail(page, step, "timed out"), STEP_MS);
+    if (!(await succeeds(step))) fail(page, step, "failed");
+    clearTimeout(timer);
+  }
 }
 // Background processes end with the PID namespace.
 process.exit(0);

@@ -9,7 +9,7 @@ test("npm start and the installed program are the same", () => {
     readonly scripts: { readonly start: string };
     readonly bin: { readonly skein: string };
   };
-  assert.equal(`node ${path.normalize(bin.skein)}`, scripts.start);
+  assert.equal(`exec sh scripts/run.sh --console ${path.normalize(bin.skein)}`, scripts.start);
 });
 
 test("the programs can be run as they are, so that npm changes no file when it links them", () => {

@@ -1,9 +1,11 @@
 // A user's program. The suite copies it into another project, and there compiles and runs it.
 import assert from "node:assert/strict";
 import { startMember } from "skeindb";
-import { Client } from "skeindb/client";
+import * as alone from "skeindb-client";
+import * as raftAlone from "skeindb-raft";
+import { Client, EtcdError, Session } from "skeindb/client";
 import { startNode } from "skeindb/multiraft";
-import { RawNode } from "skeindb/raft";
+import { MemoryStorage, RawNode } from "skeindb/raft";
 import { testMember } from "skeindb/testing";
 
 async function main(): Promise<void> {
@@ -15,6 +17,14 @@ async function main(): Promise<void> {
 
   const server = await testMember();
   assert.ok(client instanceof Client && server.client instanceof Client);
+  // The objects and types of one package work with those of another.
+  const same: alone.Client = server.client;
+  assert.ok(same instanceof alone.Client && !(same instanceof class extends Client {}));
+  await new alone.Mutex(await Session.open(same), "lock").run(() => {});
+  const error: unknown = await same.kv.get("").catch((reason: unknown) => reason);
+  assert.ok(error instanceof alone.EtcdError && !(error instanceof alone.ClusterHistoryError));
+  assert.ok(new alone.ClusterHistoryError("", "epoch", "") instanceof EtcdError);
+  assert.ok(new raftAlone.MemoryStorage() instanceof MemoryStorage);
   await server.close();
 
   const node = await startNode({

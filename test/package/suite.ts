@@ -1,6 +1,6 @@
 /**
- * Builds a release from a copy of the clone, and uses its files as docs/tutorial/install.md
- * describes.
+ * Builds a release from a copy of the clone, and uses its files as docs/reference/packages.md
+ * describes. Then follows the first pages of the documentation in that copy.
  */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
@@ -13,10 +13,14 @@ import { cleanEnv, withTempDir } from "../integration/program.ts";
 import { installNode, OLDEST_CLIENT_NODE, serverVersions } from "../nodes/versions.ts";
 import { lintTarball } from "./lint.ts";
 import { output, usePrograms } from "./programs.ts";
+import { walkFirstPages } from "./walk.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 const { version, exports } = readManifest();
 const NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"];
+const LIBRARIES = ["skeindb-client", "skeindb-raft"];
+const librariesIn = (release: string): string[] =>
+  LIBRARIES.map((name) => path.join(release, `${name}-${version}.tgz`));
 
 /** Where the release is, and the empty project that has installed its tarball. */
 interface Setting {
@@ -39,7 +43,7 @@ async function releaseAndInstall(dir: string): Promise<Setting> {
   const tarball = path.join(release, `skeindb-${version}.tgz`);
   mkdirSync(project);
   writeFileSync(path.join(project, "package.json"), "{}");
-  await output(project, [...NPM_INSTALL, tarball]);
+  await output(project, [...NPM_INSTALL, tarball, ...librariesIn(release)]);
   return { clone, release, tarball, project };
 }
 
@@ -68,18 +72,43 @@ async function useOnNode(nodeVersion: string, { project }: Setting): Promise<voi
 }
 
 const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> = {
-  "the tarball has source maps, and no tests, scripts or dependencies": async (setting) => {
+  "the tarball has no source maps, tests, scripts or dependencies": async (setting) => {
     const names = await output(setting.project, ["tar", "-tzf", setting.tarball]);
-    assert.match(names, /dist\/index\.cjs\.map|chunk-.*\.cjs\.map/);
+    assert.doesNotMatch(names, /\.map$/m);
     assert.doesNotMatch(names, /\.test\.|^package\/(src|test|scripts)\//m);
     const installed = readManifest(path.join(setting.project, "node_modules/skeindb"));
     assert.ok(!("scripts" in installed) && !("dependencies" in installed));
     assert.ok(!("private" in installed), "npm would refuse to publish it");
-    assert.deepEqual(readManifest(setting.clone), readManifest(ROOT), "package.json is restored");
     assert.match(names, /^package\/console\/dist\/index\.html\.gz$/m);
     assert.doesNotMatch(names, /^package\/console\/src\//m);
   },
-  "publint and attw find nothing": ({ tarball }) => lintTarball(tarball),
+  "publint and attw find nothing": ({ tarball, release }) =>
+    Promise.all([tarball, ...librariesIn(release)].map(lintTarball)),
+  "each library works alone, on the Node that it declares": async ({ project, release }) => {
+    for (const [at, tarball] of librariesIn(release).entries()) {
+      const dir = path.join(project, "..", LIBRARIES[at]!);
+      mkdirSync(dir);
+      await output(dir, ["tar", "-xzf", tarball, "--strip-components=1"]);
+      const script = `assert.equal(require("./package.json").engines.node, ">=20");
+        import("${LIBRARIES[at]}").then((all) => assert.ok(all.Client ?? all.RawNode))`;
+      await output(dir, [await node20(dir), "-e", script]);
+    }
+  },
+  "npm pack makes the same files, and the first pages work after it was interrupted": async ({
+    clone,
+    tarball,
+  }) => {
+    const namesIn = (file: string) => output(clone, ["tar", "-tzf", file]);
+    await output(clone, ["npm", "pack"]);
+    assert.equal(await namesIn(path.basename(tarball)), await namesIn(tarball));
+    assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is restored");
+    // An interrupted `npm pack` leaves these two files.
+    cpSync(path.join(clone, "package.json"), path.join(clone, "package.clone.json"));
+    const unpack = ["tar", "--strip-components=1", "-xzf", path.basename(tarball)];
+    await output(clone, [...unpack, "package/package.json"]);
+    await walkFirstPages(clone, await node20(clone));
+    assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is repaired");
+  },
   "the installed programs work": ({ project }) =>
     usePrograms(path.join(project, "node_modules/.bin"), path.join(project, "run"), cleanEnv()),
   "import and require give the same objects": ({ project }) =>
@@ -130,7 +159,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   },
   "the checksums match, and SBOM and notices name what is bundled": async ({ release }) => {
     const verified = await output(release, ["sha256sum", "--check", "SHA256SUMS"]);
-    assert.equal(verified.match(/: OK$/gm)?.length, 4);
+    assert.equal(verified.match(/: OK$/gm)?.length, 6);
     const read = (name: string): string => readFileSync(path.join(release, name), "utf8");
     const { components } = JSON.parse(read("sbom.cdx.json")) as { components: { name: string }[] };
     const server = ["node", "yaml", "ws", "jose", "bcryptjs", "@peculiar/x509", "asn1js"];
