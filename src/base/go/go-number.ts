@@ -77,8 +77,13 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   h: 3_600_000,
 };
 
+/** A duration in a flag: as in Go, or with `d` for days of 24 hours. The result is in ms. */
+export function parseFlagDurationMs(text: string, quoted: string): Parsed<number> {
+  return parseDurationMs(text, quoted, { ...UNIT_MS, d: 86_400_000 });
+}
+
 /** time.ParseDuration; the result is in milliseconds. */
-export function parseDurationMs(text: string, quoted: string): Parsed<number> {
+export function parseDurationMs(text: string, quoted: string, unitMs = UNIT_MS): Parsed<number> {
   const invalid = { error: `time: invalid duration ${quoted}` };
   const negative = text.startsWith("-");
   let rest = negative || text.startsWith("+") ? text.slice(1) : text;
@@ -92,7 +97,7 @@ export function parseDurationMs(text: string, quoted: string): Parsed<number> {
     const unit = /^[^0-9.]*/.exec(rest)?.[0] ?? "";
     rest = rest.slice(unit.length);
     if (unit === "") return { error: `time: missing unit in duration ${quoted}` };
-    const scale = Object.hasOwn(UNIT_MS, unit) ? UNIT_MS[unit] : undefined;
+    const scale = Object.hasOwn(unitMs, unit) ? unitMs[unit] : undefined;
     if (scale === undefined) {
       return { error: `time: unknown unit ${goQuote(unit)} in duration ${quoted}` };
     }

@@ -1,6 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "./go-number.ts";
+import {
+  parseBool,
+  parseDurationMs,
+  parseFlagDurationMs,
+  parseInt64,
+  parseUint64,
+} from "./go-number.ts";
 import { humanBytes } from "../units.ts";
 import {
   fromByteString,
@@ -157,5 +163,11 @@ test("durations as Go reads them", () => {
     const parsed = parseDurationMs(text, `"${text}"`);
     if (typeof wanted === "number") assert.deepEqual(parsed, { value: wanted }, text);
     else assert.deepEqual(parsed, { error: `time: ${wanted} "${text}"` });
+  }
+});
+
+test("a duration in a flag may have days", () => {
+  for (const [days, hours] of Object.entries({ "7d": "168h", "1d12h": "36h", "0.5d": "12h" })) {
+    assert.deepEqual(parseFlagDurationMs(days, days), parseDurationMs(hours, hours));
   }
 });

@@ -1,5 +1,5 @@
 import { goDuration, goQuote } from "../../base/go/go-text.ts";
-import { parseBool, parseDurationMs, parseInt64 } from "../../base/go/go-number.ts";
+import { parseBool, parseFlagDurationMs, parseInt64 } from "../../base/go/go-number.ts";
 import type { Parsed } from "../../base/go/go-number.ts";
 import { withoutUnit } from "./size.ts";
 
@@ -39,7 +39,7 @@ function parseValue(spec: FlagSpec, text: string): Parsed<FlagValue> {
     case "bool":
       return parseBool(text, quoted);
     case "duration":
-      return parseDurationMs(text, quoted);
+      return parseFlagDurationMs(text, quoted);
     case "int":
     case "int64":
       return parseInt64(withoutUnit(spec.name, text), 0, quoted);

@@ -5,7 +5,7 @@ import {
   DEFAULT_TOKEN_TTL_MS,
   type MemberConfig,
 } from "../../../replica/config.ts";
-import { type Parsed, parseDurationMs } from "../../../base/go/go-number.ts";
+import { type Parsed, parseFlagDurationMs } from "../../../base/go/go-number.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
 
@@ -58,7 +58,8 @@ function jwtConfig(options: ReadonlyMap<string, string>, notes: Note[]): AuthTok
     return "set sign-method to EdDSA, or to HS, RS, PS or ES followed by 256, 384 or 512";
   }
   const text = options.get("ttl") ?? "";
-  const ttl = text === "" ? { value: DEFAULT_TOKEN_TTL_MS } : parseDurationMs(text, `"${text}"`);
+  const ttl =
+    text === "" ? { value: DEFAULT_TOKEN_TTL_MS } : parseFlagDurationMs(text, `"${text}"`);
   if ("error" in ttl) return `${ttl.error}; write ttl like 5m`;
   return {
     kind: "jwt",

@@ -1,5 +1,5 @@
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
-import { parseDurationMs, type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
+import { parseFlagDurationMs, type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 
 const MS_PER_HOUR = 3_600_000;
@@ -19,7 +19,7 @@ export function parseRetention(mode: string, text: string): Parsed<AutoCompactio
     if (isRevision) return { value: { mode: "revision", retentionRevisions: amount } };
     return { value: { mode: "periodic", retentionMs: amount * MS_PER_HOUR } };
   }
-  const duration = parseDurationMs(toByteString(text), goQuote(text));
+  const duration = parseFlagDurationMs(toByteString(text), goQuote(text));
   if ("error" in duration) return { error: `error parsing CompactionRetention: ${duration.error}` };
   const ms = duration.value;
   // etcd accepts a negative value, and then compacts continuously or to future revisions.

@@ -2,7 +2,12 @@ import { trimSpace } from "../../../base/text.ts";
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
-import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "../../../base/go/go-number.ts";
+import {
+  parseBool,
+  parseFlagDurationMs,
+  parseInt64,
+  parseUint64,
+} from "../../../base/go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { parseSize, withoutUnit } from "../../common/size.ts";
 import { parseUrls } from "../../common/urls.ts";
@@ -50,7 +55,7 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
     case "uint64":
       return parseInteger(flag.kind, withoutUnit(flag.name, text));
     case "duration": {
-      const parsed = parseDurationMs(toByteString(text), text);
+      const parsed = parseFlagDurationMs(toByteString(text), text);
       return "value" in parsed ? parsed : { error: "parse error" };
     }
     case "size":

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { assert } from "../../../base/assert.ts";
-import { parseDurationMs } from "../../../base/go/go-number.ts";
+import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
@@ -33,7 +33,7 @@ function goalOf(flags: FlagSet, nowMs: number): Goal {
   if (flags.changed("to-revision"))
     return { ...END, revision: Number(flags.number("to-revision")) };
   const text = textFlag(flags, "to-time");
-  const age = parseDurationMs(text, text);
+  const age = parseFlagDurationMs(text, text);
   const timeMs = "value" in age ? nowMs - age.value : parseTime(text);
   if (timeMs !== null && !text.startsWith("-")) return { ...END, timeMs };
   const forms = "an age such as 10m or 1h30m, or a time with a zone such as 2026-01-02T15:04:05Z";
