@@ -97,6 +97,11 @@ export class ClusterHistoryError extends EtcdError {
   }
 }
 
+/** A lock or leadership was lost: its session ended, or its key was deleted. */
+export class NotOwnerError extends Error {
+  override readonly name = "NotOwnerError";
+}
+
 /** What is known about the call that an error has ended. */
 export interface ErrorContext {
   readonly call?: string | undefined;

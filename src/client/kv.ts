@@ -45,7 +45,12 @@ import type {
   TxnResult,
   Value,
 } from "./types.ts";
-import { callOptionsOf, PUT_OPTIONS } from "./transport/options.ts";
+import {
+  checkCallOptions,
+  RANGE_OPTIONS,
+  callOptionsOf,
+  PUT_OPTIONS,
+} from "./transport/options.ts";
 
 const MS_PER_S = 1000;
 
@@ -58,6 +63,16 @@ export interface RangeChunk {
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
   readonly count: number;
+}
+
+/** Adds the options that a method sets itself. @throws TypeError if the caller contradicts one. */
+function readOptions(options: RangeOptions & CallOptions, fixed: RangeOptions): typeof options {
+  checkCallOptions(options, RANGE_OPTIONS);
+  for (const name of Object.keys(fixed) as (keyof RangeOptions)[]) {
+    if ((options[name] ?? fixed[name]) === fixed[name]) continue;
+    throw new TypeError(`this method sets the option "${name}" itself; use kv.range`);
+  }
+  return { ...options, ...fixed };
 }
 
 /** A transaction under construction: `kv.txn().if(…).then(…).else(…).commit()`. */
@@ -219,7 +234,7 @@ export class Kv {
 
   /** Whether the key exists. The value is not transferred. */
   async exists(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<boolean> {
-    return (await this.range(key, { ...options, countOnly: true })).count > 0;
+    return (await this.range(key, readOptions(options, { countOnly: true }))).count > 0;
   }
 
   /**
@@ -246,7 +261,8 @@ export class Kv {
    * ```
    */
   async getAll(prefix: Bytes, options: PrefixOptions = {}): Promise<readonly KeyValue[]> {
-    return (await this.range(toBytes(prefix, "prefix"), { ...options, prefix: true })).kvs;
+    return (await this.range(toBytes(prefix, "prefix"), readOptions(options, { prefix: true })))
+      .kvs;
   }
 
   /** The values under `prefix` as text, by their full keys. */
@@ -266,12 +282,14 @@ export class Kv {
 
   /** The keys that begin with `prefix`, as text. The values are not transferred. */
   async keys(prefix: Bytes, options: PrefixOptions = {}): Promise<string[]> {
-    return (await this.getAll(prefix, { ...options, keysOnly: true })).map((kv) => kv.keyText());
+    return (await this.getAll(prefix, readOptions(options, { keysOnly: true }))).map((kv) =>
+      kv.keyText(),
+    );
   }
 
   /** The number of keys that begin with `prefix`. */
   async count(prefix: Bytes, options: PrefixOptions = {}): Promise<number> {
-    const counting = { ...options, prefix: true, countOnly: true };
+    const counting = readOptions(options, { prefix: true, countOnly: true });
     return (await this.range(toBytes(prefix, "prefix"), counting)).count;
   }
 

@@ -91,8 +91,9 @@ const REQUIRED_OPTIONS: Record<string, object> = {
   "Config.open": { defaults: {} },
   "registry.register": { address: "a:1" },
 };
+/** `election.run` never fails for an outage; test/sim/client/lost-leases.test.ts has its rules. */
 const WITHOUT_OPTIONS =
-  /constructor|kv.txn|election.resume|client.(closed?|namespace|login|on|off|request.*|connection.*)$/;
+  /constructor|kv.txn|election.(resume|run)|client.(closed?|namespace|login|on|off|request.*|connection.*)$/;
 
 const METHODS = [READS, WRITES, REPEATABLE].flatMap((table) =>
   table.flatMap(([owner, names, ...args]) =>
@@ -115,8 +116,11 @@ function instancesOf(client: api.Client): Record<string, object> {
   };
 }
 
-/** Calls a method, and cancels it after 30 ms. Without a `behaviour`, the server is down. */
-async function run(method: (typeof METHODS)[0], behaviour: Behaviour | null, extra = {}) {
+/**
+ * Calls a method, and cancels it after 30 ms. Without a `behaviour`, the server is down. `extra`
+ * has further options, or is an array whose element replaces the options.
+ */
+async function run(method: (typeof METHODS)[0], behaviour: Behaviour | null, extra: object = {}) {
   const { cluster, client } = await rig();
   const server = cluster.servers[0]!;
   server.up = behaviour !== null;
@@ -128,7 +132,7 @@ async function run(method: (typeof METHODS)[0], behaviour: Behaviour | null, ext
   const options = { signal: end.signal, ...REQUIRED_OPTIONS[method.title], ...extra };
   async function theCaller(): Promise<void> {
     const args = method.args.map((each) => (each === CLIENT ? client : each));
-    const result = owner[method.name](...args, options);
+    const result = owner[method.name](...args, Array.isArray(extra) ? extra[0] : options);
     await (result[Symbol.asyncIterator]?.().next() ?? result);
   }
   const failure = theCaller().catch((error: unknown) => error);
@@ -138,6 +142,7 @@ async function run(method: (typeof METHODS)[0], behaviour: Behaviour | null, ext
   client.close();
   return {
     error: (await failure) as api.EtcdError,
+    tokens: cluster.seen.map((each) => each.headers.get("token")),
     sent: cluster.seen.map((each) => each.message),
   };
 }
@@ -182,6 +187,42 @@ test("an unknown option is refused before anything is sent", async () => {
     await assert.rejects(async () => make(), /unknown option "tll"/, String(make));
   }
   await assert.rejects(client.federation.promote({ force: "no" as never }), /must be a boolean/);
+});
+
+test("a number or a signal in the place of the options is refused", async () => {
+  for (const method of METHODS) {
+    for (const options of [5000, new AbortController().signal]) {
+      const { error, sent } = await run(method, refuse, [options]);
+      assert.deepEqual([error?.name, sent], ["TypeError", []], method.title);
+    }
+  }
+});
+
+test("a call sends its token or refuses it, and never acts as another user", async () => {
+  for (const method of METHODS) {
+    const { error, tokens } = await run(method, refuse, { token: "t" });
+    assert.deepEqual(tokens, error instanceof TypeError ? [] : ["t"], method.title);
+  }
+});
+
+test("an option that would have no effect is refused", async () => {
+  const { client } = await rig();
+  const inTransaction = (name: string, ...args: unknown[]) =>
+    api.transact(client, async (txn) => Reflect.get(txn, name).call(txn, KEY, ...args));
+  const calls = [
+    ...["get", "getText", "getJson", "getNumber", "revision", "delete"].map((name) =>
+      inTransaction(name, { prefix: true }),
+    ),
+    inTransaction("put", "v", { prevKv: true }),
+    client.kv.getAll(KEY, { prefix: false } as never),
+    client.kv.keys(KEY, { keysOnly: false }),
+    new api.Election(client, KEY).leader({ limit: 2 } as never),
+    new api.Election(client, KEY).run("v", silent, { timeoutMs: 2 } as never),
+    new api.Queue(client, KEY).size({ limit: 2 } as never),
+    api.Session.open(client, { lease: ID, ttl: 5 }),
+  ];
+  client.close();
+  await Promise.all(calls.map((call, at) => assert.rejects(call, /^(Type|Range)Error/, `${at}`)));
 });
 
 test("an error names call, key and caller, and says if it may have applied", async () => {

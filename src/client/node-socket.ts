@@ -109,6 +109,7 @@ export function nodePlatform(): ClientPlatform {
     defer: (callback) => {
       setImmediate(callback);
     },
+    warn: (message) => process.emitWarning(message, "SkeinWarning"),
     random: () => Math.random(),
     connect: (target, tls, handler) =>
       tls === null ? connectPlain(target, handler) : connectTls(target, tls, handler),

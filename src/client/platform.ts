@@ -54,6 +54,8 @@ export interface ClientPlatform {
   cancelTimer(handle: TimerHandle): void;
   /** Calls back once, at the end of the current event-loop iteration. */
   defer(callback: () => void): void;
+  /** Shows a mistake for which the program has set no listener. */
+  warn?(message: string): void;
   /** Uniform over [0, 1). */
   random(): number;
   /** Returns at once; `tls` null means plain text. */

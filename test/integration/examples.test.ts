@@ -22,6 +22,7 @@ const OUTPUT: Readonly<Record<string, string>> = {
   "read-write-lock.ts": "writer beside two readers: null\nreader beside a writer: null\n",
   "registry.ts": "hello from 1 instance\n",
   "semaphore.ts": "a third permit: null\n",
+  "service.ts": "leading\nstopped\n",
   "transfer.ts": "left: 70\n",
   "watch.ts": "put lights/hall on\ndelete lights/hall \nstopped\n",
 };
@@ -32,7 +33,9 @@ const OPTIONS = { timeout: 300_000 };
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
 
 test("the docs show the examples as they are", () => {
-  const pages = read("docs/reference/client.md") + read("docs/guides/recipes.md");
+  const pages = ["reference/client", "reference/recipes", "guides/recipes"]
+    .map((page) => read(`docs/${page}.md`))
+    .join("");
   // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
   const names = [...Object.keys(OUTPUT), "users.ts"].sort();
   const files = readdirSync(path.join(ROOT, "examples")).filter((name) => name.endsWith(".ts"));
@@ -58,6 +61,7 @@ async function runExamples(t: TestContext, program: ServerProgram): Promise<void
       stream.on("data", (chunk: Buffer) => {
         output += String(chunk);
         if (output.endsWith(INTERRUPT_AFTER)) child.kill("SIGINT");
+        if (output === "leading\n") child.kill("SIGTERM");
       });
     }
     const [code] = await once(child, "close");

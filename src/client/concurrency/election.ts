@@ -1,4 +1,8 @@
-import { string, toBytes } from "../arguments.ts";
+import { string, toBytes, wrongType } from "../arguments.ts";
+import { EtcdError, NotOwnerError } from "../errors.ts";
+import { sharedAbortController } from "../node-signal.ts";
+import { type BackgroundOptions, reporter } from "../recipes/live.ts";
+import { pause } from "../transport/pause.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
@@ -12,8 +16,17 @@ import { Session, type TtlOptions, withOwnSession } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import type { ResumingWatchOptions } from "./resuming-watch.ts";
 import { within } from "../transport/within.ts";
-import { retry } from "./retry.ts";
-import { checkCallOptions, checkOptions } from "../transport/options.ts";
+import { isTransient, retry } from "./retry.ts";
+import { checkCallOptions, checkLimitOptions, checkOptions } from "../transport/options.ts";
+
+/** The pause before `run` campaigns again, so that a lasting fault does not flood the cluster. */
+const CAMPAIGN_PAUSE_MS = 500;
+
+/** `onError` receives the reason of each loss, and of each campaign that is repeated. */
+export interface ElectionRunOptions extends TtlOptions, BackgroundOptions {
+  /** Stops the campaign or the work. */
+  readonly signal?: AbortSignal;
+}
 
 /** The leader's key; its value is what the leader proclaimed. */
 export interface Leader {
@@ -55,16 +68,68 @@ export class Election {
     options: CallOptions = {},
   ): Promise<Leadership> {
     const value = toBytes((first instanceof Session ? second : first) as Bytes, "value");
-    const win = async (session: Session, limits: CallOptions): Promise<Ownership> =>
-      (await new WaitQueue(this.#client, session, this.#name, "Election").acquire(value, limits))
-        .ownership;
-    if (first instanceof Session) return new Leadership(await win(first, options));
-    const subject = { call: "Election", key: this.#name, what: "the election" };
-    const own = (second ?? {}) as TtlOptions & CallOptions;
-    const won = await withOwnSession(this.#client, subject, own, (session, signal) =>
-      win(session, { signal }),
+    if (first instanceof Session) return new Leadership(await this.#win(first, value, options));
+    return new Leadership(
+      await this.#winWithOwnSession(value, (second ?? {}) as TtlOptions & CallOptions),
     );
-    return new Leadership(won.adoptSession());
+  }
+
+  /**
+   * Runs `work` whenever this process leads, and campaigns again after each loss or outage. `work`
+   * must end when `leadership.signal` aborts; the next campaign waits for that.
+   *
+   * Resigns and resolves when `options.signal` aborts, or when `work` returns while it still leads.
+   * Also resolves when the client closes. Rejects if `work` throws while it leads, or if the
+   * cluster refuses the campaign.
+   * @example
+   * ```ts
+   * await new Election(client, "scheduler").run("node-1", async ({ signal }) => {
+   *   await fetch("http://127.0.0.1:8080/schedule", { signal });
+   * });
+   * ```
+   */
+  async run(
+    value: Bytes,
+    work: (leadership: Leadership) => unknown,
+    options: ElectionRunOptions = {},
+  ): Promise<void> {
+    checkOptions(options, { ttl: "other", signal: "other", onError: "function" });
+    if (typeof work !== "function") throw wrongType("work", "a function", work);
+    const [bytes, client] = [toBytes(value, "value"), this.#client];
+    const { platform, closed } = client;
+    const { ttl, signal = closed } = options;
+    const report = reporter(client, options);
+    if (signal.aborted || closed.aborted) return;
+    await within({ platform, parent: closed, signal }, async (stop) => {
+      while (!stop.aborted) {
+        try {
+          const won = await this.#winWithOwnSession(bytes, {
+            ...(ttl !== undefined && { ttl }),
+            signal: stop,
+          });
+          return await lead(won, work, stop);
+        } catch (error) {
+          if (stop.aborted) return;
+          const isOutage = error instanceof EtcdError && isTransient(error);
+          if (!isOutage && !(error instanceof NotOwnerError)) throw error;
+          report(error);
+        }
+        await pause(platform, CAMPAIGN_PAUSE_MS, stop);
+      }
+    });
+  }
+
+  async #win(session: Session, value: Bytes, options: CallOptions): Promise<Ownership> {
+    const queue = new WaitQueue(this.#client, session, this.#name, "Election");
+    return (await queue.acquire(value, options)).ownership;
+  }
+
+  async #winWithOwnSession(value: Bytes, options: TtlOptions & CallOptions): Promise<Ownership> {
+    const subject = { call: "Election", key: this.#name, what: "the election", requeues: true };
+    const won = await withOwnSession(this.#client, subject, options, (session, signal) =>
+      this.#win(session, value, { signal }),
+    );
+    return won.adoptSession();
   }
 
   /** Takes over a leadership that an earlier session won. `proclaim` fails if it is lost by now. */
@@ -74,7 +139,10 @@ export class Election {
 
   /** The leader, or null when there is none. */
   async leader(options: CallOptions = {}): Promise<Leader | null> {
-    const { header, kvs } = await this.#client.kv.range(`${this.#name}/`, { ...options, ...FIRST });
+    const { header, kvs } = await this.#client.kv.range(`${this.#name}/`, {
+      ...checkCallOptions(options),
+      ...FIRST,
+    });
     return kvs[0] === undefined ? null : { header, kv: kvs[0] };
   }
 
@@ -139,11 +207,45 @@ export class Election {
   }
 }
 
+/** Runs `work`, and then resigns. Rejects with NotOwnerError if the leadership has ended before. */
+async function lead(
+  ownership: Ownership,
+  work: (leadership: Leadership) => unknown,
+  stop: AbortSignal,
+): Promise<void> {
+  const end = sharedAbortController();
+  const sources = [stop, ownership.session.signal];
+  const onAbort = (): void => end.abort(sources.find((each) => each.aborted)!.reason);
+  for (const source of sources) source.addEventListener("abort", onAbort);
+  if (sources.some((each) => each.aborted)) onAbort();
+  ownership.watch(end.signal).catch((error: unknown) => end.abort(error));
+  try {
+    try {
+      end.signal.throwIfAborted();
+      await work(new Leadership(ownership, end.signal));
+    } finally {
+      // `work` may have ended because a fenced write found the loss before the watch did.
+      await ownership.confirm(end.signal);
+    }
+  } catch (error) {
+    if (!end.signal.aborted) throw error;
+    const cause = end.signal.reason as Error;
+    throw new NotOwnerError(`the leadership has ended: ${cause.message}`, { cause });
+  } finally {
+    // If this fails, the lease expires.
+    await ownership.release().catch(() => {});
+    for (const source of sources) source.removeEventListener("abort", onAbort);
+  }
+}
+
 /** Leadership of an election. It lasts until `resign` or the end of the session. */
 export class Leadership implements AsyncDisposable {
   readonly #ownership: Ownership;
+  readonly #signal: AbortSignal | undefined;
 
-  constructor(ownership: Ownership) {
+  /** `signal` must abort at the latest when the session ends. */
+  constructor(ownership: Ownership, signal?: AbortSignal) {
+    this.#signal = signal;
     this.#ownership = ownership;
   }
 
@@ -162,9 +264,11 @@ export class Leadership implements AsyncDisposable {
     return this.#ownership.session.lease;
   }
 
-  /** Aborts when the session ends, which also ends the leadership. */
+  /** Aborts when the session ends, and in `run` also on a stop or when the key is deleted. */
   get signal(): AbortSignal {
-    return this.#ownership.session.signal;
+    // This read lets a session notice that it has expired while the process was suspended.
+    const { signal } = this.#ownership.session;
+    return this.#signal ?? signal;
   }
 
   /** A condition for `txn().if(…)` that holds while this session is the leader. */
@@ -178,7 +282,7 @@ export class Leadership implements AsyncDisposable {
   async proclaim(value: Bytes, options: CallOptions = {}): Promise<void> {
     const { client, session } = this.#ownership;
     const limits = {
-      ...checkCallOptions(options),
+      ...checkLimitOptions(options),
       call: "Leadership.proclaim",
       key: this.key,
       platform: client.platform,

@@ -8,7 +8,7 @@ import { WaitQueue } from "./wait-queue.ts";
 import type { Acquired } from "./wait-queue.ts";
 import type { Ownership } from "./ownership.ts";
 import { Session, type TtlOptions, withOwnSession } from "./session.ts";
-import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
+import { checkLimitOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /**
  * A distributed FIFO mutex, identified by its name. It is compatible with etcd's Go client and
@@ -36,7 +36,7 @@ export class Mutex {
   /**
    * Waits until this session holds the lock; there is no default timeout. Rejects with EtcdError on
    * timeout, cancellation or the end of the session, and with NotOwnerError if the session's key
-   * was deleted.
+   * was deleted. A waiter with a lease of its own replaces a lost lease, and queues again.
    * @example
    * ```ts
    * const lock = await new Mutex(client, "locks/report").lock({ timeoutMs: 5000 });
@@ -44,12 +44,16 @@ export class Mutex {
    * ```
    */
   async lock(options: CallOptions = {}): Promise<Lock> {
-    return new Lock(await this.#acquire(options, (queue, limits) => queue.acquire("", limits)));
+    return new Lock(
+      await this.#acquire(true, options, (queue, limits) => queue.acquire("", limits)),
+    );
   }
 
   /** The lock if it is free, else null. */
   async tryLock(options: CallOptions = {}): Promise<Lock | null> {
-    const acquired = await this.#acquire(options, (queue, limits) => queue.tryAcquire("", limits));
+    const acquired = await this.#acquire(false, options, (queue, limits) =>
+      queue.tryAcquire("", limits),
+    );
     return acquired === null ? null : new Lock(acquired);
   }
 
@@ -67,14 +71,15 @@ export class Mutex {
   }
 
   #acquire<T extends Acquired | null>(
+    waits: boolean,
     options: CallOptions,
     acquire: (queue: WaitQueue, options: CallOptions) => Promise<T>,
   ): Promise<T> {
     const [owner, name] = [this.#owner, this.#name];
     if (owner instanceof Session)
       return acquire(new WaitQueue(owner.client, owner, name, "Mutex"), options);
-    const limits = { ...this.#options, ...options };
-    const subject = { call: "Mutex", key: name, what: "the lock" };
+    const limits = { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) };
+    const subject = { call: "Mutex", key: name, what: "the lock", requeues: waits };
     return withOwnSession(owner, subject, limits, async (session, signal) => {
       const acquired = await acquire(new WaitQueue(owner, session, name, "Mutex"), { signal });
       acquired?.ownership.adoptSession();

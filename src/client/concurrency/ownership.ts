@@ -1,14 +1,12 @@
+import { NotOwnerError } from "../errors.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
 import type { Bytes } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import type { Session } from "./session.ts";
+import { WatchCompactedError } from "../watch.ts";
+import { resumingWatch } from "./resuming-watch.ts";
 import { retry } from "./retry.ts";
-
-/** A lock or leadership was lost: its session ended, or its key was deleted. */
-export class NotOwnerError extends Error {
-  override readonly name = "NotOwnerError";
-}
 
 /** An owner's key and its create revision. */
 export interface OwnerKey {
@@ -51,6 +49,21 @@ export class Ownership {
     return compare.createRevision(this.key, "=", this.revision);
   }
 
+  /** A current revision at which the key still exists. Otherwise rejects with NotOwnerError. */
+  async confirm(signal: AbortSignal): Promise<number> {
+    const { kv, platform } = this.client;
+    const { header, kvs } = await retry(platform, signal, (attempt) =>
+      kv.range(this.key, { keysOnly: true, signal: attempt }),
+    );
+    if (kvs[0]?.createRevision === this.revision) return header.revision;
+    throw new NotOwnerError(`${this.key} no longer exists`);
+  }
+
+  /** Rejects with NotOwnerError when the key is deleted, or with EtcdError if `signal` aborts. */
+  async watch(signal: AbortSignal): Promise<never> {
+    for (;;) await untilDeleted(this.client, this.key, (await this.confirm(signal)) + 1, signal);
+  }
+
   /** Changes the key's value. Rejects with NotOwnerError if the key no longer exists. */
   async put(value: Bytes, signal: AbortSignal): Promise<void> {
     const { kv, platform } = this.client;
@@ -86,6 +99,23 @@ export class Ownership {
     } finally {
       this.#onRelease();
     }
+  }
+}
+
+/** Waits for a deletion of `key`. Also returns after a compaction, so the caller reads again. */
+export async function untilDeleted(
+  client: ClientView,
+  key: Bytes,
+  startRevision: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const options = { startRevision, without: ["put"], signal } as const;
+  try {
+    for await (const { events } of resumingWatch(client, key, options)) {
+      if (events.length > 0) return;
+    }
+  } catch (error) {
+    if (!(error instanceof WatchCompactedError)) throw error;
   }
 }
 

@@ -39,7 +39,7 @@ export async function retry<T>(
  * True when the call may succeed later: no member or leader could be reached, no response came in
  * time, or the member is overloaded.
  */
-function isTransient(error: EtcdError): boolean {
+export function isTransient(error: EtcdError): boolean {
   if (error.code === "RequestTooManyRequests") return true;
   return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.deadlineExceeded;
 }

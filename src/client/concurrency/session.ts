@@ -1,4 +1,4 @@
-import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
+import { EtcdError, GrpcCode, ignoreLeaseNotFound, NotOwnerError } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import type { CallOptions } from "../transport/channel.ts";
@@ -7,7 +7,7 @@ import type { ClientView } from "../view.ts";
 import { LocalMutexes } from "./local-mutex.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
-import { callOptionsOf, checkCallOptions, TTL_OPTIONS } from "../transport/options.ts";
+import { limitOptionsOf, checkLimitOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /** Default session TTL in seconds, as in etcd's client. */
 const TTL_S = 60;
@@ -58,8 +58,11 @@ export class Session implements AsyncDisposable {
 
   /** Grants a new lease, or resumes `options.lease`. Rejects with EtcdError. */
   static async open(client: ClientView, options: SessionOptions = {}): Promise<Session> {
-    const call = callOptionsOf(options, { ttl: "other", lease: "other" });
+    const call = limitOptionsOf(options, { ttl: "other", lease: "other" });
     const { ttl = TTL_S, lease } = options;
+    if (lease !== undefined && options.ttl !== undefined) {
+      throw new RangeError("a resumed lease keeps its ttl; set either a lease or a ttl, not both");
+    }
     const kept =
       lease === undefined
         ? await client.lease.keep(ttl, call)
@@ -93,7 +96,7 @@ export class Session implements AsyncDisposable {
    * TTL. Rejects if the cluster cannot be reached in that time.
    */
   async close(options: CallOptions = {}): Promise<void> {
-    checkCallOptions(options);
+    checkLimitOptions(options);
     const wasOver = this.signal.aborted;
     this.release();
     if (wasOver) return;
@@ -137,6 +140,33 @@ export class Session implements AsyncDisposable {
   }
 }
 
+/** What errors say about an acquisition, and what it does if its lease is lost while it waits. */
+interface Subject {
+  readonly call: string;
+  readonly key: string;
+  readonly what: string;
+  /** Start again with a new lease. That is safe, because the caller holds nothing yet. */
+  readonly requeues?: boolean;
+}
+
+/** Whether an acquisition has failed with `error` because its lease is gone. */
+async function hasLostLease(
+  session: Session,
+  error: unknown,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { lease, platform, closed } = session.client;
+  if (signal.aborted || closed.aborted) return false;
+  if (session.lost !== null) return true;
+  if (!(error instanceof NotOwnerError)) {
+    return error instanceof EtcdError && error.code === "LeaseNotFound";
+  }
+  // A waiter can see its key go before the next renewal finds the lease missing.
+  return (
+    (await retry(platform, signal, (own) => lease.timeToLive(session, { signal: own }))).ttl < 0
+  );
+}
+
 /**
  * Opens a session for one acquisition, and closes it if `acquire` fails or returns null. Otherwise
  * the result owns the session. Revoking the lease removes all keys of the acquisition, and makes
@@ -144,12 +174,12 @@ export class Session implements AsyncDisposable {
  */
 export async function withOwnSession<T>(
   client: ClientView,
-  subject: { readonly call: string; readonly key: string; readonly what: string },
+  subject: Subject,
   options: TtlOptions & CallOptions,
   acquire: (session: Session, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const { platform } = client;
-  const { ttl = TTL_S, ...call } = checkCallOptions(options, TTL_OPTIONS);
+  const { ttl = TTL_S, ...call } = checkLimitOptions(options, TTL_OPTIONS);
   let session: Session | undefined;
   let result: T | null = null;
   try {
@@ -157,9 +187,23 @@ export async function withOwnSession<T>(
     const limits = { ...call, platform, explain, call: subject.call, key: subject.key };
     result = await within(limits, async (signal) => {
       const limit = call.timeoutMs === undefined ? {} : { timeoutMs: Infinity };
-      const own = await Session.open(client, { ttl, signal, ...limit });
-      session = own;
-      return within({ platform, signal, parent: own.signal }, (both) => acquire(own, both));
+      session = await Session.open(client, { ttl, signal, ...limit });
+      for (;;) {
+        const own = session;
+        try {
+          return await within({ platform, signal, parent: own.signal }, (both) =>
+            acquire(own, both),
+          );
+        } catch (error) {
+          if (subject.requeues !== true || !(await hasLostLease(own, error, signal))) throw error;
+        }
+        own.release();
+        session = await retry(platform, signal, async (attempt) => {
+          // A restarted cluster may still have the lease, whose key would hold up the queue.
+          await client.lease.revoke(own, { signal: attempt }).catch(ignoreLeaseNotFound);
+          return Session.open(client, { ttl, signal: attempt });
+        });
+      }
     });
     return result;
   } finally {

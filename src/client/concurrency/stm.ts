@@ -8,7 +8,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, OpResult, PutOptions, ResponseHeader, Value } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
-import { callOptionsOf } from "../transport/options.ts";
+import { checkOptions, limitOptionsOf } from "../transport/options.ts";
 
 /**
  * Isolation levels, as in etcd's Go client:
@@ -91,7 +91,7 @@ export function transact<T>(
   options: TransactOptions = {},
 ): Promise<Transacted<T>> {
   const limits = {
-    ...callOptionsOf(options, { isolation: "other", keys: "other" }),
+    ...limitOptionsOf(options, { isolation: "other", keys: "other" }),
     call: "transact",
   };
   const { isolation = "serializable-snapshot", keys = [] } = options;
@@ -148,6 +148,12 @@ function markHandled<T>(read: Promise<T>): Promise<T> {
   return read;
 }
 
+/** A number is no mistake: `map` passes an index in the place of the options. */
+function refuseOptions(options: unknown): void {
+  if (options === undefined || typeof options === "number") return;
+  throw new TypeError("transact reads single keys, without options; use kv.txn() and ops.get");
+}
+
 interface Read {
   readonly key: Bytes;
   readonly kv: Promise<KeyValue | null>;
@@ -187,21 +193,25 @@ class Attempt implements Transaction {
     this.#revision = how.before === null ? null : Promise.resolve(how.before.revision);
   }
 
-  get(key: Bytes): Promise<Uint8Array | null> {
+  get(key: Bytes, options?: unknown): Promise<Uint8Array | null> {
+    refuseOptions(options);
     const written = this.#writes.get(idOf(key));
     if (written !== undefined) return Promise.resolve(written.value);
     return markHandled(this.#read(key).then((kv) => kv?.value ?? null));
   }
 
-  getText(key: Bytes): Promise<string | null> {
+  getText(key: Bytes, options?: unknown): Promise<string | null> {
+    refuseOptions(options);
     return this.#getAs(key, toText);
   }
 
-  getJson<T = unknown>(key: Bytes): Promise<T | null> {
+  getJson<T = unknown>(key: Bytes, options?: unknown): Promise<T | null> {
+    refuseOptions(options);
     return this.#getAs(key, parseJson) as Promise<T | null>;
   }
 
-  getNumber(key: Bytes): Promise<number | null> {
+  getNumber(key: Bytes, options?: unknown): Promise<number | null> {
+    refuseOptions(options);
     return this.#getAs(key, parseNumber);
   }
 
@@ -211,7 +221,8 @@ class Attempt implements Transaction {
     );
   }
 
-  revision(key: Bytes): Promise<number> {
+  revision(key: Bytes, options?: unknown): Promise<number> {
+    refuseOptions(options);
     return markHandled(this.#read(key).then((kv) => kv?.modRevision ?? 0));
   }
 
@@ -219,7 +230,7 @@ class Attempt implements Transaction {
     this.#writes.set(idOf(key), {
       key,
       value: valueBytes(value),
-      op: ops.put(key, value, options),
+      op: ops.put(key, value, checkOptions(options, { lease: "other" })),
     });
   }
 

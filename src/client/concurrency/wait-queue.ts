@@ -6,13 +6,12 @@ import type { CallOptions } from "../transport/channel.ts";
 import { pause } from "../transport/pause.ts";
 import type { Bytes, KeyValue, OpResult, RangeOptions, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import { WatchCompactedError } from "../watch.ts";
-import { NotOwnerError, Ownership } from "./ownership.ts";
+import { NotOwnerError } from "../errors.ts";
+import { Ownership, untilDeleted } from "./ownership.ts";
 import type { Session } from "./session.ts";
-import { resumingWatch } from "./resuming-watch.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
-import { checkCallOptions } from "../transport/options.ts";
+import { checkLimitOptions } from "../transport/options.ts";
 
 const HEX = 16;
 const NONE = new Uint8Array(0);
@@ -107,7 +106,7 @@ export class WaitQueue {
   #within<T>(options: CallOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { platform } = this.#client;
     const explain = waitingFor(`the owner of "${this.#prefix}"`, this.#client);
-    const limits = { ...checkCallOptions(options), ...this.#subject, platform, explain };
+    const limits = { ...checkLimitOptions(options), ...this.#subject, platform, explain };
     return within({ ...limits, parent: this.#session.signal }, work);
   }
 
@@ -156,19 +155,7 @@ export class WaitQueue {
         throw new NotOwnerError(`${this.#key} was deleted from the wait queue`);
       }
       if (next === undefined) return header;
-      await this.#untilGone(next.key, header.revision + 1, signal);
-    }
-  }
-
-  async #untilGone(key: Uint8Array, startRevision: number, signal: AbortSignal): Promise<void> {
-    const options = { startRevision, without: ["put"], signal } as const;
-    try {
-      for await (const { events } of resumingWatch(this.#client, key, options)) {
-        if (events.length > 0) return;
-      }
-    } catch (error) {
-      // After a compaction the caller reads the queue again.
-      if (!(error instanceof WatchCompactedError)) throw error;
+      await untilDeleted(this.#client, next.key, header.revision + 1, signal);
     }
   }
 

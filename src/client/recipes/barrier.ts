@@ -1,12 +1,12 @@
 import { nonEmpty, positive } from "../arguments.ts";
-import { NotOwnerError } from "../concurrency/ownership.ts";
+import { NotOwnerError } from "../errors.ts";
 import { retry } from "../concurrency/retry.ts";
 import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
 import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
-import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
+import { checkLimitOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 const HEX = 16;
 const WAITERS = "waiters/";
@@ -39,7 +39,7 @@ export class Barrier {
    */
   async wait(options: CallOptions = {}): Promise<void> {
     const subject = { call: "Barrier", key: this.#name, what: "the barrier" };
-    const limits = { ...this.#options, ...options };
+    const limits = { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) };
     await withOwnSession(this.#client, subject, limits, async (session, signal) => {
       await this.#wait(session, signal);
       // Nothing is held afterwards, so the session is closed.

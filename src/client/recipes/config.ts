@@ -4,8 +4,11 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { PutOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { type Keys, keysUnder } from "./follow.ts";
-import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
-import { callOptionsOf } from "../transport/options.ts";
+import { type BackgroundOptions, Live, type LiveStart, reporter } from "./live.ts";
+import { limitOptionsOf, callOptionsOf } from "../transport/options.ts";
+
+/** A wrong prefix can have any number of keys, so a message names only the first ones. */
+const KEYS_NAMED_MAX = 10;
 
 export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
   /**
@@ -19,7 +22,8 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
 
 /**
  * Typed configuration that follows the cluster. Each field is the key `PREFIX/FIELD`. An invalid
- * update is reported and ignored as a whole, until it is corrected.
+ * update is reported and ignored as a whole, until it is corrected. A key that is no field is only
+ * reported: it may be misspelt, but it may also be meant for a newer version of the program.
  */
 export class Config<T extends object> extends Live<Readonly<T>> {
   readonly #client: ClientView;
@@ -50,14 +54,22 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     const defaults: unknown = options?.defaults;
     if (kindOf(defaults) !== "an object") throw wrongType("defaults", "an object", defaults);
     jsonText(defaults, "defaults");
-    const call = callOptionsOf(options, {
+    const call = limitOptionsOf(options, {
       defaults: "other",
       validate: "function",
       onError: "function",
     });
     const hasSeparator = /(^|[/.:_-])$/.test(string(prefix, "prefix"));
     const source = keysUnder(client, hasSeparator ? prefix : `${prefix}/`);
-    const view = (keys: Keys): T => parse(keys, source.prefix, options);
+    const report = reporter(client, options);
+    const fields = Object.keys(options.defaults);
+    let known = new Set(fields);
+    const view = (keys: Keys): T => {
+      const unknown = [...keys.keys()].filter((name) => !known.has(name));
+      known = new Set([...fields, ...keys.keys()]);
+      if (unknown.length > 0) report(unknownKeysError(unknown, source.prefix, fields));
+      return parse(keys, source.prefix, options);
+    };
     return new Config(client, { source, view, first: await source.read(call) }, options);
   }
 
@@ -86,6 +98,12 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     validate(next as T, this.#options);
     await this.#client.kv.runTxn({ success }, call);
   }
+}
+
+function unknownKeysError(names: string[], prefix: string, fields: string[]): RangeError {
+  const keys = names.slice(0, KEYS_NAMED_MAX).map((name) => JSON.stringify(prefix + name));
+  if (names.length > keys.length) keys.push(`and ${names.length - keys.length} more`);
+  return new RangeError(`Config ignores ${keys.join(", ")}; its fields are ${fields.join(", ")}`);
 }
 
 function parse<T extends object>(keys: Keys, prefix: string, options: ConfigOptions<T>): T {

@@ -6,7 +6,7 @@ import { waitingFor, within } from "../transport/within.ts";
 import type { KeyValue, LeaseRef, OpResult, Value } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import type { Session } from "../concurrency/session.ts";
-import { callOptionsOf } from "../transport/options.ts";
+import { limitOptionsOf } from "../transport/options.ts";
 
 /** Numbers are padded to this width, as in ZooKeeper, so that keys sort in their order. */
 const SEQUENCE_DIGITS = 10;
@@ -40,7 +40,7 @@ export async function createSequential(
   value: Value = "",
   options: { readonly lease?: LeaseRef } & CallOptions = {},
 ): Promise<string> {
-  const call = callOptionsOf(options, { lease: "other" });
+  const call = limitOptionsOf(options, { lease: "other" });
   const { lease = 0n } = options;
   const slash = nonEmpty(prefix, "prefix").lastIndexOf("/");
   const counterKey = `${prefix.slice(0, Math.max(slash, 0))}.sequence`;

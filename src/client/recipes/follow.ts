@@ -6,7 +6,7 @@ import { within } from "../transport/within.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { WatchCompactedError, type WatchEvent } from "../watch.ts";
-import { checkCallOptions } from "../transport/options.ts";
+import { checkLimitOptions, checkCallOptions } from "../transport/options.ts";
 
 /**
  * A watch resumes elsewhere after `ATTEMPT_MS` of silence. Progress requests keep a healthy, idle
@@ -119,7 +119,7 @@ export async function* followChanges<T, V>(
 ): AsyncGenerator<V, void, undefined> {
   let last: string | undefined;
   try {
-    const first = await source.read(options);
+    const first = await source.read(checkLimitOptions(options));
     for await (const { state } of follow(client, source, options.signal ?? client.closed, first)) {
       const value = view(state);
       const text = JSON.stringify(value);

@@ -8,15 +8,26 @@ const REFUSED_PAUSE_MS = 1000;
 
 /** For recipes that work in the background. */
 export interface BackgroundOptions {
-  /** Receives errors that no call can report. The recipe keeps trying. */
+  /** Receives errors that no call can report. The recipe keeps trying. Default: a warning. */
   readonly onError?: (error: Error) => void;
 }
 
-/** Passes an error to `onError`. If that throws, the exception is uncaught, as in any listener. */
-export function report(client: ClientView, options: BackgroundOptions, error: unknown): Error {
-  const reason = error instanceof Error ? error : new Error(String(error));
-  client.platform.defer(() => options.onError?.(reason));
-  return reason;
+/**
+ * Returns a function that passes an error to `onError`. If that throws, the exception is uncaught,
+ * as in any listener. Without `onError`, it warns of each error that differs from the last one.
+ */
+export function reporter(
+  { platform }: ClientView,
+  options: BackgroundOptions,
+): (error: unknown) => Error {
+  let lastMessage = "";
+  return (error) => {
+    const reason = error instanceof Error ? error : new Error(String(error));
+    if (options.onError !== undefined) platform.defer(() => options.onError?.(reason));
+    else if (reason.message !== lastMessage) platform.warn?.(reason.message);
+    lastMessage = reason.message;
+    return reason;
+  };
 }
 
 /** The keys that a live value is computed from, and their first state. */
@@ -46,7 +57,8 @@ export class Live<T> implements AsyncIterable<T>, Disposable, AsyncDisposable {
     const { source, view } = start;
     let first: Snapshot<Keys> | undefined = start.first;
     this.#value = view(first.state);
-    const fail = (error: unknown): void => void (this.#error = report(client, options, error));
+    const report = reporter(client, options);
+    const fail = (error: unknown): void => void (this.#error = report(error));
     const limits = {
       platform: client.platform,
       parent: client.closed,

@@ -1,5 +1,5 @@
 import { jsonText, nonEmpty } from "../arguments.ts";
-import { NotOwnerError } from "../concurrency/ownership.ts";
+import { NotOwnerError } from "../errors.ts";
 import { retry } from "../concurrency/retry.ts";
 import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
 import { compare, type Condition, type Op, ops } from "../ops.ts";
@@ -8,7 +8,12 @@ import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { keysOf } from "./create.ts";
 import { changes } from "./follow.ts";
-import { checkCallOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
+import {
+  checkLimitOptions,
+  checkCallOptions,
+  checkOptions,
+  TTL_OPTIONS,
+} from "../transport/options.ts";
 
 /** Digits of the largest revision, 2^53. */
 const REVISION_DIGITS = 16;
@@ -65,8 +70,8 @@ export class Queue<T = unknown> {
   }
 
   /** The number of items that are not acknowledged, including those being worked on. */
-  size(options: CallOptions = {}): Promise<number> {
-    return this.#client.kv.count(this.#items, options);
+  async size(options: CallOptions = {}): Promise<number> {
+    return this.#client.kv.count(this.#items, checkCallOptions(options));
   }
 
   /** Waits for the oldest free item; there is no default timeout. Rejects with EtcdError. */
@@ -79,13 +84,18 @@ export class Queue<T = unknown> {
     return this.#take(false, options);
   }
 
-  #take(waits: boolean, options: CallOptions): Promise<Job<T> | null> {
+  async #take(waits: boolean, options: CallOptions): Promise<Job<T> | null> {
     const client = this.#client;
-    const subject = { call: "Queue", key: this.#name, what: "an item of the queue" };
+    const subject = {
+      call: "Queue",
+      key: this.#name,
+      what: "an item of the queue",
+      requeues: waits,
+    };
     return withOwnSession(
       client,
       subject,
-      { ...this.#options, ...options },
+      { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) },
       async (session, signal) => {
         for (;;) {
           const { ids, revision } = await retry(client.platform, signal, (attempt) =>

@@ -6,7 +6,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import { pause } from "../transport/pause.ts";
 import { orAborted, within } from "../transport/within.ts";
 import type { ClientView } from "../view.ts";
-import { type BackgroundOptions, report } from "./live.ts";
+import { type BackgroundOptions, reporter } from "./live.ts";
 
 /** Outlasts an election, but clients soon stop calling a dead instance. */
 const TTL_S = 10;
@@ -51,6 +51,7 @@ export class Registration implements AsyncDisposable {
   readonly #client: ClientView;
   readonly #entry: Entry;
   readonly #options: HealthOptions;
+  readonly #report: (error: unknown) => void;
   readonly #ttl: number;
   readonly #intervalMs: number;
   readonly #failuresMax: number;
@@ -71,6 +72,7 @@ export class Registration implements AsyncDisposable {
     this.#client = client;
     this.#entry = entry;
     this.#options = options;
+    this.#report = reporter(client, options);
     this.#ttl = positive(options.ttl ?? TTL_S, "ttl");
     this.#intervalMs = positive(options.checkIntervalMs ?? CHECK_INTERVAL_MS, "checkIntervalMs");
     this.#failuresMax = positive(options.failuresMax ?? FAILURES_MAX, "failuresMax");
@@ -136,7 +138,7 @@ export class Registration implements AsyncDisposable {
 
   async #run(signal: AbortSignal): Promise<void> {
     const onError = (error: unknown): void => {
-      if (!signal.aborted) report(this.#client, this.#options, error);
+      if (!signal.aborted) this.#report(error);
     };
     if (!this.#isHealthy) await this.#publish({ signal, timeoutMs: ATTEMPT_MS }).catch(onError);
     for (;;) {
@@ -172,7 +174,7 @@ export class Registration implements AsyncDisposable {
       parent.throwIfAborted();
       this.#failures += 1;
       this.#reason = reasonOf(error);
-      report(this.#client, this.#options, error);
+      this.#report(error);
     }
   }
 

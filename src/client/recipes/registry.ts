@@ -11,8 +11,8 @@ import { followChanges, type Keys, keysUnder, type Source } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
 import { type HealthOptions, Registration } from "./registration.ts";
 import {
-  callOptionsOf,
-  checkCallOptions,
+  limitOptionsOf,
+  checkLimitOptions,
   checkOptions,
   type OptionTypes,
 } from "../transport/options.ts";
@@ -76,7 +76,7 @@ export class Registry<M = unknown> {
    */
   async register(service: string, options: RegisterOptions<M>): Promise<Registration> {
     const address = nonEmpty(options?.address, "address");
-    checkCallOptions(options, REGISTER_OPTIONS);
+    checkLimitOptions(options, REGISTER_OPTIONS);
     const key = this.#directory(service) + nonEmpty(options.id ?? address, "id");
     const value = jsonText(
       { Op: 0, Addr: address, Metadata: options.metadata ?? null },
@@ -110,7 +110,7 @@ export class Registry<M = unknown> {
     options: BackgroundOptions & CallOptions = {},
   ): Promise<Service<M>> {
     const source = this.#source(service);
-    const call = callOptionsOf(options, { onError: "function" });
+    const call = limitOptionsOf(options, { onError: "function" });
     const start = { source, first: await source.read(call), view: instancesOf<M> };
     return new Service(this.client, start, { ...options, name: service });
   }

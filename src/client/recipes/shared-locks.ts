@@ -4,14 +4,15 @@
  */
 import { nonEmpty, positive } from "../arguments.ts";
 import { holding, Lock } from "../concurrency/mutex.ts";
-import { NotOwnerError, Ownership } from "../concurrency/ownership.ts";
+import { NotOwnerError } from "../errors.ts";
+import { Ownership } from "../concurrency/ownership.ts";
 import { retry } from "../concurrency/retry.ts";
 import { type TtlOptions, withOwnSession } from "../concurrency/session.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
-import { checkOptions, TTL_OPTIONS } from "../transport/options.ts";
+import { checkLimitOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 const HEX = 16;
 const READERS = "read/";
@@ -35,8 +36,8 @@ interface LockRequest {
 /** Resolves with null only for a request that does not wait. */
 function acquire(client: ClientView, request: LockRequest): Promise<Lock | null> {
   const prefix = `${request.name}/`;
-  const call = request.kind === "" ? "Semaphore" : "ReadWriteLock";
-  const subject = { call, key: request.name, what: "the lock" };
+  const call = request.kind === PERMIT ? "Semaphore" : "ReadWriteLock";
+  const subject = { call, key: request.name, what: "the lock", requeues: request.waits };
   return withOwnSession(client, subject, request.options, async (session, signal) => {
     const ownName = request.kind + session.id.toString(HEX);
     const key = prefix + ownName;
@@ -90,7 +91,7 @@ export class Semaphore {
     return holding(await this.acquire(options), work);
   }
 
-  #acquire(waits: boolean, call: CallOptions): Promise<Lock | null> {
+  async #acquire(waits: boolean, call: CallOptions): Promise<Lock | null> {
     const [name, value] = [this.#name, String(this.#permits)];
     const isGranted = (older: readonly KeyValue[]): boolean => {
       const other = older.find((kv) => kv.text() !== value);
@@ -99,7 +100,7 @@ export class Semaphore {
         `permits is ${value}, but the semaphore "${name}" is in use with "${other.text()}"`,
       );
     };
-    const options = { ...this.#options, ...call };
+    const options = { ...this.#options, ...checkLimitOptions(call, TTL_OPTIONS) };
     return acquire(this.#client, { name, kind: PERMIT, value, waits, options, isGranted });
   }
 }
@@ -140,12 +141,12 @@ export class ReadWriteLock {
     return this.#acquire(WRITER, false, options);
   }
 
-  #acquire(kind: string, waits: boolean, call: CallOptions): Promise<Lock | null> {
+  async #acquire(kind: string, waits: boolean, call: CallOptions): Promise<Lock | null> {
     const name = this.#name;
     const isReader = (kv: KeyValue): boolean => kv.keyText().startsWith(`${name}/${READERS}`);
     const isGranted = (older: readonly KeyValue[]): boolean =>
       kind === READER ? older.every(isReader) : older.length === 0;
-    const options = { ...this.#options, ...call };
+    const options = { ...this.#options, ...checkLimitOptions(call, TTL_OPTIONS) };
     return acquire(this.#client, { name, kind, value: "", waits, options, isGranted });
   }
 }

@@ -7,10 +7,12 @@ export type OptionTypes<T = Record<string, unknown>> = {
   readonly [Name in keyof T]-?: "boolean" | "number" | "string" | "function" | "other";
 };
 
-/** The options that every call takes. */
+/** The options that every call, stream and recipe takes. */
+const LIMIT_OPTIONS = { timeoutMs: "other", signal: "other" } as const;
+
+/** The options that every unary call takes. */
 export const CALL_OPTIONS = {
-  timeoutMs: "other",
-  signal: "other",
+  ...LIMIT_OPTIONS,
   token: "string",
   forwardedFor: "string",
   admitsResponse: "function",
@@ -87,6 +89,16 @@ export function checkCallOptions<T extends object>(options: T, own = NONE): T {
   checkLimits(options);
   return checkOptions(options, own, CALL_OPTIONS);
 }
+
+/** `checkCallOptions` for a stream or a recipe, which would not pass a `token` on. */
+export function checkLimitOptions<T extends object>(options: T, own = NONE): T {
+  checkLimits(options);
+  return checkOptions(options, own, LIMIT_OPTIONS);
+}
+
+/** `callOptionsOf` for a stream or a recipe. */
+export const limitOptionsOf: typeof callOptionsOf = (options, own) =>
+  callOptionsOf(checkLimitOptions(options, own), own);
 
 /** Checks like `checkCallOptions`, and returns the options without `own`, to pass them on. */
 export function callOptionsOf<T extends object>(

@@ -1,4 +1,4 @@
-import { checkCallOptions } from "./options.ts";
+import { checkLimitOptions, checkCallOptions } from "./options.ts";
 import type { Bytes } from "../types.ts";
 import type { CallOptions, Channel } from "./channel.ts";
 import { DuplexCall } from "./duplex-call.ts";
@@ -35,7 +35,7 @@ export class Rpc {
 
   /** One request, many replies. The iterator throws EtcdError. */
   stream(method: Method, request: Uint8Array, options: CallOptions, key?: Bytes): StreamCall {
-    checkCallOptions(options, method.options);
+    checkLimitOptions(options, method.options);
     return new StreamCall(this.#channel, { method, request, options, key, origin: new Error() });
   }
 

@@ -276,3 +276,22 @@ scenario("a configuration's prefix needs no final slash", async ({ connect, worl
     assert.equal(config.value.n, 2, prefix);
   }
 });
+
+scenario(
+  "config: a misspelt key is reported once, also without onError",
+  async ({ world, connect }) => {
+    const client = connect();
+    const [errors, warnings]: string[][] = [[], []];
+    client.platform.warn = (message) => warnings.push(message);
+    await client.kv.put("c/prot", 1);
+    const defaults = { port: 80 };
+    await Config.open(client, "c", { defaults, onError: ({ message }) => errors.push(message) });
+    const config = await Config.open(client, "c", { defaults });
+    for (const key of ["c/Port", "c/port"]) await client.kv.put(key, 2);
+    await world.sleep(100);
+    const expected = ["prot", "Port"].map(
+      (name) => `Config ignores "c/${name}"; its fields are port`,
+    );
+    assert.deepEqual([errors, warnings, config.value], [expected, expected, { port: 2 }]);
+  },
+);
