@@ -38,7 +38,7 @@ export async function buildServer(folder: string): Promise<ServerPackage> {
 /** Builds the server's package in a folder of its own. */
 export async function stageServer(): Promise<ServerPackage> {
   const server = await buildServer(path.join(STAGE, "server"));
-  for (const name of ["console/dist", "LICENSE", "README.md"]) {
+  for (const name of ["console/dist", "LICENSE", "README.md", "README.zh-CN.md"]) {
     cpSync(path.join(PACKAGE_ROOT, name), path.join(server.folder, name), { recursive: true });
   }
   writeManifest(server.folder, packedManifest(readManifest()));

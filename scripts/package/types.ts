@@ -6,8 +6,11 @@ import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { stemOf } from "./manifest.ts";
 
 const RELATIVE_IMPORT = /(from |import\(|import )"(\.[^"]*)\.ts"/g;
-/** With this line, TypeScript would refuse an object of the same class from another package. */
-const PRIVATE_MARK = /^ *#private;\n/gm;
+/**
+ * The mark of private fields, and methods under a symbol of ours. With them, TypeScript would
+ * refuse an object of the same class from another package.
+ */
+const PRIVATE_MARK = /^ *(#private|\[[A-Z_]+\]\(.*);\n/gm;
 
 /** Copies those of the `declarations` that `sources`, which are paths from the root, refer to. */
 export function copyTypes(sources: readonly string[], declarations: string, dist: string): void {
