@@ -50,7 +50,7 @@ export function libraryManifests(server: Manifest): Manifest[] {
     ...(server.repository && { repository: server.repository }),
     files: ["dist"],
     exports: { ".": server.exports[`./${part}`]! },
-    engines: { node: ">=20" },
+    engines: { node: ">=20.16" },
   }));
 }
 

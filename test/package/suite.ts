@@ -89,9 +89,9 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
       const dir = path.join(project, "..", LIBRARIES[at]!);
       mkdirSync(dir);
       await output(dir, ["tar", "-xzf", tarball, "--strip-components=1"]);
-      const script = `assert.equal(require("./package.json").engines.node, ">=20");
+      const script = `assert.equal(require("./package.json").engines.node, ">=20.16");
         import("${LIBRARIES[at]}").then((all) => assert.ok(all.Client ?? all.RawNode))`;
-      await output(dir, [await node20(dir), "-e", script]);
+      await output(dir, [await installNode(OLDEST_CLIENT_NODE), "-e", script]);
     }
   },
   "npm pack makes the same files, and the first pages work after it was interrupted": async ({
@@ -106,7 +106,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     cpSync(path.join(clone, "package.json"), path.join(clone, "package.clone.json"));
     const unpack = ["tar", "--strip-components=1", "-xzf", path.basename(tarball)];
     await output(clone, [...unpack, "package/package.json"]);
-    await walkFirstPages(clone, await node20(clone));
+    await walkFirstPages(clone, await installNode(OLDEST_CLIENT_NODE));
     assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is repaired");
   },
   "the installed programs work": ({ project }) =>
