@@ -33,7 +33,7 @@ const OPTIONS = { timeout: 300_000 };
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
 
 test("the docs show the examples as they are", () => {
-  const pages = ["reference/client", "reference/recipes", "guides/recipes"]
+  const pages = ["reference/client", "reference/client-recipes", "guides/recipes"]
     .map((page) => read(`docs/${page}.md`))
     .join("");
   // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
