@@ -65,7 +65,7 @@ async function useOnNode(nodeVersion: string, { project }: Setting): Promise<voi
   await usePrograms(
     path.join(project, "node_modules/.bin"),
     cwd,
-    cleanEnv({ PATH: path.dirname(node) }),
+    cleanEnv({ PATH: `${path.dirname(node)}:${process.env["PATH"]}` }),
   );
   cpSync(path.join(import.meta.dirname, "consumer.ts"), path.join(cwd, "consumer.mts"));
   assert.equal(await output(cwd, [node, "consumer.mts", "embedded"]), "done\n");
