@@ -12,7 +12,7 @@ import type {
   HttpResponse,
 } from "../../platform/http.ts";
 import { logRequestFault } from "../../platform/logger.ts";
-import { type Claim, Claims } from "../../platform/sched/claims.ts";
+import { type Reservation, Reservations } from "../../platform/sched/reservations.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -57,11 +57,11 @@ type World = Pick<ProcessPlatform, "clock" | "logger" | "scheduler" | "memory">;
 /** Runs the handlers of a process. Their requests share one memory account. */
 export class Exchanges {
   readonly #world: World;
-  readonly #claims: Claims;
+  readonly #reservations: Reservations;
 
   constructor(world: World) {
     this.#world = world;
-    this.#claims = new Claims(world.memory.account("v2"), world.clock);
+    this.#reservations = new Reservations(world.memory.account("v2"), world.clock);
   }
 
   /** Serves a request with `handler`. `headers` are added to its response. */
@@ -71,7 +71,7 @@ export class Exchanges {
     response: HttpResponse,
     headers: HttpHeaders = [],
   ): HttpListener {
-    const exchange = new Exchange(this.#world, this.#claims, request, response, headers);
+    const exchange = new Exchange(this.#world, this.#reservations, request, response, headers);
     void exchange.answerWith(handler);
     return exchange;
   }
@@ -81,8 +81,8 @@ export class Exchanges {
 export class Exchange implements HttpListener {
   readonly request: HttpRequest;
   readonly #world: World;
-  readonly #claims: Claims;
-  readonly #claim: Claim;
+  readonly #reservations: Reservations;
+  readonly #reservation: Reservation;
   readonly #response: HttpResponse;
   readonly #headers: HttpHeaders;
   readonly #host: string;
@@ -101,21 +101,24 @@ export class Exchange implements HttpListener {
   /** Use `Exchanges.serve`. */
   constructor(
     world: World,
-    claims: Claims,
+    reservations: Reservations,
     request: HttpRequest,
     response: HttpResponse,
     headers: HttpHeaders,
   ) {
     this.request = request;
     this.#world = world;
-    this.#claims = claims;
+    this.#reservations = reservations;
     this.#response = response;
     this.#headers = headers;
     this.#host = hostOf(request.remoteAddress);
-    this.#claim = claims.open(world.memory.clients.partyOf(request.remoteAddress), () => {
-      this.#stop(503, NO_MEMORY);
-      this.#eviction.abort(this.signal.reason);
-    });
+    this.#reservation = reservations.open(
+      world.memory.clients.partyOf(request.remoteAddress),
+      () => {
+        this.#stop(503, NO_MEMORY);
+        this.#eviction.abort(this.signal.reason);
+      },
+    );
   }
 
   /** Aborts when the client has left, or the request has lost its memory to other callers. */
@@ -147,20 +150,20 @@ export class Exchange implements HttpListener {
       if (this.#hasBegun) this.#response.abort();
       else this.#send(errorReply(failure.status, failure.message));
     } finally {
-      this.#claims.close(this.#claim);
+      this.#reservations.close(this.#reservation);
     }
   }
 
   /** Counts the memory of the request for a user that the cluster has authenticated. */
   identify(user: string): void {
     const address = this.request.remoteAddress;
-    this.#claim.party = { user, address };
+    this.#reservation.party = { user, address };
     this.#world.memory.clients.identify(address, user);
   }
 
   /** Counts memory until the response ends, or returns it if `bytes` is negative. */
   tryCharge(bytes: number): boolean {
-    return this.#claims.take(this.#claim, bytes) || bytes <= 0;
+    return this.#reservations.take(this.#reservation, bytes) || bytes <= 0;
   }
 
   /** Like `tryCharge`. @throws HttpError 503 */
@@ -205,7 +208,7 @@ export class Exchange implements HttpListener {
     if (scheduler.hasTime("request")) return work();
     return new Promise((resolve) => {
       const attempt = async (): Promise<T> => work();
-      const client = this.#claim.party.user ?? this.#host;
+      const client = this.#reservation.party.user ?? this.#host;
       scheduler.add({ step: () => (resolve(attempt()), true) }, "request", client);
     });
   }
@@ -292,7 +295,7 @@ export class Exchange implements HttpListener {
   }
 
   #writeChunk(text: string): Promise<void> {
-    this.#claims.take(this.#claim, 0);
+    this.#reservations.take(this.#reservation, 0);
     this.#isBlocked = !this.#response.write(text);
     return this.until(() => !this.#isBlocked);
   }

@@ -93,7 +93,9 @@ class Group {
     this.#parent?.add(amount);
   }
 
-  /** Removes the largest holding of the heaviest connection; undefined if that has only claims. */
+  /**
+   * Removes the largest holding of the heaviest connection; undefined if that has only requests.
+   */
   pop(): Holding | undefined {
     if (this.heaviest !== undefined) return this.heaviest.pop();
     const holding = this.holdings.pop();
@@ -143,11 +145,12 @@ export class FairShare {
 
   /**
    * Makes space for `amount`. `excess` is the present use minus the limit. Returns true if the
-   * claimant may exceed the limit, because enough will be evicted. Nothing is evicted in this call.
+   * requester may exceed the limit, because enough will be evicted. Nothing is evicted in this
+   * call.
    */
-  reclaim(claimant: Party, amount: number, excess: number): boolean {
+  reclaim(requester: Party, amount: number, excess: number): boolean {
     const all = this.#currentRanking();
-    const path = all.pathOf(claimant);
+    const path = all.pathOf(requester);
     while (this.#losersAmount < excess + amount) {
       const rival = rivalOf(all, path, amount);
       if (rival === undefined) return false;
@@ -207,7 +210,7 @@ function rank(holdings: readonly Holding[]): Group {
   return all;
 }
 
-/** A much heavier user; or else such a host of the claimant's user, or connection of its host. */
+/** A much heavier user; or else such a host of the requester's user, or connection of its host. */
 function rivalOf(all: Group, path: readonly Group[], amount: number): Group | undefined {
   let parent = all;
   for (const own of path) {

@@ -1,4 +1,4 @@
-import { type Claim, Claims } from "../../platform/sched/claims.ts";
+import { type Reservation, Reservations } from "../../platform/sched/reservations.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
@@ -19,24 +19,27 @@ export const TOO_SLOW: WireError = {
 
 /** Counts large responses for their clients, from their length prefix until they are read. */
 export class ResponseMemory {
-  readonly claims: Claims;
+  readonly reservations: Reservations;
   /** A response that needs more can never be served. */
   readonly bytesMax: number;
   /** Replies that are being read. One that several calls share counts once. */
-  readonly #unread = new Map<Uint8Array, { claim: Claim; readers: Set<CallId> }>();
+  readonly #unread = new Map<Uint8Array, { reservation: Reservation; readers: Set<CallId> }>();
 
   constructor({ memory, clock }: Pick<ProcessPlatform, "memory" | "clock">) {
-    this.claims = new Claims(memory.account("replies"), clock);
+    this.reservations = new Reservations(memory.account("replies"), clock);
     this.bytesMax = memory.limitBytes * PROCESS_FRACTION_MAX;
   }
 
-  /** Returns null if the client has to wait; see `Claims.take`. */
-  reserve(party: Party, bytes: number, insists: boolean, evict: () => void): Claim | null {
-    const { claims } = this;
-    const claim = claims.open(party, evict);
-    const counted = Math.min(bytes, Math.floor(claims.memory.limitBytes * ACCOUNT_FRACTION_MAX));
-    if (claims.take(claim, counted, insists)) return claim;
-    claims.close(claim);
+  /** Returns null if the client has to wait; see `Reservations.take`. */
+  reserve(party: Party, bytes: number, insists: boolean, evict: () => void): Reservation | null {
+    const { reservations } = this;
+    const reservation = reservations.open(party, evict);
+    const counted = Math.min(
+      bytes,
+      Math.floor(reservations.memory.limitBytes * ACCOUNT_FRACTION_MAX),
+    );
+    if (reservations.take(reservation, counted, insists)) return reservation;
+    reservations.close(reservation);
     return null;
   }
 
@@ -48,19 +51,22 @@ export class ResponseMemory {
     const evict = (): void => {
       for (const reader of [...readers]) calls.pulled.get(reader)?.fail(TOO_SLOW);
     };
-    const { claim, readers } = this.#unread.get(message) ?? {
-      claim: this.reserve(call.caller, message.length, true, evict)!,
+    const { reservation, readers } = this.#unread.get(message) ?? {
+      reservation: this.reserve(call.caller, message.length, true, evict)!,
       readers: new Set<CallId>(),
     };
-    this.#unread.set(message, { claim, readers: readers.add(callId) });
+    this.#unread.set(message, { reservation, readers: readers.add(callId) });
     const source = new PartsSource([message], () => {
       readers.delete(callId);
       if (readers.size > 0) return;
       this.#unread.delete(message);
-      this.claims.close(claim);
+      this.reservations.close(reservation);
     });
     calls.replyFrom(callId, message.length, {
-      read: (into, at, maxBytes) => (this.claims.take(claim, 0), source.read(into, at, maxBytes)),
+      read: (into, at, maxBytes) => (
+        this.reservations.take(reservation, 0),
+        source.read(into, at, maxBytes)
+      ),
       release: () => source.release(),
     });
   }

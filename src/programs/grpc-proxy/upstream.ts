@@ -10,7 +10,7 @@ import type { MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code, needsLeader } from "../../rpc/rpc.ts";
 import type { Namespace } from "./namespace.ts";
 import { type Logger, logRequestFault } from "../../platform/logger.ts";
-import type { Claim } from "../../platform/sched/claims.ts";
+import type { Reservation } from "../../platform/sched/reservations.ts";
 import { decodeTxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
@@ -243,7 +243,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
   #attempts = 0;
   #isAnswered = false;
   /** The memory of the large response that is being received. */
-  #claim: Claim | null = null;
+  #reservation: Reservation | null = null;
   /** What the response needs, if the last attempt was given up for lack of memory; else 0. */
   #lackingBytes = 0;
 
@@ -303,7 +303,7 @@ export class UpstreamCall implements CallHandler, PacedCall {
       path === "etcdserverpb.KV/Txn" ? isReadOnlyTxn(request as Uint8Array) : isRead(path);
     if (this.#reserve(bytes, this.#isAnswered || !isReading)) this.#live?.preallocate(lengthBytes);
     else this.#lackingBytes = bytes;
-    return this.#claim !== null;
+    return this.#reservation !== null;
   }
 
   onMessage(message: Uint8Array): void {
@@ -340,13 +340,14 @@ export class UpstreamCall implements CallHandler, PacedCall {
   #reserve(bytes: number, insists: boolean): boolean {
     const { responses } = this.#upstream.options;
     this.#releaseMemory();
-    this.#claim = responses.reserve(this.caller, bytes, insists, () => this.#abort(TOO_SLOW));
-    return this.#claim !== null;
+    this.#reservation = responses.reserve(this.caller, bytes, insists, () => this.#abort(TOO_SLOW));
+    return this.#reservation !== null;
   }
 
   #releaseMemory(): void {
-    if (this.#claim !== null) this.#upstream.options.responses.claims.close(this.#claim);
-    this.#claim = null;
+    if (this.#reservation !== null)
+      this.#upstream.options.responses.reservations.close(this.#reservation);
+    this.#reservation = null;
   }
 
   #awaitMemory(failures: number): void {

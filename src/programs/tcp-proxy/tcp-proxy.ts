@@ -8,7 +8,7 @@ import type { Counter } from "../../platform/metrics.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
 import type { PagePolicy } from "../../edge/http/origin.ts";
-import { type Claim, Claims } from "../../platform/sched/claims.ts";
+import { type Reservation, Reservations } from "../../platform/sched/reservations.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { PageFilter } from "./page-filter.ts";
 import type { ClientConnection, ClientTable } from "../../platform/sched/client-table.ts";
@@ -57,7 +57,7 @@ export class TcpProxy {
       logger: world.logger,
       clients,
       pages,
-      claims: new Claims(memory.account("connections"), clock),
+      reservations: new Reservations(memory.account("connections"), clock),
     };
     this.#world = world;
     this.#retryDelayMs = retryDelayMs;
@@ -185,7 +185,7 @@ function nameOf({ host, port }: ServiceRecord): string {
 interface PipeParts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly claims: Claims;
+  readonly reservations: Reservations;
   readonly pages: PagePolicy;
   readonly clients: ClientTable;
 }
@@ -197,7 +197,7 @@ class Pipe implements ClientConnection {
   lastInput: number;
   inputs = 0;
   readonly #parts: PipeParts;
-  readonly #claim: Claim;
+  readonly #reservation: Reservation;
   readonly #filter: PageFilter;
   /** The client, then the endpoint once it is connected. */
   readonly #sockets: ByteSocket[] = [];
@@ -211,7 +211,7 @@ class Pipe implements ClientConnection {
     this.#parts = parts;
     this.remoteAddress = client.remoteAddress;
     this.lastInput = ++parts.clients.inputs;
-    this.#claim = parts.claims.open({ user: null, address: client.remoteAddress }, () =>
+    this.#reservation = parts.reservations.open({ user: null, address: client.remoteAddress }, () =>
       this.close(),
     );
     this.#filter = new PageFilter(client, parts.pages);
@@ -233,7 +233,7 @@ class Pipe implements ClientConnection {
     this.#onClose = null;
     this.#parts.clock.cancelTimer(this.#timer);
     for (const socket of this.#sockets) socket.destroy();
-    this.#parts.claims.close(this.#claim);
+    this.#parts.reservations.close(this.#reservation);
     this.#parts.clients.remove(this);
     onClose?.();
   }
@@ -280,7 +280,7 @@ class Pipe implements ClientConnection {
   #charge(): void {
     let bytes = this.#filter.bufferedBytes;
     for (const socket of this.#sockets) bytes += socket.queuedBytes();
-    this.#parts.claims.take(this.#claim, bytes - this.#claim.bytes, true);
+    this.#parts.reservations.take(this.#reservation, bytes - this.#reservation.bytes, true);
   }
 
   #pass(side: number, chunk: Uint8Array | null): void {

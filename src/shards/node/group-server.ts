@@ -12,7 +12,7 @@ import { readHistory } from "../snapshot/history-page.ts";
 import type { GroupFiles } from "../store/group-files.ts";
 import { FeedServer } from "../watch/feed-server.ts";
 import type { Control } from "./control.ts";
-import type { Epochs } from "./epochs.ts";
+import type { CutProposer } from "./cut-proposer.ts";
 import type { OnAnswer } from "./link.ts";
 import { LongReads } from "./long-reads.ts";
 import type { GroupMachine } from "./group-machine.ts";
@@ -37,7 +37,7 @@ export interface GroupServerOptions {
   /** How long a read waits for its replica. The asking member has turned to another by then. */
   readonly patienceMs: number;
   readonly control: () => Control;
-  readonly epochs: Epochs;
+  readonly cuts: CutProposer;
   /** See `RollbackGuard`. */
   readonly mayPropose: (group: number) => boolean;
   /** For the ranges that members watch. */
@@ -78,10 +78,10 @@ export class GroupServer {
 
   /** Each request is one step of a task, since one range may ask all groups of a member. */
   serve(request: pb.Request, onAnswer: OnAnswer): void {
-    const { clock, patienceMs, files, epochs } = this.#options;
+    const { clock, patienceMs, files, cuts } = this.#options;
     const { group, kind } = request;
     if (kind?.case === "hold") return files.holds.update(kind.value);
-    if (kind?.case === "reports") return epochs.add(kind.value.reports);
+    if (kind?.case === "reports") return cuts.add(kind.value.reports);
     if (kind?.case === "writes") return this.#write(group, kind.value, onAnswer);
     if (kind?.case === "poll") return this.#feeds.poll(request, kind.value, onAnswer);
     if (kind?.case === "flush") return this.#feeds.flush(request, kind.value);

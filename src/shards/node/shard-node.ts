@@ -20,7 +20,7 @@ import type { GroupFiles } from "../store/group-files.ts";
 import type { Control } from "./control.ts";
 import { memberError } from "./damage.ts";
 import { sharedDirOf } from "./directory.ts";
-import { Epochs } from "./epochs.ts";
+import { CutProposer } from "./cut-proposer.ts";
 import { Link } from "./link.ts";
 import { PeerStreams, type PeerStreamsOptions } from "./peer-streams.ts";
 import { GroupDriver } from "./group-driver.ts";
@@ -60,7 +60,7 @@ export class ShardNode {
   readonly driver: GroupDriver;
   readonly #options: ShardNodeOptions;
   readonly #server: GroupServer;
-  readonly #epochs: Epochs;
+  readonly #cuts: CutProposer;
   readonly #memory: MemoryAccount;
   readonly #mover: Mover;
   readonly #balancer: Balancer;
@@ -90,7 +90,7 @@ export class ShardNode {
       urlsOf: options.urlsOf,
       forks: () => options.host().forks,
     });
-    this.#epochs = new Epochs(clock, control);
+    this.#cuts = new CutProposer(clock, control);
     this.#rollbacks = new RollbackGuard(options, this);
     this.#server = this.#newServer();
     this.driver = new GroupDriver({
@@ -141,7 +141,7 @@ export class ShardNode {
       files,
       raft: () => this.raft,
       control,
-      epochs: this.#epochs,
+      cuts: this.#cuts,
       mayPropose: this.#rollbacks.mayPropose,
       patienceMs: config.electionTimeoutMs,
       hashSeed: platform.random.uint32(),
@@ -262,7 +262,7 @@ export class ShardNode {
     const { clock, scheduler } = this.#options.platform;
     clock.cancelTimer(this.#timer);
     this.raft.close(() => done());
-    this.#epochs.stop();
+    this.#cuts.stop();
     this.#memory.close();
     scheduler.stop();
   }

@@ -4,14 +4,14 @@ import type * as pb from "../../proto/gen/shardpb.ts";
 import type { Control } from "./control.ts";
 
 /** The least time between two cuts under load. Every member stores and applies each cut. */
-const EPOCH_MS = 3;
+const CUT_INTERVAL_MS = 3;
 /** A cut that numbers fewer writes than this shows a light load, which should not wait. */
 const BUSY_WRITES = 16;
 
 /**
  * Invariant: at most one cut of this member is in flight. Reports may be lost, and are repeated.
  */
-export class Epochs {
+export class CutProposer {
   readonly #clock: Clock;
   readonly #control: () => Control;
   /** The newest report of each group. */
@@ -50,7 +50,7 @@ export class Epochs {
     if (reports.length === 0) return;
     const [startMs, before] = [clock.monotonicMs(), ledger.revision];
     control.propose({ case: "cut", value: { reports } }, () => {
-      const leftMs = Math.floor(startMs + EPOCH_MS - clock.monotonicMs());
+      const leftMs = Math.floor(startMs + CUT_INTERVAL_MS - clock.monotonicMs());
       const isBusy = ledger.revision - before >= BUSY_WRITES;
       if (isBusy && leftMs > 0) clock.startTimer(leftMs, this.#propose);
       else clock.defer(this.#propose);
