@@ -21,6 +21,11 @@ const NO_ACCESS: DiskFault = {
   remedy: "Give this user the right to read and write there, or choose another with --data-dir.",
 };
 
+const BROKEN_FILE_SYSTEM: DiskFault = {
+  kind: "I/O error",
+  remedy: "The file system is damaged. Unmount it, repair it with fsck, and start again.",
+};
+
 const FAULTS: Readonly<Record<string, DiskFault>> = {
   ENOSPC: NO_SPACE,
   EDQUOT: NO_SPACE,
@@ -46,6 +51,22 @@ const FAULTS: Readonly<Record<string, DiskFault>> = {
     kind: "other",
     remedy: "The file is not encrypted with a given key. Add its key, or run skeinutl encrypt.",
   },
+  ENOLCK: {
+    kind: "other",
+    remedy:
+      "The file cannot be locked against a second server. Choose a local file system with " +
+      "--data-dir, or start the lock service of NFS. On a local one, install util-linux or perl.",
+  },
+  ENOTSUP: {
+    kind: "other",
+    remedy: "The file system does not support that. Choose a local one with --data-dir.",
+  },
+  ESTALE: {
+    kind: "I/O error",
+    remedy: "The network file system has lost the open file. Mount it again, and start again.",
+  },
+  EUCLEAN: BROKEN_FILE_SYSTEM,
+  EBADMSG: BROKEN_FILE_SYSTEM,
   EMFILE: { kind: "other", remedy: "Raise the limit of open files (ulimit -n)." },
 };
 

@@ -1,6 +1,7 @@
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
-import { getSystemErrorMessage } from "node:util";
+import { getSystemErrorMap } from "node:util";
 import type { NewFile } from "./io.ts";
+import { posixCode } from "../../platform/node/disk/posix.ts";
 
 /** Only the owner can read the file. */
 const MODE = 0o600;
@@ -9,7 +10,8 @@ const MODE = 0o600;
 function textOf(error: unknown): string {
   const { syscall, path, errno } = error as NodeJS.ErrnoException;
   if (errno === undefined) return String(error);
-  return `${syscall ?? "write"} ${path ?? ""}: ${getSystemErrorMessage(errno)}`;
+  const reason = getSystemErrorMap().get(errno)?.[1] ?? posixCode(error);
+  return `${syscall ?? "write"} ${path ?? ""}: ${reason}`;
 }
 
 /**

@@ -12,6 +12,7 @@ import {
   makeDirectories,
   openFile,
   posixCode,
+  spaceOf,
   renameExclusive,
   syncDirectory,
   writeAll,
@@ -159,21 +160,11 @@ export class NodeDisk implements Disk {
   }
 
   freeBytesSync(path: string): number {
-    try {
-      const { bavail, bsize } = fs.statfsSync(path);
-      return bavail * bsize;
-    } catch {
-      return Number.POSITIVE_INFINITY;
-    }
+    return spaceOf(path).freeBytes;
   }
 
   capacityBytesSync(path: string): number {
-    try {
-      const { blocks, bsize } = fs.statfsSync(path);
-      return blocks * bsize;
-    } catch {
-      return Number.POSITIVE_INFINITY;
-    }
+    return spaceOf(path).capacityBytes;
   }
 
   listSync(path: string): string[] {

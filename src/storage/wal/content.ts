@@ -9,7 +9,7 @@ import {
   plainEntryTerm,
 } from "./codec.ts";
 import { RecordType } from "./format.ts";
-import type { RecordReader } from "./record-reader.ts";
+import { LOST, type RecordReader } from "./record-reader.ts";
 import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
 
 /**
@@ -18,7 +18,7 @@ import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
  */
 const SLAB_BYTES = 256 * 1024;
 /** Bytes of records to read between yields: about half a millisecond. */
-const PAUSE_BYTES = 256 * 1024;
+export const PAUSE_BYTES = 256 * 1024;
 
 /** Lets the caller choose the starting snapshot after the WAL's snapshot records are read. */
 export interface StartChoice {
@@ -134,7 +134,7 @@ export function* scanLog(
     bytesUntilPause = PAUSE_BYTES;
     yield;
   }
-  if (metadata === null) throw reader.refuse("corrupt", "no metadata record");
+  if (metadata === null) throw reader.refuse("corrupt", "no metadata record", LOST);
   entries.settle();
   const { kept, last: lastEntry, gap, received, abandoned } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);

@@ -179,3 +179,20 @@ test("a first write that says at once that it is committed is cut where it is to
   }
   assert.ok(torn > 10);
 });
+
+test("only an empty last segment is refused with the advice to move it away, which works", () => {
+  const { rig, entries } = smallLog();
+  const [second, third] = [1, 2].map((at) => `000000000000000${at}-000000000000000d.wal`);
+  for (const [bytes, remedy] of [
+    [new Uint8Array(300_000).fill(1, -1), /^Restore/u],
+    [new Uint8Array(300_000), /only member.*move this file.*are then lost/u],
+    [new Uint8Array(0), /only member.*move this file.*are then lost/u],
+  ] as const) {
+    rig.writeFile(second, bytes);
+    assert.throws(() => rig.open(), { code: "corrupt", file: `${rig.dir}/${second}`, remedy });
+  }
+  rig.writeFile(third, new Uint8Array(0));
+  assert.throws(() => rig.open(), { remedy: /^Restore/u });
+  for (const name of [second, third]) rig.disk.unlinkSync(`${rig.dir}/${name}`);
+  assert.deepEqual(rig.open().entries, entries);
+});

@@ -21,6 +21,23 @@ export const DAMAGED =
   "Restore this member from a backup, or remove it from the cluster and add it anew; " +
   "its other files stay untouched.";
 
+const FROM_DATABASE =
+  "skeinutl snapshot restore --skip-hash-check makes a new data directory from member/snap/db, " +
+  "which may lack the last acknowledged writes.";
+
+/** What the operator can do if the log has no usable segment. */
+export const LOST = `${DAMAGED} If there is no other member and no backup, ${FROM_DATABASE}`;
+
+/**
+ * A segment gets its name only when its head is durable, so an empty one has lost its records. A
+ * member of a larger cluster must not go on without them, because they may include its vote.
+ */
+const EMPTY_LAST =
+  "If the cluster has other members, remove this one and add it anew. If it is the only " +
+  "member, restore it from a backup, or move this file out of the directory and start again. " +
+  "Any acknowledged writes that the file once held are then lost. If that start is refused " +
+  `too, ${FROM_DATABASE}`;
+
 /**
  * Reads the records of consecutive segments, verifying frames and the CRC chain. It tells a torn
  * tail from corruption as etcd does. It also treats these as corruption, because atomic sector
@@ -231,7 +248,20 @@ export class RecordReader {
     this.#size = this.#disk.sizeSync(this.#segments[this.#segment].file);
     const at = this.#size < WORD_BYTES ? -1 : this.#load(0, WORD_BYTES);
     if (at < 0 || isZero(this.#window, at, at + WORD_BYTES)) {
+      if (this.#segment === this.#segments.length - 1 && this.#isBlank()) {
+        throw this.refuse("corrupt", "the last segment is empty", EMPTY_LAST);
+      }
       throw this.#damaged("segment without head");
+    }
+    return true;
+  }
+
+  /** True if the current segment has no bytes, or only zeros. */
+  #isBlank(): boolean {
+    for (let offset = 0; offset < this.#size; offset += WINDOW_BYTES) {
+      const bytes = Math.min(WINDOW_BYTES, this.#size - offset);
+      const at = this.#load(offset, bytes);
+      if (!isZero(this.#window, at, at + bytes)) return false;
     }
     return true;
   }

@@ -79,6 +79,8 @@ export function lockSegment(disk: Disk, file: FileId, path: string): void {
     message: "wal: this machine offers no way to lock a file",
     file: path,
     offset: -1,
-    remedy: "Install perl, util-linux or the package fs-native-extensions.",
+    remedy:
+      "Use a file system that supports locks. If this one does, install perl, util-linux or " +
+      "the package fs-native-extensions.",
   });
 }

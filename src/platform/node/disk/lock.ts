@@ -2,6 +2,7 @@ import { loadModule } from "../assets.ts";
 import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 import { callLibc } from "../libc.ts";
+import { posixCode } from "./posix.ts";
 
 /** LOCK_EX | LOCK_NB of flock(2). */
 const EXCLUSIVE_NONBLOCKING = 6;
@@ -100,9 +101,11 @@ function tryFlock(fd: number, path: string): boolean {
   try {
     if (callLibc("flock", fd, EXCLUSIVE_NONBLOCKING) !== null) return true;
   } catch (error) {
-    const { code = "EIO" } = error as NodeJS.ErrnoException;
+    const code = posixCode(error);
     if (code === "EAGAIN") return false;
-    throw new DiskError(NO_SUCH_LOCK.has(code) ? "ENOTSUP" : code, path, "lock");
+    // No other kind of lock is tried after this one, so the operator gets the system's own error.
+    const isUnsupported = NO_SUCH_LOCK.has(code) && code !== "ENOLCK";
+    throw new DiskError(isUnsupported ? "ENOTSUP" : code, path, "lock");
   }
   return tryLockByChild(fd, "flock", path);
 }
@@ -112,7 +115,7 @@ export function tryLockBy(native: NativeLock, fd: number, path: string): boolean
   try {
     return native.tryLock(fd);
   } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code;
+    const code = posixCode(error);
     // POSIX allows EACCES as well as EAGAIN for a lock that is taken.
     if (code === "EACCES") return false;
     if (NO_SUCH_LOCK.has(code)) throw new DiskError("ENOTSUP", path, "lock");

@@ -1,4 +1,5 @@
 import * as fs from "node:fs";
+import { constants } from "node:os";
 import { dirname } from "node:path";
 import { DiskError } from "../../disk.ts";
 
@@ -8,12 +9,21 @@ import { DiskError } from "../../disk.ts";
  */
 const ZEROS = new Uint8Array(256 * 1024);
 
-/** The POSIX name of an error of Node; EIO if it has none. */
+/** Errors of Linux file systems that Node's table lacks. */
+const LINUX_ERRNOS = { EUCLEAN: 117, ENOMEDIUM: 123 } as const;
+
+/**
+ * The POSIX name of an error of Node; EIO if it has none. libuv has no name for some errors, such
+ * as ENOLCK, EDQUOT and ESTALE. Node and native packages then report only their number.
+ */
 export function posixCode(error: unknown): string {
-  if (error instanceof Error && "code" in error && typeof error.code === "string") {
-    return error.code;
-  }
-  return "EIO";
+  if (!(error instanceof Error)) return "EIO";
+  const { code, errno } = error as NodeJS.ErrnoException;
+  if (typeof code !== "string") return "EIO";
+  if (!/^unknown/iu.test(code)) return code;
+  const number = Math.abs(errno ?? Number(/\d+$/u.exec(code)?.[0]));
+  const known = { ...constants.errno, ...(process.platform === "linux" && LINUX_ERRNOS) };
+  return Object.entries(known).find(([, each]) => each === number)?.[0] ?? code;
 }
 
 /** Runs a blocking call. @throws DiskError in place of Node's error. */
@@ -110,4 +120,22 @@ export function renameExclusive(from: string, to: string): void {
     return;
   }
   fs.rmSync(from, { force: true });
+}
+
+/**
+ * The size and the free space of the file system of `path`, in bytes. Both are Infinity if they are
+ * unknown. A tmpfs without a limit, ramfs and many FUSE file systems report a size of 0.
+ */
+export function spaceOf(
+  path: string,
+  statfs: (path: string) => Pick<fs.StatsFs, "blocks" | "bavail" | "bsize"> = fs.statfsSync,
+): { readonly capacityBytes: number; readonly freeBytes: number } {
+  const unknown = { capacityBytes: Infinity, freeBytes: Infinity };
+  try {
+    const { blocks, bavail, bsize } = statfs(path);
+    const capacityBytes = blocks * bsize;
+    return capacityBytes > 0 ? { capacityBytes, freeBytes: bavail * bsize } : unknown;
+  } catch {
+    return unknown;
+  }
 }

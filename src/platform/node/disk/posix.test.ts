@@ -1,0 +1,34 @@
+import assert from "node:assert/strict";
+import { constants } from "node:os";
+import { test } from "node:test";
+import { tryLockBy } from "./lock.ts";
+import { attempt, spaceOf } from "./posix.ts";
+
+const failing = (fields: object) => (): never => {
+  throw Object.assign(new Error("failed"), fields);
+};
+
+test("a file system that reports no size is not full", () => {
+  const space = (blocks: number, bavail: number, bsize: number) =>
+    Object.values(spaceOf("/", () => ({ blocks, bavail, bsize })));
+  assert.deepEqual(space(4, 1, 512), [2048, 512]);
+  assert.deepEqual(space(4, 0, 512), [2048, 0]);
+  for (const found of [
+    space(0, 0, 512),
+    space(4, 1, 0),
+    Object.values(spaceOf("/", failing({}))),
+  ]) {
+    assert.deepEqual(found, [Infinity, Infinity]);
+  }
+});
+
+test("an error that Node knows only by its number gets its POSIX name", () => {
+  for (const code of ["ENOLCK", "EDQUOT", "ESTALE"] as const) {
+    const errno = -constants.errno[code];
+    for (const fields of [{ code: `Unknown system error ${errno}` }, { code: "UNKNOWN", errno }]) {
+      assert.throws(() => attempt("write", "/f", failing(fields)), { name: "DiskError", code });
+    }
+  }
+  const tryLock = failing({ code: `Unknown system error -${constants.errno.ENOLCK}` });
+  assert.throws(() => tryLockBy({ tryLock }, 0, "/f"), { code: "ENOTSUP" });
+});
