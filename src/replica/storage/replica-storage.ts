@@ -32,6 +32,12 @@ import { loggedCompaction, loggedDefragmentation, sizeFields } from "./maintenan
  */
 const MAINTAIN_STEPS_PER_TICK = 8;
 
+/**
+ * The first commits after a start do not wait for writes to pause. Tests and scripts start a
+ * member, write a few keys, kill it, and expect the keys in the database file, as with etcd.
+ */
+const EARLY_COMMITS = 20;
+
 /** A database snapshot: the bytes of the file at one moment. */
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
 
@@ -117,6 +123,7 @@ export class ReplicaStorage {
     this.committer = new Committer(backend, applied, {
       intervalMs: config.backendBatchIntervalMs,
       ops: config.backendBatchLimitOps,
+      earlyCommits: EARLY_COMMITS,
       openBytesMax: this.#batchMemory.capBytes,
     });
     const { store, committer } = this;
@@ -230,7 +237,7 @@ export class ReplicaStorage {
 
   /** To be called when an entry has changed the members or the cluster's version. */
   clusterChanged(): void {
-    this.#version.changed();
+    this.#version.changed(this.#platform.clock.monotonicMs(), this.#snapshotter.durableIndex);
   }
 
   /** The storage version of the database; empty when it has none. */

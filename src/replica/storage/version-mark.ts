@@ -3,7 +3,7 @@ import { EMULATED_VERSION, UNDECIDED_VERSION } from "../../state/membership/emul
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { applyWrites, decideMigration } from "../../storage/schema/migration.ts";
-import { readStorageVersion } from "../../storage/schema/storage-version.ts";
+import { readStorageVersion, UNWRITTEN } from "../../storage/schema/storage-version.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import { isLowerVersion, parseVersion, versionText } from "../../storage/schema/version.ts";
 
@@ -45,12 +45,13 @@ export class StorageVersionMark {
     return version === null ? "" : versionText(version);
   }
 
-  /** To be called when the cluster's version may have changed. */
-  changed(): void {
+  /** Call when the cluster version may have changed, so that one commit has both versions. */
+  changed(nowMs: number, snapshotIndex: number): void {
     this.#nextMs = 0;
+    this.tick(nowMs, snapshotIndex);
   }
 
-  /** Call once per tick, between entries. A restart replays the log after `snapshotIndex`. */
+  /** Call once per tick. A restart replays the log after `snapshotIndex`. */
   tick(nowMs: number, snapshotIndex: number): void {
     if (nowMs < this.#nextMs) return;
     // The older etcd must not replay the entry that set the higher version.
@@ -58,15 +59,14 @@ export class StorageVersionMark {
     this.#nextMs = nowMs + INTERVAL_MS;
     const { clusterVersion } = this.#membership;
     const cluster = clusterVersion === null ? null : parseVersion(clusterVersion);
-    const { version: storage } = readStorageVersion(this.#backend);
+    // A new database has no version until it has a term, which the next commit writes.
+    const storage = readStorageVersion(this.#backend).version ?? UNWRITTEN;
     const decision = decideMigration({ storage, cluster, logNeeds: null });
     if (decision.kind === "migrate") {
       applyWrites(this.#backend, decision.writes);
       this.#logMigration(versionText(decision.to));
     }
     this.lastText = this.text;
-    // A new database gets its version with its first commit: check again soon.
-    if (decision.kind === "stay" && decision.reason === "unknown") this.#nextMs = nowMs;
   }
 
   #logMigration(version: string): void {

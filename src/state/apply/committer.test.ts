@@ -4,10 +4,10 @@ import { newSpan } from "../../base/span.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { Committer } from "./committer.ts";
 
-function newWorld(intervalMs = 500) {
+function newWorld(intervalMs = 500, earlyCommits = 0) {
   const backend = openMemoryBackend();
   const before = { index: 0, term: 0 };
-  const committer = new Committer(backend, before, { intervalMs, ops: 20 });
+  const committer = new Committer(backend, before, { intervalMs, ops: 20, earlyCommits });
   const write = (main: number): void => {
     const change = { main, sub: 0, isTombstone: false };
     backend.appendChange(change, 10, newSpan());
@@ -27,13 +27,15 @@ test("a batch is closed when its oldest change is as old as configured", () => {
   assert.deepEqual(committer.durable, { index: 1, term: 1 });
 });
 
-test("under steady writes, batches are an interval apart", () => {
-  for (const [intervalMs, batches] of [
+test("under steady writes, batches are an interval apart, except for the early ones", () => {
+  for (const [intervalMs, batches, earlyCommits] of [
     [100, 30],
     [500, 6],
     [0, 3],
+    [0, 12, 10],
+    [500, 6, 10],
   ]) {
-    const { backend, committer, write } = newWorld(intervalMs);
+    const { backend, committer, write } = newWorld(intervalMs, earlyCommits);
     for (let tick = 1; tick <= 30; tick += 1) {
       write(tick);
       committer.tick(100 * tick);

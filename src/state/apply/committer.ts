@@ -24,6 +24,8 @@ export interface CommitLimits {
    */
   readonly intervalMs: number;
   readonly ops: number;
+  /** With `intervalMs` 0, this many first batches are committed at the next tick. Default: 0. */
+  readonly earlyCommits?: number;
   /** Apply pauses when the open batch reaches this size during a commit. Default: no limit. */
   readonly openBytesMax?: number;
 }
@@ -50,6 +52,7 @@ export class Committer {
   #tickedMs = 0;
   /** The operations that the open batch had at the last tick. */
   #tickedOps = 0;
+  #commits = 0;
   /**
    * True after a fault. An entry may have changed the state without advancing the consistent index,
    * so no further commit is allowed.
@@ -117,13 +120,14 @@ export class Committer {
     // No-op entries write nothing, but the log must be kept until a commit covers their index.
     const uncovered = this.#index - this.#closed.index;
     const { pendingOps } = this.#backend;
-    const { intervalMs, ops } = this.#limits;
+    const { intervalMs, ops, earlyCommits = 0 } = this.#limits;
+    const isEarly = intervalMs === 0 && this.#commits < earlyCommits;
     const hasPaused = intervalMs === 0 && pendingOps === this.#tickedOps;
     const isOld = nowMs - this.#openedMs >= (intervalMs || COMMIT_INTERVAL_MS);
     this.#tickedMs = nowMs;
     this.#tickedOps = pendingOps;
     if (pendingOps === 0 && uncovered < ops) this.#openedMs = nowMs;
-    else if ((isOld || hasPaused) && this.isFree) this.commit();
+    else if ((isOld || hasPaused || isEarly) && this.isFree) this.commit();
   }
 
   /** Runs one step of backend maintenance, between entries. Returns true if work remains. */
@@ -148,6 +152,7 @@ export class Committer {
     this.#closed = { index: this.#index, term: this.#term };
     this.#openedMs = this.#tickedMs;
     this.#tickedOps = 0;
+    this.#commits += 1;
     this.beforeCommit?.();
     writeConsistentIndex(this.#backend, this.#closed);
     this.#batch = this.#backend.commit();

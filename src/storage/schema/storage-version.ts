@@ -9,7 +9,7 @@ import type { Version } from "./version.ts";
 export const STORAGE_VERSION = { bucket: "meta", key: "storageVersion" } as const satisfies Place;
 
 /** The first version that stores a `term`, and the last that does not store its own number. */
-const UNWRITTEN: Version = { major: 3, minor: 5 };
+export const UNWRITTEN: Version = { major: 3, minor: 5 };
 /** Versions that can be reached from the minor version below them; later ones are not known yet. */
 const STEPS: readonly Version[] = [
   { major: 3, minor: 6 },
