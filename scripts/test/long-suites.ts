@@ -223,6 +223,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of Skein and of Skein with etcd, whose leaders are killed under load",
     inCi: true,
   },
+  "old-etcd": {
+    module: "test/compat/old-etcd/suite.ts",
+    what: "directories that etcd 3.4 and 3.5 have made go to Skein and back; --only REGEX",
+    inCi: true,
+    isPartlyInCi: true,
+  },
   migration: {
     module: "test/compat/migration/suite.ts",
     what: "etcd members are replaced by Skein and back under traffic, with TLS and authentication",

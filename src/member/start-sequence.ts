@@ -10,6 +10,7 @@ import { listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
 import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
+import { checkPeerReleases, peersToCheck } from "./bootstrap/old-peers.ts";
 import { publish } from "./bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "./initial-check.ts";
@@ -116,6 +117,7 @@ export class StartSequence {
     // A member with bad data must not vote. A forced start has no peers to compare with.
     if (config.forceNewCluster) noteNewCluster(platform.disk, config);
     else yield* this.#checkReplica();
+    if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
@@ -180,6 +182,17 @@ export class StartSequence {
       yield* this.#repairs.cure(config, unlessMisplaced(platform.disk, config, error));
       yield* this.#openReplica(config);
     }
+  }
+
+  /** Refuses to start beside an etcd that is too old. */
+  *#checkPeers(): Steps<void> {
+    const { config, host } = this.#options;
+    const peers = peersToCheck(host.replica, config);
+    if (peers.length === 0) return;
+    const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
+      checkPeerReleases(scoped, peers, config.servesV2 === true, done);
+    });
+    if (refusal !== null) throw refusal;
   }
 
   /**

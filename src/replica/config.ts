@@ -203,6 +203,8 @@ export interface MemberConfig {
   readonly rateLimitPerUser: number;
   /** The IP addresses of proxies whose calls count for the client that they name. */
   readonly trustedProxies: readonly string[];
+  /** True if the process also serves the v2 API (`--enable-v2`). */
+  readonly servesV2?: true;
   /** Where the master keys come from; both are empty without encryption at rest. */
   readonly encryptionKey: { readonly file: string; readonly command: string };
   /** The path of the audit log; empty for none. */

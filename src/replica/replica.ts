@@ -52,6 +52,7 @@ import type { TokenProvider } from "../service/auth/authenticator.ts";
 import { seedPathOf } from "./storage/seed.ts";
 import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
+import { lastOldEntryIndex } from "../state/apply/v2-entry.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
@@ -333,6 +334,7 @@ export class Replica implements Stores {
     restoreDowngrade(this.membership, schema);
     this.membership.features = readSettings(backend).features;
     this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
+    this.membership.oldEntryIndex = lastOldEntryIndex(start.entries, schema.consistentIndex);
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
   }
 

@@ -27,7 +27,8 @@ export async function startMemberWithV2(config: MemberConfig, platform: Platform
     return [{ path: "/v2", handle: (...http) => exchanges.serve(serve, ...http) }];
   };
   const trustedProxies = [...config.trustedProxies, "in-process"];
-  const member = await startMember({ ...config, trustedProxies }, platform, { mounts });
+  const withV2: MemberConfig = { ...config, trustedProxies, servesV2: true };
+  const member = await startMember(withV2, platform, { mounts });
   const { clock, logger, metrics } = platform;
   const callers = localClient(member, { maxSendBytes: config.maxRequestBytes + OVERHEAD_BYTES });
   // Like lease expiry, the expiry of v2 nodes runs as root. No caller's request uses this client.

@@ -7,6 +7,8 @@ export interface Identity {
   readonly clusterId: bigint;
   /** The version of etcd that this member speaks, as `3.7.1`. */
   readonly serverVersion: string;
+  /** The oldest version that a peer may run. Default: OLDEST_CLUSTER_VERSION. */
+  readonly oldestVersion?: string;
   /** The advertised peer URLs. */
   readonly peerUrls: readonly string[];
   /** The terms of its committed log. Its text goes into HISTORY_FIELD. */
@@ -15,7 +17,7 @@ export interface Identity {
   readonly voters?: () => string;
 }
 
-/** The oldest version that this member accepts; etcd sends this value, whatever its own version. */
+/** The oldest version that etcd accepts, whatever its own version. */
 const OLDEST_CLUSTER_VERSION = "3.0.0";
 
 /** Announces the features that this binary supports. etcd ignores the field and never sends it. */
@@ -60,7 +62,7 @@ export function identityFields(identity: Identity): HeadField[] {
   return [
     ["X-Server-From", identity.memberId.toString(16)],
     ["X-Server-Version", identity.serverVersion],
-    ["X-Min-Cluster-Version", OLDEST_CLUSTER_VERSION],
+    ["X-Min-Cluster-Version", identity.oldestVersion ?? OLDEST_CLUSTER_VERSION],
     ["X-Etcd-Cluster-ID", identity.clusterId.toString(16)],
     ["X-PeerURLs", identity.peerUrls.join(",")],
     CAPABILITIES_FIELD,
@@ -77,12 +79,12 @@ export function versionOf(text: string | undefined): readonly [number, number] |
 
 /** Whether a caller with these versions may talk to us. */
 export function isCompatible(
-  own: string,
+  { serverVersion: own, oldestVersion = OLDEST_CLUSTER_VERSION }: Identity,
   server: string | undefined,
   oldest: string | undefined,
 ): boolean {
   const [mine, theirs, theirOldest] = [versionOf(own), versionOf(server), versionOf(oldest)];
-  const ours = versionOf(OLDEST_CLUSTER_VERSION)!;
+  const ours = versionOf(oldestVersion)!;
   if (mine === null || theirs === null || theirOldest === null) return false;
   return compare(theirs, ours) >= 0 && compare(theirOldest, mine) <= 0;
 }

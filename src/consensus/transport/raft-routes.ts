@@ -87,14 +87,14 @@ export class RaftRoutes {
   /** Refuses callers of another cluster or an incompatible version. */
   #checkCaller({ request, reply }: Exchange): boolean {
     const { headers } = request;
-    const { serverVersion, clusterId } = this.#identity;
+    const { clusterId } = this.#identity;
     const server = headers.get("x-server-version");
     const refuse = (text: string): boolean => {
       const refusal = errorReply(412, text);
       reply({ ...refusal, headers: [this.#clusterField(), ...refusal.headers] });
       return false;
     };
-    if (!isCompatible(serverVersion, server, headers.get("x-min-cluster-version"))) {
+    if (!isCompatible(this.#identity, server, headers.get("x-min-cluster-version"))) {
       return refuse("incompatible version");
     }
     const isOurs = headers.get("x-etcd-cluster-id") === clusterId.toString(16);

@@ -1,3 +1,4 @@
+import { oldestPeerVersion } from "../../base/old-etcd.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import type { KeySpace } from "../../service/key-space.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
@@ -170,6 +171,7 @@ export class Peers {
         memberId: start.memberId,
         clusterId: start.clusterId,
         serverVersion: EMULATED_VERSION,
+        oldestVersion: oldestPeerVersion(config.servesV2 === true),
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
         history: this.#options.history,
         voters: () => this.forks.votersText(),

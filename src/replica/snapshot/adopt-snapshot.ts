@@ -15,18 +15,20 @@ export interface MemberDirectories {
  * The last step of installing a Raft snapshot: renames the received database over the old one. It
  * runs whenever storage is opened, so it also completes an install after a crash. Received
  * databases without a WAL record are removed. Does nothing if another process holds the lock.
+ * Returns true if it has replaced the database.
  * @throws DiskError, WalError.
  */
-export function adoptReceivedSnapshot(directories: MemberDirectories): void {
+export function adoptReceivedSnapshot(directories: MemberDirectories): boolean {
   const { disk, dataDir } = directories;
   const dir = `${dataDir}/member/snap`;
-  if (!disk.existsSync(dir)) return;
+  if (!disk.existsSync(dir)) return false;
   const received = disk.listSync(dir).filter((name) => parseSnapDatabaseName(name) !== null);
-  if (received.length === 0) return;
+  if (received.length === 0) return false;
   const own = `${dir}/db`;
   const lock = disk.existsSync(own) ? disk.openSync(own, { write: true }) : null;
   try {
-    if (lock === null || disk.tryLockSync(lock, "flock")) adoptOne(directories, dir, received);
+    if (lock !== null && !disk.tryLockSync(lock, "flock")) return false;
+    return adoptOne(directories, dir, received);
   } finally {
     if (lock !== null) disk.closeSync(lock);
   }
@@ -36,7 +38,7 @@ function adoptOne(
   { disk, dataDir, walDir }: MemberDirectories,
   dir: string,
   received: readonly string[],
-): void {
+): boolean {
   // This syncs the WAL, because the snapshot record must be durable before the rename.
   const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
   // The newest file may be another snapshot that arrived during the install.
@@ -50,4 +52,5 @@ function adoptOne(
   }
   for (const name of received) if (name !== adopted) disk.unlinkSync(`${dir}/${name}`);
   disk.syncDirSync(dir);
+  return adopted !== undefined;
 }

@@ -12,6 +12,8 @@ import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
 import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
 import { verifyingSnapshot } from "./verify-snapshot.ts";
+import { snapshotObstacle } from "../../state/apply/v2-store.ts";
+import { StartError } from "../start-error.ts";
 
 const STOPPED = "the replica has stopped";
 
@@ -136,6 +138,8 @@ export class SnapshotTransfer {
       disk.submit([{ op: "unlink", path }], () => {});
       return;
     }
+    const obstacle = snapshotObstacle(data);
+    if (obstacle !== null) return onFatal(new StartError(obstacle.message, obstacle.remedy));
     const { index, confState } = metadata;
     const hardState = group().hardStateAt(term, index);
     logger.log("info", "applying snapshot", {

@@ -26,7 +26,8 @@ import { readLeases } from "../../storage/schema/leases.ts";
 import { readForceRemovedMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
-import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
+import type { V2Finding } from "../../state/apply/v2-store.ts";
+import { adoptReceivedSnapshot, type MemberDirectories } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
@@ -36,6 +37,13 @@ import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState, termAt } from "./open-log.ts";
 import { adoptSeed } from "./seed.ts";
+import {
+  checkingV2Store,
+  isAddedLater,
+  isJustRestored,
+  storeTrueMembers,
+  withTrueMembers,
+} from "./old-directory.ts";
 
 /** The opened WAL and database of a replica. */
 export interface OpenedStorage {
@@ -67,9 +75,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const { disk, logger, memory } = platform;
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
-  // A Raft snapshot is the newer one if there are both.
-  adoptSeed(disk, config.dataDir);
-  adoptReceivedSnapshot({ disk, dataDir: config.dataDir, walDir: config.walDir });
+  const v2 = yield* choosingDatabase({ disk, dataDir: config.dataDir, walDir: config.walDir });
   // One scan verifies the database and, unless there is a checkpoint, builds the index.
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
@@ -79,8 +85,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
   try {
-    const schema = file === null ? null : readSchema(file);
-    const index = schema?.consistentIndex ?? 0;
+    const stored = file === null ? null : readSchema(file);
+    const index = stored?.consistentIndex ?? 0;
     if (!walExists(wal)) refuseWithoutLog(path, wal.dir, index);
     // An etcd that catches up writes a commit index together with the entries that it commits.
     const wasOurs = file === null || file.wasOurs;
@@ -89,7 +95,9 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     start = yield* openingLog(platform, config, log, choice);
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
-    if (schema !== null) {
+    let schema: SchemaState | null = null;
+    if (stored !== null) {
+      schema = withTrueMembers(stored, v2);
       if (!wasOurs) start = joinedToDatabase(start, schema, options);
       refuseDatabaseAhead(start, schema, {
         path,
@@ -97,7 +105,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
         wasOurs,
         isForced: config.forceNewCluster,
       });
-      refuseOtherMember(schema, start, config);
+      refuseOtherMember(isJustRestored(stored, v2) ? schema : stored, start, config);
     }
     if (file !== null) {
       start = { ...start, forceRemoved: forceRemovedBefore(start, readForceRemovedMembers(file)) };
@@ -119,12 +127,22 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     restored ??= yield* sink.finish(readCompactionMarks(file).scheduled);
     indexFile.remove();
     beginAuthRevision(file);
+    if (schema !== null && v2.kind === "store") storeTrueMembers(file, schema, logger);
     return { start, backend: file, schema, restored };
   } catch (error) {
     start?.wal.close(() => {});
     file?.close();
     throw error;
   }
+}
+
+/** Puts a received database into place, if there is one. Returns the v2 store of the result. */
+function* choosingDatabase(directories: MemberDirectories): Sliced<V2Finding> {
+  // A directory with v2 data is refused before any file is changed.
+  const found = yield* checkingV2Store(directories);
+  // A Raft snapshot is the newer one if there are both.
+  adoptSeed(directories.disk, directories.dataDir);
+  return adoptReceivedSnapshot(directories) ? yield* checkingV2Store(directories) : found;
 }
 
 /** Makes the lessor from the stored leases and the keys attached to them, in steps. */
@@ -248,7 +266,7 @@ function refuseOtherMember(schema: SchemaState, start: StartState, config: Membe
   if (members.some(({ id }) => id === start.memberId)) return;
   if (schema.removed.includes(start.memberId)) throw new RemovedError();
   // A joining member may not have applied its own addition yet.
-  if (start.joining !== null) return;
+  if (start.joining !== null || isAddedLater(schema, start)) return;
   const ids = members.map(({ id }) => id.toString(16)).join(", ");
   throw new StartError(
     `${path} belongs to a cluster of the members ${ids}, ` +

@@ -2,7 +2,6 @@ import { AssertionError } from "../../base/assert.ts";
 import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import { decodeConfChange } from "../../proto/gen/raftpb.ts";
 import { isKeySpaceRequest, type KeySpaceRequest } from "../../proto/log-request.ts";
-import { peekV2Method } from "../../proto/v2-request.ts";
 import {
   Cursor,
   ProtoError,
@@ -16,7 +15,7 @@ import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType, NO_DATA, NONE } from "../../raft/types.ts";
 import { isPlainText } from "../../state/apply/auth-entries.ts";
 import { readKnownChange } from "../../state/apply/settings-entries.ts";
-import { readV2Put } from "../../state/apply/v2-entry.ts";
+import { readV2Entry, type V2Entry } from "../../state/apply/v2-entry.ts";
 import { isNameTooLong } from "../../state/auth/auth-store.ts";
 import { decodeMemberContext } from "../../state/membership/membership.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
@@ -78,8 +77,8 @@ export class ForwardedProposals {
 }
 
 function requestProblem(data: Uint8Array, check: KeySpaceCheck): string | null {
-  const v2Method = peekV2Method(data, 0, data.length);
-  if (v2Method !== undefined) return v2Method === "PUT" ? v2Problem(data) : null;
+  const v2 = readV2Entry(data);
+  if (v2 !== null) return v2Problem(v2);
   // A federation routes an entry by its first request, and the decoder keeps the last.
   if (countRequests(data) > 1) return "several requests";
   const { request } = decodeInternalRaftRequest(data, 0, data.length);
@@ -124,8 +123,8 @@ function countRequests(data: Uint8Array): number {
   return count;
 }
 
-function v2Problem(data: Uint8Array): string | null {
-  const entry = readV2Put(data);
+function v2Problem(entry: V2Entry): string | null {
+  if (entry.kind === "data") return "a write of etcd's v2 API; run that member without --enable-v2";
   if (entry.kind === "clusterVersion") return versionProblem(entry.version);
   if (entry.kind === "nothing") return null;
   return isStrings([entry.name]) && isStrings(entry.clientUrls) ? null : "invalid member";

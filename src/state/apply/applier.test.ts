@@ -332,7 +332,7 @@ test("a transaction of very many operations is decoded, planned and applied in s
   assert.equal(said.at(-1), "failed 4: noSpace");
 });
 
-test("entries of the v2 API set the cluster's version and a member's name", () => {
+test("v2 entries set the version and a member's name, and v2 keys stop the member", () => {
   const field = (tag: number, text: string): number[] => [tag, text.length, ...utf8(text)];
   const v2Put = (index: number, path: string, value: string): Entry => {
     const fields = [8, index, ...field(0x12, "PUT"), ...field(0x1a, path), ...field(0x22, value)];
@@ -346,6 +346,8 @@ test("entries of the v2 API set the cluster's version and a member's name", () =
     v2Put(2, "/0/members/a/attributes", `{"name":"m1","clientURLs":null}`),
   ]);
   assert.deepEqual([membership.clusterVersion, membership.get(10n)!.name], ["3.5.0", "m1"]);
+  assert.throws(() => applyAll(machine, [v2Put(3, "/1/lock", "x")]), /entry 3 .* key \/lock/u);
+  assert.equal(machine.committer.consistentIndex, 2);
 });
 
 test("a partly applied entry cannot be committed", () => {

@@ -20,7 +20,7 @@ import {
   type PutRequest,
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { peekV2Method } from "../../proto/v2-request.ts";
+import { v2DataObstacle } from "../../base/old-etcd.ts";
 import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
@@ -46,7 +46,7 @@ import { prescanTxn } from "../kv/txn/prescan.ts";
 import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
 import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
-import { readV2Put, type V2Entry } from "./v2-entry.ts";
+import { readV2Entry, type V2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
 import { applySettingsChange } from "./settings-entries.ts";
 
@@ -201,11 +201,8 @@ export class Applier implements StateMachine {
       this.#applyPut(this.#putEntry.requestId, this.#putEntry.request, this.#putEntry);
       return;
     }
-    const v2Method = peekV2Method(entry.data, 0, entry.data.length);
-    if (v2Method !== undefined) {
-      if (v2Method === "PUT") this.#applyV2(readV2Put(entry.data));
-      return;
-    }
+    const v2 = readV2Entry(entry.data);
+    if (v2 !== null) return this.#applyV2(entry.index, v2);
     const long = readLongTxnEntry(entry.data);
     if (long !== null) this.#long = this.#applyLongTxn(entry.data, long);
     else this.#applyRequest(entry, decodeInternalRaftRequest(entry.data, 0, entry.data.length));
@@ -425,7 +422,12 @@ export class Applier implements StateMachine {
     this.#results.done(requestId);
   }
 
-  #applyV2(entry: V2Entry): void {
+  /** @throws Error for v2 data, which an etcd member has acknowledged. etcd 3.6 stops too. */
+  #applyV2(index: number, entry: V2Entry): void {
+    if (entry.kind === "data") {
+      const { message, remedy } = v2DataObstacle(`entry ${index} of the log`, [entry.path]);
+      throw new Error(`${message}. ${remedy}`);
+    }
     if (entry.kind === "clusterVersion") this.#setClusterVersion(entry.version);
     else if (entry.kind === "publish") this.#publish(entry.memberId, entry.name, entry.clientUrls);
   }

@@ -13,6 +13,8 @@ export const UNDECIDED_VERSION = "3.0.0";
  */
 export function reportedStorageVersion(clusterVersion: string | null, stored: string): string {
   const isDecided = clusterVersion !== null && clusterVersion !== UNDECIDED_VERSION;
+  // etcd 3.4 opens a database of storage version 3.5, so there is nothing to wait for.
+  if (isDecided && stored === "3.5.0") return clusterVersion;
   if (isDecided && isLowerVersion(clusterVersion, stored)) return stored;
   return isDecided ? clusterVersion : EMULATED_STORAGE_VERSION;
 }

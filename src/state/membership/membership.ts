@@ -51,6 +51,8 @@ export class Membership {
   settingsIndex = 0;
   /** Index of the entry that lowered the cluster version, or a later one; 0 if there is none. */
   downgradeIndex = 0;
+  /** Index of the last applied entry that only an old etcd can apply; 0 if none is in memory. */
+  oldEntryIndex = 0;
   /** True while a federation has another cluster or a witness, and so cannot be disabled. */
   hasOtherClusters = false;
   rules: MembershipRules = { layout: "", choosesVoters: false, canLose: () => true };
@@ -62,7 +64,8 @@ export class Membership {
    * After a downgrade, the older etcd panics on the entry that set the higher cluster version.
    */
   get replayBarrier(): number {
-    return Math.max(this.downgradeIndex, this.features.length === 0 ? this.settingsIndex : 0);
+    const settingsIndex = this.features.length === 0 ? this.settingsIndex : 0;
+    return Math.max(this.downgradeIndex, settingsIndex, this.oldEntryIndex);
   }
 
   /** True if any member is a learner. Cached, because a lookup by id is too slow per request. */

@@ -83,6 +83,34 @@ export function removeMember(backend: Backend, id: bigint, isForceRemoved = fals
   writeEntry(backend, { bucket: "members_removed", key }, isForceRemoved ? FORCE_REMOVED : REMOVED);
 }
 
+/**
+ * Makes `members` and `removed` the stored ones, in the open batch. Writes only what differs, and
+ * returns the ids concerned. @throws SchemaError as `readMembers` does.
+ */
+export function replaceMembers(
+  backend: Backend,
+  members: readonly MemberRecord[],
+  removed: readonly bigint[],
+): bigint[] {
+  const changed = new Set<bigint>();
+  type Rows = ReadonlyMap<bigint, string>;
+  const replace = (bucket: "members" | "members_removed", stored: Rows, wanted: Rows): void => {
+    for (const id of new Set([...stored.keys(), ...wanted.keys()])) {
+      const value = wanted.get(id);
+      if (value === stored.get(id)) continue;
+      changed.add(id);
+      if (value === undefined) deleteEntry(backend, { bucket, key: keyOfId(id) });
+      else writeEntry(backend, { bucket, key: keyOfId(id) }, value);
+    }
+  };
+  const memberRows = (list: readonly MemberRecord[]): Rows =>
+    new Map(list.map((member) => [member.id, encodeMember(member)]));
+  const removedRows = (ids: readonly bigint[]): Rows => new Map(ids.map((id) => [id, REMOVED]));
+  replace("members", memberRows(readMembers(backend)), memberRows(members));
+  replace("members_removed", removedRows(readRemovedMembers(backend)), removedRows(removed));
+  return [...changed];
+}
+
 /** Empties `members` and `members_removed` in the open batch. This drops Skein's settings too. */
 export function clearMembers(backend: Backend): void {
   for (const bucket of ["members", "members_removed"] as const) {

@@ -102,6 +102,19 @@ export class SnapDirectory {
     return { snapshot, broken };
   }
 
+  /** As `loadNewest`, but it changes no file: unreadable ones are only skipped. */
+  peekNewest(isValid: (index: number, term: number) => boolean): SnapFile | null {
+    for (const { name } of this.#snapNames().toReversed()) {
+      try {
+        const found = this.#read(this.#path(name));
+        if (isValid(found.index, found.term)) return found;
+      } catch (error) {
+        if (!isBroken(error)) throw error;
+      }
+    }
+    return null;
+  }
+
   /**
    * Writes a snapshot file, and calls `done` asynchronously once the file and its name are durable.
    * Only then may the snapshot be recorded in the WAL. After an error the file is either absent, or

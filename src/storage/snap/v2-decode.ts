@@ -16,10 +16,10 @@ export interface DecodedV2Tree extends V2Membership {
   /** There are nodes besides the membership, empty directories included; they were ignored. */
   readonly hasOtherContent: boolean;
   /**
-   * True if the tree has v2 data that stops etcd 3.6 from starting. Empty v2 auth directories do
-   * not count.
+   * The topmost v2 keys (`/1/app`), and the v2 users and roles (`/2/users/root`). This includes
+   * hidden keys, whose names begin with `_`, and which the check of etcd 3.6 overlooks.
    */
-  readonly hasV2Data: boolean;
+  readonly dataPaths: readonly string[];
 }
 
 /**
@@ -50,7 +50,7 @@ const ID = /^[0-9a-fA-F]{1,16}$/;
 class TreeReader {
   readonly #file: string;
   #hasOtherContent = false;
-  #hasV2Data = false;
+  readonly #dataPaths: string[] = [];
 
   constructor(file: string) {
     this.#file = file;
@@ -65,7 +65,7 @@ class TreeReader {
     const removed = this.#byId(own, "removed_members").map(([id]) => id);
     const clusterVersion = this.#version(own.get("version"));
     const hasOtherContent = this.#hasOtherContent;
-    return { members, removed, clusterVersion, hasOtherContent, hasV2Data: this.#hasV2Data };
+    return { members, removed, clusterVersion, hasOtherContent, dataPaths: this.#dataPaths };
   }
 
   #refuse(message: string): never {
@@ -115,18 +115,17 @@ class TreeReader {
     for (const [name, node] of top) {
       if (name === "0") continue;
       const children = this.#children(node, `/${name}`);
-      const isUsed = name === AUTH ? this.#hasGrandchildren(children) : children.size > 0;
-      if (isUsed) this.#hasV2Data = true;
-      if (isUsed || !EMPTY_DIRECTORIES.has(name)) this.#hasOtherContent = true;
+      if (children.size > 0 || !EMPTY_DIRECTORIES.has(name)) this.#hasOtherContent = true;
+      if (name !== AUTH) this.#noteData(node, `/${name}`);
+      else for (const [kind, child] of children) this.#noteData(child, `/${AUTH}/${kind}`);
     }
     for (const name of own.keys()) if (!OWN.has(name)) this.#hasOtherContent = true;
   }
 
-  #hasGrandchildren(children: Children): boolean {
-    for (const [name, child] of children) {
-      if (this.#children(child, `/${AUTH}/${name}`).size > 0) return true;
+  #noteData(directory: JsonObject, path: string): void {
+    for (const name of this.#children(directory, path).keys()) {
+      this.#dataPaths.push(`${path}/${name}`);
     }
-    return false;
   }
 
   /** The children of a directory whose names are ids, ascending. */

@@ -36,8 +36,8 @@ const MINIMUM =
   '"Children":{}}}},"CurrentIndex":3,"CurrentVersion":2}';
 
 function membershipOf(bytes: Uint8Array): V2Membership {
-  const { members, removed, clusterVersion, hasOtherContent, hasV2Data } = decodeV2Tree(bytes);
-  assert.deepEqual([hasOtherContent, hasV2Data], [false, false]);
+  const { members, removed, clusterVersion, hasOtherContent, dataPaths } = decodeV2Tree(bytes);
+  assert.deepEqual([hasOtherContent, dataPaths], [false, []]);
   return { members, removed, clusterVersion };
 }
 
@@ -158,7 +158,11 @@ test("other content is ignored and reported", () => {
   ];
   for (const [what, tree, hasOtherContent, hasV2Data] of cases) {
     const found = decodeV2Tree(tree);
-    assert.deepEqual([found.hasOtherContent, found.hasV2Data], [hasOtherContent, hasV2Data], what);
+    assert.deepEqual(
+      [found.hasOtherContent, found.dataPaths.length > 0],
+      [hasOtherContent, hasV2Data],
+      what,
+    );
     assert.deepEqual([found.members.length, found.members[0]?.id], [1, 10n], what);
   }
 });

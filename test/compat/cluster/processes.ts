@@ -9,7 +9,7 @@ import { skeinProgram, type ServerProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
 /** The program that a member runs. */
-export type Maker = "skein" | "etcd" | "etcd-3.6" | "etcd-3.5";
+export type Maker = "skein" | "etcd" | `etcd-${"3.6" | "3.5" | "3.5.17" | "3.4"}`;
 
 /** The certificates and password with which a test connects to the members. */
 export type Credentials = Pick<ClientOptions, "tls" | "auth">;
@@ -36,7 +36,7 @@ export interface Process {
 
 function programOf(maker: Maker): ServerProgram {
   if (maker === "skein") return skeinProgram();
-  const version = ({ etcd: "3.7", "etcd-3.6": "3.6", "etcd-3.5": "3.5" } as const)[maker];
+  const version = maker === "etcd" ? "3.7" : maker.slice("etcd-".length);
   const command = oraclePath("etcd", version);
   if (command === undefined) throw new Error(`etcd ${version} is missing: npm run oracles`);
   return { label: `etcd ${version}`, command, prefix: [] };

@@ -65,6 +65,14 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   { module: "etcd-3.6", cacheName: "etcd-3.6.16", version: "3.6", programs: ETCD_PROGRAMS },
   { module: "etcd-3.5", cacheName: "etcd-3.5.35", version: "3.5", programs: ETCD_PROGRAMS },
   {
+    // Releases 3.5.1 to 3.5.19 never update a member in the database.
+    module: "etcd-3.5-early",
+    cacheName: "etcd-3.5.17",
+    version: "3.5.17",
+    programs: { etcd: "server" },
+    isOptional: true,
+  },
+  {
     module: "etcd-tests",
     cacheName: "etcd-tests-3.7.4",
     version: "3.7",

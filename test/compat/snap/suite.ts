@@ -242,7 +242,7 @@ class Scenario {
   #compare(snapshot: SnapFile, said: Said, removedIds: readonly bigint[]): V2Membership {
     const tree = decodeV2Tree(snapshot.data);
     const { members, removed, clusterVersion } = tree;
-    expectEqual("other content", [tree.hasOtherContent, tree.hasV2Data], [false, false]);
+    expectEqual("other content", [tree.hasOtherContent, tree.dataPaths.length > 0], [false, false]);
     expectEqual("membership", { members, clusterVersion }, said.membership);
     expectEqual("removed", removed, removedIds);
     expectEqual("term", snapshot.term, said.term);

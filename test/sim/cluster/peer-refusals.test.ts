@@ -74,6 +74,7 @@ const STRANGERS: readonly (readonly [Changes, string])[] = [
   [{ "X-Etcd-Cluster-ID": "bad" }, OTHER_CLUSTER],
   [{ "X-Etcd-Cluster-ID": null }, OTHER_CLUSTER],
   [{ "X-Server-Version": "2.3.8" }, OTHER_VERSION],
+  [{ "X-Server-Version": "3.4.37" }, OTHER_VERSION],
   [{ "X-Server-Version": "three" }, OTHER_VERSION],
   [{ "X-Server-Version": null }, OTHER_VERSION],
   [{ "X-Min-Cluster-Version": "3.8.0" }, OTHER_VERSION],
@@ -93,7 +94,7 @@ for (const route of ["/raft", "/raft/snapshot", ...STREAMS]) {
 test("older and newer members of the same cluster are served", () => {
   const request = impersonate(2);
   for (const [own, oldest] of [
-    ["3.0.0", "3.0.0"],
+    ["3.5.0", "3.0.0"],
     ["3.5.33", "3.0.0"],
     ["3.8.0", "3.7.9"],
   ] as const) {

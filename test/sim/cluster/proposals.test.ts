@@ -29,6 +29,7 @@ const MALFORMED: Record<string, [EntryType, Uint8Array]> = {
   "empty entry": [EntryType.normal, NO_DATA],
   "truncated put": request(4, Uint8Array.of(0x0a, 5, 1)),
   "put without a key": request(4, field(2, "v")),
+  "v2 key": [EntryType.normal, message([2, "PUT"], [3, "/1/lock"])],
   "unknown request": request(999, NO_DATA),
   "too deep": request(6, replacedDeepTxn(9998)),
   "invalid version": request(1300, field(1, "three")),

@@ -5,10 +5,53 @@ import { errorText, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import { type MemberFacts, migrationPlan } from "./migration-plan.ts";
+import { hasV2Store, type Obstacle } from "../../../base/old-etcd.ts";
+import { parseEndpoint } from "../../../client/transport/endpoint.ts";
+import { sendHttp } from "../../../programs/common/http-client.ts";
+import { directoryObstacle } from "../../utl/old-directory.ts";
+import { asUtl } from "./offline.ts";
 
 const SHARDED =
   "etcd cannot take over the members of a sharded cluster; " +
   "save a snapshot, and restore it with etcdutl";
+
+/** A listing of the top level of a v2 store. The server reads no larger store either. */
+const LISTING_BYTES_MAX = 16 * 1024 * 1024;
+
+/** See `MemberFacts.v2Paths`. @throws Error if the member does not answer. */
+async function v2PathsAt(url: string, session: Session): Promise<string[] | null> {
+  const { tls } = session.clientOptions;
+  const get = (path: string) =>
+    sendHttp(parseEndpoint(url, false), {
+      path,
+      tls: typeof tls === "object" ? tls : undefined,
+      signal: AbortSignal.timeout(session.timeoutMs),
+      responseBytesMax: LISTING_BYTES_MAX,
+    });
+  // With --listen-client-http-urls, this URL speaks only gRPC.
+  const keys = await get("/v2/keys").catch(() => null);
+  if (keys?.headers["x-etcd-cluster-id"] === undefined) return null;
+  const [users, roles] = [await get("/v2/auth/users"), await get("/v2/auth/roles")];
+  // v2 authentication is on, which needs this user.
+  if (users.status === 401) return ["/2/users/root"];
+  const found: {
+    node?: { nodes?: { key: string }[] };
+    users?: { user: string }[] | null;
+    roles?: { role: string }[] | null;
+  } = Object.assign({}, ...[keys, users, roles].map(({ body }) => JSON.parse(String(body))));
+  // The role root is built in, and not stored.
+  const storedRoles = (found.roles ?? []).filter(({ role }) => role !== "root");
+  return [
+    ...(found.node?.nodes ?? []).map(({ key }) => `/1${key}`).sort(),
+    ...(found.users ?? []).map(({ user }) => `/2/users/${user}`),
+    ...storedRoles.map(({ role }) => `/2/roles/${role}`),
+  ];
+}
+
+function inspectDirectory(invocation: Invocation): Promise<Obstacle | null> {
+  if (invocation.flags.text("data-dir") === "") return Promise.resolve(null);
+  return asUtl(invocation, (offline) => Promise.resolve(directoryObstacle(offline)));
+}
 
 /** Returns the facts about a member, or why it could not be inspected. */
 async function inspect(session: Session, member: Member): Promise<MemberFacts | string> {
@@ -36,6 +79,7 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
       isDowngrading: status.downgradeInfo?.enabled ?? false,
       errors: status.errors,
       features: settings?.features ?? null,
+      v2Paths: hasV2Store(status.version) ? await v2PathsAt(clientURLs[0], session) : null,
     };
   } catch (error) {
     const reason = fromByteString(errorText(error));
@@ -57,7 +101,8 @@ function runPlan(invocation: Invocation): Promise<number> {
     // etcd has no such method. The inspection reports other failures.
     const status = await shards.status({ timeoutMs: session.timeoutMs }).catch(() => null);
     if (status !== null && status.shardCount > 0) throw new ToolError(Exit.error, SHARDED);
-    const plan = migrationPlan(await Promise.all(members.map((each) => inspect(session, each))));
+    const reports = await Promise.all(members.map((each) => inspect(session, each)));
+    const plan = migrationPlan(reports, await inspectDirectory(invocation));
     io.out(toByteString(plan.text));
     return plan.isBlocked ? Exit.error : Exit.ok;
   });
@@ -72,6 +117,16 @@ export const MIGRATE: Command = {
     {
       name: "plan",
       summary: "Shows the steps to Skein and back, and what blocks them",
+      flags: [
+        {
+          name: "data-dir",
+          type: "string",
+          fallback: "",
+          usage:
+            "also check this data directory of etcd 3.4 or 3.5 for v2 data, as the server does",
+        },
+        { name: "wal-dir", type: "string", fallback: "", usage: "that member's --wal-dir, if any" },
+      ],
       run: runPlan,
     },
   ],

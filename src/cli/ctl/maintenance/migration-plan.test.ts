@@ -10,7 +10,9 @@ const ETCD: MemberFacts = {
   isDowngrading: false,
   errors: [],
   features: null,
+  v2Paths: null,
 };
+const old = (version: string): MemberFacts => ({ ...ETCD, version, storageVersion: "" });
 
 test("the plan skips Skein members, replaces the leader last, and keeps the old release", () => {
   const skein = { ...ETCD, name: "c", version: "3.7.1", features: [] };
@@ -25,7 +27,10 @@ test("the plan skips Skein members, replaces the leader last, and keeps the old 
 test("the plan names each blocker", () => {
   const cases = [
     ["b is down", /b is down/u],
-    [{ ...ETCD, version: "3.5.35" }, /3\.6 or 3\.7 first/u],
+    [{ ...ETCD, version: "3.8.0" }, /3\.6 or 3\.7 first/u],
+    [old("3.3.27"), /3\.4 or later first/u],
+    [{ ...old("3.5.35"), v2Paths: [] }, /without --enable-v2 until/u],
+    [{ ...old("3.4.23"), v2Paths: ["/1/lock", "/2/users/ann"] }, /lose: key \/lock, user ann\./u],
     [{ ...ETCD, errors: ["alarm:NOSPACE"] }, /NOSPACE/u],
     [{ ...ETCD, isDowngrading: true }, /downgrade cancel/u],
   ] as const;
@@ -39,4 +44,21 @@ test("the plan names each blocker", () => {
 test("the way back begins by disabling Skein's features", () => {
   const { text } = migrationPlan([{ ...ETCD, features: ["delete-denial"] }]);
   assert.match(text, /Back to etcd:\n {2}1\. .*feature disable delete-denial/u);
+});
+
+test("etcd 3.5 moves member by member, etcd 3.4 all at once, and both can return", () => {
+  for (const [facts, there, back] of [
+    [old("3.5.17"), /Stop a with .* skein/u, /Stop a with .* etcd 3\.5/u],
+    [{ ...old("3.4.23"), v2Paths: [] }, /all of a, b .* skein/u, /all of a, b .* etcd 3\.4/u],
+  ] as const) {
+    const { text, isBlocked } = migrationPlan([facts, { ...facts, name: "b" }]);
+    assert.equal(isBlocked, false);
+    for (const line of [there, back, /b's host: .* --data-dir/u]) assert.match(text, line);
+  }
+});
+
+test("a single member may keep --enable-v2, unless its directory blocks the move", () => {
+  const members = [{ ...old("3.5.35"), v2Paths: [] }];
+  assert.equal(migrationPlan(members).isBlocked, false);
+  assert.equal(migrationPlan(members, { message: "v2 data", remedy: "Go." }).isBlocked, true);
 });

@@ -1,9 +1,22 @@
 /** Turns what the members report into the text of `skeinctl migrate plan`. */
 
-/** The etcd releases that can run in one cluster with Skein. */
-const ROLLING_VERSIONS: readonly string[] = ["3.6", "3.7"];
+import { EMULATED_VERSION } from "../../../base/etcd-version.ts";
+import {
+  hasV2Store,
+  isBefore,
+  type Obstacle,
+  oldestPeerVersion,
+  peerObstacle,
+  releaseObstacle,
+  v2DataObstacle,
+} from "../../../base/old-etcd.ts";
+
 /** With fewer members, stopping one loses the quorum. */
 const ROLLING_MEMBERS_MIN = 3;
+/** The first start writes a snapshot, and the second one forgets the entries before it. */
+const DROP_ENTRIES =
+  "Restart each member twice with --snapshot-count=1. Otherwise a member that you add later " +
+  "gets Skein's log entries, which this etcd cannot apply.";
 
 /** What one voting member reports about itself. */
 export interface MemberFacts {
@@ -17,15 +30,21 @@ export interface MemberFacts {
   readonly errors: readonly string[];
   /** The enabled Skein features; null if the member runs etcd. */
   readonly features: readonly string[] | null;
+  /** The paths that an etcd with a v2 store lists through its v2 API; null if that API is off. */
+  readonly v2Paths: readonly string[] | null;
 }
 
 const majorMinor = (version: string): string => version.split(".", 2).join(".");
 
 /**
  * The plan for both directions. A string in `reports` says why a member could not be inspected.
- * `isBlocked` is true if no member should be replaced yet.
+ * `isBlocked` is true if no member should be replaced yet. `directory` is what a check of one
+ * data directory has found.
  */
-export function migrationPlan(reports: readonly (MemberFacts | string)[]): {
+export function migrationPlan(
+  reports: readonly (MemberFacts | string)[],
+  directory: Obstacle | null = null,
+): {
   text: string;
   isBlocked: boolean;
 } {
@@ -33,16 +52,18 @@ export function migrationPlan(reports: readonly (MemberFacts | string)[]): {
   const members = reports
     .filter((report) => typeof report !== "string")
     .toSorted((a, b) => Number(a.isLeader) - Number(b.isLeader) || (a.name < b.name ? -1 : 1));
-  const blockers = new Set(
-    reports.flatMap((report) => (typeof report === "string" ? [report] : blockersOf(report))),
-  );
+  const isRolling = members.every(({ version }) => canMix(version));
+  const mixes = isRolling && reports.length > 1;
+  const blockers = new Set([
+    ...reports.flatMap((each) => (typeof each === "string" ? [each] : blockersOf(each, mixes))),
+    ...textsOf([directory]),
+  ]);
   const etcds = members.filter(({ features }) => features === null);
-  const warning = "The cluster is unavailable while a member restarts: it has fewer than three.";
   const sections = [
     section("Members", members.map(describe)),
     section("Blockers", [...blockers]),
-    section("Warnings", reports.length < ROLLING_MEMBERS_MIN ? [warning] : []),
-    section("To Skein", numbered(replacements(etcds, "skein"))),
+    section("Warnings", warningsOf(members, isRolling, reports.length)),
+    section("To Skein", numbered([...checksOf(etcds), ...replacements(etcds, "skein", isRolling)])),
     section("Back to etcd", numbered(stepsBack(members))),
   ];
   return { text: sections.join("\n"), isBlocked: blockers.size > 0 };
@@ -52,11 +73,49 @@ function describe({ name, version, features, isLeader }: MemberFacts): string {
   return `${name}: ${features === null ? `etcd ${version}` : "Skein"}${isLeader ? ", leader" : ""}`;
 }
 
-function blockersOf({ name, version, errors, isDowngrading }: MemberFacts): string[] {
+function canMix(version: string): boolean {
+  return !isBefore(version, oldestPeerVersion(false));
+}
+
+function textsOf(obstacles: readonly (Obstacle | null)[]): string[] {
+  return obstacles.flatMap((each) => (each === null ? [] : [`${each.message}. ${each.remedy}`]));
+}
+
+function warningsOf(members: readonly MemberFacts[], isRolling: boolean, count: number): string[] {
+  const warnings: string[] = [];
+  if (!isRolling) {
+    warnings.push("The cluster is unavailable during the move: its etcd cannot run beside Skein.");
+  } else if (count < ROLLING_MEMBERS_MIN) {
+    warnings.push("The cluster is unavailable while a member restarts: it has fewer than three.");
+  }
+  if (members.some(({ version }) => hasV2Store(version))) {
+    warnings.push(
+      "Skein refuses data of the v2 API. Only a check with --data-dir finds all of it.",
+      "Skein has the flags of etcd 3.7: rename or remove those that begin with --experimental-.",
+    );
+  }
+  return warnings;
+}
+
+function checksOf(members: readonly MemberFacts[]): string[] {
+  return members
+    .filter(({ version }) => hasV2Store(version))
+    .map(({ name }) => `Check the files on ${name}'s host: skeinctl migrate plan --data-dir DIR`);
+}
+
+/** `mixes` is true if the member will run beside Skein members that have the same flags. */
+function blockersOf(facts: MemberFacts, mixes: boolean): string[] {
+  const { name, version, errors, isDowngrading, v2Paths } = facts;
   const blockers = errors.map(
     (error) => `The cluster reports "${error.trim()}". Resolve it first.`,
   );
-  if (!ROLLING_VERSIONS.includes(majorMinor(version))) {
+  const obstacles = [
+    releaseObstacle(name, version),
+    v2Paths !== null && v2Paths.length > 0 ? v2DataObstacle("The cluster", v2Paths) : null,
+    mixes ? peerObstacle(name, version, v2Paths !== null) : null,
+  ];
+  blockers.push(...textsOf(obstacles));
+  if (isBefore(EMULATED_VERSION, version)) {
     blockers.push(`${name} runs etcd ${version}. Move it to etcd 3.6 or 3.7 first.`);
   }
   if (isDowngrading)
@@ -66,21 +125,33 @@ function blockersOf({ name, version, errors, isDowngrading }: MemberFacts): stri
 
 function stepsBack(members: readonly MemberFacts[]): string[] {
   const features = new Set(members.flatMap((member) => member.features ?? []));
-  const isLatest = members.some(({ storageVersion }) => majorMinor(storageVersion) === "3.7");
+  const release = members
+    .map(({ storageVersion, version }) => majorMinor(storageVersion || version))
+    .reduce((a, b) => (isBefore(a, b) ? a : b), majorMinor(EMULATED_VERSION));
   return [
     ...[...features].map(
       (name) => `etcd cannot run with this feature: skeinctl feature disable ${name}`,
     ),
-    ...replacements(members, isLatest ? "etcd 3.7" : "etcd 3.6"),
+    ...replacements(members, `etcd ${release}`, canMix(release)),
+    ...(canMix(release) ? [] : [DROP_ENTRIES]),
   ];
 }
 
-function replacements(members: readonly MemberFacts[], program: string): string[] {
+function replacements(
+  members: readonly MemberFacts[],
+  program: string,
+  isRolling: boolean,
+): string[] {
   if (members.length === 0) return [];
+  const names = members.map(({ name }) => name);
+  const start = `Start ${program} with the same etcd flags and data directory`;
+  const swaps = isRolling
+    ? names.map((name) => `Stop ${name} with SIGTERM. ${start}.`)
+    : [`Stop the clients, and then all of ${names.join(", ")} with SIGTERM. ${start} on each.`];
   return [
     "Save a backup: skeinctl snapshot save backup.db",
-    ...members.flatMap(({ name }) => [
-      `Stop ${name} with SIGTERM. Start ${program} with the same etcd flags and data directory.`,
+    ...swaps.flatMap((swap) => [
+      swap,
       "Wait until this succeeds: skeinctl endpoint health --cluster",
     ]),
     "Compare the hashes at one revision: skeinctl endpoint hashkv --cluster --rev REVISION",
