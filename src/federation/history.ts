@@ -10,14 +10,15 @@
  *     standby    A 5..9   B 11..40                 point (B, 40)
  *     primary    A 5..9   B 11..20   C 22..90      index 40 is in C, so the histories have forked
  */
-import { crc32c, crc32cUpdate } from "../base/crc32c.ts";
+import { crc32cUpdate } from "../base/crc32c.ts";
+import { termDigest } from "../consensus/term-digest.ts";
 import type { Epoch, Point, Shared, Timeline } from "../proto/gen/federationpb.ts";
 import type { Entry } from "../raft/types.ts";
 import { FIRST_REVISION } from "../state/mvcc/types.ts";
 
 /** Each timeline takes some 30 bytes of a record that every commit of the database writes. */
 const TIMELINES_MAX = 128;
-/** A timeline's id has 53 bits: the checksum, and the low bits of the index. */
+/** A timeline's id has 53 bits: the `TermDigest`, and the low bits of the index. */
 const INDEX_RANGE = 2 ** 21;
 
 /** The last state that two histories have in common. */
@@ -47,7 +48,7 @@ export function noteEntry(shared: Shared, entry: Omit<Entry, "type">, revision: 
   const last = shared.timelines.at(-1);
   // An epoch that an older version began has no timelines.
   if (last === undefined || last.term === term) return;
-  const id = crc32c(data) * INDEX_RANGE + (index % INDEX_RANGE);
+  const id = termDigest(index, data) * INDEX_RANGE + (index % INDEX_RANGE);
   addTimeline(shared, { id, epoch: last.epoch, term, index, sequence: shared.sequence, revision });
 }
 

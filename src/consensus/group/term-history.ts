@@ -10,8 +10,8 @@
 //   b, rolled back   ...        term 2: 4-30, digest 91f3   term 3: 31-99   a has 31 in term 2
 
 import { assert } from "../../base/assert.ts";
-import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { Entry } from "../../raft/types.ts";
+import { type TermDigest, termDigest } from "../term-digest.ts";
 import type { LogStart } from "./recent-log.ts";
 
 /** The term of the entries that a bootstrap or a restore writes. No leader has it. */
@@ -29,7 +29,7 @@ interface Span {
   readonly first: number;
   last: number;
   /** Of the term's second entry. For BOOTSTRAP_TERM, the `origin` of `resume`. May be UNKNOWN. */
-  digest: number;
+  digest: TermDigest;
 }
 
 /**
@@ -101,7 +101,7 @@ export class TermHistory {
     span.last = index;
     // After a gap, `first` may not be the term's first entry.
     if (index !== span.first + 1 || spans.at(-2)?.last !== index - 2 || data === undefined) return;
-    span.digest = digestOf(index, data);
+    span.digest = termDigest(index, data);
     this.version += 1;
   }
 
@@ -115,7 +115,7 @@ export class TermHistory {
     const span = this.#spans.find(({ first, last }) => first <= index && index <= last);
     if (span === undefined) return false;
     const hasDigest = term > BOOTSTRAP_TERM && index === span.first + 1 && span.digest !== UNKNOWN;
-    return span.term !== term || (hasDigest && span.digest !== digestOf(index, data));
+    return span.term !== term || (hasDigest && span.digest !== termDigest(index, data));
   }
 
   /**
@@ -139,10 +139,6 @@ export class TermHistory {
     if (applied.term > 0 && applied.index < (entries[0]?.index ?? Infinity)) this.add(applied);
     for (const entry of entries) if (entry.index <= hardState.commit) this.add(entry);
   }
-}
-
-function digestOf(index: number, data: Uint8Array): number {
-  return crc32cUpdate(index >>> 0, data, 0, data.length) >>> 0;
 }
 
 /** True if no log has both spans. */

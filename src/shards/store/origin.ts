@@ -1,7 +1,7 @@
 // The record in a group's file that says whose file it is, and from which log its keys come.
 
-import { crc32cUpdate } from "../../base/crc32c.ts";
 import { newSpan } from "../../base/span.ts";
+import { termDigest } from "../../consensus/term-digest.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
 
@@ -37,7 +37,6 @@ export class FileOrigin {
   /** Call for each command. A fork begins with an election, so the first of each term is enough. */
   applied(command: Uint8Array, index: number, term: number): void {
     if (term === this.#value!.term) return;
-    const seed = (this.#value!.history + index) >>> 0;
-    this.update({ term, history: crc32cUpdate(seed, command, 0, command.length) >>> 0 });
+    this.update({ term, history: termDigest(index, command, this.#value!.history) });
   }
 }
