@@ -17,6 +17,8 @@ import {
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
+import type { MemberConfig } from "../config.ts";
+import { WHOLE_CLUSTER } from "../corruption/verdicts.ts";
 
 /** Even a busy member hashes 5 MB/s. */
 const HASHED_BYTES_PER_MS = 5000;
@@ -156,4 +158,38 @@ export function judge(
   }
   if (majority === null) return { kind: "undecided" };
   return majority.includes(own) ? { kind: "majority", outsiders } : { kind: "outvoted", majority };
+}
+
+/**
+ * Whether an outvoted member may repair itself. If etcd's corruption checks are on, or the cluster
+ * has etcd members, operators expect the alarm instead, unless they set `--self-repair`.
+ */
+export function mayRepair(
+  config: MemberConfig,
+  history: TermHistory,
+  answers: readonly MemberHash[],
+  majority: readonly MemberHash[],
+): boolean {
+  if (!provesCommonPast(history, majority)) return false;
+  if (config.selfRepair === "on") return true;
+  return !hasEtcdChecks(config) && answers.every(({ reporter }) => reporter !== null);
+}
+
+/**
+ * The members for which this member raises the alarm. Other members with self-repair are left out,
+ * because they notice the difference and then repair themselves or raise the alarm.
+ */
+export function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
+  if (verdict.kind === "outvoted") return [ownId];
+  if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
+  return verdict.outsiders
+    .filter(({ reporter }) => reporter === null)
+    .map(({ member }) => member.id);
+}
+
+/** True if one of etcd's corruption checks is on. Operators then expect an alarm, not a repair. */
+export function hasEtcdChecks({ corruptCheckTimeMs, featureGates }: MemberConfig): boolean {
+  return (
+    corruptCheckTimeMs > 0 || featureGates.CompactHashCheck || featureGates.InitialCorruptCheck
+  );
 }

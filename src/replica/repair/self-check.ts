@@ -14,7 +14,6 @@ import type { Service } from "../../service/service.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
-import { WHOLE_CLUSTER } from "../corruption/verdicts.ts";
 import { DamageError, RecheckError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
@@ -27,8 +26,8 @@ import {
   hashTimeoutMs,
   judge,
   type MemberHash,
-  provesCommonPast,
-  type Verdict,
+  mayRepair,
+  suspectsOf,
 } from "./member-hashes.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
@@ -202,7 +201,7 @@ export class SelfCheck implements RepairHelper {
 
   /** Makes one comparison. Returns the members for which the alarm is due. */
   *#compare(): Steps<readonly bigint[]> {
-    const { config, membership, start, storage } = this.#options;
+    const { config, membership, start, storage, history } = this.#options;
     this.#isInDoubt = true;
     const own = yield* this.#ownHash();
     const members = membership.list();
@@ -225,7 +224,7 @@ export class SelfCheck implements RepairHelper {
       if (verdict.isConfirmed) this.#confirmed(own.hashRevision);
       return [];
     }
-    if (verdict.kind === "outvoted" && this.#mayRepair(answers, verdict.majority)) {
+    if (verdict.kind === "outvoted" && mayRepair(config, history, answers, verdict.majority)) {
       const message = `its keys differ from those of the majority at revision ${own.hashRevision}`;
       const remedy = "Remove this member from the cluster, and add it again.";
       yield* this.#leave(new DamageError("database", message, remedy));
@@ -256,17 +255,6 @@ export class SelfCheck implements RepairHelper {
     this.#options.platform.logger.log("info", "the other members confirm the received snapshot");
   }
 
-  /**
-   * Whether this outvoted member may repair itself. If etcd's corruption checks are on, or the
-   * cluster has etcd members, operators expect the alarm instead, unless they set `--self-repair`.
-   */
-  #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
-    const { config } = this.#options;
-    if (!provesCommonPast(this.#options.history, majority)) return false;
-    if (config.selfRepair === "on") return true;
-    return !hasEtcdChecks(config) && answers.every(({ reporter }) => reporter !== null);
-  }
-
   *#scrub(): Steps<void> {
     const { platform, membership, start, transport } = this.#options;
     const damage = yield* this.#scrubber.round(this.#checks);
@@ -295,23 +283,4 @@ export class SelfCheck implements RepairHelper {
     yield* this.#checks.request<unknown>((_platform, done) => cluster.leader.handOver(done));
     throw reason;
   }
-}
-
-/**
- * The members for which this member raises the alarm. Other members with self-repair are left out,
- * because they notice the difference and then repair themselves or raise the alarm.
- */
-function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
-  if (verdict.kind === "outvoted") return [ownId];
-  if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
-  return verdict.outsiders
-    .filter(({ reporter }) => reporter === null)
-    .map(({ member }) => member.id);
-}
-
-/** True if one of etcd's corruption checks is on. Operators then expect an alarm, not a repair. */
-export function hasEtcdChecks({ corruptCheckTimeMs, featureGates }: MemberConfig): boolean {
-  return (
-    corruptCheckTimeMs > 0 || featureGates.CompactHashCheck || featureGates.InitialCorruptCheck
-  );
 }

@@ -7,14 +7,13 @@ import { DiskError } from "../../platform/disk.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { WHOLE_CLUSTER } from "../../replica/corruption/verdicts.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
-import { hashTimeoutMs, type Verdict } from "../../replica/repair/member-hashes.ts";
+import { hasEtcdChecks, hashTimeoutMs, type Verdict } from "../../replica/repair/member-hashes.ts";
 import { ROUND_BYTES } from "../../replica/repair/scrubber.ts";
 import {
   ATTEMPTS,
   BYTES_PER_INTERVAL,
   COPY_CHECK_MS,
   FIRST_CHECK_MS,
-  hasEtcdChecks,
 } from "../../replica/repair/self-check.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { PageScrub } from "../../storage/bolt/checksums/page-scrub.ts";

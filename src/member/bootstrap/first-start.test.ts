@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nodeCrypto } from "../../platform/node/crypto.ts";
+import { replacementId } from "../../replica/repair/replacement-id.ts";
+import { member, type PeerState, RepairRig } from "../../replica/repair/testing/rig.ts";
+import type { StartError } from "../../replica/start-error.ts";
+import { SeededRandom } from "../../sim/world/random.ts";
+import { clusterId, memberId } from "../../state/membership/identity.ts";
+import {
+  checkFirstJoin,
+  checkFirstStart,
+  checkRestoredAlone,
+  checkRestoredStart,
+} from "./first-start.ts";
+
+const idOf = (n: number): bigint => memberId(nodeCrypto, member(n).peerUrls, "etcd-cluster");
+const ran = (n: number, id = idOf(n)) => member(n, { id });
+const fresh = (n: number, id = idOf(n)) => member(n, { id, clientUrls: [] });
+const JOINING = {
+  memberId: idOf(1),
+  clusterId: clusterId(nodeCrypto, [1, 2, 3].map(idOf)),
+  members: [fresh(1), fresh(2), fresh(3)],
+};
+
+/** The kinds of first start that are refused if one peer remembers nothing, and one is `peer`. */
+function refused(peer: PeerState, joining = JOINING): string {
+  const rig = new RepairRig();
+  const { platform, config } = rig;
+  rig.peers = { 2: JOINING, 3: { clusterId: JOINING.clusterId, ...peer } };
+  const errors = [
+    rig.wait<StartError | null>((done) => checkFirstStart(platform, config, done)),
+    rig.wait<StartError | null>((done) => checkFirstJoin(platform, joining, done)),
+    rig.wait<StartError | null>((done) => checkRestoredStart(platform, joining, done)),
+  ];
+  for (const error of errors)
+    if (error !== null) assert.match(error.message, /bootstrapped|restored.*still run/u);
+  return ["new", "join", "restore"].filter((_, at) => errors[at] !== null).join(" ");
+}
+
+test("a first start is refused if any peer remembers that the member has run", () => {
+  const replaced = replacementId(new SeededRandom(1), true);
+  for (const [why, peer, expected] of [
+    ["no answer", { isDown: true }, ""],
+    ["only the others have run", { members: [fresh(1), ran(2)] }, ""],
+    ["it has run", { members: [fresh(2), ran(1)] }, "new join restore"],
+    ["it was removed", { members: [fresh(2), ran(3)] }, "new restore"],
+    ["the peer is still bootstrapping", { members: [fresh(2)] }, ""],
+    ["it was added later", { members: [ran(1, 7n), ran(2)], clusterId: 5n }, "new"],
+    ["it was added, and has not run", { members: [fresh(1, 7n), ran(2)], clusterId: 5n }, ""],
+    ["it has replaced its id", { members: [fresh(1, replaced), ran(2)], clusterId: 5n }, "new"],
+    ["another token", { members: [ran(1, 7n), ran(2, 8n)], clusterId: 5n }, ""],
+  ] as const)
+    assert.equal(refused(peer), expected, why);
+  assert.equal(refused({ isDown: true }, { ...JOINING, members: [ran(1)] }), "join");
+});
+
+test("a restored cluster of one is refused only while a majority of its old cluster calls", () => {
+  for (const [ids, voters, cluster, isRefused] of [
+    [[2n, 3n], [1n, 2n, 3n], "c1", true],
+    [[2n, 3n], [1n, 2n, 3n], "c2", false],
+    [[2n, 4n], [1n, 2n, 3n], "c1", false],
+    [[2n], [1n, 2n], "c1", false],
+    [[2n, 3n], null, "c1", false],
+    [[], null, "c1", false],
+  ] as const) {
+    const callers = ids.map((id) => ({ id, voters, clusterId: cluster, peerUrls: [] }));
+    assert.equal(
+      checkRestoredAlone({ memberId: 1n, clusterId: 0xc1n }, callers) !== null,
+      isRefused,
+    );
+  }
+});

@@ -1,0 +1,213 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
+import { readJoining } from "../../replica/bootstrap/joining.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { replacementId, replacesVoter } from "../../replica/repair/replacement-id.ts";
+import { FORK, member, type PeerState, RepairRig } from "../../replica/repair/testing/rig.ts";
+import { DamageError, MissingDataError, StartError } from "../../replica/start-error.ts";
+import { makeDurableDirectory } from "../../replica/storage/directories.ts";
+import { saveHistory } from "../../replica/storage/history-file.ts";
+import { SeededRandom } from "../../sim/world/random.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import { walExists } from "../../storage/wal/wal.ts";
+import { Repairs } from "./repair.ts";
+
+const [DAMAGE, MISSING] = [new DamageError("log", "torn", ""), new MissingDataError("no log")];
+const OTHERS = [member(2), member(3)];
+const LEARNER = member(4, { isLearner: true });
+const OLD_SEGMENT = "data/member/wal/old";
+
+interface Case {
+  readonly flags?: Partial<MemberConfig>;
+  readonly members?: ClusterMember[];
+  readonly peers?: Record<number, PeerState>;
+  readonly cause?: Error;
+  readonly prepare?: (rig: RepairRig) => void;
+}
+
+/** Member 1, which has --rejoin, and by default a damaged log. */
+function damaged({ flags, members, peers = {}, cause = DAMAGE, prepare }: Case = {}) {
+  const rig = new RepairRig({ rejoin: true, ...flags }, members);
+  const { platform, routine, peerPort, config } = rig;
+  const repairs = new Repairs({ platform, routine, peerPort }, () => {});
+  rig.peers = peers;
+  makeDurableDirectory(rig.disk, config.walDir);
+  writeTextFile(rig.disk, OLD_SEGMENT, "old");
+  prepare?.(rig);
+  const own = () => rig.membership.list().find(({ peerUrls }) => peerUrls[0]!.includes("m1"))!;
+  return { rig, repairs, own, cure: () => rig.run(repairs.cure(config, cause)) };
+}
+
+/** A repair that has made its plan, and whose proposals the cluster has dropped for 5 s. */
+function waiting(flags: Partial<MemberConfig> = {}) {
+  const parts = damaged({ flags, peers: { 2: { raftStatus: 500 }, 3: { raftStatus: 500 } } });
+  const { rig, repairs } = parts;
+  const ends: (Error | null)[] = [];
+  rig.routine.run(repairs.cure(rig.config, MISSING), (error) => ends.push(error));
+  rig.clock.runFor(1000);
+  assert.equal(repairs.obstacle, "");
+  rig.clock.runFor(4000);
+  return { ...parts, ends };
+}
+
+test("a member without its log gets a new id and an empty log, and keeps its old files", () => {
+  const { rig, own, cure } = damaged();
+  const { disk, marks, membership } = rig;
+  for (const mark of ["needs-repair", "copied", "history"] as const) marks.set(mark);
+  writeTextFile(disk, "data/member/snap/db", "no database");
+  writeTextFile(disk, "data/member/snap/other", "");
+  cure();
+  assert.deepEqual(membership.removed, [1n]);
+  assert.deepEqual(own(), member(1, { id: own().id, name: "", clientUrls: [], isLearner: true }));
+  assert.deepEqual(readJoining(disk, "data"), {
+    memberId: own().id,
+    clusterId: 0xc1n,
+    members: membership.list(),
+  });
+  assert.deepEqual(disk.listSync("data/member").toSorted(), ["damaged", "joining", "snap", "wal"]);
+  assert.deepEqual(disk.listSync("data/member/damaged").toSorted(), ["db", "history", "other"]);
+  assert.equal(readTextFile(disk, "data/member/wal/damaged/old"), "old");
+  assert.ok(walExists({ disk, dir: rig.config.walDir }));
+  assert.match(rig.logged.at(-1)!, /^warn repaired this member.*data\/member\/damaged/u);
+  const metrics = rig.platform.metrics.expose();
+  for (const line of ['s_total{part="database"} 0', 's_total{part="log"} 1', "_in_progress 0"])
+    assert.ok(metrics.includes(`skein_self_repair${line}`), line);
+});
+
+test("the new id becomes a voter only in the place of a voter", () => {
+  const id = replacementId(new SeededRandom(9), true);
+  for (const [former, isForVoter] of [
+    [[member(1)], true],
+    [[], true],
+    [[member(1, { isLearner: true })], false],
+    [[member(1, { id, isLearner: true })], true],
+    [[member(1, { id, isLearner: true, isDemoted: true })], false],
+  ] as const) {
+    const { own, cure } = damaged({ members: [...former, ...OTHERS], cause: MISSING });
+    cure();
+    assert.deepEqual(
+      [replacesVoter(own().id), own().isDemoted],
+      [isForVoter, former[0]?.isDemoted],
+    );
+  }
+});
+
+test("etcd members count towards the majority, and copies do for --rejoin", () => {
+  for (const each of [
+    { peers: { 2: { isEtcd: true } } },
+    { peers: { 2: { isCopy: true }, 3: { isCopy: true } }, cause: MISSING },
+    { members: [1, 2, 3, 4, 5].map((n) => member(n)), peers: { 2: { isDown: true } } },
+    { members: [member(1), ...OTHERS, LEARNER], flags: { maxLearners: 2 } },
+  ]) {
+    const { rig, cure } = damaged(each);
+    cure();
+    assert.deepEqual(rig.membership.removed, [1n]);
+  }
+});
+
+const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
+  ["missing data without --rejoin", /^no log$/u, { cause: MISSING, flags: { rejoin: false } }],
+  ["an error that is no damage", /^older$/u, { cause: new StartError("older", "") }],
+  ["self-repair off", /^torn$/u, { flags: { selfRepair: "off" } }],
+  ["a forced start", /self-repair is off/u, { cause: MISSING, flags: { forceNewCluster: true } }],
+  ["one member", /no other member is known/u, { members: [member(1)] }],
+  ["two members", /too few/u, { members: [member(1), member(2)] }],
+  ["only etcd", /supports self-repair/u, { peers: { 2: { isEtcd: true }, 3: { isEtcd: true } } }],
+  ["no leader", /has a leader/u, { peers: { 2: { isDown: true }, 3: { isDown: true } } }],
+  ["a voter down", /no healthy majority/u, { peers: { 2: { isDown: true } } }],
+  ["two hashes", /no healthy majority/u, { peers: { 2: { hash: 2 } }, cause: MISSING }],
+  ["a copy", /no healthy majority/u, { peers: { 2: { isCopy: true } } }],
+  ["a removed member", /does not list this member/u, { members: OTHERS }],
+  [
+    "a wrong URL",
+    /other peer URLs/u,
+    { members: [member(4, { name: "m1" }), ...OTHERS], cause: MISSING },
+  ],
+  ["no learner place", /--max-learners/u, { members: [member(1), ...OTHERS, LEARNER] }],
+  ["a second process", /another process/u, { prepare: (rig) => rig.serve(1, rig.peerPort) }],
+  [
+    "a damaged plan",
+    /rejoining is damaged/u,
+    { prepare: ({ marks }) => marks.set("rejoining", "c1 1 x\n[]") },
+  ],
+  [
+    "a fork",
+    /another history/u,
+    {
+      prepare: (rig) =>
+        rig.wait<boolean>((done) => saveHistory({ disk: rig.disk, dataDir: "data" }, FORK, "own", done)),
+    },
+  ],
+];
+for (const [name, reason, each] of REFUSALS) {
+  test(`with ${name}, a repair changes neither the cluster nor the files`, () => {
+    const { rig, cure } = damaged(each);
+    const before = rig.membership.list();
+    assert.throws(
+      cure,
+      (error) => error instanceof StartError && reason.test(rig.logged.at(-1) ?? error.message),
+    );
+    assert.deepEqual([rig.membership.list(), rig.disk.existsSync(OLD_SEGMENT)], [before, true]);
+  });
+}
+
+test("a repair waits 20 election timeouts for a majority, and logs the wait once", () => {
+  const { rig, cure } = damaged({ peers: { 2: { isDown: true } } });
+  rig.clock.startTimer(19_000, () => (rig.peers = {}));
+  cure();
+  assert.equal(
+    rig.logged.filter((line) => line.startsWith("warn waiting for a healthy")).length,
+    1,
+  );
+});
+
+test("one start makes at most three repairs", () => {
+  const { rig, repairs, cure } = damaged();
+  rig.run(repairs.cure(rig.config, null));
+  for (let count = 0; count < 3; count += 1) cure();
+  assert.throws(cure, DAMAGE);
+});
+
+test("a rejoin that cannot go on says why and what to do, and goes on when it can", () => {
+  assert.match(
+    waiting({ clusterLayout: "x" }).repairs.obstacle,
+    /old id.*old data directory.*shard export/u,
+  );
+  const { rig, repairs, ends } = waiting();
+  const obstacleWith = (peer: PeerState): string => {
+    rig.peers = { 2: peer, 3: peer };
+    rig.clock.runFor(4000);
+    return repairs.obstacle;
+  };
+  assert.match(rig.logged.at(-1)!, /^warn waiting to rejoin.*old id.*member remove/u);
+  assert.match(rig.platform.metrics.expose(), /in_progress 1/u);
+  assert.match(obstacleWith({ isDown: true }), /has a leader.*--force-new-cluster/u);
+  assert.match(obstacleWith({ members: [member(1), ...OTHERS, LEARNER] }), /too many learners/u);
+  assert.deepEqual([rig.membership.removed, rig.disk.existsSync(OLD_SEGMENT)], [[], true]);
+  assert.deepEqual([obstacleWith({}), ends], ["", [null]]);
+});
+
+test("a plan that can never succeed is forgotten", () => {
+  for (const [peer, reason] of [
+    [{ raftStatus: 403 }, /cannot rejoin.*has been removed/u],
+    [{ members: [member(1, { id: 7n }), ...OTHERS] }, /cannot rejoin.*has taken/u],
+  ] as const) {
+    const { rig, ends } = waiting();
+    rig.peers = { 2: peer, 3: peer };
+    rig.clock.runFor(2000);
+    assert.match(ends[0]!.message, reason);
+    assert.ok(!rig.marks.has("rejoining") && rig.disk.existsSync(OLD_SEGMENT));
+  }
+});
+
+test("a later start continues the plan, and keeps the files of a new id that has run", () => {
+  const plan = waiting().rig.marks.read("rejoining");
+  const id = BigInt(`0x${plan.split(/\s/u)[2]}`);
+  for (const hasRun of [false, true]) {
+    const { rig, own, cure } = damaged({ members: [member(1, hasRun ? { id } : {}), ...OTHERS] });
+    rig.marks.set("rejoining", plan);
+    cure();
+    assert.deepEqual([own().id, rig.disk.existsSync(OLD_SEGMENT)], [id, hasRun]);
+  }
+});

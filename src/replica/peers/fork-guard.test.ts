@@ -1,0 +1,241 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { TermHistory } from "../../consensus/group/term-history.ts";
+import { readVoters } from "../../consensus/transport/identity.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
+import { Alarms, AlarmType } from "../../state/membership/alarms.ts";
+import { FORK, HISTORY, member, RepairRig } from "../repair/testing/rig.ts";
+import { readHistory } from "../storage/history-file.ts";
+import { ForkGuard } from "./fork-guard.ts";
+import { noteNewCluster } from "./lone-member.ts";
+
+const [REMOVED, UNKNOWN] = [8n, 9n];
+const THREE = [member(1), member(2), member(3)];
+const LONE = [member(1), member(2, { isLearner: true })];
+const AHEAD = "1-1-3-1,2-4-21-7";
+const entry = (term: number, index: number, type: EntryType = EntryType.normal): Entry => ({
+  type,
+  term,
+  index,
+  data: NO_DATA,
+});
+
+/** The guard of member 1, which leads term 2 and has applied 20 entries, up to revision 10. */
+function guarded(members = THREE, isJoining = false) {
+  const rig = new RepairRig({}, members);
+  const { platform, config, membership } = rig;
+  membership.remove(REMOVED);
+  const [history, alarms, actions] = [TermHistory.parse(HISTORY), new Alarms(), [] as string[]];
+  const group = {
+    leader: 1n,
+    leaderChanges: 1,
+    isLeader: true,
+    term: 2,
+    appliedTerm: 2,
+    lastIndex: 20,
+    commitIndex: 20,
+    unapplied: () => [entry(2, 20)],
+  };
+  const ids = { memberId: 1n, clusterId: 0xc1n };
+  const start = { ...ids, joining: isJoining ? { ...ids, members } : null };
+  const guard = new ForkGuard(
+    {
+      platform,
+      config,
+      membership,
+      alarms,
+      history,
+      start,
+      revision: () => 10,
+      group: () => group,
+    },
+    {
+      reconnect: () => actions.push("reconnect"),
+      raiseAlarm: (id) => actions.push(`alarm ${id}`),
+      stop: (id) => actions.push(`stop ${id}`),
+    },
+  );
+  const hear = (id: bigint, text: string, voters: readonly bigint[] | null = null): string => {
+    const isAdmitted = guard.hear(id, text, voters);
+    return [isAdmitted ? "admit" : "refuse", ...actions.splice(0)].join(", ");
+  };
+  return { rig, guard, group, history, alarms, actions, hear };
+}
+
+test("a majority stops only if it may have lost something", () => {
+  for (const [why, id, history, voters, outcome] of [
+    ["the same history", 2n, HISTORY, null, "admit"],
+    ["a longer history", 2n, AHEAD, null, "admit"],
+    ["etcd", 2n, "", null, "admit"],
+    ["this member has voted there", 2n, FORK, [1n, 2n], "refuse, alarm 2"],
+    ["another member has", 2n, FORK, [2n, 3n], "refuse, alarm 2"],
+    ["a removed member has", 2n, FORK, [2n, REMOVED], "refuse, alarm 2"],
+    ["the voters are not known", 2n, FORK, null, "refuse, alarm 2"],
+    ["the peer was alone", 2n, FORK, [2n], "refuse"],
+    ["the peer has voted with strangers", 2n, FORK, [2n, UNKNOWN], "refuse"],
+    ["a restore of what this side has", 2n, "1-3-3-10", [1n, 2n], "refuse"],
+    ["a restore of more", 2n, "1-3-3-11", [1n, 2n], "refuse, alarm 2"],
+    ["a removed peer", REMOVED, FORK, [1n, 2n], "refuse"],
+    ["an unknown peer", UNKNOWN, FORK, [1n, 2n], "refuse"],
+  ] as const)
+    assert.equal(guarded().hear(id, history, voters), outcome, why);
+});
+
+test("a member that may be behind does not judge the revision of a restored peer", () => {
+  for (const state of [{ isLeader: false }, { term: 3 }]) {
+    const { group, hear } = guarded();
+    Object.assign(group, state);
+    assert.equal(hear(2n, "1-3-3-11"), "refuse");
+  }
+});
+
+test("the only voter stops when an unknown member has entries that it lacks", () => {
+  for (const [why, id, history, outcome] of [
+    ["a fork", UNKNOWN, FORK, "refuse, stop 9"],
+    ["one entry more", UNKNOWN, AHEAD, "refuse, stop 9"],
+    ["a history with a gap", UNKNOWN, "7-900-950-0", "refuse, stop 9"],
+    ["nothing more", UNKNOWN, HISTORY, "admit"],
+    ["a peer that never had a leader", UNKNOWN, "1-30-30-5", "refuse"],
+    ["a removed peer", REMOVED, FORK, "refuse"],
+    ["its own learner", 2n, AHEAD, "refuse, alarm 2"],
+  ] as const)
+    assert.equal(guarded(LONE).hear(id, history), outcome, why);
+});
+
+test("a member that only replays the time when it was alone is not the only voter", () => {
+  const replaying = guarded(LONE);
+  replaying.group.unapplied = () => [entry(2, 19), entry(2, 20, EntryType.confChange)];
+  for (const { hear } of [replaying, guarded(LONE, true)]) {
+    assert.deepEqual([hear(UNKNOWN, AHEAD), hear(UNKNOWN, FORK)], ["admit", "refuse"]);
+  }
+});
+
+test("former peers never stop a forced or restored member", () => {
+  const { rig, guard, group, hear } = guarded(LONE);
+  noteNewCluster(rig.disk, rig.config);
+  group.leaderChanges = 0;
+  assert.deepEqual([hear(UNKNOWN, FORK), guard.refusals()], ["refuse", []]);
+});
+
+test("the alarm needs a leader, and is proposed once per election timeout until active", () => {
+  const { rig, group, alarms, hear } = guarded();
+  const raisesAfter = (ms: number): boolean => {
+    rig.clock.runFor(ms);
+    return hear(2n, FORK).includes("alarm");
+  };
+  group.leader = 0n;
+  assert.ok(!raisesAfter(5000));
+  group.leader = 3n;
+  assert.deepEqual([0, 999, 1].map(raisesAfter), [true, false, true]);
+  alarms.activate(2n, AlarmType.corrupt);
+  assert.ok(!raisesAfter(1000));
+});
+
+test("a member refuses clients while peers with another history leave it no quorum", () => {
+  for (const [peers, leaderChanges, isRefusing] of [
+    [[], 0, false],
+    [[2n, 4n], 0, false],
+    [[2n, 3n], 1, true],
+    [[UNKNOWN, REMOVED], 0, false],
+    [[UNKNOWN, 2n], 0, true],
+    [[UNKNOWN, 10n], 0, true],
+    [[UNKNOWN, 10n], 1, false],
+  ] as const) {
+    const { guard, group } = guarded([...THREE, member(4, { isLearner: true })]);
+    group.leaderChanges = leaderChanges;
+    for (const id of peers) guard.admits(id, FORK);
+    const found = guard
+      .refusals()
+      .map((each) => [each.name, each.refusesReads, each.explainsNoLeader]);
+    assert.deepEqual(found, isRefusing ? [["OTHER_HISTORY", true, true]] : [], String(peers));
+    for (const id of peers) guard.admits(id, HISTORY);
+    assert.deepEqual(guard.refusals(), []);
+  }
+});
+
+test("each refused peer is logged once, and unknown peers cannot crowd out members", () => {
+  const { rig, guard } = guarded();
+  for (let id = 100n; id < 200n; id += 1n) assert.ok(!guard.admits(id, FORK));
+  for (const id of [2n, 2n]) assert.ok(!guard.admits(id, FORK));
+  assert.equal(rig.logged.length, 17);
+  assert.match(rig.logged.at(-1)!, /^error refusing .*"remote-peer-id":"2".*--rejoin/u);
+});
+
+test("an open stream ends with the commit by which this member forks", () => {
+  const { guard, history } = guarded();
+  guard.admits(2n, AHEAD);
+  guard.admits(3n, HISTORY);
+  const open = () => [2n, 3n, 4n].filter((id) => guard.stillAdmits(id));
+  assert.deepEqual(open(), [2n, 3n, 4n]);
+  history.add(entry(3, 21));
+  assert.deepEqual(
+    [open(), open()],
+    [
+      [3n, 4n],
+      [3n, 4n],
+    ],
+  );
+});
+
+test("Raft sees no message of another history, and the members then present theirs again", () => {
+  const ack = { type: MessageType.appResp, term: 2, index: 21 };
+  const append = {
+    type: MessageType.app,
+    term: 2,
+    index: 18,
+    entries: [entry(2, 19), entry(3, 20)],
+  };
+  for (const [why, fields, outcome] of [
+    ["a refused member", { from: 3n }, "reconnect"],
+    ["a refused stranger", { from: UNKNOWN }, ""],
+    ["an acknowledgement beyond the log", ack, "reconnect"],
+    ["one of the last entry", { ...ack, index: 20 }, "accept"],
+    ["one of another term", { ...ack, term: 1 }, "accept"],
+    ["one for a follower", ack, "accept"],
+    ["a rejection", { ...ack, reject: true }, "accept"],
+    ["another committed entry", append, "reconnect"],
+    ["the same from an old leader", { ...append, term: 1 }, "accept"],
+    ["the same as a proposal", { ...append, type: MessageType.prop }, "accept"],
+    ["a repeated entry", { ...append, entries: [entry(2, 19)] }, "accept"],
+  ] as const) {
+    const { guard, group, actions } = guarded();
+    group.isLeader = why !== "one for a follower";
+    for (const id of [3n, UNKNOWN]) guard.admits(id, FORK);
+    const message = Object.assign(new Message(MessageType.heartbeat, 1n), { from: 2n }, fields);
+    if (guard.accepts(message)) actions.push("accept");
+    guard.tick();
+    guard.tick();
+    assert.equal(actions.join(), outcome, why);
+  }
+});
+
+test("a member presents its history, and all members that vote or have voted", () => {
+  const { rig, guard } = guarded([...LONE, member(26, { isLearner: true, isDemoted: true })]);
+  const fields = new Map(guard.historyFields());
+  const names = ["X-Server-From", "X-Etcd-Cluster-ID", "x-skein-history"];
+  assert.deepEqual(
+    names.map((name) => fields.get(name)),
+    ["1", "c1", HISTORY],
+  );
+  assert.deepEqual(readVoters(fields), [1n, 26n]);
+  for (let n = 100; n < 163; n += 1) rig.membership.add(member(n));
+  assert.equal(readVoters(new Map(guard.historyFields())), null);
+});
+
+test("the history is saved with each new term, once the member has a peer", () => {
+  const { rig, guard, history } = guarded([member(1)]);
+  const saved = (): string => {
+    guard.tick();
+    guard.tick();
+    rig.clock.runFor(100);
+    return readHistory(rig.disk, "data");
+  };
+  assert.equal(saved(), "");
+  rig.membership.add(member(2));
+  assert.equal(saved(), HISTORY);
+  history.add(entry(2, 21));
+  assert.equal(saved(), HISTORY);
+  history.add(entry(3, 22));
+  assert.equal(saved(), `${AHEAD},3-22-22-0`);
+});
