@@ -393,6 +393,7 @@ export class Service implements RpcService {
       quotaBytes: database.quota.configuredBytes,
       storageVersion: () => database.versionText,
       isLearner: () => this.cluster.isLearner,
+      missingShare: () => this.#options.keySpace().storage.missingShare(),
     });
   }
 

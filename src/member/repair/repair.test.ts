@@ -10,6 +10,9 @@ import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { saveHistory } from "../../replica/storage/history-file.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
+import { openBolt } from "../../storage/bolt/tree/bolt-backend.ts";
+import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
+import { writeMember } from "../../storage/schema/members.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import { Repairs } from "./repair.ts";
 
@@ -37,6 +40,16 @@ function damaged({ flags, members, peers = {}, cause = DAMAGE, prepare }: Case =
   prepare?.(rig);
   const own = () => rig.membership.list().find(({ peerUrls }) => peerUrls[0]!.includes("m1"))!;
   return { rig, repairs, own, cure: () => rig.run(repairs.cure(config, cause)) };
+}
+
+/** Gives the member a database that lists `members`. */
+function store(rig: RepairRig, members: readonly ClusterMember[]): void {
+  const disk = new BlockingDisk(rig.disk);
+  const backend = openBolt({ disk, path: "data/member/snap/db", onFailure: assert.ifError });
+  for (const each of members) writeMember(backend, each);
+  backend.commit();
+  disk.settle();
+  backend.close();
 }
 
 /** A repair that has made its plan, and whose proposals the cluster has dropped for 5 s. */
@@ -106,6 +119,13 @@ test("etcd members count towards the majority, and copies do for --rejoin", () =
   }
 });
 
+test("a member whose flags name no other member finds them in its database", () => {
+  const { rig, cure } = damaged({ flags: { initialCluster: [member(1)] } });
+  store(rig, rig.membership.list());
+  cure();
+  assert.deepEqual(rig.membership.removed, [1n]);
+});
+
 const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
   ["missing data without --rejoin", /^no log$/u, { cause: MISSING, flags: { rejoin: false } }],
   ["an error that is no damage", /^older$/u, { cause: new StartError("older", "") }],
@@ -117,6 +137,16 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
   ["no leader", /has a leader/u, { peers: { 2: { isDown: true }, 3: { isDown: true } } }],
   ["a voter down", /no healthy majority/u, { peers: { 2: { isDown: true } } }],
   ["two hashes", /no healthy majority/u, { peers: { 2: { hash: 2 } }, cause: MISSING }],
+  [
+    "members that only the flags name",
+    /no other member is known/u,
+    { prepare: (rig) => store(rig, [member(1)]) },
+  ],
+  [
+    "other ids than the database has",
+    /has a leader/u,
+    { prepare: (rig) => store(rig, [member(2, { id: 7n })]) },
+  ],
   ["a copy", /no healthy majority/u, { peers: { 2: { isCopy: true } } }],
   ["a removed member", /does not list this member/u, { members: OTHERS }],
   [
@@ -136,7 +166,9 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
     /another history/u,
     {
       prepare: (rig) =>
-        rig.wait<boolean>((done) => saveHistory({ disk: rig.disk, dataDir: "data" }, FORK, "own", done)),
+        rig.wait<boolean>((done) =>
+          saveHistory({ disk: rig.disk, dataDir: "data" }, FORK, "own", done),
+        ),
     },
   ],
 ];

@@ -223,7 +223,7 @@ test("a member presents its history, and all members that vote or have voted", (
   assert.equal(readVoters(new Map(guard.historyFields())), null);
 });
 
-test("the history is saved with each new term, once the member has a peer", () => {
+test("the history is saved with each new term, if there is a peer and the disk works", (t) => {
   const { rig, guard, history } = guarded([member(1)]);
   const saved = (): string => {
     guard.tick();
@@ -233,6 +233,9 @@ test("the history is saved with each new term, once the member has a peer", () =
   };
   assert.equal(saved(), "");
   rig.membership.add(member(2));
+  const stall = t.mock.method(rig.disk, "operationAgeMs", () => 60_000);
+  assert.equal(saved(), "");
+  stall.mock.restore();
   assert.equal(saved(), HISTORY);
   history.add(entry(2, 21));
   assert.equal(saved(), HISTORY);

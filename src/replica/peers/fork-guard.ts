@@ -10,6 +10,7 @@
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import { HISTORY_FIELD, VOTERS_FIELD } from "../../consensus/transport/identity.ts";
+import { isStalled } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EntryType } from "../../raft/types.ts";
@@ -189,6 +190,7 @@ export class ForkGuard {
     const { version } = history;
     // A single member has no peer to compare with. It saves its history when it gets one.
     if (this.#isSaving || version === this.#savedVersion || membership.list().length < 2) return;
+    if (isStalled(platform.disk)) return;
     this.#isSaving = true;
     const place = { disk: platform.disk, dataDir: config.dataDir };
     saveHistory(place, String(history), "own", (isSaved) => {

@@ -40,6 +40,8 @@ export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership"
   readonly header: (revision: number) => ResponseHeader;
   /** True while this member is a learner. */
   readonly isLearner: () => boolean;
+  /** See `KeyStorage.missingShare`. */
+  readonly missingShare: () => string | null;
   /** As stored in the database; empty if it has none. */
   readonly storageVersion: () => string;
   readonly backend: { readonly sizeBytes: number; readonly sizeInUseBytes: number };
@@ -141,6 +143,9 @@ export class MaintenanceService {
       ...alarms.list(AlarmType.none).map(alarmText),
       ...dispatcher.refusals().map(refusalText),
     ];
+    // The member serves, but a rollout that waits for `skeinctl endpoint health` must not go on.
+    const missing = this.#options.missingShare();
+    if (missing !== null) raised.push(`JOINING: ${missing}`);
     return leader === 0n ? [WIRE_ERRORS.noLeader.message, ...raised] : raised;
   }
 

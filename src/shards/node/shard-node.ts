@@ -3,6 +3,7 @@
 import { damaged } from "../../consensus/multi/files.ts";
 import { MultiRaft, SEGMENT_BYTES } from "../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
+import { isStalled } from "../../platform/disk.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
@@ -238,6 +239,7 @@ export class ShardNode {
 
   #checkShare(): void {
     const { platform, config, memberId, host, control, isReachable } = this.#options;
+    if (isStalled(platform.disk)) return;
     this.#missingShare = missingShare({
       memberId,
       members: host().membership.list(),

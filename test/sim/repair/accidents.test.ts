@@ -65,10 +65,22 @@ test("a forced start keeps the data of a stopped member, and no peer stops it ag
   }
 });
 
-test("a member that has joined shards is ready after a restart, while another is absent", () => {
-  const { accidents, hosts } = founded("sharded");
-  accidents.rejoin(hosts[0]);
+test("with shards a member is JOINING at first, but not after a restart without a peer", () => {
+  const { cluster, accidents, hosts } = founded("sharded");
+  const isJoining = (): boolean => {
+    const status = cluster.world.call(hosts[0].machine, "Maintenance/Status", new Uint8Array());
+    return status.ok && Buffer.from(status.message).includes("JOINING: ");
+  };
+  const start = (): void => {
+    hosts[0].start();
+    cluster.run(20_000, () => hosts[0].isServing);
+  };
+  accidents.operator.rejoin(hosts[0]);
+  start();
+  assert.ok(isJoining());
+  accidents.awaitReady(hosts[0]);
   for (const host of hosts.slice(0, 2)) host.crash("kill");
-  hosts[0].start();
+  start();
+  assert.ok(!isJoining());
   accidents.awaitReady(hosts[0]);
 });
