@@ -130,8 +130,8 @@ test("the install ends with its command, and the next command starts over", OPTI
 test("a user's settings and another package manager change nothing", OPTIONS, async (t) => {
   const { works } = await newClone(t);
   const settings = "--ignore-scripts --omit=optional --no-bin-links --engine-strict --dry-run";
-  await works(`NODE_ENV=production npm test -s ${settings}`);
-  await works(`rm -r node_modules; npm_execpath=/pnpm.cjs ${RUN}`);
+  await works(`npm test -s ${settings}`);
+  await works(`rm -r node_modules; NODE_ENV=production npm_execpath=/pnpm.cjs ${RUN}`);
 });
 
 test("a new lock file, a lost library or a damaged Node installs again", OPTIONS, async (t) => {
