@@ -11,6 +11,7 @@ import { hostError } from "../x509/names.ts";
 import {
   certificatesPem,
   ECDSA_USAGE_REMEDY,
+  hasOpenSsl,
   nodeTls,
   privateKeyPem,
   secureOptions,
@@ -162,11 +163,13 @@ export function connectVerified(
     ALPNProtocols: [protocol],
     // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
     servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",
-    ciphers: `${nodeTls().DEFAULT_CIPHERS}:${SECURITY_LEVEL}`,
+    ciphers: nodeTls().DEFAULT_CIPHERS + (hasOpenSsl() ? `:${SECURITY_LEVEL}` : ""),
     secureOptions: secureOptions(),
     ca: [],
   });
   return socket.once("secureConnect", () => {
+    // BoringSSL has no option for this.
+    if (!hasOpenSsl()) socket.disableRenegotiation();
     const error = tls.insecureSkipVerify === true ? null : serverError(socket, name, roots);
     if (error !== null) socket.destroy(new Error(error));
   });

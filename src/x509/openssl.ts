@@ -29,16 +29,19 @@ export function nodeTls(): typeof Tls {
   return createRequire(process.execPath)("node:tls") as typeof Tls;
 }
 
+/** False on Bun, whose BoringSSL reports version 1 and refuses our settings. */
+export function hasOpenSsl(): boolean {
+  return Number.parseInt(process.versions.openssl) >= 3;
+}
+
 /**
  * The option `secureOptions`. Renegotiation could change the certificate after our checks, and the
  * filter cannot read compressed certificates. The number has more than 32 bits, so neither `|` nor
  * the option `honorCipherOrder` may be used with it.
  */
 export function secureOptions(): number {
-  // Bun, which has BoringSSL, reports version 1.
-  const canCompress = Number.parseInt(process.versions.openssl) >= 3;
   const { SSL_OP_NO_RENEGOTIATION } = nodeCrypto().constants;
-  return SSL_OP_NO_RENEGOTIATION + (canCompress ? SSL_OP_NO_RX_CERTIFICATE_COMPRESSION : 0);
+  return SSL_OP_NO_RENEGOTIATION + (hasOpenSsl() ? SSL_OP_NO_RX_CERTIFICATE_COMPRESSION : 0);
 }
 
 /** Encodes certificates for the options `cert` and `ca`. */
