@@ -39,3 +39,9 @@ export function oid(dotted: string): Buffer {
     Buffer.from([40 * first + second, ...rest].flatMap((arc) => digits(arc, 0))),
   );
 }
+
+/** An integer of any size that is not negative. */
+export function bigInteger(value: bigint): Buffer {
+  const length = Math.floor(value.toString(2).length / 8) + 1;
+  return element(Tag.integer, Buffer.from(value.toString(16).padStart(2 * length, "0"), "hex"));
+}

@@ -4,7 +4,7 @@ import { createPrivateKey, createPublicKey, hash, type KeyObject, sign } from "n
 import { Tag } from "../der.ts";
 import { NameTag } from "../names.ts";
 import { pemText } from "../pem.ts";
-import { element, field, integer, oid, sequence } from "./asn1.ts";
+import { bigInteger, element, field, integer, oid, sequence } from "./asn1.ts";
 
 /** The AlgorithmIdentifier of the keys and signatures that are used by default. */
 export const ED25519 = sequence(oid("1.3.101.112"));
@@ -127,4 +127,18 @@ export function certificate(fields: Fields = {}): Buffer {
 /** The text of a certificate file. */
 export function pem(...certificates: readonly Buffer[]): string {
   return certificates.map((der) => pemText({ label: "CERTIFICATE", der })).join("");
+}
+
+/** A SubjectPublicKeyInfo. `algorithm` is the content of its AlgorithmIdentifier. */
+export function publicKey(key: Buffer | string, ...algorithm: readonly Buffer[]): Buffer {
+  return sequence(sequence(...algorithm), element(Tag.bitString, "\0", key));
+}
+
+/** The SubjectPublicKeyInfo of an RSA key. No number may be negative. */
+export function rsaKey(
+  modulus: bigint,
+  exponent = 3n,
+  algorithm = [oid("1.2.840.113549.1.1.1"), element(Tag.null)],
+): Buffer {
+  return publicKey(sequence(bigInteger(modulus), bigInteger(exponent)), ...algorithm);
 }

@@ -17,7 +17,8 @@ export interface Entity {
 
 /** The time that the odd validity periods begin or end at. */
 export const BOUNDARY_MS = Date.UTC(2020, 0, 1);
-const ODD_TIMES = [
+/** Some are valid and some are not. */
+export const ODD_TIMES = [
   "200101000000Z",
   "20200101000000Z",
   "2001010000Z",

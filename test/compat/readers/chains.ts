@@ -7,6 +7,7 @@ import { BOUNDARY_MS, type Entity, generateCertificate, generateEntity } from ".
 import type { Choices } from "./choices.ts";
 import type { Answer, Reader } from "./comparison.ts";
 import { HOST_NAMES } from "./extensions.ts";
+import { nearMiss } from "./near-misses.ts";
 
 /** One verification. Certificates are DER in base64. */
 export interface Chain {
@@ -20,6 +21,9 @@ export interface Chain {
   readonly key: number;
 }
 
+/** With this share, every rule decides about once in 400 chains or more often. */
+const NEAR_MISS_SHARE = 0.4;
+
 const HOSTS = [
   ...HOST_NAMES,
   "\u212a.test",
@@ -30,7 +34,16 @@ const HOSTS = [
   "10.0.0.1",
 ];
 
+function generateNearMiss(c: Choices): Chain {
+  const { path, host, key } = nearMiss(c);
+  const texts = path.map((der) => der.toString("base64"));
+  const usage = c.pick(["serverAuth", "clientAuth"] as const);
+  const nowMs = BOUNDARY_MS + c.pick([-1, 0, 1]);
+  return { sent: texts.slice(0, -1), roots: texts.slice(-1), usage, host, nowMs, key };
+}
+
 function generate(c: Choices): Chain {
+  if (c.chance(NEAR_MISS_SHARE)) return generateNearMiss(c);
   c.oddness = c.pick([0, 0.01, 0.02, 0.05]);
   const theme = c.pick(["plain", "constraints", "policies"] as const);
   const entity = (isAuthority: boolean): Entity =>

@@ -50,13 +50,11 @@ export function askOracle(kind: string, inputs: readonly unknown[]): Answer[] {
   }
 }
 
-/** Counts the outcomes of `count` inputs, and prints the first unlisted differences. */
+/** Counts the outcomes of the inputs, and prints the first unlisted differences. */
 export async function compare<Input>(
   reader: Reader<Input>,
-  choices: Choices,
-  count: number,
+  inputs: readonly Input[],
 ): Promise<Record<string, number>> {
-  const inputs = Array.from({ length: count }, () => reader.generate(choices));
   const answers = askOracle(reader.kind, inputs);
   const counts: Record<string, number> = {};
   for (const [at, input] of inputs.entries()) {

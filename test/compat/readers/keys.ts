@@ -8,9 +8,9 @@ import {
   type KeyObject,
 } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { Der, Tag } from "../../../src/x509/der.ts";
+import { Der } from "../../../src/x509/der.ts";
 import { pemBlocks } from "../../../src/x509/pem.ts";
-import { element, sequence } from "../../../src/x509/testing/asn1.ts";
+import { bigInteger, sequence } from "../../../src/x509/testing/asn1.ts";
 
 const FILE = readFileSync(new URL("keys.txt", import.meta.url), "latin1");
 
@@ -53,7 +53,3 @@ function unsigned(bytes: Buffer): bigint {
   return BigInt(`0x${bytes.toString("hex")}`);
 }
 
-function bigInteger(value: bigint): Buffer {
-  const length = Math.floor(value.toString(2).length / 8) + 1;
-  return element(Tag.integer, Buffer.from(value.toString(16).padStart(2 * length, "0"), "hex"));
-}

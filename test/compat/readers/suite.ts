@@ -1,14 +1,17 @@
 // `npm run long -- readers [--only NAME] [--count N]`. See README.md.
 
+import assert from "node:assert/strict";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { CHAINS } from "./chains.ts";
+import { type Chain, CHAINS } from "./chains.ts";
 import { Choices } from "./choices.ts";
 import { compare, type Reader, UNLISTED } from "./comparison.ts";
 import { CONFIG_FILES } from "./config-files.ts";
 import { COMMAND_LINES, LOG_OUTPUTS } from "./flags.ts";
 import { HANDSHAKES } from "./handshakes.ts";
 import { BUNDLES, KEY_PAIRS } from "./pem-files.ts";
+import { pkitsChains } from "./pkits.ts";
+import { RuleCounter } from "./rule-counter.ts";
 import { CLUSTERS, URLS } from "./urls.ts";
 
 const FULL_COUNT = 20_000;
@@ -27,19 +30,46 @@ const READERS: Readonly<Record<string, readonly [reader: Reader<unknown>, ciCoun
   "log-outputs": [LOG_OUTPUTS, 300],
 };
 
-/** Each generator is one scenario. */
+/**
+ * At least `count` chains, and more until each rule alone has decided a verdict. So the outcome
+ * does not depend on a lucky seed. @throws Error if a rule decides none of `FULL_COUNT` chains.
+ */
+async function chainsForAllRules(choices: Choices, count: number): Promise<Chain[]> {
+  const counter = await RuleCounter.create();
+  const chains: Chain[] = [];
+  while (chains.length < count || (counter.unreached.length > 0 && chains.length < FULL_COUNT)) {
+    chains.push(CHAINS.generate(choices));
+    counter.add(chains.at(-1)!);
+  }
+  const counts = Array.from(counter.counts, (entry) => entry.join(" ")).join(", ");
+  console.log(`of ${chains.length} chains, one rule alone refused: ${counts}`);
+  assert.deepEqual(counter.unreached, [], "the generator must reach every rule");
+  return chains;
+}
+
+/** Each generator is one scenario, and so is PKITS. */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const options = { only: { type: "string" }, count: { type: "string" } } as const;
   const { values } = parseArgs({ args: [...args], options });
   const result = { passed: 0, failed: 0 };
-  for (const [name, [reader, ciCount]] of Object.entries(READERS)) {
-    if (!new RegExp(values.only ?? "").test(name)) continue;
-    const count = Number(values.count ?? (size === "ci" ? ciCount : FULL_COUNT));
-    const counts = await compare(reader, new Choices(seed), count);
+  const only = new RegExp(values.only ?? "");
+  const judge = async (name: string, reader: Reader<unknown>, inputs: unknown[]): Promise<void> => {
+    const counts = await compare(reader, inputs);
     console.log(name, counts);
     const isBalanced =
-      Math.min(counts["accepted"] ?? 0, counts["refused"] ?? 0) >= count * SHARE_MIN;
+      Math.min(counts["accepted"] ?? 0, counts["refused"] ?? 0) >= inputs.length * SHARE_MIN;
     result[isBalanced && !(UNLISTED in counts) ? "passed" : "failed"] += 1;
+  };
+  for (const [name, [reader, ciCount]] of Object.entries(READERS)) {
+    if (!only.test(name)) continue;
+    const count = Number(values.count ?? (size === "ci" ? ciCount : FULL_COUNT));
+    const choices = new Choices(seed);
+    const inputs =
+      reader === CHAINS
+        ? await chainsForAllRules(choices, count)
+        : Array.from({ length: count }, () => reader.generate(choices));
+    await judge(name, reader, inputs);
   }
+  if (only.test("pkits")) await judge("pkits", CHAINS, pkitsChains());
   return result;
 }

@@ -15,7 +15,7 @@ import { Tag } from "../../../src/x509/der.ts";
 import { pemText } from "../../../src/x509/pem.ts";
 import { element, field, integer, oid, sequence } from "../../../src/x509/testing/asn1.ts";
 import { KEYS } from "../../compat/readers/keys.ts";
-import { RawTlsClient, record, withLength } from "./raw-tls.ts";
+import { RawTlsClient, record, withLength } from "../../../src/x509/testing/raw-tls.ts";
 
 const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
 after(() => rmSync(dir, { recursive: true }));

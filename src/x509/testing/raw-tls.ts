@@ -64,13 +64,17 @@ export class RawTlsClient {
     return new RawTlsClient(socket, expand(secret, "c hs traffic", 32, [hello, serverHello]));
   }
 
-  /** Encrypts a record. A valid `plaintext` ends with its content type and any padding. */
   seal(sequence: number, plaintext: Buffer): Buffer {
-    const nonce = expand(this.#secret, "iv", 12);
-    nonce[11] ^= sequence;
-    const cipher = createCipheriv("aes-128-gcm", expand(this.#secret, "key", 16), nonce);
-    const head = record(Buffer.alloc(plaintext.length + 16), 23).subarray(0, 5);
-    cipher.setAAD(head);
-    return Buffer.concat([head, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
+    return seal(this.#secret, sequence, plaintext);
   }
+}
+
+/** Encrypts a record. A valid `plaintext` ends with its content type and any padding. */
+export function seal(secret: Buffer, sequence: number, plaintext: Buffer): Buffer {
+  const nonce = expand(secret, "iv", 12);
+  nonce[11] ^= sequence;
+  const cipher = createCipheriv("aes-128-gcm", expand(secret, "key", 16), nonce);
+  const head = record(Buffer.alloc(plaintext.length + 16), 23).subarray(0, 5);
+  cipher.setAAD(head);
+  return Buffer.concat([head, cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
 }
