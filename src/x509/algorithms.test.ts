@@ -7,29 +7,41 @@ import { ED25519, publicKey, rsaKey } from "./testing/certificates.ts";
 
 const NULL = element(Tag.null);
 const pkcs = (last: number): Buffer => oid(`1.2.840.113549.1.1.${last}`);
-const ecKey = (curve: Buffer, point = "\x04"): Buffer => publicKey(point, oid("1.2.840.10045.2.1"), curve);
+const ecKey = (curve: Buffer, point = "\x04"): Buffer =>
+  publicKey(point, oid("1.2.840.10045.2.1"), curve);
 const oddNumber = (bits: bigint): bigint => 2n ** bits - 1n;
 const MODULUS = oddNumber(1024n);
 const isSecure = (...parts: Buffer[]): boolean => isSecureAlgorithm(new Der(Buffer.concat(parts)));
 
 function abilitiesOf(keyInfo: Buffer): string {
   const abilities = readKeyAbilities(new Der(keyInfo).next()) ?? { unknown: true };
-  return Object.entries(abilities).flatMap(([name, has]) => (has ? name : [])).join();
+  return Object.entries(abilities)
+    .flatMap(([name, has]) => (has ? name : []))
+    .join();
 }
 
 test("a key can sign only if Go supports its algorithm, curve, size and exponent", () => {
   const keys = {
     "signsCertificates,signsHandshakes": [
-      rsaKey(MODULUS), rsaKey(oddNumber(8192n), oddNumber(31n)), publicKey("a", oid("1.3.101.112")),
+      rsaKey(MODULUS),
+      rsaKey(oddNumber(8192n), oddNumber(31n)),
+      publicKey("a", oid("1.3.101.112")),
       ...["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"].map((curve) => ecKey(oid(curve))),
     ],
     "signsCertificates,signsHandshakes,isOversized": [rsaKey(oddNumber(8193n))],
     signsCertificates: [ecKey(oid("1.3.132.0.33"))],
-    "": [rsaKey(oddNumber(1023n)), rsaKey(MODULUS - 1n), ...[1n, 4n, 2n ** 31n + 1n].map((e) => rsaKey(MODULUS, e))],
+    "": [
+      rsaKey(oddNumber(1023n)),
+      rsaKey(MODULUS - 1n),
+      ...[1n, 4n, 2n ** 31n + 1n].map((e) => rsaKey(MODULUS, e)),
+    ],
     unknown: [publicKey("a", oid("1.3.101.113")), rsaKey(MODULUS, 3n, [pkcs(10)])],
   };
   for (const [abilities, list] of Object.entries(keys)) {
-    assert.deepEqual(list.map(abilitiesOf), list.map(() => abilities));
+    assert.deepEqual(
+      list.map(abilitiesOf),
+      list.map(() => abilities),
+    );
   }
 });
 
@@ -46,7 +58,8 @@ test("a malformed key is refused, also before the handshake", () => {
     [sequence(ED25519, element(Tag.bitString, "\x01\x02")), /malformed subjectPublicKey/u],
   ];
   for (const [key, reason] of keys) {
-    for (const read of [readKeyAbilities, checkKeyCost]) assert.throws(() => read(new Der(key).next()), reason);
+    for (const read of [readKeyAbilities, checkKeyCost])
+      assert.throws(() => read(new Der(key).next()), reason);
   }
 });
 
@@ -61,24 +74,40 @@ test("a key is costly if it has an exponent of over 64 bits or a group of its ow
 });
 
 test("a signature needs Ed25519, or SHA-256, SHA-384 or SHA-512", () => {
-  assert.deepEqual([4, 5, 10, 11, 12, 13, 14, 111].filter((last) => isSecure(pkcs(last), NULL)), [11, 12, 13]);
+  assert.deepEqual(
+    [4, 5, 10, 11, 12, 13, 14, 111].filter((last) => isSecure(pkcs(last), NULL)),
+    [11, 12, 13],
+  );
   const ecdsa = ["1", "3.1", "3.2", "3.3", "3.4", "3.5"];
-  assert.deepEqual(ecdsa.filter((end) => isSecure(oid(`1.2.840.10045.4.${end}`))), ["3.2", "3.3", "3.4"]);
+  assert.deepEqual(
+    ecdsa.filter((end) => isSecure(oid(`1.2.840.10045.4.${end}`))),
+    ["3.2", "3.3", "3.4"],
+  );
   assert.ok(isSecure(oid("1.3.101.112")));
   assert.ok(!isSecure(oid("1.3.101.112"), NULL));
   for (const id of ["1.3.101.113", "1.1.2.840.10045.4.3.2"]) assert.ok(!isSecure(oid(id)));
 });
 
 test("RSA-PSS needs one hash for message and mask, and a salt of its size", () => {
-  const sha = (last: number, ...rest: Buffer[]) => sequence(oid(`2.16.840.1.101.3.4.2.${last}`), ...rest);
+  const sha = (last: number, ...rest: Buffer[]) =>
+    sequence(oid(`2.16.840.1.101.3.4.2.${last}`), ...rest);
   const fields = (hash: Buffer, salt: number, maskHash = hash, mask = 8): Buffer =>
-    Buffer.concat([field(0, hash), field(1, sequence(pkcs(mask), maskHash)), field(2, integer(salt))]);
+    Buffer.concat([
+      field(0, hash),
+      field(1, sequence(pkcs(mask), maskHash)),
+      field(2, integer(salt)),
+    ]);
   const usual = fields(sha(1), 32);
   const trailer = (value: number): Buffer => Buffer.concat([usual, field(3, integer(value))]);
   const accepted = [usual, fields(sha(2, NULL), 48), fields(sha(3), 64), trailer(1)];
   const refused = [
-    fields(sha(1), 48), fields(sha(4), 28), fields(sha(1), 32, sha(2)), fields(sha(1), 32, sha(1), 9),
-    fields(sha(1, element(Tag.null, "a")), 32), trailer(2), Buffer.of(),
+    fields(sha(1), 48),
+    fields(sha(4), 28),
+    fields(sha(1), 32, sha(2)),
+    fields(sha(1), 32, sha(1), 9),
+    fields(sha(1, element(Tag.null, "a")), 32),
+    trailer(2),
+    Buffer.of(),
   ];
   for (const each of [...accepted, ...refused]) {
     assert.equal(isSecure(pkcs(10), sequence(each)), accepted.includes(each), each.toString("hex"));

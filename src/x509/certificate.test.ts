@@ -19,7 +19,10 @@ test("only version 3 has extensions, also behind unique identifiers", () => {
 });
 
 test("a serial number is not negative, and both signature algorithms are the same", () => {
-  assert.deepEqual([0, 7].map((each) => read({ serial: integer(each) }).serial), [0n, 7n]);
+  assert.deepEqual(
+    [0, 7].map((each) => read({ serial: integer(each) }).serial),
+    [0n, 7n],
+  );
   assert.throws(() => read({ serial: integer(-1) }), /negative serial/u);
   assert.throws(() => read({ outerAlgorithm: sequence(oid("1.3.101.113")) }), /don't match/u);
 });
@@ -32,27 +35,40 @@ test("the common name is the subject's last one, and no other attribute", () => 
     sequence(element(Tag.set, organization, attribute("2.5.4.3", "bob"), organization)),
     sequence(element(Tag.set, organization)),
   ];
-  assert.deepEqual(subjects.map((subject) => read({ subject }).commonName), ["ann", "bob", ""]);
+  assert.deepEqual(
+    subjects.map((subject) => read({ subject }).commonName),
+    ["ann", "bob", ""],
+  );
 });
 
 test("each type of string is decoded exactly, and has only its own characters", () => {
   const types: [tag: number, valid: Record<string, string>, invalid: string[]][] = [
-    [Tag.utf8String, { "\xc3\xa9": "é", "\xef\xbb\xbfroot": "\ufeffroot", "root\0 ": "root\0 " }, ["\xe9"]],
+    [
+      Tag.utf8String,
+      { "\xc3\xa9": "é", "\xef\xbb\xbfroot": "\ufeffroot", "root\0 ": "root\0 " },
+      ["\xe9"],
+    ],
     [Tag.printableString, { "aZ9 '()+,./:=?*&-": "aZ9 '()+,./:=?*&-" }, ["a_", "a@", "\xe9"]],
     [Tag.numericString, { "0 9": "0 9" }, ["1a"]],
     [Tag.ia5String, { "a_@": "a_@" }, ["\xe9"]],
     [Tag.t61String, { "\xe9": "é" }, []],
-    [Tag.bmpString, { "\0a\x4e\x2d": "a中", "\0a\0b\0\0": "ab", "\0\0\0a": "\0a" }, ["a", "\xd8\0", "\xfd\xd0", "\xff\xfe", "\xd8\0\xdc\0"]],
+    [
+      Tag.bmpString,
+      { "\0a\x4e\x2d": "a中", "\0a\0b\0\0": "ab", "\0\0\0a": "\0a" },
+      ["a", "\xd8\0", "\xfd\xd0", "\xff\xfe", "\xd8\0\xdc\0"],
+    ],
     [Tag.sequence, {}, [""]],
     [Tag.bitString, {}, ["\0a"]],
   ];
   for (const [tag, valid, invalid] of types) {
-    const decode = (bytes: string) => readName(new Der(name(element(tag, bytes))).next()).get("2.5.4.3");
+    const decode = (bytes: string) =>
+      readName(new Der(name(element(tag, bytes))).next()).get("2.5.4.3");
     assert.deepEqual(Object.keys(valid).map(decode), Object.values(valid));
     for (const bytes of invalid) assert.throws(() => decode(bytes), Error, `${tag} ${bytes}`);
   }
   const odd = name(element(Tag.printableString, "_"));
-  for (const fields of [{ issuer: odd }, { subject: odd }]) assert.throws(() => read(fields), /invalid character/u);
+  for (const fields of [{ issuer: odd }, { subject: odd }])
+    assert.throws(() => read(fields), /invalid character/u);
 });
 
 test("a time must exist, and a year with two digits is between 1950 and 2049", () => {

@@ -3,11 +3,22 @@ import { test } from "node:test";
 import { CERTIFICATES_MAX, checkCost, NAME_PRODUCT_MAX, USAGE_BYTES_MAX } from "./cost.ts";
 import { Tag } from "./der.ts";
 import { element, field, sequence } from "./testing/asn1.ts";
-import { certificate, extension, type ExtensionName, name, rsaKey } from "./testing/certificates.ts";
+import {
+  certificate,
+  extension,
+  type ExtensionName,
+  name,
+  rsaKey,
+} from "./testing/certificates.ts";
 import { COSTLY_CHAINS, LOOPBACK } from "./testing/costly.ts";
 
 const having = (id: ExtensionName, value: Buffer): Buffer =>
-  certificate({ subject: name(), version: 1, uniqueIds: element(Tag.field + 1), extensions: [extension(id, value, true)] });
+  certificate({
+    subject: name(),
+    version: 1,
+    uniqueIds: element(Tag.field + 1),
+    extensions: [extension(id, value, true)],
+  });
 
 test("a costly certificate is refused at any place of a chain", () => {
   checkCost(Array.from({ length: CERTIFICATES_MAX }, () => certificate()));
@@ -15,7 +26,11 @@ test("a costly certificate is refused at any place of a chain", () => {
     assert.throws(() => checkCost(chain), reason);
     assert.throws(() => checkCost([LOOPBACK, ...chain, LOOPBACK]), reason);
   }
-  const others = [certificate({ issuer: name(sequence()) }), certificate({ keyInfo: rsaKey(3n, 2n ** 64n) }), sequence(sequence())];
+  const others = [
+    certificate({ issuer: name(sequence()) }),
+    certificate({ keyInfo: rsaKey(3n, 2n ** 64n) }),
+    sequence(sequence()),
+  ];
   for (const der of others) assert.throws(() => checkCost([der]), /x509: /u);
 });
 

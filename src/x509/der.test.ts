@@ -6,7 +6,11 @@ const der = (hex: string): Der => new Der(Buffer.from(hex, "hex"));
 const zeros = (count: number): string => "00".repeat(count);
 
 /** Inputs are in hexadecimal. */
-function reads(read: (element: Der) => unknown, valid: Record<string, unknown>, invalid: string[]): void {
+function reads(
+  read: (element: Der) => unknown,
+  valid: Record<string, unknown>,
+  invalid: string[],
+): void {
   for (const [hex, value] of Object.entries(valid)) assert.equal(read(der(hex)), value, hex);
   for (const hex of invalid) assert.throws(() => read(der(hex)), /^Error: x509: \w/u, hex);
 }
@@ -17,7 +21,9 @@ test("a length has its shortest form, and the content is complete", () => {
     assert.equal(encodeDer(4, Buffer.alloc(length)).toString("hex"), head + zeros(length));
     assert.equal(der(`${head}${zeros(length)}ff`).next().bytes.length, length);
   }
-  const padded = ["0480", "04817f", "04820080", "048701", "1f01", "bf01"].map((head) => head + zeros(200));
+  const padded = ["0480", "04817f", "04820080", "048701", "1f01", "bf01"].map(
+    (head) => head + zeros(200),
+  );
   reads((each) => each.next(), {}, ["", "04", "0401", "0481", "048201", ...padded]);
 });
 
@@ -50,7 +56,13 @@ test("an IA5String has only ASCII characters", () => {
 });
 
 test("the numbers of an identifier are complete, unpadded and below 2^31", () => {
-  const valid = { "27": "0.39", "2a00": "1.2.0", "8837": "2.999", "55818000": "2.5.16384", "2a87ffffff7f": "1.2.2147483647" };
+  const valid = {
+    "27": "0.39",
+    "2a00": "1.2.0",
+    "8837": "2.999",
+    "55818000": "2.5.16384",
+    "2a87ffffff7f": "1.2.2147483647",
+  };
   reads((each) => each.asOid(), valid, ["", "2a81", "2a8001", "2a8880808000"]);
   assert.equal(der("2a8880808000").asOid(Infinity), "1.2.2147483648");
 });

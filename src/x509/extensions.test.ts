@@ -7,7 +7,12 @@ import { extension, type ExtensionName, generalName, TRUE } from "./testing/cert
 
 const read = (...list: Buffer[]): Extensions => readExtensions(new Der(Buffer.concat(list)).rest());
 const bits = (hex: string): Buffer => element(Tag.bitString, Buffer.from(hex, "hex"));
-const [A, B, DNS, URI] = [oid("1.2.3"), oid("1.2.4"), generalName("dns:a"), generalName("uri:x://a")];
+const [A, B, DNS, URI] = [
+  oid("1.2.3"),
+  oid("1.2.4"),
+  generalName("dns:a"),
+  generalName("uri:x://a"),
+];
 const DIRECTORY_NAME = field(4, sequence());
 const NONE = { dns: [], emails: [], uris: [], ips: [] };
 const ONLY_A = { ...NONE, dns: ["a"] };
@@ -18,17 +23,45 @@ const VALID: readonly [ExtensionName, Buffer, Partial<Extensions>][] = [
   ["keyUsage", bits("00fb"), { maySignCertificates: false }],
   ["keyUsage", bits("070080"), { maySignCertificates: false }],
   ["keyUsage", bits("00"), { maySignCertificates: true }],
-  ["altNames", sequence(DNS, DIRECTORY_NAME), { altNames: ONLY_A, altNamesHex: "3007820161a4023000" }],
+  [
+    "altNames",
+    sequence(DNS, DIRECTORY_NAME),
+    { altNames: ONLY_A, altNamesHex: "3007820161a4023000" },
+  ],
   ["basicConstraints", sequence(), { isAuthority: false, pathLengthMax: Infinity }],
-  ["basicConstraints", sequence(element(Tag.boolean, "\0"), integer(2)), { isAuthority: false, pathLengthMax: 2 }],
+  [
+    "basicConstraints",
+    sequence(element(Tag.boolean, "\0"), integer(2)),
+    { isAuthority: false, pathLengthMax: 2 },
+  ],
   ["basicConstraints", sequence(TRUE, integer(0)), { isAuthority: true, pathLengthMax: 0 }],
-  ["nameConstraints", sequence(field(0, sequence(DNS))), { nameConstraints: { permitted: ONLY_A, excluded: NONE } }],
-  ["nameConstraints", sequence(field(1, sequence(DNS))), { nameConstraints: { permitted: NONE, excluded: ONLY_A } }],
+  [
+    "nameConstraints",
+    sequence(field(0, sequence(DNS))),
+    { nameConstraints: { permitted: ONLY_A, excluded: NONE } },
+  ],
+  [
+    "nameConstraints",
+    sequence(field(1, sequence(DNS))),
+    { nameConstraints: { permitted: NONE, excluded: ONLY_A } },
+  ],
   ["distributionPoints", sequence(sequence(), sequence(field(0, field(0, URI, DNS)))), {}],
-  ["policies", sequence(sequence(A), sequence(oid("1.2.2147483648"))), { policies: ["2a03", "2a8880808000"] }],
+  [
+    "policies",
+    sequence(sequence(A), sequence(oid("1.2.2147483648"))),
+    { policies: ["2a03", "2a8880808000"] },
+  ],
   ["policyMappings", sequence(sequence(A, B)), { policyMappings: [["2a03", "2a04"]] }],
-  ["policyConstraints", sequence(integer(0, Tag.field)), { requireExplicitPolicy: 0, inhibitPolicyMapping: Infinity }],
-  ["policyConstraints", sequence(integer(2, Tag.field + 1)), { requireExplicitPolicy: Infinity, inhibitPolicyMapping: 2 }],
+  [
+    "policyConstraints",
+    sequence(integer(0, Tag.field)),
+    { requireExplicitPolicy: 0, inhibitPolicyMapping: Infinity },
+  ],
+  [
+    "policyConstraints",
+    sequence(integer(2, Tag.field + 1)),
+    { requireExplicitPolicy: Infinity, inhibitPolicyMapping: 2 },
+  ],
   ["inhibitAnyPolicy", integer(1), { inhibitAnyPolicy: 1 }],
   ["inhibitAnyPolicy", integer(-1), { inhibitAnyPolicy: Infinity }],
   ["extendedUsages", sequence(A, B), { extendedUsages: ["1.2.3", "1.2.4"] }],
@@ -72,7 +105,8 @@ test("malformed content is refused, even if no rule uses it", () => {
     ["infoAccess", sequence(sequence(element(Tag.oid), URI))],
     ["infoAccess", sequence(sequence(A, cutOff))],
   ];
-  for (const [name, value] of invalid) assert.throws(() => read(extension(name, value)), /x509: \w/u, name);
+  for (const [name, value] of invalid)
+    assert.throws(() => read(extension(name, value)), /x509: \w/u, name);
 });
 
 test("what is not understood counts only if it is critical, whichever extension follows", () => {
@@ -82,7 +116,8 @@ test("what is not understood counts only if it is critical, whichever extension 
     ["nameConstraints", sequence(field(0, sequence(DNS)), field(1, sequence(DIRECTORY_NAME)))],
   ];
   for (const [name, value] of unknown) {
-    const next = name === "altNames" ? extension("unknown", TRUE) : extension("altNames", sequence(DNS));
+    const next =
+      name === "altNames" ? extension("unknown", TRUE) : extension("altNames", sequence(DNS));
     for (const isCritical of [true, false]) {
       assert.equal(read(extension(name, value, isCritical), next).hasUnhandledCritical, isCritical);
     }

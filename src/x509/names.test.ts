@@ -5,8 +5,13 @@ import { countNames, forbiddenName, hostError, readAltNames, readSubtrees } from
 import { generalName } from "./testing/certificates.ts";
 
 const words = (text: string): string[] => (text === "" ? [] : text.split(" "));
-const entries = (text: string): Der[] => words(text).map((each) => new Der(generalName(each)).next());
-const [V6, MAPPED, ALL_ONES] = ["1".padStart(32, "0"), "ffff0a000001".padStart(32, "0"), "f".repeat(32)];
+const entries = (text: string): Der[] =>
+  words(text).map((each) => new Der(generalName(each)).next());
+const [V6, MAPPED, ALL_ONES] = [
+  "1".padStart(32, "0"),
+  "ffff0a000001".padStart(32, "0"),
+  "f".repeat(32),
+];
 
 function forbidden(names: string, permitted: string, excluded = ""): string | undefined {
   return forbiddenName(readAltNames(entries(names)), {
@@ -16,8 +21,16 @@ function forbidden(names: string, permitted: string, excluded = ""): string | un
 }
 
 const HOSTS: readonly [names: string, covered: string, others: string][] = [
-  ["dns:x dns:Db.Corp.com", "db.corp.com DB.corp.COM db.corp.com. x x.", "corp.com a.db.corp.com adb.corp.com db.corp.co db.corp.com.."],
-  ["dns:*.corp.com", "a.corp.com A-1.corp.com. _a.corp.com *.corp.com", "corp.com .corp.com a.b.corp.com a.evilcorp.com -a.corp.com a!b.corp.com"],
+  [
+    "dns:x dns:Db.Corp.com",
+    "db.corp.com DB.corp.COM db.corp.com. x x.",
+    "corp.com a.db.corp.com adb.corp.com db.corp.co db.corp.com..",
+  ],
+  [
+    "dns:*.corp.com",
+    "a.corp.com A-1.corp.com. _a.corp.com *.corp.com",
+    "corp.com .corp.com a.b.corp.com a.evilcorp.com -a.corp.com a!b.corp.com",
+  ],
   ["dns:a*.corp.com dns:a.*.com dns:*", "*", "ab.corp.com a.corp.com com"],
   ["dns:*.a! dns:*.-a dns:b!", "b!", "b.a! b.-a b!."],
   ["dns:corp.com. dns:. dns:k", "corp.com. K", "corp.com . \u212a"],
@@ -43,15 +56,30 @@ test("the error for a host lists the SANs of its kind", () => {
 });
 
 const SUBTREES: readonly [kind: string, subtree: string, inside: string, outside: string][] = [
-  ["dns", "Corp.com", "corp.com CORP.com a.b.corp.com *.corp.com", "evilcorp.com corp.com.evil com other.com *.org"],
+  [
+    "dns",
+    "Corp.com",
+    "corp.com CORP.com a.b.corp.com *.corp.com",
+    "evilcorp.com corp.com.evil com other.com *.org",
+  ],
   ["dns", ".corp.com", "a.corp.com a.b.corp.com", "corp.com evilcorp.com"],
   ["dns", "com", "com *.com", "* a*b"],
   ["dns", "a.com", "a.com", "b*.com"],
   ["dns", "", "a corp.com", ""],
-  ["uri", "corp.com", "x://corp.com/a x://u@a.corp.com:1", "x://evilcorp.com x://corp.com@evil x://evil/corp.com"],
+  [
+    "uri",
+    "corp.com",
+    "x://corp.com/a x://u@a.corp.com:1",
+    "x://evilcorp.com x://corp.com@evil x://evil/corp.com",
+  ],
   ["uri", ".corp.com", "x://a.corp.com", "x://corp.com"],
   ["email", "corp.com", "a@corp.com a.b@c.CORP.com", "a@evilcorp.com corp.com@evil"],
-  ["email", "ann@Corp.com", "ann@corp.com ann@CORP.com", "Ann@corp.com joann@corp.com ann@a.corp.com"],
+  [
+    "email",
+    "ann@Corp.com",
+    "ann@corp.com ann@CORP.com",
+    "Ann@corp.com joann@corp.com ann@a.corp.com",
+  ],
   ["ip", "0a000000ff800000", "0a000000 0a7fffff", `0a800000 09ffffff ${V6} ${MAPPED}`],
   ["ip", "0a000001ffffffff", "0a000001", "0a000000 0a000003"],
   ["ip", "0".repeat(16), "00000000 ffffffff", `${V6} ${MAPPED}`],
@@ -64,7 +92,9 @@ test("a permitted subtree allows the names inside it, and an excluded one those 
     // One subtree that matches is enough.
     const subtrees = `${kind}:${kind === "ip" ? "c0000000ff000000" : "unused"} ${kind}:${subtree}`;
     const allowed = (permitted: string, excluded: string): string[] =>
-      [...words(inside), ...words(outside)].filter((name) => forbidden(`${kind}:${name}`, permitted, excluded) === undefined);
+      [...words(inside), ...words(outside)].filter(
+        (name) => forbidden(`${kind}:${name}`, permitted, excluded) === undefined,
+      );
     assert.deepEqual(allowed(subtrees, ""), words(inside));
     assert.deepEqual(allowed("", subtrees), words(outside));
   }
@@ -90,8 +120,9 @@ test("an exclusion beats a permission, and also hits a wildcard that could match
 
 test("a name that constraints cannot judge is forbidden", () => {
   const hosts = "dns:a. dns:.a dns:a..b dns:a\0 uri:urn:a uri:x://10.0.0.1 uri:x://10.0.0.1:1";
-  const others = 'uri:x://[::1] uri:x://[fe80::1%25a]:1 email:a email:@a email:a..b@c email:a@b. email:"a@b email:a@b\nc';
-  for (const name of words(`${hosts} ${others}`)) assert.notEqual(forbidden(name, ""), undefined, name);
+  const others = 'email:a email:@a email:a..b@c email:a@b. email:"a@b email:a@b\nc';
+  for (const name of words(`${hosts} uri:x://[::1] uri:x://[fe80::1%25a]:1 ${others}`))
+    assert.notEqual(forbidden(name, ""), undefined, name);
 });
 
 test("as in Go, a network with host bits permits lower addresses only if it is the lowest", () => {
@@ -101,7 +132,9 @@ test("as in Go, a network with host bits permits lower addresses only if it is t
 });
 
 test("malformed names and subtrees are refused", () => {
-  for (const name of words("ip: ip:0a00000001 dns:\xe9 email:\xe9 uri::x uri:x://a..b uri:x://a./")) {
+  for (const name of words(
+    "ip: ip:0a00000001 dns:\xe9 email:\xe9 uri::x uri:x://a..b uri:x://a./",
+  )) {
     assert.throws(() => readAltNames(entries(name)), /x509: \w/u, name);
   }
   const texts = "dns:. dns:..a dns:a. dns:a..b email:a. email:@a email:a@.b uri:a. uri:10.0.0.1";

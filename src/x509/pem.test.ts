@@ -3,7 +3,14 @@ import { generateKeyPairSync } from "node:crypto";
 import { test } from "node:test";
 import type { Certificate } from "./certificate.ts";
 import { certificatesPem, privateKeyPem } from "./openssl.ts";
-import { parseCertificate, parseOwnChain, parsePrivateKey, parseRoots, pemBlocks, pemText } from "./pem.ts";
+import {
+  parseCertificate,
+  parseOwnChain,
+  parsePrivateKey,
+  parseRoots,
+  pemBlocks,
+  pemText,
+} from "./pem.ts";
 import { oid } from "./testing/asn1.ts";
 import { certificate, extension, keyOf, pem, publicKey } from "./testing/certificates.ts";
 
@@ -11,7 +18,10 @@ const [A, B] = [certificate({ subject: "a" }), certificate({ subject: "b" })];
 const KEY = privateKeyPem(keyOf("a"));
 const BLOCK = "-----BEGIN A B-----\nYQ==\n-----END A B-----\n";
 const NEXT = pemText({ label: "NEXT", der: Buffer.from("bcd") });
-const blocksOf = (text: string): string => pemBlocks(text).map(({ label, der }) => `${label}:${String(der)}`).join();
+const blocksOf = (text: string): string =>
+  pemBlocks(text)
+    .map(({ label, der }) => `${label}:${String(der)}`)
+    .join();
 const namesOf = (list: Certificate[]): string => list.map(({ commonName }) => commonName).join();
 
 test("a block may have headers, blanks, CRLF and text around it", () => {
@@ -22,13 +32,22 @@ test("a block may have headers, blanks, CRLF and text around it", () => {
     `-----BEGIN CUT-----\nYQ==\n${BLOCK}`,
     `\n-----END ${BLOCK}`,
     `# -----BEGIN A-----\n-----END A:\n${BLOCK}`,
-  ]) assert.equal(blocksOf(text + NEXT), "A B:a,NEXT:bcd", text);
+  ])
+    assert.equal(blocksOf(text + NEXT), "A B:a,NEXT:bcd", text);
   assert.equal(blocksOf(BLOCK.trimEnd()), "A B:a");
   assert.equal(blocksOf(BLOCK.replace("YQ==\n", "")), "A B:");
 });
 
 test("a block that is commented out, indented or damaged is ignored, but not the next one", () => {
-  const contents = ["YQ=", "Y===", "Y=Q=", "!Q==", "YQ==YQ==", "Name: a", "Name: -----BEGIN \nYQ=="];
+  const contents = [
+    "YQ=",
+    "Y===",
+    "Y=Q=",
+    "!Q==",
+    "YQ==YQ==",
+    "Name: a",
+    "Name: -----BEGIN \nYQ==",
+  ];
   for (const text of [
     `#${BLOCK}`,
     ` ${BLOCK}`,
@@ -38,7 +57,8 @@ test("a block that is commented out, indented or damaged is ignored, but not the
     BLOCK.replace("==\n", "=="),
     `${BLOCK.trimEnd()}x\n`,
     ...contents.map((content) => BLOCK.replace("YQ==", content)),
-  ]) assert.equal(blocksOf(text + NEXT), "NEXT:bcd", text);
+  ])
+    assert.equal(blocksOf(text + NEXT), "NEXT:bcd", text);
 });
 
 test("as in Go, an END line that looks like a header ends the file", () => {
@@ -56,7 +76,11 @@ test("a certificate is exactly its bytes, even if they contain another one", () 
 
 test("a bundle has certificates of any label, no invalid one, and may be commented out", () => {
   const labelled = pemText({ label: "OTHER", der: B });
-  assert.deepEqual([pem(A) + KEY + labelled, labelled, `#${pem(A)}`].map(parseRoots).map(namesOf), ["a,b", "b", ""]);
+  assert.deepEqual([pem(A) + KEY + labelled, labelled, `#${pem(A)}`].map(parseRoots).map(namesOf), [
+    "a,b",
+    "b",
+    "",
+  ]);
   const invalid = pemText({ label: "X509 CERTIFICATE", der: certificate({ version: 4 }) });
   assert.throws(() => parseRoots(pem(A) + invalid), /invalid version/u);
   for (const text of ["", KEY]) assert.throws(() => parseRoots(text), /no PEM certificate/u);
@@ -85,5 +109,6 @@ test("the first private key counts, in any format and whatever its label says", 
     "ENCRYPTED PRIVATE KEY": /is encrypted/u,
     "PRIVATE KEYS": /no PEM private key/u,
     "NONPRIVATE KEY": /no PEM private key/u,
-  })) assert.throws(() => parsePrivateKey(pemText({ label, der: A })), reason);
+  }))
+    assert.throws(() => parsePrivateKey(pemText({ label, der: A })), reason);
 });

@@ -7,7 +7,9 @@ import { readSentChain } from "./sent-chain.ts";
 import { AUTHORITY, certificate } from "./testing/certificates.ts";
 import { echoServer, LOOPBACK, presenting } from "./testing/costly.ts";
 
-const [UNUSED, ROOT] = ["unused", "root"].map((subject) => certificate({ subject, extensions: [AUTHORITY] }));
+const [UNUSED, ROOT] = ["unused", "root"].map((subject) =>
+  certificate({ subject, extensions: [AUTHORITY] }),
+);
 
 async function connect(port: number): Promise<tls.TLSSocket> {
   const ciphers = `${tls.DEFAULT_CIPHERS}:${SECURITY_LEVEL}`;
@@ -35,7 +37,9 @@ test("the certificates can neither change by renegotiation nor be compressed", a
   const options = { ...presenting([LOOPBACK]), secureOptions: secureOptions() };
   await using server = await echoServer({ ...options, maxVersion: "TLSv1.2" });
   const socket = await connect(server.port);
-  const error = await new Promise((resolve) => socket.on("error", resolve).renegotiate({}, resolve));
+  const error = await new Promise((resolve) =>
+    socket.on("error", resolve).renegotiate({}, resolve),
+  );
   socket.destroy();
   assert.match(String(error), /no renegotiation/u);
   // Node's own OpenSSL does not compress by default, so only the bit can be checked.

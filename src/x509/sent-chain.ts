@@ -10,7 +10,10 @@ const FREEING_NODE = { major: 26, minor: 10 };
  * path that OpenSSL has found among them.
  * @throws Error if Go would not parse one.
  */
-export function readSentChain(socket: TLSSocket, nodeVersion = process.versions.node): Certificate[] {
+export function readSentChain(
+  socket: TLSSocket,
+  nodeVersion = process.versions.node,
+): Certificate[] {
   const [major = 0, minor = 0] = nodeVersion.split(".").map(Number);
   const sent = [];
   if ((major - FREEING_NODE.major || minor - FREEING_NODE.minor) >= 0) {

@@ -12,7 +12,8 @@ const sealed = (content: Buffer, sequence: number, type = 22): Buffer =>
 
 /** With TLS 1.3 it has a context, and each certificate has extensions. */
 function certificates(chain: readonly Buffer[], isTls13 = false): Buffer {
-  const extra = (lengthBytes: number): Buffer => isTls13 ? withLength(lengthBytes, Buffer.of(7, 7, 7)) : Buffer.of();
+  const extra = (lengthBytes: number): Buffer =>
+    isTls13 ? withLength(lengthBytes, Buffer.of(7, 7, 7)) : Buffer.of();
   const list = Buffer.concat(chain.flatMap((der) => [withLength(3, der), extra(2)]));
   return withLength(3, Buffer.concat([extra(1), withLength(3, list)]), 11);
 }
@@ -25,15 +26,24 @@ function isDoneAfter(chunks: readonly Buffer[], isTls13 = false, side: Side = "s
 }
 
 function split(bytes: Buffer, size: number): Buffer[] {
-  return Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) => bytes.subarray(at * size, (at + 1) * size));
+  return Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>
+    bytes.subarray(at * size, (at + 1) * size),
+  );
 }
 
 test("every certificate is checked, however messages and records are split", () => {
   for (const isTls13 of [false, true]) {
-    for (const [recordBytes, chunkBytes] of [[3, 9999], [9999, 1], [50, 7]] as const) {
+    for (const [recordBytes, chunkBytes] of [
+      [3, 9999],
+      [9999, 1],
+      [50, 7],
+    ] as const) {
       const chunks = (...chain: Buffer[]): Buffer[] => {
         const parts = split(Buffer.concat([message(8), certificates(chain, isTls13)]), recordBytes);
-        return split(Buffer.concat(parts.map((part, at) => (isTls13 ? sealed(part, at) : record(part)))), chunkBytes);
+        return split(
+          Buffer.concat(parts.map((part, at) => (isTls13 ? sealed(part, at) : record(part)))),
+          chunkBytes,
+        );
       };
       assert.ok(isDoneAfter(chunks(LOOPBACK, LOOPBACK), isTls13));
       assert.ok(!isDoneAfter(chunks(LOOPBACK).slice(0, -1), isTls13));
@@ -43,7 +53,10 @@ test("every certificate is checked, however messages and records are split", () 
 });
 
 test("only the usual messages may precede the certificates, and anything may follow them", () => {
-  for (const [side, usual] of [["client", [1]], ["server", [2, 8, 13]]] as const) {
+  for (const [side, usual] of [
+    ["client", [1]],
+    ["server", [2, 8, 13]],
+  ] as const) {
     for (const type of [0, 1, 2, 4, 8, 13, 20, 25]) {
       const send = () => isDoneAfter([record(message(type))], false, side);
       if (usual.some((each) => each === type)) assert.equal(send(), false);
@@ -68,6 +81,8 @@ test("certificates in a record that OpenSSL would skip do not satisfy the filter
 
 test("the filter knows where the current record ends", () => {
   const filter = new CertificateFilter("client");
-  const missing = split(record(message(1)), 1).map((byte) => (filter.push(byte), filter.missingBytes));
+  const missing = split(record(message(1)), 1).map(
+    (byte) => (filter.push(byte), filter.missingBytes),
+  );
   assert.deepEqual(missing, [4, 3, 2, 1, 4, 3, 2, 1, 5]);
 });

@@ -17,13 +17,23 @@ async function outcomeOf(client: Buffer | tls.SecureContextOptions): Promise<str
   await once(server.listen(0, "127.0.0.1"), "listening");
   const address = { host: "127.0.0.1", port: (server.address() as net.AddressInfo).port };
   const isRaw = Buffer.isBuffer(client);
-  const socket = isRaw ? net.connect(address) : tls.connect({ ...address, ...client, rejectUnauthorized: false });
-  socket.on("error", () => {}).resume().write(isRaw ? client : "data");
+  const socket = isRaw
+    ? net.connect(address)
+    : tls.connect({ ...address, ...client, rejectUnauthorized: false });
+  socket
+    .on("error", () => {})
+    .resume()
+    .write(isRaw ? client : "data");
   const [raw] = (await once(server, "connection")) as [net.Socket];
   const [hello] = (await once(raw, "data")) as [Buffer];
   raw.pause().unshift(hello);
   const stream = new tls.TLSSocket(raw, { isServer: true, secureContext, requestCert: true });
-  meterHandshake(stream, { remote: "client", hello, takeTurn: setImmediate, fail: (error) => stream.destroy(error) });
+  meterHandshake(stream, {
+    remote: "client",
+    hello,
+    takeTurn: setImmediate,
+    fail: (error) => stream.destroy(error),
+  });
   const outcome = await once(stream, "data").then(String, String);
   const listeners = stream.destroyed ? 0 : stream.listenerCount("keylog");
   stream.destroy();
@@ -34,7 +44,8 @@ async function outcomeOf(client: Buffer | tls.SecureContextOptions): Promise<str
 for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
   test(`${maxVersion}: a client's certificates must be cheap and fit into 16 KiB`, async () => {
     const present = (...chain: Buffer[]) => outcomeOf({ ...presenting(chain), maxVersion });
-    const padded = (bytes: number) => certificate({ extensions: [extension("unknown", Buffer.alloc(bytes))] });
+    const padded = (bytes: number) =>
+      certificate({ extensions: [extension("unknown", Buffer.alloc(bytes))] });
     assert.equal(await present(padded(13_000)), "data");
     assert.match(await present(padded(16_000)), /larger than 16384 bytes \(the remote/u);
     assert.match(await present(...COSTLY_CHAINS[0]![1]), /client certificate: x509: invalid CRL/u);
@@ -44,11 +55,17 @@ for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
 test("the first bytes are counted and filtered too, and may have no certificates", async () => {
   assert.match(await outcomeOf(record(Buffer.alloc(HANDSHAKE_BYTES_MAX.client - 5))), /larger/u);
   assert.match(await outcomeOf(record(Buffer.of(25, 0, 0, 0))), /certificate: unexpected message/u);
-  assert.match(await outcomeOf(record(Buffer.of(11, 0, 0, 3, 0, 0, 0))), /tls: unexpected message/u);
+  assert.match(
+    await outcomeOf(record(Buffer.of(11, 0, 0, 3, 0, 0, 0))),
+    /tls: unexpected message/u,
+  );
 });
 
 test("a socket without a handle lacks every private member", () => {
   const missing = missingHandleMembers(new net.Socket() as tls.TLSSocket);
   const members = ["fd", "readStart", "readStop", "receive", "enableKeylogCallback"];
-  assert.deepEqual(missing, members.map((member) => `_handle.${member}`));
+  assert.deepEqual(
+    missing,
+    members.map((member) => `_handle.${member}`),
+  );
 });

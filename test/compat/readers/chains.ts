@@ -21,7 +21,7 @@ export interface Chain {
   readonly key: number;
 }
 
-/** With this share, every rule decides about once in 400 chains or more often. */
+/** With this share, the rarest rules decide about once in 500 chains. */
 const NEAR_MISS_SHARE = 0.4;
 
 const HOSTS = [

@@ -52,4 +52,3 @@ function ecdsaNumbers(key: KeyObject) {
 function unsigned(bytes: Buffer): bigint {
   return BigInt(`0x${bytes.toString("hex")}`);
 }
-

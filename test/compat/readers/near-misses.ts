@@ -4,7 +4,15 @@
 import { constants, sign } from "node:crypto";
 import { Tag } from "../../../src/x509/der.ts";
 import { element, field, integer, oid, sequence } from "../../../src/x509/testing/asn1.ts";
-import { altNames, AUTHORITY, certificate, constraints, extension, type Fields, name } from "../../../src/x509/testing/certificates.ts";
+import {
+  altNames,
+  AUTHORITY,
+  certificate,
+  constraints,
+  extension,
+  type Fields,
+  name,
+} from "../../../src/x509/testing/certificates.ts";
 import { ODD_TIMES } from "./certificates.ts";
 import type { Choices } from "./choices.ts";
 import { KEYS, ORDINARY_KEYS, signEcdsa } from "./keys.ts";
@@ -17,7 +25,8 @@ const DOMAINS = ["a.test", "A.test", "ba.test", "b.a.test", "*.test"];
 const [POLICY, OTHER_POLICY, ANY_POLICY] = ["1.2.3", "1.2.4", "2.5.29.32.0"];
 const OWN_NAME = altNames("dns:a.test");
 
-const rsaKeyOf = (bits: number) => KEYS.find(({ privateKey }) => privateKey.asymmetricKeyDetails!.modulusLength === bits)!;
+const rsaKeyOf = (bits: number) =>
+  KEYS.find(({ privateKey }) => privateKey.asymmetricKeyDetails!.modulusLength === bits)!;
 const having = (...extensions: Buffer[]): Fields => ({ extensions: [AUTHORITY, ...extensions] });
 const policy = (id: string): Buffer => extension("policies", sequence(sequence(oid(id))));
 const anywhere = (c: Choices, fields: Fields): Changes => ({ [c.below(ROOT + 1)]: fields });
@@ -66,7 +75,12 @@ function issuer(c: Choices): Changes {
   const algorithm = sequence(oid("1.2.840.113549.1.1.11"), element(Tag.null));
   return c.pick<Changes>([
     { 1: { algorithm, sign: (signed) => sign("sha256", signed, privateKey) }, 2: { keyInfo } },
-    { 1: { algorithm: sequence(oid("1.2.840.10045.4.1")), sign: (signed) => signEcdsa("sha1", signed, 2) } },
+    {
+      1: {
+        algorithm: sequence(oid("1.2.840.10045.4.1")),
+        sign: (signed) => signEcdsa("sha1", signed, 2),
+      },
+    },
     signedWithPss(c.pick([31, 32, 33])),
     // The root occurs twice in the path.
     { 0: { ...signedBy(ROOT), subject: `${ROOT}`, issuer: `${ROOT}`, extensions: [] }, key: ROOT },
@@ -77,7 +91,13 @@ function issuer(c: Choices): Changes {
 
 const ASPECTS: readonly ((c: Choices) => Changes)[] = [
   (c) => constrained(c, "dns", [...DOMAINS, "b..a.test"], ["a.test", "a.test", ".a.test"]),
-  (c) => constrained(c, "uri", [...DOMAINS, "10.0.0.1"].map((host) => `x://${host}`), ["a.test", ".a.test"]),
+  (c) =>
+    constrained(
+      c,
+      "uri",
+      [...DOMAINS, "10.0.0.1"].map((host) => `x://${host}`),
+      ["a.test", ".a.test"],
+    ),
   (c) => constrained(c, "email", ["x@a.test", "X@a.test", "x@ba.test"], ["a.test", "x@A.test"]),
   (c) => constrained(c, "ip", ["0a000000", "0a7fffff", "0a800000"], ["0a000000ff800000"]),
   (c) => ({
@@ -85,18 +105,28 @@ const ASPECTS: readonly ((c: Choices) => Changes)[] = [
     host: c.pick(["a.test", "ba.test", "b.a.test", "test", "10.0.0.1", "10.0.0.2"]),
   }),
   (c) => ({ key: ORDINARY_KEYS + c.below(KEYS.length - ORDINARY_KEYS) }),
-  (c) => c.pick<Changes>([
-    { [c.pick([1, ROOT])]: { version: c.pick([1, 2]) } },
-    { 0: { version: 4 } },
-    anywhere(c, { serial: integer(-1) }),
-    anywhere(c, having(AUTHORITY)),
-  ]),
-  (c) => c.pick<Changes>([
-    { 0: { subject: name(element(Tag.printableString, c.pick(["a*", "a_"]))) } },
-    // A UniversalString.
-    { 0: { subject: name(element(0x1c, "\0\0\0a")) } },
-    { 1: having(extension("nameConstraints", sequence(field(1, sequence(field(4, name())))), c.chance(0.5))) },
-  ]),
+  (c) =>
+    c.pick<Changes>([
+      { [c.pick([1, ROOT])]: { version: c.pick([1, 2]) } },
+      { 0: { version: 4 } },
+      anywhere(c, { serial: integer(-1) }),
+      anywhere(c, having(AUTHORITY)),
+    ]),
+  (c) =>
+    c.pick<Changes>([
+      { 0: { subject: name(element(Tag.printableString, c.pick(["a*", "a_"]))) } },
+      // A UniversalString.
+      { 0: { subject: name(element(0x1c, "\0\0\0a")) } },
+      {
+        1: having(
+          extension(
+            "nameConstraints",
+            sequence(field(1, sequence(field(4, name())))),
+            c.chance(0.5),
+          ),
+        ),
+      },
+    ]),
   policies,
   time,
   issuer,

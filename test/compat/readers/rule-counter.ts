@@ -45,14 +45,20 @@ async function loadCopy(): Promise<Verifier> {
       return { source: switchable(url), format: "module-typescript", shortCircuit: true };
     },
   });
-  const modules = ["certificate", "names", "verify"].map((name) => import(`${FOLDER}${name}.ts${COPY}`));
+  const modules = ["certificate", "names", "verify"].map(
+    (name) => import(`${FOLDER}${name}.ts${COPY}`),
+  );
   return Object.assign({}, ...(await Promise.all(modules).finally(() => hooks.deregister())));
 }
 
 /** A process can have one counter. */
 export class RuleCounter {
   /** For each rule, the number of chains that it alone has refused. */
-  readonly counts = new Map(Object.values(RULES).flatMap(Object.keys).map((name) => [name, 0]));
+  readonly counts = new Map(
+    Object.values(RULES)
+      .flatMap(Object.keys)
+      .map((name) => [name, 0]),
+  );
   readonly #verifier: Verifier;
   /** The rules that have made a difference to an expression. No other can decide. */
   readonly #applied = new Set<string>();
@@ -89,14 +95,17 @@ export class RuleCounter {
   #trusts({ sent, roots, usage, host, nowMs }: Chain, ruleOff: string): boolean {
     const verifier = this.#verifier;
     const read = (text: string) => {
-      if (!this.#parsed.has(text)) this.#parsed.set(text, new X509Certificate(Buffer.from(text, "base64")));
+      if (!this.#parsed.has(text))
+        this.#parsed.set(text, new X509Certificate(Buffer.from(text, "base64")));
       return verifier.readCertificate(this.#parsed.get(text)!);
     };
     this.#ruleOff = ruleOff;
     try {
       const chain = sent.map(read);
       const error = verifier.chainError(chain, { roots: roots.map(read), usage, nowMs });
-      return error === null && (host === "" || verifier.hostError(chain[0]!.altNames, host) === null);
+      return (
+        error === null && (host === "" || verifier.hostError(chain[0]!.altNames, host) === null)
+      );
     } catch {
       return false;
     }

@@ -25,13 +25,19 @@ export const RULES: Readonly<Record<string, Rules>> = {
     keyCertSign: ["issuer.maySignCertificates", "issuer.maySignCertificates || undefined"],
     "path length": ["path.length - 1 > (issuer.pathLengthMax ?? Infinity)", "false"],
     "usage of a CA": ["path.every(allowsUsage)", "allowsUsage(path[0])"],
-    "usage for the role": ["listed.includes(USAGES[usage])", "Object.values(USAGES).some((id) => listed.includes(id))"],
+    "usage for the role": [
+      "listed.includes(USAGES[usage])",
+      "Object.values(USAGES).some((id) => listed.includes(id))",
+    ],
     "names of an intermediate CA": ["path.slice(0, at)", "path.slice(0, Math.min(at, 1))"],
   },
   "names.ts": {
     "host name": ["coversHostName(listed, host)", "true"],
     "host address": ["listed.includes(ip)", "true"],
-    "one label for a wildcard": ["matching.includes(name.toLowerCase())", 'matching.includes(name.toLowerCase()) || (name.startsWith("*.") && exact.endsWith(name.slice(1)))'],
+    "one label for a wildcard": [
+      "matching.includes(name.toLowerCase())",
+      'matching.includes(name.toLowerCase()) || (name[0] === "*" && exact.endsWith(name.slice(1)))',
+    ],
     "malformed domain": ["isDomain(name)", "true"],
     "permitted domain": ["permits(permitted[kind], (suffix) => hasSuffix(name, suffix))", "true"],
     "excluded domain": ["overlaps(name, suffix)", "false"],
@@ -64,7 +70,10 @@ export const RULES: Readonly<Record<string, Rules>> = {
   "extensions.ts": {
     "duplicate extension": ["seen.has(id)", "false"],
     "empty name constraints": ["count > 0", "true"],
-    "unknown critical constraint": ["countNames(permitted) + countNames(excluded) < count", "false"],
+    "unknown critical constraint": [
+      "countNames(permitted) + countNames(excluded) < count",
+      "false",
+    ],
   },
   "algorithms.ts": {
     curve: ["TLS_CURVES.includes(curve)", "true"],
