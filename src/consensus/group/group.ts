@@ -57,6 +57,7 @@ export class Group {
   /** Callbacks that wait until the Raft core knows that an entry is applied. */
   #followUps: { readonly index: number; readonly run: () => void }[] = [];
   #scheduled = false;
+  #started = false;
   #stopped = false;
 
   constructor(options: GroupOptions) {
@@ -149,7 +150,9 @@ export class Group {
     return log.slice(this.appliedIndex + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY) ?? [];
   }
 
+  /** Earlier proposals and reads wait for this call, so that they cannot begin an election. */
   start(): void {
+    this.#started = true;
     this.#armTick();
     this.#schedule();
   }
@@ -354,7 +357,7 @@ export class Group {
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#stopped) return;
+    if (this.#scheduled || !this.#started || this.#stopped) return;
     this.#scheduled = true;
     this.#options.clock.defer(this.#runScheduled);
   }

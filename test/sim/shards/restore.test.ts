@@ -13,8 +13,8 @@ const LIMIT_MS = 60_000;
 const SHARDS = 4;
 const KEYS = Array.from({ length: 12 }, (_, at) => `k${at}`);
 
-/** Four members with a restored snapshot of KEYS. They are not started yet. */
-function restoredWorld(): ClusterWorld {
+/** Members with a restored snapshot of KEYS. They are not started yet. */
+function restoredWorld(members = 4): ClusterWorld {
   const plain = new ClusterWorld(1, 1);
   plain.start();
   for (const key of KEYS) assert.ok(plain.put(plain.newLeader(), key, key).ok);
@@ -22,7 +22,7 @@ function restoredWorld(): ClusterWorld {
   saveSnapshot(plain.newLeader().member!, (result) => (file = result));
   assert.ok(plain.clock.runUntil(() => typeof file !== "string", LIMIT_MS));
   const world = shardedWorld(1, {
-    members: 4,
+    members,
     config: { shards: SHARDS, shardReplaceAfterMs: 3000 },
   });
   const initialCluster = world.machines.map(({ name }) => `${name}=${peerUrl(name)}`).join();
@@ -62,6 +62,15 @@ test("a restore survives a loss of power, and a rebuilt replica gets the restore
     world.clock.runUntil(() => others.every((each) => held(each) === KEYS.length), LIMIT_MS),
   );
   for (const key of KEYS) assert.equal(world.get(world.newLeader(), key), key);
+});
+
+test("the shards do not start the control group of a restored member before its checks", () => {
+  const world = restoredWorld(1);
+  const [machine] = world.machines as [Machine];
+  let term = 0;
+  world.boot(machine, { onOpen: () => (term = machine.member!.replica.group.term) });
+  world.publish(machine);
+  assert.deepEqual([term, world.get(machine, "k0")], [1, "k0"]);
 });
 
 test("a first member of a restored cluster does not start without the restored keys", () => {
