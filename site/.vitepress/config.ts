@@ -99,7 +99,11 @@ export default defineConfig({
       lang: "zh-CN",
       themeConfig: {
         sidebar: sidebarOf(INDEXES.zh),
-        nav: [{ text: "目录", link: "/zh/contents" }, API],
+        nav: [
+          { text: "目录", link: "/zh/contents" },
+          { text: "故障处理", link: "/zh/guides/runbook" },
+          API,
+        ],
         outline: { level: [2, 3], label: "本页内容" },
         docFooter: { prev: "上一页", next: "下一页" },
         sidebarMenuLabel: "菜单",
