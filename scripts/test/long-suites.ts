@@ -271,12 +271,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "consul-programs": {
     module: "test/compat/consul/programs.ts",
-    what: "Spring Cloud, Prometheus, Traefik and others on skein consul; --only REGEX",
+    what: "Spring Cloud, HAProxy, Vault, Patroni and others on skein consul; --only REGEX",
     inCi: false,
   },
   "consul-faults": {
     module: "test/compat/consul/faults.ts",
-    what: "locks, blocking queries and DNS while members and agents are killed and frozen",
+    what: "locks, blocking queries and DNS through kills, outages and restores; --only REGEX",
     inCi: false,
   },
   v2: {

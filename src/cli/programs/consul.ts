@@ -252,7 +252,7 @@ async function serveDns(
   const bound = await listen(context, address, tcpAcceptor(context.platform, respond));
   const [host, port] = splitHostPort(bound) ?? [];
   if (host === undefined) throw new UsageError("--dns-addr must be host:port");
-  const close = await serveUdp(context.platform, host, Number(port), respond).catch(
+  const close = await serveUdp(context.platform, host || "0.0.0.0", Number(port), respond).catch(
     (error: Error) => {
       throw new ToolError(Exit.error, `cannot listen on ${address} for UDP: ${error.message}`);
     },

@@ -1,6 +1,6 @@
-// Random programs get the same answers from Consul and from `skein consul`.
+// Random programs get the same answers as from Consul, and wake the same queries.
 import assert from "node:assert/strict";
-import { parseArgs } from "node:util";
+import { isDeepStrictEqual, parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import type { ConsulAnswer, Json } from "../../integration/consul/http.ts";
@@ -11,10 +11,13 @@ import {
   READS,
 } from "../../integration/consul/random-requests.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
+import { until } from "../v2/servers.ts";
+import { runSamples } from "./samples.ts";
 import { startConsul, startOracle } from "./servers.ts";
 
 const WRITES = 200;
 const READS_PER_WRITE = 5;
+const WATCHERS = 8;
 /** Not by name: for a critical instance and one in maintenance, Consul reports either state. */
 const AGENT_READS = ["services", "checks", "health/service/id/i1?format=text"].map(
   (each) => `GET agent/${each}`,
@@ -58,13 +61,54 @@ function normalise(line: string, answer: ConsulAnswer, { sessions }: RandomClien
 }
 
 /**
+ * Returns a check to call after each write. Our blocking query must wake if Consul's answer has
+ * changed. It must sleep while Consul's index stays, which is when Consul's query sleeps.
+ */
+async function watch(line: string, [oracle, ours]: readonly RandomClient[]) {
+  const look = async () => {
+    const answer = await oracle.send([line]);
+    return { index: answer.index, shape: normalise(line, answer, oracle).shape };
+  };
+  // Unlike Consul, we show the new tags of an instance in its older checks; see `normalise`.
+  const tagsOf = (text: string) => String(text.match(/"ServiceTags":\[.*?\]/g));
+  const block = async () => {
+    const { index, text } = await ours.send([line]);
+    const query = { ...(await look()), tags: tagsOf(text), hasWoken: false };
+    ours.send([`${line}${line.includes("?") ? "&" : "?"}index=${index}&wait=10m`]).then(
+      () => (query.hasWoken = true),
+      () => {},
+    );
+    return query;
+  };
+  let query = await block();
+  return async (): Promise<void> => {
+    const { index, shape } = await look();
+    if (!isDeepStrictEqual(shape, query.shape)) {
+      await until(async () => query.hasWoken).catch(() => assert.fail(`only Consul wakes ${line}`));
+    } else if (query.hasWoken && index === query.index) {
+      assert.notEqual(
+        tagsOf((await ours.send([line])).text),
+        query.tags,
+        `only Skein wakes ${line}`,
+      );
+    }
+    if (query.hasWoken) query = await block();
+  };
+}
+
+/**
  * With `hasAgent`, indexes are not compared, because Consul's agent copies each change to the
  * catalog in several writes.
  */
 async function compare(seed: number, endpoints: string[], hasAgent: boolean): Promise<void> {
   const random = new Prng(seed);
-  using oracle = await startOracle();
-  using ours = await startConsul(endpoints, `--prefix=c${seed}`, `--registry-prefix=r${seed}`);
+  using oracle = await startOracle('check_update_interval="0s"');
+  using ours = await startConsul(
+    endpoints,
+    `--prefix=c${seed}`,
+    `--registry-prefix=r${seed}`,
+    "--check-update-interval=0s",
+  );
   const clients = [new RandomClient(oracle.http), new RandomClient(ours.http)];
   /** Our index for each of Consul's. */
   const known = new Map<number, number>();
@@ -91,12 +135,18 @@ async function compare(seed: number, endpoints: string[], hasAgent: boolean): Pr
       });
     }
   };
+  const watchers = await Promise.all(
+    Array.from({ length: WATCHERS }, () => watch(READS[random.below(READS.length)], clients)),
+  );
   for (let step = 0; step < WRITES; step++) {
     await send(randomWrite(random, hasAgent));
     for (const line of hasAgent ? AGENT_READS : ["GET kv/?recurse", "GET health/state/any"])
       await send([line]);
     for (let read = 0; read < READS_PER_WRITE; read++)
       await send([READS[random.below(READS.length)]]);
+    await Promise.all(watchers.map((check) => check())).catch((cause: Error) => {
+      throw new Error([...history.slice(-6), cause.message].join("\n"), { cause });
+    });
   }
 }
 
@@ -108,12 +158,25 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     flags: shards ? [`--shards=${shards}`] : [],
   });
   const result = { passed: 0, failed: 0 };
-  for (let each = seed; each < seed + (size === "ci" ? 4 : 20); each++) {
+  const endpoints = [cluster.members[0].endpoint];
+  const cases = new Map<string, () => Promise<void>>();
+  for (const [name, start] of Object.entries({
+    Consul: startOracle,
+    Skein: () => startConsul(endpoints),
+  })) {
+    cases.set(`samples on ${name}`, async () => {
+      using server = await start();
+      await runSamples(server);
+    });
+  }
+  for (let each = seed; each < seed + (size === "ci" ? 4 : 20); each++)
+    cases.set(`seed ${each}`, () => compare(each, endpoints, each % 4 === 0));
+  for (const [name, check] of cases) {
     try {
-      await compare(each, [cluster.members[0].endpoint], each % 4 === 0);
+      await check();
       result.passed += 1;
     } catch (error) {
-      console.log(`FAIL seed ${each}\n${(error as Error).message}`);
+      console.log(`FAIL ${name}\n${(error as Error).message}`);
       result.failed += 1;
     }
   }

@@ -1,32 +1,21 @@
 // Real processes are killed, frozen and rolled back, while clients lock, wait and resolve.
 import assert from "node:assert/strict";
-import { Resolver } from "node:dns/promises";
 import { cpSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import type { ConsulHttp } from "../../integration/consul/http.ts";
-import { withTempDir } from "../../integration/program.ts";
+import { cleanEnv, Program, ROOT, withTempDir } from "../../integration/program.ts";
 import { freePorts, ServerProcess } from "../../integration/server-process.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
 import { leaderOf } from "../cluster/raft-snapshots.ts";
 import { until } from "../v2/servers.ts";
-import { type ConsulServer, startConsul } from "./servers.ts";
+import { discovery } from "./discovery.ts";
+import { resolves, startConsul } from "./servers.ts";
 
 const PAUSE_MS = 50;
-
-/** Waits until DNS gives these addresses, or this error code, for the service `web`. */
-function resolves({ dnsPort }: ConsulServer, expected: string): Promise<void> {
-  const resolver = new Resolver();
-  resolver.setServers([`127.0.0.1:${dnsPort}`]);
-  const ask = () =>
-    resolver.resolve4("web.service.consul").then(
-      (all) => all.sort().join(),
-      (error: NodeJS.ErrnoException) => error.code,
-    );
-  return until(async () => (await ask()) === expected);
-}
 
 /** Clients that send each request to a random agent. */
 class Workload {
@@ -178,8 +167,67 @@ async function rollBack(dir: string): Promise<void> {
   console.log("ok a cluster that was rolled back");
 }
 
-export async function run({ seed }: LongOptions): Promise<LongResult> {
-  await withTempDir(rollBack);
-  await losses(new Prng(seed));
-  return { passed: 2, failed: 0 };
+/** An agent that restarts without a quorum serves DNS from the member that is left. */
+async function noQuorum(dir: string): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const cluster = cleanup.adopt(await ProcessCluster.start(["skein", "skein"]), (each) =>
+    each.stop(),
+  );
+  using agent = await startConsul(
+    cluster.members.map(({ endpoint }) => endpoint),
+    `--data-dir=${dir}`,
+  );
+  const get = (path: string) => fetch(`http://${agent.http.address}/${path}`);
+  const register = (ID: string) =>
+    agent.http.ok("PUT agent/service/register", {
+      Name: "web",
+      ID,
+      Address: ID,
+      Check: { TTL: "1h", Status: "passing" },
+    });
+  await until(async () => (await get("health")).ok);
+  await register("10.0.0.1");
+  await sleep(1000);
+  await cluster.end(cluster.members[0], "SIGKILL");
+  await register("10.0.0.2");
+  for (const event of [() => sleep(12_000), () => agent.restart("SIGKILL")]) {
+    await event();
+    await resolves(agent, "10.0.0.1");
+    await agent.http.ok("PUT agent/check/pass/service:10.0.0.2");
+    assert.equal((await agent.http.ok("GET health/service/web?cached")).length, 1);
+    assert.match(await (await get("health")).text(), /"false".*stale/);
+    assert.match(await (await get("metrics")).text(), /^skein_consul_stale 1$/m);
+    assert.ok((await get("readyz")).ok);
+  }
+  cluster.launch(cluster.members[0]);
+  await resolves(agent, "10.0.0.1,10.0.0.2");
+  console.log("ok no quorum");
+}
+
+/** In a network namespace, dig asks a new address. It accepts a response only from that address. */
+async function wildcard(): Promise<void> {
+  for (const host of ["0.0.0.0", "[::]", ""]) {
+    const script = `ip link set lo up; "$0" scripts/start.cjs consul --dns-addr='${host}:8600' &
+      ask() { until dig -p 8600 -b 127.0.0.1 +time=1 +tries=1 @$1 consul; do sleep 1; done; }
+      ask 127.0.0.1; ip address add 10.0.0.1/32 dev lo; ask 10.0.0.1`;
+    const isolated = "unshare --map-root-user --net --pid --kill-child timeout 60 sh -c".split(" ");
+    const program = new Program([...isolated, script, process.execPath], cleanEnv(), ROOT);
+    assert.equal((await program.exited).code, 0, program.stdout + program.stderr);
+  }
+  console.log("ok DNS on a wildcard address");
+}
+
+/** `--only REGEX` selects scenarios. */
+export async function run({ seed, args }: LongOptions): Promise<LongResult> {
+  const options = { only: { type: "string", default: "" } } as const;
+  const { only } = parseArgs({ args: [...args], options }).values;
+  const scenarios = Object.entries({
+    wildcard,
+    rollBack,
+    noQuorum,
+    discovery: (dir: string) => discovery(dir, new Prng(seed)),
+    losses: () => losses(new Prng(seed)),
+  }).filter(([name]) => new RegExp(only).test(name));
+  for (const [, scenario] of scenarios) await withTempDir(scenario);
+  return { passed: scenarios.length, failed: 0 };
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { ConsulHttp } from "../../integration/consul/http.ts";
@@ -11,15 +12,20 @@ import { build, MAVEN_COPY } from "../clients/programs.ts";
 import { oracleCacheDir } from "../oracles/oracles.ts";
 import { APP_USER, Harness } from "../programs/harness.ts";
 import { install, PACKAGES } from "../programs/install.ts";
+import { patroniPair } from "../programs/patroni.ts";
+import { vaultPair } from "../programs/vault.ts";
 import { consulPath, startConsul } from "./servers.ts";
 
 const TOKEN = `${APP_USER.username}:${APP_USER.password}`;
 const TEMPLATE_VERSION = "v0.41.1";
+/** Longer than the lease of an agent, so that a lock which a restart has doomed is gone. */
+const AFTER_RESTART_MS = 15_000;
 
 interface Scene {
   readonly harness: Harness;
   readonly http: ConsulHttp;
   readonly dnsPort: number;
+  readonly restartAgent: () => Promise<void>;
 }
 
 /** Registers the agent's own port as a healthy instance. Returns a function that fails it. */
@@ -57,6 +63,63 @@ async function dig(scene: Scene): Promise<void> {
   assert.match(await ask("+edns=1", "+noednsnegotiation", "many.service.consul"), /BADVERS/);
 }
 
+/** With default resolvers it serves a large service. With 8,192 bytes it finds all instances. */
+async function haproxy(scene: Scene): Promise<void> {
+  const { harness, http, dnsPort } = scene;
+  const [port, Port] = await freePorts(2);
+  const addresses = Array.from({ length: 100 }, (_, at) => `127.0.1.${at + 1}`);
+  for (const Address of addresses)
+    await http.ok("PUT agent/service/register", { Name: "big", ID: Address, Address, Port });
+  harness.write(
+    "haproxy.cfg",
+    `global
+      maxconn 100
+    defaults
+      mode http
+    resolvers plain
+      nameserver consul 127.0.0.1:${dnsPort}
+    resolvers large
+      nameserver consul 127.0.0.1:${dnsPort}
+      accepted_payload_size 8192
+    frontend instances
+      bind ${addresses.map((each) => `${each}:${Port}`).join()}
+      http-request return content-type text/plain lf-string "%[nbsrv(srv)] are up"
+    listen front
+      bind 127.0.0.1:${port}
+      server-template a 5 big.service.consul:${Port} resolvers plain init-addr none
+    backend srv
+      server-template s 110 _big._tcp.service.consul resolvers large init-addr none\n`,
+  );
+  harness.start("haproxy", ["haproxy", "-db", "-f", "haproxy.cfg"]);
+  await shows(scene, port, "/", "100 are up");
+  await http.ok(`PUT agent/service/deregister/${addresses[0]}`);
+  await shows(scene, port, "/", "99 are up");
+  await harness.kill("haproxy");
+}
+
+/** Waits until the service has exactly one healthy instance with this tag. */
+function hasOne({ harness, http }: Scene, name: string, tag: string): Promise<unknown> {
+  return harness.until(
+    `${tag}.${name}`,
+    async () => (await http.ok(`GET health/service/${name}?passing&tag=${tag}`)).length === 1,
+  );
+}
+
+async function vault(scene: Scene): Promise<void> {
+  const { harness, http, restartAgent } = scene;
+  await vaultPair(harness, { consul: { address: http.address, token: TOKEN } }, restartAgent);
+  await hasOne(scene, "vault", "active");
+  await harness.kill("standby");
+}
+
+async function patroni(scene: Scene): Promise<void> {
+  const { harness, http, restartAgent } = scene;
+  const consul = { host: http.address, token: TOKEN, register_service: true };
+  await patroniPair(harness, { consul }, "consul/kv/service/pair/leader", restartAgent);
+  await hasOne(scene, "pair", "primary");
+  await harness.kill("second");
+}
+
 async function commandLine({ harness, http }: Scene): Promise<void> {
   const consul = (...args: string[]) =>
     harness.run(
@@ -73,6 +136,8 @@ async function commandLine({ harness, http }: Scene): Promise<void> {
   await consul("kv", "import", "@export");
   assert.match(await consul("kv", "get", "-detailed", "cli/a"), /Flags\s+7[^]*Value\s+1/);
   assert.match(await consul("members"), /^a .* alive/m);
+  assert.match(await consul("reload"), /reload triggered/);
+  await assert.rejects(consul("force-leave", "nobody"), /No node found/);
   await Promise.all(
     [1, 2, 3].map(() => consul("lock", "job", "echo in >>turns; sleep 0.3; echo out >>turns")),
   );
@@ -207,25 +272,37 @@ async function spring(scene: Scene): Promise<void> {
   await harness.kill("front");
 }
 
-/** `--only REGEX` selects scenarios. They need dig, Go, Maven and micromamba. */
+/** `--only REGEX` selects scenarios. They need dig, HAProxy, Go, Maven and micromamba. */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const { only } = parseArgs({
     args: [...args],
     options: { only: { type: "string", default: "" } },
   }).values;
-  const scenarios = [dig, commandLine, prometheus, traefik, template, spring].filter(({ name }) =>
-    new RegExp(only).test(name),
-  );
-  const harness = new Harness("skein", install(PACKAGES.consul));
+  const scenarios = [
+    dig,
+    haproxy,
+    commandLine,
+    prometheus,
+    traefik,
+    template,
+    spring,
+    vault,
+    patroni,
+  ].filter(({ name }) => new RegExp(only).test(name));
+  const bins = [install(PACKAGES.consul)];
+  if (scenarios.includes(vault)) bins.push(install(PACKAGES.vault));
+  if (scenarios.includes(patroni)) bins.push(install(PACKAGES.python));
+  const harness = new Harness("skein", bins.join(":"));
   try {
     using agent = await startConsul(
       await harness.startClusterWithAuth(""),
       `--user=${TOKEN}`,
       `--dns-user=${TOKEN}`,
     );
+    const restartAgent = () => agent.restart("SIGTERM").then(() => sleep(AFTER_RESTART_MS));
     console.log(`after a failure, the logs are in ${harness.dir}`);
     for (const scenario of scenarios) {
-      await scenario({ harness, http: agent.http.as(TOKEN), dnsPort: agent.dnsPort });
+      await scenario({ harness, http: agent.http.as(TOKEN), dnsPort: agent.dnsPort, restartAgent });
       console.log(`ok ${scenario.name}`);
     }
   } finally {

@@ -21,7 +21,12 @@ export const PACKAGES = {
   traefik: { conda: ["traefik=3.7.1"] },
   python: {
     conda: ["python=3.12", "pip", "postgresql=18.6"],
-    pip: ["patroni[etcd3]==4.1.5", "psycopg2-binary==2.9.13", "tooz==9.1.0", "etcd3gw==2.7.0"],
+    pip: [
+      "patroni[etcd3,consul]==4.1.5",
+      "psycopg2-binary==2.9.13",
+      "tooz==9.1.0",
+      "etcd3gw==2.7.0",
+    ],
   },
 } as const satisfies Record<string, Packages>;
 

@@ -6,7 +6,6 @@ import { APP_USER, type Harness } from "./harness.ts";
 
 /** In seconds. `retry_timeout` is longer than an election, so the primary must keep its role. */
 const TIMING = { ttl: 55, loop_wait: 3, retry_timeout: 25 };
-const LEADER_KEY = "/service/pair/leader";
 const PASSWORD = crypto.randomUUID();
 /**
  * PostgreSQL refuses to run as root, so it gets a user namespace. With the PID namespace, one
@@ -17,20 +16,37 @@ const ISOLATED = "unshare --map-user=nobody --pid --ipc --mount-proc --kill-chil
 /** A PostgreSQL pair under Patroni survives the loss of a member, then fails over its primary. */
 export async function patroni(harness: Harness): Promise<void> {
   const endpoints = await harness.startClusterWithAuth("/service/");
+  await patroniPair(
+    harness,
+    { etcd3: { hosts: endpoints, ...APP_USER } },
+    "/service/pair/leader",
+    async () => {
+      await harness.killLeader();
+      await sleep((TIMING.ttl + 10) * 1000);
+    },
+  );
+}
+
+/** The scenario with any `store` section. The primary must keep its key through `fault`. */
+export async function patroniPair(
+  harness: Harness,
+  store: object,
+  leaderKey: string,
+  fault: () => Promise<void>,
+): Promise<void> {
   const { kv } = harness.client;
-  const first = await startNode(harness, "first", endpoints);
+  const first = await startNode(harness, "first", store);
   await harness.until("a primary", () => first.isPrimary());
-  const second = await startNode(harness, "second", endpoints);
+  const second = await startNode(harness, "second", store);
   const hasRows = async (count: number): Promise<boolean> =>
     (await second.sql("select count(*) from t")) === String(count);
   await first.sql("create table t as select 1 as n");
   await harness.until("replication", () => hasRows(1));
-  const lock = await kv.get(LEADER_KEY);
+  const lock = await kv.get(leaderKey);
   assert.equal(new TextDecoder().decode(lock?.value), "first");
 
-  await harness.killLeader();
-  await sleep((TIMING.ttl + 10) * 1000);
-  assert.deepEqual(await kv.get(LEADER_KEY), lock, "the primary lost its leader key");
+  await fault();
+  assert.deepEqual(await kv.get(leaderKey), lock, "the primary lost its leader key");
   await first.sql("insert into t values (2)");
   await harness.until("replication", () => hasRows(2));
   // The nodes learn of a configuration change through their watches.
@@ -41,16 +57,16 @@ export async function patroni(harness: Harness): Promise<void> {
   await harness.until("promotion", () => second.isPrimary());
   await second.sql("insert into t values (3)");
   assert.ok(await hasRows(3));
-  assert.equal(new TextDecoder().decode((await kv.get(LEADER_KEY))?.value), "second");
+  assert.equal(new TextDecoder().decode((await kv.get(leaderKey))?.value), "second");
 }
 
-async function startNode(harness: Harness, name: string, hosts: readonly string[]) {
+async function startNode(harness: Harness, name: string, store: object) {
   const [api, database] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   harness.write(`${name}.yml`, {
     scope: "pair",
     name,
     restapi: { listen: api, connect_address: api },
-    etcd3: { hosts, ...APP_USER },
+    ...store,
     bootstrap: { dcs: TIMING, initdb: ["no-sync"] },
     watchdog: { mode: "off" },
     postgresql: {

@@ -20,6 +20,25 @@ interface VaultResponse {
 /** An HA pair of Vault nodes keeps its secrets through a leader kill and a Vault failover. */
 export async function vault(harness: Harness): Promise<void> {
   const endpoints = await harness.startClusterWithAuth("/vault/");
+  const etcd = {
+    address: endpoints.map((endpoint) => `http://${endpoint}`).join(","),
+    ha_enabled: "true",
+    lock_timeout: `${LOCK_TTL_S}s`,
+    request_timeout: "30s",
+    ...APP_USER,
+  };
+  await vaultPair(harness, { etcd }, async () => {
+    await harness.killLeader();
+    await sleep((LOCK_TTL_S + 10) * 1000);
+  });
+}
+
+/** The scenario on any `storage`. The active node must keep its lock through `fault`. */
+export async function vaultPair(
+  harness: Harness,
+  storage: object,
+  fault: () => Promise<void>,
+): Promise<void> {
   let token = "";
   const api = async (node: string, route: string, body?: object): Promise<VaultResponse> => {
     const post = body === undefined ? {} : { method: "POST", body: JSON.stringify(body) };
@@ -32,12 +51,12 @@ export async function vault(harness: Harness): Promise<void> {
     return JSON.parse(text || "{}") as VaultResponse;
   };
 
-  const active = await startNode(harness, "active", endpoints);
+  const active = await startNode(harness, "active", storage);
   const init = await api(active, "sys/init", { secret_shares: 1, secret_threshold: 1 });
   token = init.root_token;
   await api(active, "sys/unseal", { key: init.keys[0] });
   await harness.until("an active node", () => api(active, "sys/health"));
-  const standby = await startNode(harness, "standby", endpoints);
+  const standby = await startNode(harness, "standby", storage);
   await api(standby, "sys/unseal", { key: init.keys[0] });
   await harness.until(
     "a standby",
@@ -47,8 +66,7 @@ export async function vault(harness: Harness): Promise<void> {
   for (const name of NAMES) await api(active, `secret/before/${name}`, { name });
   const before = await api(active, "sys/leader");
 
-  await harness.killLeader();
-  await sleep((LOCK_TTL_S + 10) * 1000);
+  await fault();
   const after = await api(active, "sys/leader");
   assert.ok(after.is_self && after.active_time === before.active_time, "Vault lost its HA lock");
   for (const name of NAMES) await api(active, `secret/after/${name}`, { name });
@@ -63,22 +81,11 @@ export async function vault(harness: Harness): Promise<void> {
 }
 
 /** Starts a sealed node and returns its URL. */
-async function startNode(
-  harness: Harness,
-  name: string,
-  endpoints: readonly string[],
-): Promise<string> {
+async function startNode(harness: Harness, name: string, storage: object): Promise<string> {
   const [address, clusterAddress] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const url = `http://${address}`;
-  const etcd = {
-    address: endpoints.map((endpoint) => `http://${endpoint}`).join(","),
-    ha_enabled: "true",
-    lock_timeout: `${LOCK_TTL_S}s`,
-    request_timeout: "30s",
-    ...APP_USER,
-  };
   harness.write(`${name}.json`, {
-    storage: { etcd },
+    storage,
     listener: { tcp: { address, cluster_address: clusterAddress, tls_disable: true } },
     api_addr: url,
     cluster_addr: `https://${clusterAddress}`,

@@ -4,6 +4,7 @@ import { Resolver } from "node:dns/promises";
 import { rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { testMember } from "../../../src/embed/testing.ts";
+import { runSamples } from "../../compat/consul/samples.ts";
 import { startConsul } from "../../compat/consul/servers.ts";
 import { until } from "../../compat/v2/servers.ts";
 import { withTempDir } from "../program.ts";
@@ -72,3 +73,8 @@ test("it reloads its files, keeps its directory to itself, and leaves at SIGTERM
     await second.http.ok("PUT agent/leave");
     assert.deepEqual([(await second.program.exited).code, await listed()], [0, ""]);
   }));
+
+test("it passes the samples that Consul passes", async (t) => {
+  using server = await startConsul((await testMember(t)).endpoints);
+  await runSamples(server);
+});
