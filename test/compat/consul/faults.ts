@@ -139,7 +139,7 @@ async function losses(random: Prng): Promise<void> {
   await check("a restarted and a stopped agent", "10.0.0.0,10.0.0.2");
 }
 
-/** The copy has the same ids and the same epoch, and its revision overtakes the lost one. */
+/** The copy has the same ids and history mark, and its revision overtakes the lost one. */
 async function rollBack(dir: string): Promise<void> {
   await using cleanup = new AsyncDisposableStack();
   const [port, hidden] = await freePorts(2);

@@ -54,8 +54,15 @@ async function spelling({ http }: ConsulServer): Promise<void> {
   ] as const) {
     assert.match((await http.send(line, body)).text, /unknown field/, line);
   }
-  const lists =
-    ['agent/services', 'agent/checks', 'catalog/nodes', 'catalog/node/a', 'catalog/service/x', 'health/service/x', 'health/node/a'];
+  const lists = [
+    "agent/services",
+    "agent/checks",
+    "catalog/nodes",
+    "catalog/node/a",
+    "catalog/service/x",
+    "health/service/x",
+    "health/node/a",
+  ];
   for (const path of lists)
     assert.match((await http.send(`GET ${path}?filter=Tag==x`)).text, /"Tag" is not valid/, path);
 }

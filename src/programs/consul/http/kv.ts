@@ -4,7 +4,15 @@ import { parseUint64 } from "../../../base/go/go-number.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { notSupported } from "../model/definitions.ts";
-import { applyKeyOp, type KeyOp, needOf, type Pair, pairOf, refusalOf } from "../model/keys.ts";
+import {
+  applyKeyOp,
+  type KeyOp,
+  type KeyOutcome,
+  needOf,
+  type Pair,
+  pairOf,
+  refusalOf,
+} from "../model/keys.ts";
 import { PENDING, type WritePlan } from "../store/plan.ts";
 import {
   decodeJson,
@@ -48,11 +56,23 @@ const { rawJSON } = JSON as unknown as { rawJSON: (json: string) => unknown };
 /** Ends a plan without a write. */
 class RolledBack extends Error {
   readonly errors: { OpIndex: number; What: string }[];
+  /** False if the operations were valid, and only a condition did not hold. */
+  readonly isInvalid: boolean;
 
-  constructor(errors: RolledBack["errors"]) {
+  constructor(errors: RolledBack["errors"], isInvalid: boolean) {
     super(errors[0].What);
     this.errors = errors;
+    this.isInvalid = isInvalid;
   }
+}
+
+/** @throws RolledBack if an operation has failed. */
+function rollBackFor(outcomes: readonly KeyOutcome[]): void {
+  const errors = outcomes.flatMap((each, OpIndex) =>
+    Array.isArray(each) ? [] : { OpIndex, What: typeof each === "string" ? each : each.invalid },
+  );
+  const isInvalid = errors.some(({ OpIndex }) => typeof outcomes[OpIndex] !== "string");
+  if (errors.length > 0) throw new RolledBack(errors, isInvalid);
 }
 
 /** `revision` is that of the transaction that has written the key. */
@@ -111,12 +131,6 @@ async function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
   if (ops.some(({ Key }) => Key.length > KEY_BYTES_MAX)) {
     throw new HttpError(413, `A key is longer than ${KEY_BYTES_MAX} bytes`);
   }
-  const rollBackFor = (outcomes: readonly unknown[]): void => {
-    const errors = outcomes.flatMap((What, OpIndex) =>
-      typeof What === "string" ? { OpIndex, What } : [],
-    );
-    if (errors.length > 0) throw new RolledBack(errors);
-  };
   const needs = ops.map(needOf);
   const puts = needs.filter(({ action }) => action === "put");
   const [mayRead] = await Promise.all([request.mayRead(puts), request.authorize(needs)]);
@@ -132,7 +146,7 @@ async function runOps(request: ConsulRequest, ops: readonly KeyOp[]) {
     }
     request.exchange.charge((count - chargedCount) * TREE_KEY_BYTES);
     chargedCount = count;
-    rollBackFor(ops.map((op) => refusalOf(plan, op)));
+    rollBackFor(ops.map((op) => refusalOf(plan, op) ?? []));
     const outcomes = ops.map((op) => applyKeyOp(plan, op));
     rollBackFor(outcomes);
     return (outcomes as Pair[][]).flatMap((pairs, at) =>
@@ -175,7 +189,7 @@ async function writeKey(
   } catch (error) {
     if (!(error instanceof RolledBack)) throw error;
     // A condition that does not hold is an answer, but a wrong session is an error.
-    return error.message.startsWith("failed to") ? json(false) : plain(500, error.message);
+    return error.isInvalid ? plain(500, error.message) : json(false);
   }
 }
 

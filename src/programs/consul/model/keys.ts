@@ -29,8 +29,10 @@ export interface KeyOp {
   readonly Session: string;
 }
 
-/** The resulting keys of an operation, or Consul's text for its failure. */
-export type KeyOutcome = readonly Pair[] | string;
+/** Consul's text for a condition that does not hold, or for an operation that is not valid. */
+export type KeyFailure = string | { readonly invalid: string };
+/** The resulting keys of an operation, or its failure. */
+export type KeyOutcome = Pair[] | KeyFailure;
 
 /** False for metadata that a deleted key has left behind. */
 function belongsTo(value: Stored<string>, meta: Stored<KeyMeta>): boolean {
@@ -97,8 +99,8 @@ export function isDelayed(plan: WritePlan, name: string): boolean {
 }
 
 /** Why `op` must not be tried, or null. Consul checks this before it runs any operation. */
-export function refusalOf(plan: WritePlan, { Verb, Key }: KeyOp): string | null {
-  if (Key === "" && !Verb.endsWith("-tree")) return "Must provide key";
+export function refusalOf(plan: WritePlan, { Verb, Key }: KeyOp): KeyFailure | null {
+  if (Key === "" && !Verb.endsWith("-tree")) return { invalid: "Must provide key" };
   return Verb === "lock" && isDelayed(plan, Key)
     ? `failed to lock key ${quote(Key)} due to lock delay`
     : null;
@@ -151,7 +153,7 @@ export function applyKeyOp(plan: WritePlan, op: KeyOp): KeyOutcome {
       return `failed session check for key ${name}, current session "${holder}" != "${Session}"`;
     }
     default:
-      return `unknown KV verb "${Verb}"`;
+      return { invalid: `unknown KV verb "${Verb}"` };
   }
 }
 
@@ -164,7 +166,7 @@ function readTree(plan: WritePlan, prefix: string): Pair[] {
 
 /** Invariant: a key gets a holder only while it has none, and while that session exists. */
 function changeLock(plan: WritePlan, op: KeyOp, pair: Pair | undefined): KeyOutcome {
-  if (op.Session === "") return "missing session";
+  if (op.Session === "") return { invalid: "missing session" };
   const session = plan.get(sessionKey(op.Session))?.record;
   if (session) plan.needs.push({ action: "put", key: RIGHTS.session(session.Owner) });
   const isHolder = session !== undefined && pair?.Holder?.ID === session.ID;
@@ -172,7 +174,7 @@ function changeLock(plan: WritePlan, op: KeyOp, pair: Pair | undefined): KeyOutc
     if (isHolder) return write(plan, op, pair.LockIndex, null);
     return `failed to unlock key ${quote(op.Key)}, lock isn't held, or is held by another session`;
   }
-  if (!session) return `invalid session "${op.Session}"`;
+  if (!session) return { invalid: `invalid session "${op.Session}"` };
   if (pair?.Holder && !isHolder) return `failed to lock key ${quote(op.Key)}, lock is already held`;
   // The guard of an absent key misses that it was locked and deleted again in the meantime.
   if (!pair) plan.guardTree(DELAYS.dir);

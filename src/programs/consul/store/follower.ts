@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Client, WatchEvent } from "../../../client/index.ts";
 import { SortedMap } from "./sorted-map.ts";
 import { ConsulState, decodeEntry, type Stored } from "./state.ts";
-import { clusterKey, EPOCH, FLOOR, HANDOVER, type Prefixes, relativeKey } from "./tables.ts";
+import { clusterKey, HISTORY_MARK, FLOOR, HANDOVER, type Prefixes, relativeKey } from "./tables.ts";
 
 /** The time limit of a call to the cluster. It is etcd's, and also Consul's wait for a leader. */
 export const CALL_TIMEOUT_MS = 7000;
@@ -39,9 +39,9 @@ interface Feed {
   attempt: AbortController;
 }
 
-/** Starts a new epoch, and returns its revision. The running agents answer with a handover. */
-export async function startEpoch({ client, prefixes }: FollowOptions): Promise<number> {
-  const [key, value] = [clusterKey(prefixes, EPOCH.dir), JSON.stringify(randomUUID())];
+/** Writes a new history mark, and returns its revision. A running agent then hands over. */
+export async function markHistory({ client, prefixes }: FollowOptions): Promise<number> {
+  const [key, value] = [clusterKey(prefixes, HISTORY_MARK.dir), JSON.stringify(randomUUID())];
   return (await client.kv.put(key, value, { timeoutMs: CALL_TIMEOUT_MS })).header.revision;
 }
 
@@ -145,7 +145,7 @@ export class StateFollower {
     const { prefixes, nowMs } = this.#options;
     const keys = events.map(({ kv }) => relativeKey(prefixes, kv.key));
     const lost = keys.find(
-      (key, at) => events[at].type === "delete" && (key === EPOCH.dir || key === FLOOR.dir),
+      (key, at) => events[at].type === "delete" && (key === HISTORY_MARK.dir || key === FLOOR.dir),
     );
     if (lost) throw new Error(`the record ${lost} was deleted`);
     const entries: Stored[] = [];

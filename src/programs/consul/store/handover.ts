@@ -1,8 +1,8 @@
 // How an agent that has just read all records gets the same indexes as the running agents.
 //
 // The records show when they were written, but not what was removed. So a running agent answers
-// each new epoch with the removals that it knows. If no agent answers, as after a restore, the new
-// agent raises the floor of all indexes instead.
+// each new history mark with the removals that it knows. If no agent answers, as after a restore,
+// the new agent raises the floor of all indexes instead.
 
 import type { AgentRecord, HandoverRecord } from "./records.ts";
 import { ITEMS_MAX } from "./schema.ts";

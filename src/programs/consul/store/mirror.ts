@@ -5,11 +5,11 @@ import { pause } from "../../../client/transport/pause.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { backoffMs, POLL_MS, RETRY_MS } from "../../../platform/sched/retry.ts";
 import { isRefused } from "../../common/tokens.ts";
-import { CALL_TIMEOUT_MS, type FollowOptions, startEpoch } from "./follower.ts";
+import { CALL_TIMEOUT_MS, type FollowOptions, markHistory } from "./follower.ts";
 import { raiseFloor, type StateChange, StateFollower } from "./follower.ts";
 import { handoverPages, hasSameAnswers, isHandedOver, runningAgents } from "./handover.ts";
 import { ConsulState } from "./state.ts";
-import { clusterKey, EPOCH, HANDOVER, nodeKey } from "./tables.ts";
+import { clusterKey, HISTORY_MARK, HANDOVER, nodeKey } from "./tables.ts";
 
 /** An idle mirror confirms its state this often. */
 const HEARTBEAT_MS = 1000;
@@ -129,7 +129,7 @@ export class ConsulMirror {
 
   #hasQuorum(): Promise<boolean> {
     const { client, prefixes } = this.#options;
-    return client.kv.range(clusterKey(prefixes, EPOCH.dir), { timeoutMs: ATTEMPT_MS }).then(
+    return client.kv.range(clusterKey(prefixes, HISTORY_MARK.dir), { timeoutMs: ATTEMPT_MS }).then(
       () => true,
       () => false,
     );
@@ -154,13 +154,13 @@ export class ConsulMirror {
     signal.throwIfAborted();
     const knowsIndexes = hasSameAnswers(this.state, state);
     if (knowsIndexes) state.addRemovals(this.state.removals());
-    const epoch = await startEpoch(this.#options);
+    const marked = await markHistory(this.#options);
     follower.watch((change) => {
       if (this.state === state && change.entries.length > 0) this.#tell(change);
       if (this.state === state) void this.#handOver(follower);
       this.#wake();
     });
-    if (!knowsIndexes) await this.#awaitHandover(follower, epoch);
+    if (!knowsIndexes) await this.#awaitHandover(follower, marked);
     while (!signal.aborted) {
       const [round, startMs] = [++rounds.started, platform.monotonicMs()];
       try {
@@ -182,25 +182,25 @@ export class ConsulMirror {
     }
   }
 
-  async #awaitHandover({ state, signal }: StateFollower, epoch: number): Promise<void> {
+  async #awaitHandover({ state, signal }: StateFollower, marked: number): Promise<void> {
     const own = nodeKey(this.#options.node);
     const hasOthers = runningAgents(state).some(({ Node }) => nodeKey(Node) !== own);
-    const isDone = (): boolean => isHandedOver(state, epoch) || signal.aborted;
+    const isDone = (): boolean => isHandedOver(state, marked) || signal.aborted;
     if (!hasOthers || !(await this.#until(isDone, HANDOVER_MS))) await raiseFloor(this.#options);
   }
 
-  /** Answers a new epoch, unless an older agent does so first. Never rejects. */
+  /** Answers a new history mark, unless an older agent does so first. Never rejects. */
   async #handOver({ state, signal }: StateFollower): Promise<void> {
     const { client, prefixes, node } = this.#options;
     const isDone = (): boolean =>
-      isHandedOver(state, state.revisionOf(EPOCH.dir)) || signal.aborted;
+      isHandedOver(state, state.revisionOf(HISTORY_MARK.dir)) || signal.aborted;
     if (this.#isHandingOver || isDone()) return;
     this.#isHandingOver = true;
     try {
       const turn = runningAgents(state).findIndex(({ Node }) => Node === node);
       if (await this.#until(isDone, Math.max(turn, 0) * HANDOVER_TURN_MS)) return;
-      const epoch = JSON.stringify(state.get(EPOCH.dir)?.record ?? null);
-      const conditions = [compare.value(clusterKey(prefixes, EPOCH.dir), "=", epoch)];
+      const mark = JSON.stringify(state.get(HISTORY_MARK.dir)?.record ?? null);
+      const conditions = [compare.value(clusterKey(prefixes, HISTORY_MARK.dir), "=", mark)];
       const pages = handoverPages(state);
       if (pages === null) await raiseFloor(this.#options);
       for (const page of pages ?? []) {
@@ -222,7 +222,7 @@ export class ConsulMirror {
     const { signal, state } = follower;
     const known = state.revision;
     const limits = { signal, timeoutMs: ATTEMPT_MS };
-    const { header, kvs } = await client.kv.range(clusterKey(prefixes, EPOCH.dir), limits);
+    const { header, kvs } = await client.kv.range(clusterKey(prefixes, HISTORY_MARK.dir), limits);
     const isDone = (): boolean => follower.commonRevision >= header.revision || signal.aborted;
     for (let waitMs: number = POLL_MS.leader; !isDone();) {
       const before = follower.commonRevision;
@@ -235,9 +235,10 @@ export class ConsulMirror {
     }
     signal.throwIfAborted();
     // Behind a proxy, a restore closes no connection.
-    const hasLaterEpoch = state.revisionOf(EPOCH.dir) > header.revision;
-    const hasSameEpoch = kvs[0]?.text() === JSON.stringify(state.get(EPOCH.dir)?.record ?? null);
-    if (header.revision < known || !(hasLaterEpoch || hasSameEpoch)) {
+    const hasLaterMark = state.revisionOf(HISTORY_MARK.dir) > header.revision;
+    const hasSameMark =
+      kvs[0]?.text() === JSON.stringify(state.get(HISTORY_MARK.dir)?.record ?? null);
+    if (header.revision < known || !(hasLaterMark || hasSameMark)) {
       throw new Error("it was restored or replaced");
     }
   }

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import { compare, type Op, ops, prefixEnd, type TxnParts } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { type ConsulState, RECORD_BYTES_MAX, type Stored } from "./state.ts";
-import { clusterKey, EPOCH, type Key, type Prefixes, tableOf, VALUES } from "./tables.ts";
+import { clusterKey, HISTORY_MARK, type Key, type Prefixes, tableOf, VALUES } from "./tables.ts";
 
 /** Stands for the revision that the plan's transaction will get. */
 export const PENDING = -1;
@@ -118,9 +118,9 @@ export class WritePlan {
       this.writes.size === 0 && !this.#deletedTrees.some((tree) => state.hasUnder(tree));
     if (isEmpty && !this.#hasPut) return null;
     const full = (key: string): Buffer => clusterKey(prefixes, key);
-    // Revisions mean nothing in another history, which has another epoch.
-    const epoch = JSON.stringify(state.get(EPOCH.dir)?.record ?? null);
-    const conditions = [compare.value(full(EPOCH.dir), "=", epoch)];
+    // Revisions mean nothing in another history, which has another mark.
+    const mark = JSON.stringify(state.get(HISTORY_MARK.dir)?.record ?? null);
+    const conditions = [compare.value(full(HISTORY_MARK.dir), "=", mark)];
     for (const key of this.#guards) {
       conditions.push(compare.modRevision(full(key), "=", state.revisionOf(key)));
     }

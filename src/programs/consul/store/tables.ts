@@ -137,7 +137,7 @@ export const HANDOVER: TableOf<typeof HANDOVER_PAGE> = {
   decode: HANDOVER_PAGE,
 };
 /** One record with a random text, which tells this history of the cluster from a restored one. */
-export const EPOCH: Table<string> = { dir: "state/epoch", decode: text };
+export const HISTORY_MARK: Table<string> = { dir: "state/epoch", decode: text };
 
 /** The client library's registry. In the cluster, it has a prefix of its own. */
 export const REGISTRY: TableOf<typeof LISTED> = { dir: "registry/", decode: LISTED };
@@ -156,7 +156,7 @@ const TABLES: readonly Table[] = [
   RENEWALS,
   NODES,
   AGENTS,
-  EPOCH,
+  HISTORY_MARK,
   DEADLINES,
   FLOOR,
   HANDOVER,
