@@ -88,6 +88,15 @@ test("a member without its log gets a new id and an empty log, and keeps its old
     assert.ok(metrics.includes(`skein_self_repair${line}`), line);
 });
 
+test("only a damaged database is fetched under the old id, unless the log is lost too", () => {
+  for (const part of ["database", "log"] as const) {
+    const { rig, cure } = damaged({ cause: new DamageError(part, "", "") });
+    cure();
+    const hasTried = rig.logged.some((line) => line.includes("the log is damaged too"));
+    assert.deepEqual([hasTried, rig.membership.removed], [part === "database", [1n]]);
+  }
+});
+
 test("the new id becomes a voter only in the place of a voter", () => {
   const id = replacementId(new SeededRandom(9), true);
   for (const [former, isForVoter] of [

@@ -64,6 +64,12 @@ test("damage is left to the next start only if that start may repair it", () => 
   }
 });
 
+test("a mark that names no part counts as damage of the log, whose repair trusts no file", () => {
+  const { disk, config, marks } = new RepairRig();
+  marks.set("needs-repair", "garbage");
+  assert.equal(pendingDamage(disk, config)?.part, "log");
+});
+
 test("a forced start, or one without self-repair, discards a pending repair", () => {
   for (const flags of [{ selfRepair: "off" }, { forceNewCluster: true }] as const) {
     const { disk, config, marks } = new RepairRig();
