@@ -13,7 +13,6 @@ import { CallError, urlProblem } from "./remote.ts";
 import {
   configurationProblem,
   findSite,
-  isNamesake,
   isSuperseded,
   isSynchronousStandby,
   nameOf,
@@ -296,9 +295,15 @@ export class AdminService {
   #synchronousWarning(): string | false {
     const { state, ownSite } = this.#context;
     const shared = state.shared!;
+    if (this.#options.links.isDisplaced) {
+      return (
+        `Another cluster is the synchronous standby ${ownSite().name}; promote that one instead. ` +
+        "The other clusters may ignore this promotion, and go on serving."
+      );
+    }
     const standby = findSite(shared, shared.waitsFor);
     if (standby === undefined || shared.state !== pb.SynchronousState.ACTIVE) return false;
-    if (standby.id === ownSite().id && !isNamesake(shared, ownSite())) {
+    if (standby.id === ownSite().id) {
       return (
         "It was the synchronous standby when it last heard from the primary. It cannot tell " +
         "whether it was dropped, replaced or rolled back since."

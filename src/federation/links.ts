@@ -8,7 +8,7 @@ import { claimOf, type Fencing } from "./fencing.ts";
 import { isSameEpoch } from "./history.ts";
 import { CallError, Remote } from "./remote.ts";
 import { readStored } from "./records.ts";
-import { nameOf } from "./shared.ts";
+import { isNamesake, nameOf } from "./shared.ts";
 
 const PEER_PATH = "/skeinpb.Federation/Peer";
 /**
@@ -132,6 +132,16 @@ export class Links {
     const theirs = link?.view!.epoch;
     const isCurrent = epoch && theirs && isSameEpoch(epoch, theirs) && !shared!.ended;
     return isCurrent && link!.view!.isPrimary ? link!.remote : undefined;
+  }
+
+  /**
+   * True if another cluster is the synchronous standby under this cluster's name. A refused cluster
+   * gets no entries, so the primary's list of sites counts before this cluster's own.
+   */
+  get isDisplaced(): boolean {
+    const { state, ownSite } = this.#context;
+    const shared = state.shared!;
+    return isNamesake({ ...shared, sites: this.primary?.view!.sites ?? shared.sites }, ownSite());
   }
 
   /** True once each other cluster has answered a hello, or the hello has failed. */

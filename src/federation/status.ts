@@ -6,7 +6,7 @@ import type { Context } from "./context.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
-import { isNamesake, wantedStandby } from "./shared.ts";
+import { wantedStandby } from "./shared.ts";
 import { REVISION_BUMP } from "./state.ts";
 import type { WitnessLease } from "./witness/witness-lease.ts";
 
@@ -61,13 +61,13 @@ function clusterIdsOf({ sites, epochs }: Shared): string[] {
 
 /** ACTIVE promises that a fail-over loses nothing, so it needs more than this cluster's record. */
 function synchronousStateOf(
-  { state, ownSite }: Context,
+  { state }: Context,
   { links, lease }: StatusSources,
   isConfirmed: boolean,
 ): pb.FederationStatus["synchronousState"] {
   const { shared, isPrimary } = state;
   if (shared?.state !== SynchronousState.ACTIVE) return shared?.state ?? SynchronousState.OFF;
-  if (!isConfirmed || isNamesake(shared, ownSite())) return SynchronousState.UNCONFIRMED;
+  if (!isConfirmed || links.isDisplaced) return SynchronousState.UNCONFIRMED;
   const { waitsFor } = shared;
   const isReplaced =
     waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;

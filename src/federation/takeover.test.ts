@@ -40,7 +40,11 @@ function leaderOf(site: TestSite, record: WitnessRecord | null = null) {
     },
   };
   const views = new Map<number, unknown>();
-  const links = { completeMs: 0, viewOf: (id: number) => views.get(id) ?? null };
+  const links = {
+    completeMs: 0,
+    isDisplaced: false,
+    viewOf: (id: number) => views.get(id) ?? null,
+  };
   const current = { get: (): unknown => (site.shared.witness === undefined ? null : third) };
   const fencing = new Fencing(site.context(), () => false);
   const takeover = new Takeover(site.context(), current as CurrentWitness, links as Links, fencing);
@@ -301,4 +305,16 @@ test("a standby reads the witness twice a second", (t) => {
   const read = t.mock.method(third, "read");
   byItself([0, 499, 1, 499]);
   assert.equal(read.mock.callCount(), 2);
+});
+
+test("a copy of the synchronous standby takes over neither by itself nor without loss", () => {
+  for (const isSwitchover of [false, true]) {
+    const { east, west, record } = withWitness();
+    if (isSwitchover) east.end(WEST);
+    west.mirror(east);
+    const { links, byItself, byHand } = leaderOf(west, record);
+    links.isDisplaced = true;
+    assert.match(byItself(), /another cluster is the synchronous standby/u);
+    if (!isSwitchover) assert.equal(byHand(), "lossy 2");
+  }
 });

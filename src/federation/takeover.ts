@@ -103,6 +103,11 @@ export class Takeover {
     const { fence } = this.#fencing;
     if (fence !== undefined && !isForced) return done(isAutomatic ? "" : fence.reason);
     if (state.isPrimary && !isForced) return done(isAutomatic ? "" : "this cluster is the primary");
+    // A copy has the id that the witness and a switch-over name, but not the latest writes.
+    if (isAutomatic && this.#links.isDisplaced) {
+      const remedy = "if that one and the primary are lost, run skeinctl federation promote here";
+      return done(`another cluster is the synchronous standby of this name; ${remedy}`);
+    }
     if (isAutomatic && this.#awaitsSynchronousStandby(state.shared)) {
       const name = nameOf(state.shared, state.shared.waitsFor);
       const remedy = "to go on without it, run skeinctl federation promote here";
@@ -234,7 +239,7 @@ export class Takeover {
   #hasEveryWrite({ takeover, generation, point }: WitnessRecord): boolean {
     const { stored } = this.#context.state;
     const shared = stored!.shared!;
-    if (this.#fencing.ahead !== undefined) return false;
+    if (this.#fencing.ahead !== undefined || this.#links.isDisplaced) return false;
     if (point !== undefined && generation > 0 && !contains(shared, point)) {
       const isLater = isInEpoch(shared, point) && point.index > shared.sourceIndex;
       if (!isLater || point.released > shared.sequence) return false;

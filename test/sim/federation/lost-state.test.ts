@@ -227,6 +227,8 @@ for (const copied of ["flags", "directories"]) {
     assert.match(outlook().warnings.join(), /cannot tell whether it was dropped, replaced/u);
     world.network.heal();
     world.until("the refusal", () => statusOf(w)!.problem.includes("cannot take the place"));
+    assert.match(outlook().warnings.join(), /Another cluster is the synchronous standby west/u);
+    assert.equal(statusOf(w)!.synchronousState, UNCONFIRMED);
     world.kill(second.hosts);
     assert.match(putError(calls, e), /timed out|wait for the synchronous standby/u);
   });

@@ -75,7 +75,7 @@ function describe(status: FederationStatus): string {
   return [
     `Cluster: ${name} (${fenced ? "fenced" : role}, ${state})`,
     `Epoch:   ${epoch}`,
-    `Mode:    ${modeOf(status)}`,
+    `Mode:    ${epoch === 0 ? "unknown until this cluster is seeded" : modeOf(status)}`,
     `Witness: ${witness ? `${witness.endpoints.join(",")} (TTL ${witness.ttlSeconds}s)` : "none"}`,
     ...(problem === "" ? [] : [`Problem: ${problem}`]),
     ...status.reports.map(
