@@ -5,7 +5,7 @@ import { fromHex } from "../../base/testing/bytes.ts";
 import { EntryType } from "../../raft/types.ts";
 import { Reader, writeEntries, writeNodeId, written } from "./encoding.ts";
 
-const MALFORMED = { name: "FormatError" };
+const MALFORMED = { name: "FormatError", message: /malformed number|truncated bytes/ };
 
 test("numbers, node ids and flags are read as they were written", () => {
   const out = new ByteWriter();

@@ -208,3 +208,12 @@ test("holdings are listed by the weight that their owners have left", () => {
   const order = Array.from(heaviestFirst(holdings), (each) => holdings.indexOf(each));
   assert.deepEqual(order, [1, 3, 2, 0, 4, 5]);
 });
+
+test("a limit that counts only holdings keeps its ranking after an eviction", () => {
+  const clock = new VirtualClock();
+  let rankings = 0;
+  const share = new FairShare(clock, () => (rankings++, Array(8).fill(holdingOf("ann a:1 10"))));
+  share.reclaim({ user: "bob", address: "a:2" }, 1, 0);
+  clock.runFor(0);
+  assert.deepEqual([share.canReclaim(), rankings], [true, 1]);
+});

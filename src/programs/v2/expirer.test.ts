@@ -11,7 +11,7 @@ async function rig(...writes: string[]) {
   const { clock, cluster } = tree;
   const counts = { expired: 0, errors: 0 };
   const expirer = new Expirer({
-    client: cluster.client,
+    client: cluster.clientFor(),
     clock,
     onExpired: () => (counts.expired += 1),
     onError: () => (counts.errors += 1),

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { setImmediate as settle, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as settle } from "node:timers/promises";
 import { stub } from "../../base/testing/stub.ts";
 import { EtcdError, ops, type WatchEvent } from "../../client/index.ts";
 import type { Expirer } from "./expirer.ts";
@@ -11,12 +11,16 @@ import { NO_LEADER } from "./testing/memory-cluster.ts";
 import { newTree, nodeText } from "./testing/tree.ts";
 
 /** Starts a follower, and records what it tells the history and the expirer. */
-async function follow(t: TestContext, { cluster }: Awaited<ReturnType<typeof newTree>>) {
+async function follow(
+  t: TestContext,
+  { cluster }: Awaited<ReturnType<typeof newTree>>,
+  problem: Error | null = null,
+) {
   const [events, updates, errors] = [[] as string[], [] as string[], [] as Error[]];
   const stopping = new AbortController();
   t.after(() => stopping.abort());
   const follower = new TreeFollower({
-    client: cluster.client,
+    client: cluster.clientFor(),
     history: stub<EventHistory>({
       reset: (index) => events.push(`from ${index}`),
       add: ({ index, action, path }, removed) =>
@@ -30,7 +34,7 @@ async function follow(t: TestContext, { cluster }: Awaited<ReturnType<typeof new
     signal: stopping.signal,
     onError: (error) => errors.push(error),
   });
-  assert.equal(await follower.problem(), null);
+  assert.equal(await follower.problem(), problem);
   await settle();
   return { follower, events, updates, errors, stopping };
 }
@@ -99,6 +103,12 @@ test("a follower is ready only once its history begins after the compacted revis
   assert.deepEqual([events.slice(-2), errors], [["from 4", "4 set /c"], []]);
 });
 
+test("a follower that cannot read its first revision reports why", async (t) => {
+  const tree = await newTree();
+  tree.cluster.refusals.set("get removal", NO_LEADER);
+  assert.deepEqual((await follow(t, tree, NO_LEADER)).errors, [NO_LEADER]);
+});
+
 const TOO_LARGE = new EtcdError(8, "a batch is larger than max (1 bytes)");
 const BUG = new TypeError("a bug");
 
@@ -118,13 +128,13 @@ for (const [rule, error, problem, next] of [
       return [...all, { ...all[0]!, prevKv: undefined }];
     };
     // The next scan waits, so that the problem lasts however slow the machine is.
-    const scan = Promise.withResolvers<void>();
-    tree.cluster.beforeCalls.push(null, null, () => scan.promise);
+    const [asked, scan] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    tree.cluster.beforeCalls.push(null, null, () => (asked.resolve(), scan.promise));
     await tree.write("PUT /a?ttl=1");
-    await settle();
+    await asked.promise;
     assert.deepEqual([await follower.problem(), errors], [problem, error === null ? [] : [error]]);
     scan.resolve();
-    for (let polls = 0; polls < 100 && events.length < 3; polls += 1) await sleep(10);
+    await settle();
     assert.deepEqual(
       [events.slice(2), updates, await follower.problem()],
       [[next], ["/a=~1000"], null],

@@ -131,7 +131,7 @@ test("a conditional removal names its action, but also succeeds if it cannot", a
 test("an applied write does not fail for lack of memory, and its TTL is in whole ms", async () => {
   const { clock, access, store, dump } = await rig();
   clock.runFor(50.5);
-  const options = { admitsResponse: () => false };
+  const options = { ...access.options, admitsResponse: () => false };
   await store.write({ ...access, options }, requestOf("PUT /a?ttl=1"));
   assert.equal(dump(), "/a=~1050");
 });

@@ -126,3 +126,9 @@ test("a watch ends without an event when its client has left or the history is l
   lost.history.reset(9);
   for (const { add } of [early, late, lost]) assert.equal(await add(), "200 end");
 });
+
+test("a watch that lacks memory for a stored event ends without one", async () => {
+  const { state, watch } = await rig();
+  state.freeBytes = 0;
+  assert.equal(await watch("/d/a?waitIndex=2"), "200 end");
+});

@@ -67,7 +67,19 @@ function rig(capBytes = 64 * KIB * KIB) {
     clock.runFor(TICK_MS);
     assert.deepEqual([memory.usedBytes, clock.waiting], [0, 0]);
   };
-  return { batches, sequencer, leaders, down, sent, outcomes, add, answer, after, assertIdle };
+  return {
+    clock,
+    batches,
+    sequencer,
+    leaders,
+    down,
+    sent,
+    outcomes,
+    add,
+    answer,
+    after,
+    assertIdle,
+  };
 }
 
 test("writes share a batch only if they are adjacent and agree in group, policy and fence", () => {
@@ -78,6 +90,12 @@ test("writes share a batch only if they are adjacent and agree in group, policy 
     sent.map(({ head }) => head.join()),
     ["1,0,8,0", "1,0,8,3", "1,0,8,0", "1,0,7,0", "2,1,8,0"],
   );
+});
+
+test("any number of writes need one timer and one flush", () => {
+  const { clock, add } = rig();
+  for (const group of [0, 0, 1]) add({ group });
+  assert.equal(clock.waiting, 2);
 });
 
 test("a batch ends at 128 KiB, and a group has at most 2 MiB unanswered", () => {

@@ -4,7 +4,12 @@ import { Prng } from "../../base/prng.ts";
 import { utf8 } from "../../base/testing/bytes.ts";
 import { createPutRequest } from "../../proto/gen/etcdserverpb.ts";
 import type * as pb from "../../proto/gen/shardpb.ts";
-import { createCommit, createReport } from "../../proto/gen/shardpb.ts";
+import {
+  createCommit,
+  createMove,
+  createPlacementChange,
+  createReport,
+} from "../../proto/gen/shardpb.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { Ledger, recordProblem } from "./ledger.ts";
 import { Routing } from "./routing.ts";
@@ -381,6 +386,14 @@ test("a cut names each group once, and a registration is always well formed", ()
   assert.deepEqual([problemOf(0, 1), problemOf(1, 1)], [null, "invalid groups"]);
   const value = { group: 0, leases: [LEASE] };
   assert.equal(recordProblem({ record: { case: "registration", value } }), null);
+});
+
+test("a placement is checked by its own rules, and leaves the ledger alone", () => {
+  const { ledger, apply } = rig();
+  const value = { ...createPlacementChange(), moves: [createMove()] };
+  assert.equal(recordProblem({ record: { case: "placement", value } }), "invalid placement");
+  apply({ case: "placement", value });
+  assert.equal(ledger.revision, 1);
 });
 
 test("any cuts and commits number the slots as a simple list does, also after a restart", () => {

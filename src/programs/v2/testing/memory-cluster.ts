@@ -43,28 +43,33 @@ export class MemoryCluster {
   readonly #events: v3.WatchEvent[] = [];
   #changed = Promise.withResolvers<void>();
 
-  readonly client = stub<v3.Client>({
-    kv: {
-      range: async (key, options) => {
-        await this.#begin(options?.serializable === true ? "local" : "quorum");
-        const request = rangeRequest(key, options ?? {});
-        this.#check("get", request);
-        return this.#range(request);
+  /** A client whose calls must have this token. Without one they would have the server's rights. */
+  clientFor(token?: string): v3.Client {
+    return stub<v3.Client>({
+      kv: {
+        range: async (key, options) => {
+          assert.equal(options?.token, token);
+          await this.#begin(options?.serializable === true ? "local" : "quorum");
+          const request = rangeRequest(key, options ?? {});
+          this.#check("get", request);
+          return this.#range(request);
+        },
+        runTxn: async (parts, options) => {
+          assert.equal(options?.token, token);
+          const all = [...(parts.success ?? []), ...(parts.failure ?? [])];
+          const isLocal = all.every(
+            ({ request: it }) => it?.case === "requestRange" && it.value.serializable,
+          );
+          await this.#begin(isLocal ? "local" : "txn");
+          const result = this.commit(parts);
+          assert.ok(options?.admitsResponse === undefined || options.admitsResponse(1));
+          return result;
+        },
       },
-      runTxn: async (parts, options) => {
-        const all = [...(parts.success ?? []), ...(parts.failure ?? [])];
-        const isLocal = all.every(
-          ({ request: it }) => it?.case === "requestRange" && it.value.serializable,
-        );
-        await this.#begin(isLocal ? "local" : "txn");
-        const result = this.commit(parts);
-        assert.ok(options?.admitsResponse === undefined || options.admitsResponse(1));
-        return result;
-      },
-    },
-    watch: (key, options) =>
-      stub({ [Symbol.asyncIterator]: () => this.#watch(key, options ?? {}) }),
-  });
+      watch: (key, options) =>
+        stub({ [Symbol.asyncIterator]: () => this.#watch(key, options ?? {}) }),
+    });
+  }
 
   get revision(): number {
     return this.#states.length - 1;
@@ -87,6 +92,7 @@ export class MemoryCluster {
       } else if (request?.case === "requestTxn") this.commit(request.value);
       else if (request?.case === "requestPut") {
         const prevKv = kvs.find(({ key }) => contains(request.value, key));
+        assert.notEqual(prevKv?.modRevision, modRevision, "a transaction puts a key twice");
         const { createRevision = modRevision, version = 0 } = prevKv ?? {};
         const kv = new KeyValue({
           ...request.value,
