@@ -1,4 +1,4 @@
-import { connect as netConnect, Socket } from "node:net";
+import { connect as netConnect, type LookupFunction, Socket } from "node:net";
 import { connectVerified, socketErrorText } from "./tls.ts";
 import type {
   ClientPlatform,
@@ -45,7 +45,11 @@ function addressOf(target: Target): { host: string; port: number } | { path: str
   return target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };
 }
 
-function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
+function connectPlain(
+  target: Target,
+  handler: SocketHandler,
+  lookup?: LookupFunction,
+): ClientSocket {
   const onread = {
     buffer: new Uint8Array(READ_BUFFER_BYTES),
     callback: (length: number, buffer: Uint8Array) => {
@@ -53,13 +57,18 @@ function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
       return true;
     },
   };
-  return wire(netConnect({ ...addressOf(target), onread }), "connect", handler);
+  return wire(netConnect({ ...addressOf(target), onread, lookup }), "connect", handler);
 }
 
-function connectTls(target: Target, tls: TlsOptions, handler: SocketHandler): ClientSocket {
+function connectTls(
+  target: Target,
+  tls: TlsOptions,
+  handler: SocketHandler,
+  lookup?: LookupFunction,
+): ClientSocket {
   let socket: Socket;
   try {
-    socket = connectVerified(target, tls, "h2");
+    socket = connectVerified(target, tls, "h2", lookup);
   } catch (error) {
     // The files may be in the middle of a rotation. Fail this attempt; the pool dials again.
     socket = new Socket().destroy(error as Error);
@@ -100,7 +109,7 @@ class Timers {
 }
 
 /** The client platform on Node's sockets, TLS and timers. */
-export function nodePlatform(): ClientPlatform {
+export function nodePlatform(lookup?: LookupFunction): ClientPlatform {
   const timers = new Timers();
   return {
     monotonicMs: () => performance.now(),
@@ -112,6 +121,8 @@ export function nodePlatform(): ClientPlatform {
     warn: (message) => process.emitWarning(message, "SkeinWarning"),
     random: () => Math.random(),
     connect: (target, tls, handler) =>
-      tls === null ? connectPlain(target, handler) : connectTls(target, tls, handler),
+      tls === null
+        ? connectPlain(target, handler, lookup)
+        : connectTls(target, tls, handler, lookup),
   };
 }

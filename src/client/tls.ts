@@ -1,7 +1,7 @@
 // Loads and validates the client's certificates, and opens verified TLS connections.
 import { existsSync, readFileSync } from "node:fs";
 import type { ClientRequestArgs } from "node:http";
-import { isIP } from "node:net";
+import { isIP, type LookupFunction } from "node:net";
 import type * as Tls from "node:tls";
 import { getSystemErrorMap } from "node:util";
 import { withoutZone } from "../base/ip.ts";
@@ -154,12 +154,14 @@ export function connectVerified(
   target: Target,
   tls: TlsOptions,
   protocol: "h2" | "http/1.1",
+  lookup?: LookupFunction,
 ): Tls.TLSSocket {
   const name = withoutZone(tls.serverName ?? hostOf(target));
   const roots = readRoots(tls);
   const socket = dialTls({
     ...(target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port }),
     ...readKeyPair(tls),
+    lookup,
     ALPNProtocols: [protocol],
     // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
     servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",

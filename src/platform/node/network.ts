@@ -53,16 +53,6 @@ export class NodeNetwork implements Network {
     this.#resolver = options.resolver ?? new NodeResolver();
   }
 
-  readonly #lookup: net.LookupFunction = (host, { all }, done) => {
-    this.#resolver.addressesOf(host).then(
-      (ips) => {
-        const found = ips.map((address) => ({ address, family: net.isIP(address) }));
-        done(null, all === true ? found : ips[0]!, found[0]!.family);
-      },
-      (error: Error) => done(error, ""),
-    );
-  };
-
   /** For a unix path: a socket that an earlier process has left there is replaced, as by etcd. */
   listen(
     address: Address,
@@ -108,7 +98,12 @@ export class NodeNetwork implements Network {
     // The types do not have highWaterMark, but net.Socket passes it on to its stream.
     const common = { allowHalfOpen: true, noDelay: true, highWaterMark: WRITE_HIGH_WATER_BYTES };
     const input = new SharedInput();
-    const socket = net.connect({ ...target, ...common, onread: input, lookup: this.#lookup });
+    const socket = net.connect({
+      ...target,
+      ...common,
+      onread: input,
+      lookup: this.#resolver.lookup,
+    });
     const fail = (error: NodeJS.ErrnoException): void => failed(describe(error));
     const giveUp = (): void => {
       socket.destroy(Object.assign(new Error("connect ETIMEDOUT"), { code: "ETIMEDOUT" }));

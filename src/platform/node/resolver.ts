@@ -5,6 +5,7 @@
 
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
+import { isIP, type LookupFunction } from "node:net";
 import { hostname } from "node:os";
 import { isHostName } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
@@ -58,6 +59,17 @@ export class NodeResolver implements Resolver {
     }
     return lookup;
   }
+
+  /** `addressesOf` as the option `lookup` of Node's sockets. */
+  readonly lookup: LookupFunction = (host, { all }, done) => {
+    this.addressesOf(host).then(
+      (ips) => {
+        const found = ips.map((address) => ({ address, family: isIP(address) }));
+        done(null, all === true ? found : ips[0]!, found[0]!.family);
+      },
+      (error: Error) => done(error, ""),
+    );
+  };
 
   /** The names of a canonical IP address, by reverse lookup. Rejects if there is none. */
   async namesOf(ip: string): Promise<string[]> {

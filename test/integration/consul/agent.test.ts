@@ -1,6 +1,8 @@
 // The agent as the authority for its node: restores, outages, restarts, and what wakes a query.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdirSync, renameSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
@@ -87,6 +89,22 @@ for (const hasDir of [true, false]) {
       await a.crash();
     }));
 }
+
+test("an old result of a probe outlasts a restart, but not the failure of the node", async (t) => {
+  const member = await testMember(t);
+  const silent = createServer((socket) => t.after(() => void socket.destroy()));
+  t.after(() => void silent.close());
+  await once(silent.listen(0, "127.0.0.1"), "listening");
+  const HTTP = `http://127.0.0.1:${(silent.address() as AddressInfo).port}`;
+  let a = await startAgent(t, member.endpoints);
+  await register(a, "web", { Check: { HTTP, Interval: "1m", Timeout: "1m", Status: "passing" } });
+  for (const hasFailed of [false, true]) {
+    await a.crash();
+    if (hasFailed) await member.expireLease((await member.client.kv.get("consul/state/agents/a"))!);
+    a = await startAgent(t, member.endpoints);
+    assert.equal(a.lookUp("web.service.consul"), hasFailed ? "NXDOMAIN" : "127.0.0.1");
+  }
+});
 
 test("a registration that the disk lacks is not acknowledged, and health says so", (t) =>
   withTempDir(async (dir) => {

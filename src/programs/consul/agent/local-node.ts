@@ -2,6 +2,7 @@
 
 import { orAborted } from "../../../client/transport/within.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { NodeResolver } from "../../../platform/node/resolver.ts";
 import { CheckRunner } from "../local/checks.ts";
 import { applyDefinitions, type Definitions } from "../local/config.ts";
 import {
@@ -82,8 +83,13 @@ export class LocalNode {
     this.#configDirs = options.configDirs;
     this.#directory = dataDir === "" ? null : new AgentDirectory(dataDir, self.Node);
     this.records = new LocalRecords({ node: self.Node, nowMs, wallMs, outputDelayMs });
+    const resolver = new NodeResolver();
+    parts.client.closed.addEventListener("abort", () => resolver.cancel());
     this.#checks = new CheckRunner(this.records, async (definition, timeoutMs) => {
-      const { Status, Output } = await runProbe(definition, AbortSignal.timeout(timeoutMs));
+      const { Status, Output } = await runProbe(definition, {
+        signal: AbortSignal.timeout(timeoutMs),
+        lookup: resolver.lookup,
+      });
       const isFull = this.#usedFraction >= RECORDS_FRACTION;
       return { Status, Output: isFull ? Output.slice(0, SHORT_OUTPUT_CHARACTERS) : Output };
     });
@@ -116,6 +122,7 @@ export class LocalNode {
     const saved = await this.#directory?.load();
     if (saved) {
       this.records.restore(saved);
+      this.#checks.markInherited();
       this.records.unsaved.clear();
       this.isRestored = true;
     }
@@ -169,6 +176,7 @@ export class LocalNode {
 
   #adopt(): void {
     this.records.restore(adoptable(this.#parts.mirror.state, this.records.node));
+    this.#checks.markInherited();
     this.isRestored = true;
     try {
       this.#define(this.#definitions);
@@ -207,6 +215,7 @@ export class LocalNode {
       mirror.problem === null && this.#membership.holdsNode(writer.newPlan());
     if (!maySend()) return;
     if (!this.isRestored) this.#adopt();
+    if (this.#membership.wasDown) this.#checks.failInherited();
     // A failing check of the node must be there before the instances that it takes out of service.
     if (this.records.unsent.has("")) await this.#sendOne("");
     for (const ids = [...this.records.unsent]; ids.length > 0 && maySend();) {

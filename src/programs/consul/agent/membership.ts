@@ -22,6 +22,8 @@ export function leaderOf(state: ConsulState): AgentRecord | undefined {
 /** Invariant: a node has at most one agent. A second process with the same name waits. */
 export class AgentMembership {
   readonly node: NodeRecord;
+  /** True once this process has found its node without an agent, or marked as failed. */
+  wasDown = false;
   readonly #parts: AgentParts;
   #lease: KeptLease | null = null;
   /** False once the lease has been used, so that two live processes do not replace each other. */
@@ -68,9 +70,13 @@ export class AgentMembership {
 
   /** True if the catalog shows this process as the healthy agent of its node. */
   get isAlive(): boolean {
+    return this.problem === null && this.#isPassing;
+  }
+
+  get #isPassing(): boolean {
     const { mirror, self } = this.#parts;
     const check = mirror.state.get(checkKey(self.Node, AGENT_CHECK));
-    return this.problem === null && check?.record.Status === "passing";
+    return check?.record.Status === "passing";
   }
 
   /** True if the node exists, and this process is its agent. The plan then depends on both. */
@@ -138,6 +144,7 @@ export class AgentMembership {
       timeoutMs: CALL_TIMEOUT_MS,
     }));
     const wasAlive = this.isAlive;
+    this.wasDown ||= !mirror.state.get(agentKey(this.node.Node)) || !this.#isPassing;
     await writer.ensure((plan) => this.#register(plan, id));
     this.#mayReplace = false;
     // The node must not become healthy while the catalog has old results of its checks.

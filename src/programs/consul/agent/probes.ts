@@ -12,6 +12,7 @@ import {
   decodeHealthCheckResponse,
   encodeHealthCheckRequestToBytes,
 } from "../../../proto/gen/grpc-health-v1.ts";
+import { nodePlatform } from "../../../client/node-socket.ts";
 import { connectVerified } from "../../../client/tls.ts";
 import type { CheckResult } from "../local/checks.ts";
 import { type Definition, OUTPUT_CHARACTERS_MAX } from "../store/records.ts";
@@ -26,18 +27,25 @@ const REDIRECTS = [...REDIRECTS_TO_GET, 307, 308];
 const PORTS: Readonly<Record<string, number>> = { "http:": 80, "https:": 443 };
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 
+/** The time limit of a probe, and its way to resolve names. */
+export interface Dialing {
+  readonly signal: AbortSignal;
+  /** With Node's default, a few names without an answer would block all other lookups. */
+  readonly lookup: net.LookupFunction;
+}
+
 /** Calls the address of a check. Never rejects. */
-export async function runProbe(definition: Definition, signal: AbortSignal): Promise<CheckResult> {
+export async function runProbe(definition: Definition, dialing: Dialing): Promise<CheckResult> {
   const { HTTP, TCP, GRPC, Method } = definition;
   const [probe, title] = HTTP
     ? [probeHttp, `HTTP ${Method || "GET"} ${HTTP.replace(/(?<=\/\/)[^/]*@/, "")}`]
     : TCP
       ? [probeTcp, `TCP connect ${TCP}`]
       : [probeGrpc, `gRPC check ${GRPC}`];
-  const { Status, Output } = await probe(definition, signal).catch(
+  const { Status, Output } = await probe(definition, dialing).catch(
     (error: NodeJS.ErrnoException) => ({
       Status: "critical",
-      Output: signal.aborted ? "timeout" : error.message || error.code,
+      Output: dialing.signal.aborted ? "timeout" : error.message || error.code,
     }),
   );
   return { Status, Output: `${title}: ${Output}`.slice(0, OUTPUT_CHARACTERS_MAX).toWellFormed() };
@@ -76,14 +84,18 @@ function requestOf(url: URL, { Method, Header, Body }: Definition): string {
   return toByteString(`${Method} ${path} HTTP/1.1\r\n${[...lines.values()].join("")}\r\n${Body}`);
 }
 
-async function askHttp(url: URL, definition: Definition, signal: AbortSignal): Promise<ProbeReply> {
+async function askHttp(
+  url: URL,
+  definition: Definition,
+  { signal, lookup }: Dialing,
+): Promise<ProbeReply> {
   if (!(url.protocol in PORTS)) throw new Error(`the protocol ${url.protocol} is not supported`);
   const request = requestOf(url, definition);
   const [host, port] = [urlToHttpOptions(url).hostname!, Number(url.port || PORTS[url.protocol])];
   const isSecure = url.protocol === "https:";
   const socket = isSecure
-    ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1")
-    : net.connect({ host, port });
+    ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1", lookup)
+    : net.connect({ host, port, lookup });
   addAbortSignal(signal, socket).on("error", () => {});
   try {
     await once(socket, isSecure ? "secureConnect" : "connect", { signal });
@@ -95,13 +107,13 @@ async function askHttp(url: URL, definition: Definition, signal: AbortSignal): P
   }
 }
 
-async function probeHttp(definition: Definition, signal: AbortSignal): Promise<CheckResult> {
+async function probeHttp(definition: Definition, dialing: Dialing): Promise<CheckResult> {
   const first = new URL(definition.HTTP);
   let request = { ...definition, Method: definition.Method || "GET" };
   for (let url = first, redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
     // The headers and the body may hold a secret, which another server must not get.
     if (url.origin !== first.origin) request = { ...request, Header: null, Body: "" };
-    const { status, statusText, location, body } = await askHttp(url, request, signal);
+    const { status, statusText, location, body } = await askHttp(url, request, dialing);
     if (!REDIRECTS.includes(status) || !location || definition.DisableRedirects) {
       const Status =
         status >= 200 && status < 300 ? "passing" : status === 429 ? "warning" : "critical";
@@ -114,18 +126,22 @@ async function probeHttp(definition: Definition, signal: AbortSignal): Promise<C
   throw new Error(`stopped after ${REDIRECTS_MAX} redirects`);
 }
 
-async function probeTcp({ TCP }: Definition, signal: AbortSignal): Promise<CheckResult> {
-  const socket = net.connect(hostAndPort(TCP));
+async function probeTcp({ TCP }: Definition, { signal, lookup }: Dialing): Promise<CheckResult> {
+  const socket = net.connect({ ...hostAndPort(TCP), lookup });
   await once(socket, "connect", { signal }).finally(() => socket.destroy());
   return { Status: "passing", Output: "Success" };
 }
 
 /** The address is `host:port` or `host:port/service`. */
-async function probeGrpc(definition: Definition, signal: AbortSignal): Promise<CheckResult> {
+async function probeGrpc(
+  definition: Definition,
+  { signal, lookup }: Dialing,
+): Promise<CheckResult> {
   const [, address, service] = /^([^/]*)\/?(.*)$/s.exec(definition.GRPC)!;
   using client = new Client({
     endpoints: [`${definition.GRPCUseTLS ? "https" : "http"}://${address}`],
     tls: tlsOf(definition),
+    platform: nodePlatform(lookup),
     keepalive: null,
     retriesMax: 1,
     maxReceiveBytes: RESPONSE_BYTES_MAX,

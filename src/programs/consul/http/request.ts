@@ -115,7 +115,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
   async grant(scope: readonly Need[], isStale = false): Promise<Grant> {
     const { mirror, permissions } = this.parts;
     // This fails sooner than a call to the cluster, and says why.
-    if (!isStale && mirror.problem !== null) await mirror.sync();
+    if (isStale ? !mirror.isLoaded : mirror.problem !== null) await mirror.sync();
     this.exchange.signal.throwIfAborted();
     const grant = await permissions.grant(this, scope, isStale);
     this.user = grant.user;

@@ -51,6 +51,26 @@ test("a status changes after enough equal results in a row", async () => {
   assert.equal(seen, "cccppppppc");
 });
 
+test("an earlier process's result ends with one failure, or when the node was down", async () => {
+  for (const [events, expected] of [
+    ["critical", "critical"],
+    ["down", "critical"],
+    ["down passing down", "passing"],
+    ["passing down critical", "passing"],
+    ["ttl down", "passing"],
+  ]) {
+    const { add, run, runner, check } = setUp();
+    add({ Status: "passing", FailuresBeforeCritical: 3 });
+    runner.markInherited();
+    for (const [at, event] of events.split(" ").entries()) {
+      if (event === "down") runner.failInherited();
+      else if (event === "ttl") add({ TCP: "", Interval: 0, TTL: "1h" });
+      else await run(at * 5000, event);
+    }
+    assert.equal(check("c")!.Status, expected, events);
+  }
+});
+
 test("the result of a replaced check is dropped", async () => {
   for (const fields of [{ TCP: "h:2" }, { TCP: "", Interval: 0, TTL: "1s" }]) {
     const { add, runner, probes, check } = setUp();

@@ -43,6 +43,8 @@ export class CheckRunner {
   readonly #schedules = new Map<string, Schedule>();
   /** The number of running probes in each share. */
   readonly #runs = new Map<string, number>();
+  /** The checks whose status is still that of an earlier process. */
+  readonly #inherited = new Set<string>();
 
   constructor(records: LocalRecords, probe: Probe) {
     this.#records = records;
@@ -50,6 +52,20 @@ export class CheckRunner {
     records.listeners.add(({ entries }) => {
       for (const entry of entries) if (isIn(CHECKS, entry)) this.#update(entry.key);
     });
+  }
+
+  /** Says that all results so far come from an earlier process. One failure ends such a result. */
+  markInherited(): void {
+    for (const key of this.#schedules.keys()) this.#inherited.add(key);
+  }
+
+  /** Makes those checks critical until they pass. Their services may have died with the host. */
+  failInherited(): void {
+    for (const key of this.#inherited) {
+      const record = { ...this.#schedules.get(key)!.entry.record, Status: "critical", Output: "" };
+      this.#records.change((plan) => plan.write(key, record));
+    }
+    this.#inherited.clear();
   }
 
   /** Starts the probes that are due, the longest waiting first. Resolves when those are done. */
@@ -63,7 +79,10 @@ export class CheckRunner {
   #update(key: string): void {
     const entry = this.#records.state.get<CheckRecord>(key);
     const definition = entry?.record.Definition;
-    if (!definition || definition.TTL > 0) return void this.#schedules.delete(key);
+    if (!definition || definition.TTL > 0) {
+      this.#inherited.delete(key);
+      return void this.#schedules.delete(key);
+    }
     const schedule = this.#schedules.get(key);
     if (schedule && isDeepStrictEqual(schedule.definition, definition)) schedule.entry = entry;
     else
@@ -107,7 +126,10 @@ export class CheckRunner {
     const { definition, entry, streak } = schedule;
     const hasFailed = result.Status === "critical";
     schedule.streak = hasFailed ? Math.min(streak, 0) - 1 : Math.max(streak, 0) + 1;
-    const needed = hasFailed ? definition.FailuresBeforeCritical : definition.SuccessBeforePassing;
+    const failuresNeeded = this.#inherited.delete(entry.key)
+      ? 1
+      : definition.FailuresBeforeCritical;
+    const needed = hasFailed ? failuresNeeded : definition.SuccessBeforePassing;
     const record = { ...entry.record, ...result };
     if (Math.abs(schedule.streak) < needed || isDeepStrictEqual(record, entry.record)) return;
     this.#records.change((plan) => plan.write(entry.key, record));

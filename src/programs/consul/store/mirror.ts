@@ -46,6 +46,7 @@ export class ConsulMirror {
   #confirmedMs = -Infinity;
   #cutOffTimer = 0;
   #isHandingOver = false;
+  #isStarting = true;
   #failure = "it has not answered yet";
 
   constructor(options: FollowOptions) {
@@ -93,7 +94,7 @@ export class ConsulMirror {
       rounds.wanted = round;
       this.#wake();
     }
-    const isCutOff = this.isLoaded && this.problem !== null;
+    const isCutOff = (this.isLoaded || !this.#isStarting) && this.problem !== null;
     const limitMs = isCutOff ? ATTEMPT_MS : CALL_TIMEOUT_MS;
     if (!(await this.#until(() => rounds.confirmed >= round, limitMs))) throw this.unavailable();
   }
@@ -101,6 +102,7 @@ export class ConsulMirror {
   /** Waits for the first state, which may be stale, or until a time limit. */
   async firstState(): Promise<void> {
     await this.#until(() => this.isLoaded, CALL_TIMEOUT_MS);
+    this.#isStarting = false;
     // A cluster that was only slow gets the time to confirm the state.
     if (this.isLoaded) await this.#until(() => this.problem === null, ATTEMPT_MS);
   }
