@@ -54,3 +54,15 @@ test("an up-to-date translation has the same steps as its original", () => {
     if (!isStale) assert.deepEqual(steps(page), steps(originalOf(page)), page);
   }
 });
+
+test("every symptom of the runbook, and every message of a start, has a tested remedy", () => {
+  const sections = read("docs/guides/runbook.md").split("\n## ");
+  const tables = sections[0]! + sections.find((each) => each.startsWith("A member does not start"));
+  const symptoms = Array.from(tables.matchAll(/^\| (.*?) \|.*\n(?!\|-)/gm), (row) => row[1]!);
+  const remedies = read("test/docs/remedies.md");
+  assert.ok(symptoms.length > 20);
+  assert.deepEqual(
+    symptoms.filter((each) => !remedies.includes(each)),
+    [],
+  );
+});

@@ -1,4 +1,6 @@
 /** Reads the steps of a page. test/docs/README.md describes the format. */
+import { readFileSync } from "node:fs";
+import { anchorOf } from "../../scripts/check/tidy/markdown.ts";
 
 /** Marks a page whose code blocks are run. */
 export const MARKER = /^<!-- tested -->$/m;
@@ -15,7 +17,14 @@ const ATTRIBUTE = /([\w-]+)(?:=("[^"]*"|\S+))?/g;
 /** A command with its continuation lines, and then its output. */
 const COMMAND = /^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)/gm;
 const NAMED_KINDS = ["background", "output", "file"] as const;
-const ATTRIBUTES = new Set<string>([...NAMED_KINDS, "download", "install", "retry", "skip"]);
+const ATTRIBUTES = new Set<string>([
+  ...NAMED_KINDS,
+  "download",
+  "follow",
+  "install",
+  "retry",
+  "skip",
+]);
 
 /** @throws Error for a block that would otherwise go untested by mistake. */
 export function stepsOf(page: string): Step[] {
@@ -41,6 +50,13 @@ function stepsOfBlock(
   if (["", "bash", "shell"].includes(language)) refuse("mark the block as sh, console or text");
   if (attributes.get("skip") === "") refuse("skip needs a reason");
   if (attributes.has("skip")) return [];
+  if (attributes.has("follow")) {
+    return text
+      .trim()
+      .split("\n")
+      .flatMap(stepsOfSection)
+      .map((step) => ({ ...step, line }));
+  }
   const kind = NAMED_KINDS.find((each) => attributes.has(each));
   if (kind !== undefined) return [{ kind, name: attributes.get(kind)!, line, text }];
   if (attributes.has("download")) return [{ kind: "download", line, text }];
@@ -55,6 +71,16 @@ function stepsOfBlock(
     expected: expected!,
     retries: attributes.has("retry"),
   }));
+}
+
+/** The steps that a reader sees between the heading `PAGE#ANCHOR` and the next heading. */
+function stepsOfSection(link: string): Step[] {
+  const [page, anchor] = link.split("#");
+  const sections = readFileSync(new URL(`../../${page}`, import.meta.url), "utf8").split(/^##+ /m);
+  const section = sections.find((each) => anchorOf(each.split("\n")[0]!) === anchor);
+  const steps = stepsOf(section?.replaceAll(/<!--[^]*?-->/g, "") ?? "");
+  if (steps.length === 0) throw new Error(`${link} has no steps`);
+  return steps;
 }
 
 /** Whether `actual` is, or has a part that is, what a page shows. Runs of spaces count as one. */

@@ -12,11 +12,13 @@ import { MARKER, type Step, stepsOf } from "./page.ts";
 
 /** The longest page takes about a minute. */
 const CI_PAGES = 3;
+/** It takes several minutes. */
+const REMEDIES = "test/docs/remedies.md";
 const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as const;
 
 /** The pages that have the marker, as paths from the root. */
 export function testedPages(): string[] {
-  const pages = globSync(["*.md", "docs/**/*.md"], { cwd: ROOT }).sort();
+  const pages = globSync(["*.md", "docs/**/*.md", REMEDIES], { cwd: ROOT }).sort();
   return pages.filter((page) => MARKER.test(readFileSync(path.join(ROOT, page), "utf8")));
 }
 
@@ -49,7 +51,7 @@ function select(only: string | undefined, { seed, size }: LongOptions): string[]
   const pages = testedPages();
   if (only !== undefined) return pages.filter((page) => RegExp(only).test(page));
   if (size === "full") return pages;
-  const offline = pages.filter((page) => !stepsIn(page).some(isDownload));
+  const offline = pages.filter((page) => page !== REMEDIES && !stepsIn(page).some(isDownload));
   return offline.filter((_, at) => (at + seed) % offline.length < CI_PAGES);
 }
 
