@@ -3,6 +3,7 @@
 import type { Client } from "../../client/index.ts";
 import { orAborted } from "../../client/transport/within.ts";
 import { pause } from "../../client/transport/pause.ts";
+import { HttpError } from "../../edge/http/exchange.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Janitor } from "./agent/janitor.ts";
 import { LocalNode, type LocalOptions } from "./agent/local-node.ts";
@@ -21,6 +22,8 @@ import { CHECKS, type Prefixes, SERVICES, SESSIONS } from "./store/tables.ts";
 const TICK_MS = 250;
 /** A failure of the background work is logged at most this often. */
 const WARN_INTERVAL_MS = 10_000;
+/** The default user is tried this often. A wrong password costs the cluster a hash each time. */
+const LOGIN_INTERVAL_MS = 10_000;
 /** At shutdown, the agent tries for this long to save its state and to tell the cluster. */
 const STOP_MS = 5000;
 /** The part of the state's memory for changed topics. A new floor frees it. */
@@ -61,6 +64,8 @@ export class ConsulAgent {
   readonly #membership: AgentMembership;
   readonly #janitor: Janitor;
   #warnedMs = -Infinity;
+  #nextLoginMs = -Infinity;
+  #loginProblem: string | null = null;
 
   constructor(options: ConsulOptions) {
     const { client, prefixes, datacenter, self, nowMs, stopping } = options;
@@ -110,7 +115,13 @@ export class ConsulAgent {
     const { mirror, dns, local } = this;
     if (mirror.problem !== null && dns?.isServing)
       return `${mirror.problem}; DNS answers are stale`;
-    return mirror.problem ?? this.#writer.problem ?? this.#membership.problem ?? local.problem;
+    return (
+      mirror.problem ??
+      this.#writer.problem ??
+      this.#membership.problem ??
+      local.problem ??
+      this.#loginProblem
+    );
   }
 
   /** Why the agent should get no requests; null if it can answer, even if only with stale data. */
@@ -129,7 +140,7 @@ export class ConsulAgent {
     void mirror.run((reason) => this.#warn("follow the cluster", reason));
     // In an outage, requests rely on knowing that authentication is disabled.
     await Promise.all([mirror.firstState(), this.#permissions.tick(this.#options.nowMs())]);
-    await Promise.all([this.#membership.tick(), this.dns?.tick()]);
+    await Promise.all([this.#membership.tick(), this.dns?.tick(), this.#tryDefaultUser()]);
     // Heartbeats have had to wait for a long time.
     if (mirror.problem !== null) this.local.records.excuse();
     void this.#tickUntilStopped();
@@ -147,6 +158,7 @@ export class ConsulAgent {
       this.local.tick(!this.#permissions.isOpen),
       needsFloor ? raiseFloor(this.#follow) : null,
       this.dns?.tick(),
+      this.#tryDefaultUser(),
     ]);
   }
 
@@ -159,6 +171,19 @@ export class ConsulAgent {
       .catch(warn)
       .then(() => this.#membership[how]());
     await orAborted(done, AbortSignal.timeout(STOP_MS)).catch(warn);
+  }
+
+  async #tryDefaultUser(): Promise<void> {
+    const { defaultLogin: login, nowMs } = this.#options;
+    if (login === undefined || nowMs() < this.#nextLoginMs || this.mirror.problem !== null) return;
+    this.#nextLoginMs = nowMs() + LOGIN_INTERVAL_MS;
+    try {
+      await this.#permissions.grant({ login, address: "" }, [], false);
+      this.#loginProblem = null;
+    } catch (error) {
+      if (error instanceof HttpError)
+        this.#loginProblem = "callers without a token are refused; set a valid --default-user";
+    }
   }
 
   async #tickUntilStopped(): Promise<void> {

@@ -106,6 +106,24 @@ test("an old result of a probe outlasts a restart, but not the failure of the no
   }
 });
 
+test("a host with the same name gets the node neither at a restart nor later", async (t) => {
+  const member = await testMember(t);
+  const start = (host: string) => startAgent(t, member.endpoints, { host });
+  const [first, twin] = [await start("first"), await start("twin")];
+  await first.agent.stop("stop");
+  await first.crash();
+  await twin.advance(0);
+  const moved = await start("moved");
+  assert.equal(moved.agent.problem(), null);
+  await twin.advance(30_000);
+  const successor = await start("successor");
+  await moved.crash();
+  await member.expireLease((await member.client.kv.get("consul/state/agents/a"))!);
+  await twin.advance(0);
+  assert.match(twin.agent.unreadiness()!, /in use by process of moved.*restart this one/);
+  await until(async () => successor.agent.problem() === null);
+});
+
 test("a registration that the disk lacks is not acknowledged, and health says so", (t) =>
   withTempDir(async (dir) => {
     mkdirSync(`${dir}/a`);

@@ -233,3 +233,13 @@ test("the default user stands in for a missing token, and never for a wrong one"
   assert.equal((await http.send("GET kv/x")).status, 403);
   assert.equal((await http.as("app:wrong").send("PUT kv/own/k")).status, 403);
 });
+
+test("health fails while the cluster refuses the default user", async (t) => {
+  const { endpoints, admin } = await setUp(t);
+  const auth = { username: "agent", password: "pw" };
+  const b = await startAgent(t, endpoints, { node: "b", auth, defaultLogin: "keys:new" });
+  assert.match(b.agent.problem()!, /--default-user/);
+  await admin.auth.userChangePassword("keys", "new");
+  await b.advance(10_000);
+  await until(async () => b.agent.problem() === null);
+});

@@ -18,6 +18,8 @@ const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "
 
 export interface RigOptions {
   readonly node?: string;
+  /** Tells two agents with the same node apart. */
+  readonly host?: string;
   /** Agents may share a clock. */
   readonly clock?: { nowMs: number };
   readonly auth?: ClientOptions["auth"];
@@ -54,7 +56,7 @@ export async function startAgent(
       Node: node,
       Address: "127.0.0.1",
       Port: 8500,
-      Process: `process of ${node}`,
+      Process: `process of ${options.host ?? node}`,
       IsStopped: false,
     },
     nodeMeta: {},

@@ -19,8 +19,9 @@ const fileOf = (id: string): string => `instance-${hash("sha256", id)}.json`;
 export async function readDefinitions(dirs: readonly string[]): Promise<Definitions> {
   const files = new Map<string, string>();
   for (const dir of dirs) {
-    for (const name of (await fs.readdir(dir)).filter((each) => /\.(json|hcl)$/.test(each)).sort())
-      files.set(path.join(dir, name), await fs.readFile(path.join(dir, name), "utf8"));
+    const names = (await fs.readdir(dir)).filter((name) => /\.(json|hcl)$/.test(name));
+    for (const file of names.sort().map((name) => path.join(dir, name)))
+      if ((await fs.stat(file)).isFile()) files.set(file, await fs.readFile(file, "utf8"));
   }
   return parseDefinitions(files);
 }

@@ -13,13 +13,15 @@ import type { AgentParts } from "./parts.ts";
 
 /** A dead agent is noticed after this time, about as fast as by Consul. It outlasts an election. */
 const LEASE_TTL_S = 10;
+/** An agent that keeps the name for this long is alive, and not a predecessor that has crashed. */
+const RIVAL_MS = 3 * LEASE_TTL_S * 1000;
 
 /** The agent that has run for the longest time. It is the janitor, and is shown as the leader. */
 export function leaderOf(state: ConsulState): AgentRecord | undefined {
   return runningAgents(state)[0];
 }
 
-/** Invariant: a node has at most one agent. A second process with the same name waits. */
+/** Invariant: a node has at most one agent. A second process waits, and then gives up. */
 export class AgentMembership {
   readonly node: NodeRecord;
   /** True once this process has found its node without an agent, or marked as failed. */
@@ -30,6 +32,11 @@ export class AgentMembership {
   #mayReplace = true;
   #running: Promise<void> | null = null;
   #hasEnded = false;
+  #hasHadNode = false;
+  /** When this process first waited for another one, by `nowMs`, if it has never had the node. */
+  #waitingSinceMs = Infinity;
+  /** Set for good. The process would otherwise take another host's instances at its next reboot. */
+  #givenUp: string | null = null;
   readonly #sendInstances: () => Promise<void>;
 
   /** `sendInstances` brings the node's instances in the catalog up to date. */
@@ -52,6 +59,7 @@ export class AgentMembership {
 
   /** Why this process is not the agent of its node; null if it is. */
   get problem(): string | null {
+    if (this.#givenUp !== null) return this.#givenUp;
     const { mirror, self } = this.#parts;
     const agent = mirror.state.get(agentKey(self.Node));
     if (agent && agent.lease === this.#lease?.id) return null;
@@ -62,6 +70,7 @@ export class AgentMembership {
 
   /** True if another process is the agent of this node. */
   get hasRival(): boolean {
+    if (this.#givenUp !== null) return true;
     const { mirror, self } = this.#parts;
     const agent = mirror.state.get(agentKey(self.Node));
     if (!agent || mirror.problem !== null) return false;
@@ -128,28 +137,38 @@ export class AgentMembership {
 
   /** This process has the listener, so an earlier process with the same listener has ended. */
   #isPredecessor({ IsStopped, Process }: AgentRecord): boolean {
-    return IsStopped || (this.#mayReplace && Process === this.#parts.self.Process);
+    // An agent that was alive beside this process may only be restarting.
+    if (IsStopped && this.#waitingSinceMs === Infinity) return true;
+    return this.#mayReplace && Process === this.#parts.self.Process;
   }
 
   async #join(): Promise<void> {
     const { client, mirror, writer } = this.#parts;
-    if (this.#hasEnded) return;
+    if (this.#hasEnded || this.#givenUp !== null) return;
     // An agent that cannot follow the cluster reports no checks, so it must not look alive.
     if (this.#lease?.lost || mirror.ageMs > LEASE_TTL_S * 1000) {
       this.#lease?.release();
       [this.#lease, this.#mayReplace] = [null, true];
     }
     if (mirror.problem !== null) return;
+    if (this.hasRival && !this.#hasHadNode) return this.#waitForRival();
     const { id } = (this.#lease ??= await client.lease.keep(LEASE_TTL_S, {
       timeoutMs: CALL_TIMEOUT_MS,
     }));
     const wasAlive = this.isAlive;
     this.wasDown ||= !mirror.state.get(agentKey(this.node.Node)) || !this.#isPassing;
     await writer.ensure((plan) => this.#register(plan, id));
-    this.#mayReplace = false;
+    [this.#mayReplace, this.#hasHadNode, this.#waitingSinceMs] = [false, true, Infinity];
     // The node must not become healthy while the catalog has old results of its checks.
     if (!wasAlive) await this.#sendInstances();
     await writer.ensure((plan) => (this.holdsNode(plan) ? this.#markAlive(plan) : undefined));
+  }
+
+  #waitForRival(): void {
+    const { mirror, nowMs } = this.#parts;
+    this.#waitingSinceMs = Math.min(this.#waitingSinceMs, nowMs());
+    if (nowMs() < Math.max(this.#waitingSinceMs, mirror.reachableSinceMs) + RIVAL_MS) return;
+    this.#givenUp = `${this.problem}, or stop that agent and then restart this one`;
   }
 
   #register(plan: WritePlan, lease: bigint): void {

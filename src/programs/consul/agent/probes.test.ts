@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
-import type { LookupFunction } from "node:net";
+import { lookup as systemLookup } from "node:dns";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo, LookupFunction } from "node:net";
 import { test } from "node:test";
 import { DEFINITION } from "../store/records.ts";
 import { runProbe } from "./probes.ts";
@@ -19,5 +22,29 @@ test("each probe uses the given resolver, and ends even if that never answers", 
       lookup,
     });
     assert.match(`${Status} ${Output}`, /^critical .*: timeout$/);
+  }
+});
+
+test("a listen address means this host, and only the same host gets the headers", async (t) => {
+  const listen = async (): Promise<number> => {
+    const server = createServer(({ url, headers }, response) =>
+      response
+        .writeHead(url === "/" ? 200 : 302, { location: `/${url}` })
+        .end(headers["x-a"] ?? "none"),
+    );
+    t.after(() => void server.close());
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    return (server.address() as AddressInfo).port;
+  };
+  const [port, other] = [await listen(), await listen()];
+  for (const [fields, ending] of [
+    [{ TCP: `[::]:${port}` }, "Success"],
+    [{ HTTP: `http://:${port}` }, "secret"],
+    [{ HTTP: `http://127.0.0.1:${port}/127.0.0.1:${other}` }, "secret"],
+    [{ HTTP: `http://127.0.0.1:${port}/localhost:${other}` }, "none"],
+  ] as const) {
+    const definition = DEFINITION({ ...fields, Header: { "X-A": ["secret"] } }, "");
+    const { Output } = await runProbe(definition, { signal: t.signal, lookup: systemLookup });
+    assert.ok(Output.endsWith(ending), Output);
   }
 });

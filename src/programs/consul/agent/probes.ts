@@ -62,6 +62,20 @@ function hostAndPort(address: string): { host: string; port: number } {
   return { host, port: Number(port) };
 }
 
+/** As in Go, the address `::` also reaches a server that listens only on IPv4. */
+function connectPlain(
+  { host, port }: { host: string; port: number },
+  lookup: net.LookupFunction,
+): net.Socket {
+  if (host !== "::") return net.connect({ host, port, lookup });
+  const both = ["::1", "127.0.0.1"].map((address) => ({ address, family: net.isIP(address) }));
+  return net.connect({
+    port,
+    autoSelectFamily: true,
+    lookup: (_host, _options, done) => queueMicrotask(() => done(null, both)),
+  });
+}
+
 /** The request as a byte string. @throws Error if the method or a header could break its form. */
 function requestOf(url: URL, { Method, Header, Body }: Definition): string {
   const { auth, path } = urlToHttpOptions(url);
@@ -95,7 +109,7 @@ async function askHttp(
   const isSecure = url.protocol === "https:";
   const socket = isSecure
     ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1", lookup)
-    : net.connect({ host, port, lookup });
+    : connectPlain({ host, port }, lookup);
   addAbortSignal(signal, socket).on("error", () => {});
   try {
     await once(socket, isSecure ? "secureConnect" : "connect", { signal });
@@ -108,11 +122,14 @@ async function askHttp(
 }
 
 async function probeHttp(definition: Definition, dialing: Dialing): Promise<CheckResult> {
-  const first = new URL(definition.HTTP);
+  // Go programs register the address at which they listen, such as ":9000".
+  const first = new URL(definition.HTTP.replace(/^(\w+:\/\/)(?=:\d+([/?]|$))/, "$1localhost"));
   let request = { ...definition, Method: definition.Method || "GET" };
   for (let url = first, redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-    // The headers and the body may hold a secret, which another server must not get.
-    if (url.origin !== first.origin) request = { ...request, Header: null, Body: "" };
+    // The headers and the body may hold a secret, which must not reach another host or leave TLS.
+    const leavesTls = first.protocol === "https:" && url.protocol !== "https:";
+    if (url.hostname !== first.hostname || leavesTls)
+      request = { ...request, Header: null, Body: "" };
     const { status, statusText, location, body } = await askHttp(url, request, dialing);
     if (!REDIRECTS.includes(status) || !location || definition.DisableRedirects) {
       const Status =
@@ -127,7 +144,7 @@ async function probeHttp(definition: Definition, dialing: Dialing): Promise<Chec
 }
 
 async function probeTcp({ TCP }: Definition, { signal, lookup }: Dialing): Promise<CheckResult> {
-  const socket = net.connect({ ...hostAndPort(TCP), lookup });
+  const socket = connectPlain(hostAndPort(TCP), lookup);
   await once(socket, "connect", { signal }).finally(() => socket.destroy());
   return { Status: "passing", Output: "Success" };
 }

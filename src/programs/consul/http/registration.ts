@@ -73,8 +73,8 @@ async function register(request: ConsulRequest): Promise<Reply> {
     if (!keepsNode) plan.put(nodeKey(Node), node);
     if (service) {
       const key = serviceKey(Node, service.ID);
-      const { IsLocal, IsFromFile } = plan.get(key)?.record ?? service;
-      plan.put(key, { ...service, Node, IsLocal, IsFromFile });
+      const { IsLocal, IsFromFile, FileTags } = plan.get(key)?.record ?? service;
+      plan.put(key, { ...service, Node, IsLocal, IsFromFile, FileTags });
     }
     putChecks(
       plan,

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { serviceKey } from "../store/tables.ts";
 import { testNode } from "../testing/node.ts";
 import { setMaintenance } from "./changes.ts";
 import { applyDefinitions, parseDefinitions } from "./config.ts";
@@ -30,8 +31,20 @@ test("a reload replaces what files have defined, and keeps all else", () => {
     "_service_maintenance:web b c api web",
   );
   assert.deepEqual([check("c")!.Status, check("c")!.ServiceTags], ["passing", ["x"]]);
-  for (const tags of [["y"], ["z"]]) load({ service: { ...web, tags, enable_tag_override: true } });
-  assert.deepEqual(check("c")!.ServiceTags, ["y"]);
+  const tagsAfter = (tag: string): string => {
+    load({ service: { ...web, tags: [tag], enable_tag_override: true } });
+    return check("c")!.ServiceTags.join();
+  };
+  assert.equal(tagsAfter("y"), "y");
+  records.change((plan) =>
+    plan.put(serviceKey("a", "web"), { ...records.instance("web").Service, Tags: ["theirs"] }),
+  );
+  assert.deepEqual([tagsAfter("y"), tagsAfter("z")], ["theirs", "z"]);
+  assert.throws(
+    () => load({ check: { id: "d", service_id: "none", ttl: "1h" } }),
+    /does not exist/,
+  );
+  assert.equal(load({ check: { id: "d", service_id: "api", ttl: "1h" } }), "b d api");
   assert.equal(load(), "b api");
 });
 
@@ -41,11 +54,20 @@ test("a file that is not understood is refused", () => {
     [{ acl: { enabled: true } }, /1.json: .*with flags/],
     [{ service: { name: "web", chek: { ttl: "1s" } } }, /1.json: .*"chek"/],
     [{ service: { name: "web", check: { args: ["true"], interval: "1s" } } }, /1.json: Script/],
-    [{ check: { name: "c", ttl: "1s", service_id: "none" } }, /"none" does not exist/],
+    [{ check: { name: "c", ttl: "1s", status: "fine" } }, /Bad check status/],
     [[], /must be an object/],
   ] as const) {
     assert.throws(() => parse({}, file), message);
   }
   assert.throws(() => parseDefinitions(new Map([["a.hcl", "{}"]])), /a.hcl: HCL/);
-  assert.throws(() => parseDefinitions(new Map([["a.json", ""]])), /a.json: /);
+  assert.throws(() => parseDefinitions(new Map([["a.json", "{"]])), /a.json: /);
+});
+
+test("a file may be empty, or converted from HCL", () => {
+  const [meta, check] = [{ v: "1" }, { ttl: "1s" }];
+  assert.deepEqual(parseDefinitions(new Map([["a.json", "\n"]])), parse());
+  assert.deepEqual(
+    parse({ service: [{ name: "a", meta: [meta], check: [check] }, { name: "b" }] }),
+    parse({ services: [{ name: "a", meta, check }, { name: "b" }] }),
+  );
 });

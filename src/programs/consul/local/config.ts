@@ -1,5 +1,6 @@
 // The definitions of services and checks in the files of `--config-dir`.
 
+import { isDeepStrictEqual } from "node:util";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import {
   AGENT_SERVICE_BODY,
@@ -8,15 +9,25 @@ import {
 } from "../model/definitions.ts";
 import { WritePlan } from "../store/plan.ts";
 import type { CheckRecord } from "../store/records.ts";
-import { listOf, nullable, struct } from "../store/schema.ts";
+import { type Decoder, listOf, struct } from "../store/schema.ts";
 import { ConsulState } from "../store/state.ts";
 import { checkKey, serviceKey } from "../store/tables.ts";
 import { addChecks, addService, removeService } from "./changes.ts";
 
+function oneOrMore<T>(decode: Decoder<T>): Decoder<readonly T[]> {
+  return (value, name) => listOf(decode)([value ?? []].flat(), name);
+}
+
+/** Tools that convert HCL to JSON put each block into an array of its own. */
+function unwrapBlock(key: string, value: unknown): unknown {
+  const isBlock = Array.isArray(value) && value.length === 1 && typeof value[0] === "object";
+  return isBlock && !/^(|services|checks)$/i.test(key) ? value[0] : value;
+}
+
 const FILE = struct({
-  service: nullable(AGENT_SERVICE_BODY),
+  service: oneOrMore(AGENT_SERVICE_BODY),
   services: listOf(AGENT_SERVICE_BODY),
-  check: nullable(SINGLE_CHECK_BODY),
+  check: oneOrMore(SINGLE_CHECK_BODY),
   checks: listOf(SINGLE_CHECK_BODY),
 });
 
@@ -30,15 +41,15 @@ function parseFile(name: string, json: string): Definitions {
   try {
     if (name.endsWith(".hcl"))
       throw new Error("HCL is not supported; write the definitions in JSON");
-    const value: unknown = JSON.parse(json);
+    const value: unknown = JSON.parse(json.trim() || "{}", unwrapBlock);
     const file = FILE(value, "the file");
     const other = Object.keys(value ?? {}).find((key) => !Object.hasOwn(file, key.toLowerCase()));
     if (other !== undefined) {
       const remedy = "a file may have service, services, check and checks; set the rest with flags";
       throw new Error(`unknown field "${other}"; ${remedy}`);
     }
-    const services = file.services.concat(file.service ?? []);
-    const checks = services.flatMap((each) => each.checks).concat(file.checks, file.check ?? []);
+    const services = file.services.concat(file.service);
+    const checks = services.flatMap((each) => each.checks).concat(file.checks, file.check);
     return { services: services.map(({ service }) => service), checks };
   } catch (error) {
     throw new HttpError(
@@ -55,7 +66,10 @@ export function parseDefinitions(files: ReadonlyMap<string, string>): Definition
     services: parsed.flatMap(({ services }) => services),
     checks: parsed.flatMap(({ checks }) => checks),
   };
-  applyDefinitions(new WritePlan(new ConsulState(), 0, 0), "", definitions);
+  // The other checks may belong to instances that callers have registered.
+  const ids = new Set(["", ...definitions.services.map(({ ID }) => ID)]);
+  const checks = definitions.checks.filter(({ ServiceID }) => ids.has(ServiceID));
+  applyDefinitions(new WritePlan(new ConsulState(), 0, 0), "", { ...definitions, checks });
   return definitions;
 }
 
@@ -74,8 +88,10 @@ export function applyDefinitions(
     if (record.IsFromFile && !byCheckId.has(record.CheckID)) plan.delete(key);
   for (const service of byId.values()) {
     const before = plan.get(serviceKey(node, service.ID))?.record;
-    const { Tags } = before?.EnableTagOverride && service.EnableTagOverride ? before : service;
-    addService(plan, node, { service: { ...service, Tags }, checks: [] });
+    const FileTags = service.EnableTagOverride ? service.Tags : null;
+    // Overridden tags stay until the file has other tags.
+    const { Tags } = FileTags && isDeepStrictEqual(before?.FileTags, FileTags) ? before! : service;
+    addService(plan, node, { service: { ...service, Tags, FileTags }, checks: [] });
   }
   for (const group of Map.groupBy(byCheckId.values(), ({ ServiceID }) => ServiceID).values())
     addChecks(plan, node, group);

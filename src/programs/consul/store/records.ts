@@ -84,6 +84,8 @@ export const SERVICE = struct({
   IsLocal: boolean,
   /** True if a file in `--config-dir` defines it. */
   IsFromFile: boolean,
+  /** The tags in that file, if the catalog may override them. */
+  FileTags: nullable(listOf(text)),
 });
 /** A decoded `SERVICE`. */
 export type ServiceRecord = ReturnType<typeof SERVICE>;
