@@ -27,7 +27,7 @@ const LEASES = [1n, 2n, 3n];
 const KEYS = NAMES.flatMap((name) => LEASES.map((lease) => `${name}/${lease}`));
 const BOUNDS = [...NAMES, ...NAMES, ...KEYS, "\0"];
 /** Unknown fields, which make a transaction long enough to be handled in steps. */
-const PADDING = Buffer.from("7800".repeat(4200), "hex");
+const PADDING = Buffer.from("7a020000".repeat(2100), "hex");
 
 interface Grant {
   readonly type: number;
