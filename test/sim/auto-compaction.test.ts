@@ -95,7 +95,7 @@ test("closed, the member leaves no timer of it behind", () => {
   const world = new World({ mode: "periodic", retentionMs: 10 * MINUTE_MS });
   world.clock.runFor(MINUTE_MS);
   let isClosed = false;
-  world.member.replica.close(() => {
+  world.member.host.close(() => {
     isClosed = true;
   });
   assert.ok(world.clock.runUntil(() => isClosed, READY_LIMIT_MS));
