@@ -232,7 +232,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   migration: {
     module: "test/compat/migration/suite.ts",
     what: "etcd members are replaced by Skein and back under traffic, with TLS and authentication",
-    inCi: false,
+    inCi: true,
+    isPartlyInCi: true,
   },
   ctl: {
     module: "test/compat/ctl/suite.ts",
@@ -277,7 +278,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "consul-faults": {
     module: "test/compat/consul/faults.ts",
     what: "locks, blocking queries and DNS through kills, outages and restores; --only REGEX",
-    inCi: false,
+    inCi: true,
+    isPartlyInCi: true,
   },
   v2: {
     module: "test/compat/v2/suite.ts",

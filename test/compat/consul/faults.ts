@@ -217,9 +217,9 @@ async function wildcard(): Promise<void> {
   console.log("ok DNS on a wildcard address");
 }
 
-/** `--only REGEX` selects scenarios. */
-export async function run({ seed, args }: LongOptions): Promise<LongResult> {
-  const options = { only: { type: "string", default: "" } } as const;
+/** `--only REGEX` selects scenarios. CI runs the one that no slow machine can disturb. */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const options = { only: { type: "string", default: size === "ci" ? "rollBack" : "" } } as const;
   const { only } = parseArgs({ args: [...args], options }).values;
   const scenarios = Object.entries({
     wildcard,

@@ -26,9 +26,10 @@ const ROUTES = [
   { name: "mixed-downgrade", from: "etcd", to: "etcd-3.6", skeins: 2 },
 ] as const;
 
-/** Runs the routes named in `args`, or all of them. */
-export async function run({ args }: LongOptions): Promise<LongResult> {
-  const routes = ROUTES.filter(({ name }) => args.length === 0 || args.includes(name));
+/** Runs the routes named in `args`, or all of them. At CI size, the seed chooses one. */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const sample = size === "ci" ? [ROUTES[seed % ROUTES.length]] : ROUTES;
+  const routes = args.length === 0 ? sample : ROUTES.filter(({ name }) => args.includes(name));
   assert.ok(routes.length > 0, "the routes are 3.7, 3.6, downgrade and mixed-downgrade");
   for (const { name, from, to, skeins } of routes) {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
