@@ -67,7 +67,7 @@ async function readStatus(): Promise<void> {
     if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
     status.value = next;
   } catch (error) {
-    if (!isErrorNamed(error, "PermissionDenied")) throw error;
+    if (!(error instanceof Error) || !isErrorNamed(error, "PermissionDenied")) throw error;
     // Every user may ask for a lease that does not exist, and the answer has the revision.
     await call("lease/timetolive", {}, HEARTBEAT_TIMEOUT_MS);
     statusDenial.value ??= error;
