@@ -3,9 +3,10 @@ import { callerOf, FORKED } from "../../consensus/transport/raft-routes.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 
-/** See `ForkGuard.hear`. */
+/** See `ForkGuard`. */
 export interface HistoryJudge {
   hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
+  dialledBy(id: bigint): void;
 }
 
 /**
@@ -18,9 +19,13 @@ export function refuseFork(
   guard: HistoryJudge,
 ): ReturnType<Serve> | null {
   const { target, headers } = exchange.request;
-  const history = headers.get(HISTORY_FIELD) ?? "";
-  if (history === "" || headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
-  if (guard.hear(callerOf(exchange.request) ?? 0n, history, readVoters(headers))) return null;
+  if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
+  const [id, history] = [callerOf(exchange.request) ?? 0n, headers.get(HISTORY_FIELD)];
+  // etcd presents no history, but it dials the streams only of its cluster's members.
+  if (history === undefined && target === `/raft/stream/message/${id.toString(16)}`)
+    guard.dialledBy(id);
+  if (history === undefined || history === "" || guard.hear(id, history, readVoters(headers)))
+    return null;
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
   if (target.startsWith("/raft")) return null;
   // Not 412, which the sender of a promotion takes for the leader's decision.

@@ -2,9 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import { readVoters } from "../../consensus/transport/identity.ts";
+import { refuseFork } from "../../edge/peer/fork-gate.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import { Alarms, AlarmType } from "../../state/membership/alarms.ts";
+import type { Exchange } from "../../wire/http1/server.ts";
 import { FORK, HISTORY, member, RepairRig } from "../repair/testing/rig.ts";
 import { readHistory } from "../storage/history-file.ts";
 import { ForkGuard } from "./fork-guard.ts";
@@ -74,19 +76,45 @@ test("a majority stops only if it may have lost something", () => {
     ["the voters are not known", 2n, FORK, null, "refuse, alarm 2"],
     ["the peer was alone", 2n, FORK, [2n], "refuse"],
     ["the peer has voted with strangers", 2n, FORK, [2n, UNKNOWN], "refuse"],
-    ["a restore of what this side has", 2n, "1-3-3-10", [1n, 2n], "refuse"],
-    ["a restore of more", 2n, "1-3-3-11", [1n, 2n], "refuse, alarm 2"],
+    ["a restore with a bumped revision", 2n, "1-3-3-1000000005", [1n, 2n], "refuse"],
     ["a removed peer", REMOVED, FORK, [1n, 2n], "refuse"],
     ["an unknown peer", UNKNOWN, FORK, [1n, 2n], "refuse"],
   ] as const)
     assert.equal(guarded().hear(id, history, voters), outcome, why);
 });
 
-test("a member that may be behind does not judge the revision of a restored peer", () => {
-  for (const state of [{ isLeader: false }, { term: 3 }]) {
-    const { group, hear } = guarded();
+test("a leader raises the alarm for a restored peer that never ran here, and has more", () => {
+  for (const [state, revision, outcome] of [
+    [{}, 11, "refuse, alarm 2"],
+    [{}, 10, "refuse"],
+    [{ isLeader: false }, 11, "refuse"],
+    [{ term: 3 }, 11, "refuse"],
+  ] as const) {
+    const { group, hear } = guarded(THREE.with(1, member(2, { clientUrls: [] })));
     Object.assign(group, state);
-    assert.equal(hear(2n, "1-3-3-11"), "refuse");
+    assert.equal(hear(2n, `1-3-3-${revision}`), outcome);
+  }
+});
+
+test("the only voter follows no unknown etcd member, and stops when one dials it", () => {
+  for (const [members, from, outcome] of [
+    [LONE, UNKNOWN, [false, true, "stop 9"]],
+    [LONE, 2n, [true, true]],
+    [THREE, UNKNOWN, [true, true]],
+  ] as const) {
+    const { guard, actions } = guarded(members);
+    const accepted = [MessageType.app, MessageType.prop].map((type) =>
+      guard.accepts(Object.assign(new Message(type, 1n), { from })),
+    );
+    const headers = new Map([
+      ["x-etcd-cluster-id", "c1"],
+      ["x-server-from", String(from)],
+    ]);
+    for (const target of ["/raft", `/raft/stream/message/${from}`]) {
+      const request: Partial<Exchange["request"]> = { target, headers };
+      for (const clusterId of [0xc1n, 0xc2n]) refuseFork({ request } as Exchange, clusterId, guard);
+    }
+    assert.deepEqual([...accepted, ...actions], outcome);
   }
 });
 

@@ -127,14 +127,19 @@ export class ForkGuard {
   /** Like `admits`, but also decides who stops. `voters` are those that the peer has presented. */
   hear(id: bigint, text: string, voters: readonly bigint[] | null): boolean {
     if (this.admits(id, text)) return true;
-    const { platform, config, membership } = this.#options;
+    const { membership } = this.#options;
     const theirs = TermHistory.parse(text);
     if (membership.get(id) !== undefined) {
       if (this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
-    } else if (!membership.isRemoved(id) && theirs.lastElectedIndex > 0 && this.#decidesAlone()) {
-      if (!new Marks(platform.disk, config.dataDir).has("new-cluster")) this.#actions.stop(id);
-    }
+    } else if (theirs.lastElectedIndex > 0) this.dialledBy(id);
     return false;
+  }
+
+  /** Peer `id` counts this member as part of its cluster, and shows no history that fits. */
+  dialledBy(id: bigint): void {
+    const { platform, config } = this.#options;
+    if (this.#knows(id) || !this.#decidesAlone()) return;
+    if (!new Marks(platform.disk, config.dataDir).has("new-cluster")) this.#actions.stop(id);
   }
 
   /** Whether to serve a request of peer `id`, which has presented the history `text`. */
@@ -176,6 +181,10 @@ export class ForkGuard {
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */
   accepts(message: Message): boolean {
     if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
+    // etcd presents no history. But the only voter knows every member, so it follows no other. A
+    // learner that rejoins proposes under its new id.
+    const isUnknown = message.type !== MessageType.prop && !this.#knows(message.from);
+    if (isUnknown && this.#decidesAlone()) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
     this.#isSuspicious = true;
@@ -226,8 +235,10 @@ export class ForkGuard {
   #mayHaveLost(id: bigint, theirs: TermHistory, voters: readonly bigint[] | null): boolean {
     if (voters?.some((voter) => voter !== id && this.#knows(voter)) === false) return false;
     if (theirs.lastElectedIndex > 0) return true;
-    // The peer was restored, and nobody has voted since. Its snapshot shows a loss only if it is
-    // newer than this side's data, which only a leader that has applied its log knows.
+    // The peer was restored, and nobody has voted since. Its revision may be bumped, so a higher
+    // one shows a loss only if this side has begun without the peer. A follower may be too far
+    // behind to know.
+    if (this.#options.membership.get(id)!.clientUrls.length > 0) return false;
     const { isLeader, term, appliedTerm } = this.#options.group();
     return isLeader && appliedTerm === term && theirs.origin > this.#options.revision();
   }

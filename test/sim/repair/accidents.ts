@@ -22,6 +22,8 @@ const PATIENCE_MS = 40_000;
 const PROBE_MS = 20;
 /** Enough puts to reach most groups of a sharded cluster. */
 const PUTS = 8;
+/** As Kubernetes advises. An old snapshot then has a higher revision than the cluster. */
+const BUMP = 1_000_000_000;
 
 /** A cluster, its operator and the oracle. Every method throws a Violation if a check fails. */
 export class Accidents {
@@ -64,7 +66,7 @@ export class Accidents {
     host.crash("kill");
     host.mayStop = true;
     if (kind === "force") host.flags = { forceNewCluster: true };
-    else if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!));
+    else if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!), BUMP);
     else if (kind === "wipe") operator.mount(host);
     else operator.mount(host, this.#copies.get(host)!.splice(copyAt, 1)[0]);
     for (let start = 0; start < frozenStarts; start += 1) this.#startUnheard(host, others);

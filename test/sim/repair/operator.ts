@@ -116,7 +116,7 @@ export class Operator {
   }
 
   /** Restores `snapshot` with the flags of the first start, which give the same ids. */
-  restore(host: RepairHost, snapshot: Uint8Array): void {
+  restore(host: RepairHost, snapshot: Uint8Array, bumpRevision: number | null = null): void {
     this.mount(host, this.#newVolume("restored"));
     const idOf = (name: string): bigint => memberId(nodeCrypto, [peerUrl(name)], "etcd-cluster");
     const names = host.machine.cluster.toSorted((a, b) => (idOf(a) < idOf(b) ? -1 : 1));
@@ -134,7 +134,7 @@ export class Operator {
       source,
       cluster: { ...ids, members },
       skipDigest: true,
-      bumpRevision: null,
+      bumpRevision,
       onProgress: () => {},
     });
   }
