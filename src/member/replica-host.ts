@@ -6,7 +6,7 @@ import type { MetricsRegistry } from "../base/metrics/registry.ts";
 import type { Sliced } from "../base/sliced.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Versions } from "../edge/http/health-source.ts";
-import type { PeerPort } from "../edge/peer/peer-port.ts";
+import { type PeerPort, UNAVAILABLE } from "../edge/peer/peer-port.ts";
 import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
@@ -143,7 +143,14 @@ export class ReplicaHost {
   run(): void {
     const { replica } = this;
     const { beforeRun = (_replica, run) => run() } = this.#options;
-    if (!this.#isStopping) beforeRun(replica, () => replica.run());
+    if (this.#isStopping) return;
+    // A forced member serves no peers while it is alone, but it must hear of a later history.
+    this.#options.peerPort.attach((exchange, connection) => {
+      const { group, start, forks } = replica;
+      const refusal = group.readNow() ? refuseFork(exchange, start.clusterId, forks) : null;
+      return refusal ?? UNAVAILABLE(exchange, connection);
+    });
+    beforeRun(replica, () => replica.run());
   }
 
   /** Sends client calls to this replica and its successors, beginning with the calls that wait. */

@@ -115,7 +115,7 @@ export class StartSequence {
     yield* this.#openReplica(yield* this.#findCluster());
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
-    if (config.forceNewCluster) noteNewCluster(platform.disk, config);
+    if (config.forceNewCluster) noteNewCluster(platform.disk, config, host.replica.group.term);
     else yield* this.#checkReplica();
     if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
@@ -227,6 +227,6 @@ export class StartSequence {
             checkRestoredStart(scoped, restored, done);
           });
     if (refusal !== null) throw refusal;
-    noteNewCluster(platform.disk, config);
+    noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
   }
 }

@@ -130,6 +130,12 @@ export class TermHistory {
     return hasOrigin && this.#spans.every(isShared) && !this.hasForkedFrom(other);
   }
 
+  /** True if both logs provably have the same first request of some term above `term`. */
+  sharesTermAfter(term: number, other: TermHistory): boolean {
+    const later = this.#spans.filter((own) => own.term > term && own.digest !== UNKNOWN);
+    return later.some((own) => other.#spans.some(({ digest }) => digest === own.digest));
+  }
+
   /** Term, first index, last index and digest of each span, as in `1-1-3-1,2-4-58-37363`. */
   toString(): string {
     return this.#spans.map((at) => `${at.term}-${at.first}-${at.last}-${at.digest}`).join();

@@ -141,9 +141,22 @@ test("a member that only replays the time when it was alone is not the only vote
 
 test("former peers never stop a forced or restored member", () => {
   const { rig, guard, group, hear } = guarded(LONE);
-  noteNewCluster(rig.disk, rig.config);
+  noteNewCluster(rig.disk, rig.config, 1);
   group.leaderChanges = 0;
   assert.deepEqual([hear(UNKNOWN, FORK), guard.refusals()], ["refuse", []]);
+});
+
+test("a peer that has joined after a forced start or a restore does stop the only voter", () => {
+  for (const [formerTerm, history, outcome] of [
+    [1, AHEAD, "refuse, stop 9"],
+    [2, AHEAD, "refuse"],
+    [1, "3-21-30-0", "refuse"],
+  ] as const) {
+    const { rig, hear, history: own } = guarded(LONE);
+    noteNewCluster(rig.disk, rig.config, formerTerm);
+    own.add(entry(3, 21));
+    assert.equal(hear(UNKNOWN, history), outcome);
+  }
 });
 
 test("the alarm needs a leader, and is proposed once per election timeout until active", () => {

@@ -19,11 +19,11 @@ import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
-import { Marks } from "../repair/marks.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
 import { forkRemedy } from "../start-error.ts";
 import { saveHistory } from "../storage/history-file.ts";
 import type { StartState } from "../storage/open-log.ts";
+import { readFormerTerm } from "./lone-member.ts";
 
 /** More unknown peers than this are not remembered: they outnumber any majority already. */
 const STRANGERS_MAX = 16;
@@ -76,6 +76,7 @@ export class ForkGuard {
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
+  #former: { readonly term: number | null } | null = null;
   #savedVersion = -1;
   #isSaving = false;
   #isSuspicious = false;
@@ -131,15 +132,24 @@ export class ForkGuard {
     const theirs = TermHistory.parse(text);
     if (membership.get(id) !== undefined) {
       if (this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
-    } else if (theirs.lastElectedIndex > 0) this.dialledBy(id);
+    } else if (theirs.lastElectedIndex > 0) this.dialledBy(id, theirs);
     return false;
   }
 
   /** Peer `id` counts this member as part of its cluster, and shows no history that fits. */
-  dialledBy(id: bigint): void {
-    const { platform, config } = this.#options;
+  dialledBy(id: bigint, theirs = new TermHistory()): void {
     if (this.#knows(id) || !this.#decidesAlone()) return;
-    if (!new Marks(platform.disk, config.dataDir).has("new-cluster")) this.#actions.stop(id);
+    // After a forced start or a restore, only a peer that has joined since then counts.
+    const term = this.#formerTerm();
+    if (term === null || this.#options.history.sharesTermAfter(term, theirs))
+      this.#actions.stop(id);
+  }
+
+  /** Read at the first use, because the start writes the file after this guard is built. */
+  #formerTerm(): number | null {
+    const { platform, config } = this.#options;
+    this.#former ??= { term: readFormerTerm(platform.disk, config) };
+    return this.#former.term;
   }
 
   /** Whether to serve a request of peer `id`, which has presented the history `text`. */
@@ -197,9 +207,9 @@ export class ForkGuard {
     this.#isSuspicious = false;
     const { platform, config, history, membership } = this.#options;
     const { version } = history;
-    // A single member has no peer to compare with. It saves its history when it gets one.
-    if (this.#isSaving || version === this.#savedVersion || membership.list().length < 2) return;
-    if (isStalled(platform.disk)) return;
+    if (this.#isSaving || version === this.#savedVersion || isStalled(platform.disk)) return;
+    // A single member needs its history only to tell later members from former ones.
+    if (membership.list().length < 2 && this.#formerTerm() === null) return;
     this.#isSaving = true;
     const place = { disk: platform.disk, dataDir: config.dataDir };
     saveHistory(place, String(history), "own", (isSaved) => {

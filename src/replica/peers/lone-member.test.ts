@@ -6,7 +6,7 @@ import { noteNewCluster, noteOtherHistory, refuseOtherHistory } from "./lone-mem
 test("a member that has met another history starts again only by the operator's choice", () => {
   const { disk, config } = new RepairRig();
   const file = "data/member/other-history";
-  for (const choose of [() => noteNewCluster(disk, config), () => disk.unlinkSync(file)]) {
+  for (const choose of [() => noteNewCluster(disk, config, 1), () => disk.unlinkSync(file)]) {
     const { message, remedy } = noteOtherHistory(disk, config, 0xabn);
     assert.match(
       `${message} ${remedy}`,

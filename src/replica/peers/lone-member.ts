@@ -10,12 +10,19 @@ type Place = Pick<MemberConfig, "dataDir">;
 
 /**
  * Records that an operator has begun a new cluster on this directory, by a forced start or a
- * restore. The members of the former cluster then never stop it. @throws DiskError.
+ * restore. The members of the former cluster then never stop it. `term` is the last term that the
+ * directory has from the former cluster. @throws DiskError.
  */
-export function noteNewCluster(disk: Disk, { dataDir }: Place): void {
+export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): void {
   const marks = new Marks(disk, dataDir);
-  marks.set("new-cluster");
+  marks.set("new-cluster", String(term));
   marks.clear("other-history");
+}
+
+/** The `term` of `noteNewCluster`; null if it was never called. @throws DiskError. */
+export function readFormerTerm(disk: Disk, { dataDir }: Place): number | null {
+  const marks = new Marks(disk, dataDir);
+  return marks.has("new-cluster") ? Number(marks.read("new-cluster")) : null;
 }
 
 /** Makes later starts fail, because member `id` has another history. Returns their error. */

@@ -84,3 +84,18 @@ test("with shards a member is JOINING at first, but not after a restart without 
   assert.ok(!isJoining());
   accidents.awaitReady(hosts[0]);
 });
+
+for (const kind of ["restore", "force"] as const) {
+  test(`members that have joined after a ${kind} stop the first one when it is rolled back`, () => {
+    const { cluster, accidents: former, hosts } = founded("grown");
+    const [first] = hosts;
+    former.strike(first, kind, 1);
+    first.crash("kill");
+    first.flags = {};
+    for (const host of hosts.slice(1)) former.operator.mount(host);
+    const accidents = new Accidents(cluster, former.operator);
+    accidents.found(true);
+    accidents.strike(first, "roll back", 1);
+    assert.match(first.exit!.message, /another history/u);
+  });
+}

@@ -34,9 +34,9 @@ export class Accidents {
   readonly #acknowledged: string[] = [];
   #puts = 0;
 
-  constructor(cluster: RepairCluster) {
+  constructor(cluster: RepairCluster, operator = new Operator(cluster)) {
     this.cluster = cluster;
-    this.operator = new Operator(cluster);
+    this.operator = operator;
   }
 
   /** Starts all members together, or grows the cluster from its first member. */
