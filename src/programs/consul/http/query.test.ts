@@ -48,9 +48,10 @@ test("an agent that is cut off answers only stale and local reads, and says so",
     "Content-Type": "application/json",
   });
   assert.match(await ask("PUT agent/leave"), /^500/);
+  assert.equal(await ask("GET agent/services"), "200 {}");
   cluster.mirror.isLoaded = false;
   assert.match(await ask("GET kv/k?stale"), /^500/);
-  assert.equal(await ask("GET agent/services"), "200 {}");
+  assert.equal(await ask("GET agent/services"), "500 No cluster leader");
 });
 
 test("options that are malformed or contradict each other are refused", async () => {
