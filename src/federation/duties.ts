@@ -15,7 +15,7 @@ import { pollMembers } from "../service/settings/member-reports.ts";
 import { ttlMinSeconds } from "../state/lease/limits.ts";
 import { type Context, hasAppliedTerm, newId, Problem } from "./context.ts";
 import type { Fencing } from "./fencing.ts";
-import { findSite, wantedStandby } from "./shared.ts";
+import { isRegistered, wantedStandby } from "./shared.ts";
 import type { Change } from "./state.ts";
 import { hasData } from "./store-effects.ts";
 import type { WitnessLease } from "./witness/witness-lease.ts";
@@ -110,8 +110,7 @@ export class PrimaryDuties {
 
   #next(shared: Shared): Change | null {
     const site = this.#context.ownSite();
-    const hasMoved = findSite(shared, site.id)?.urls.join() !== site.urls.join();
-    if (hasMoved) return { case: "join", value: site };
+    if (!isRegistered(shared, site)) return { case: "join", value: site };
     const step = this.#nextStep(shared);
     if (step === null) return null;
     const plain = { state: SynchronousState.OFF, waitsFor: 0, removesWitness: false };

@@ -379,7 +379,8 @@ export class FederatedKeySpace implements KeySpace {
         const urls =
           advertiseUrls.length > 0 ? advertiseUrls : voters.flatMap((each) => each.clientUrls);
         const own = state.stored ?? { id: 0, name: name || host.clusterId.toString(16) };
-        return { id: own.id, name: own.name, urls: [...urls], clusterId: host.clusterId };
+        const [{ clusterId }, ids] = [host, voters.map(({ id }) => id.toString(16))];
+        return { id: own.id, name: own.name, urls: [...urls], clusterId, voters: ids };
       },
       wake: () => this.#wake(),
     };

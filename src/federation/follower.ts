@@ -12,7 +12,7 @@ import { callPeer, explain, type Links } from "./links.ts";
 import { CallError, Remote, type RemoteCall } from "./remote.ts";
 import { claimOf } from "./fencing.ts";
 import { continuesWith, isSameEpoch } from "./history.ts";
-import { findSite, isNamesake } from "./shared.ts";
+import { isNamesake, isRegistered } from "./shared.ts";
 import type { Change } from "./state.ts";
 
 /** The pause after a failed seed. Each attempt costs the primary a whole snapshot. */
@@ -304,7 +304,7 @@ export class Follower {
     if (this.#reports >= REPORTS_MAX || !(isAwaited || isLate)) return;
     const own = ownSite();
     const isDisplaced = isNamesake(shared, own);
-    if (isLate && findSite(shared, site)?.urls.join() !== own.urls.join()) {
+    if (isLate && !isRegistered(shared, own)) {
       callPeer(this.#context, { remote, timeoutMs }, { case: "join", value: own }, (result) => {
         if (isDisplaced && result instanceof CallError) this.#end(session, explain(result));
       });

@@ -10,7 +10,7 @@ import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
 import type { Refusals } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
-import { findSite, isNamesake } from "./shared.ts";
+import { findSite, isNamesake, isRegistered } from "./shared.ts";
 
 /** Answers a request. A message refuses the request, which then certainly had no effect. */
 type Reply = (result: Partial<pb.Response> | string) => void;
@@ -146,8 +146,7 @@ export class PeerService {
       if (problem !== null) return reply(problem);
       if (isNamesake(shared!, site))
         return void propose({ case: "remove", value: findSite(shared!, site.name)! }, again);
-      const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
-      if (!isKnown) return void propose({ case: "join", value: site }, again);
+      if (!isRegistered(shared!, site)) return void propose({ case: "join", value: site }, again);
       if (!this.#hasGoneBack(site.id, claim?.point)) return reply({ view });
       const { generation, waitsFor } = shared!;
       const value = {
@@ -180,7 +179,8 @@ export class PeerService {
     if (isNamesake(state.shared!, site) && !isRejoining) {
       return (
         `this cluster cannot take the place of the synchronous standby ${name} at ` +
-        `${holder.urls.join(",")}. If that cluster is gone for good or has moved here, run ` +
+        `${holder.urls.join(",")}, which has another id, other URLs or other members. ` +
+        "If that cluster is gone for good or has become this one, run " +
         `skeinctl federation remove ${name} at the primary. Otherwise ${rename}`
       );
     }

@@ -19,8 +19,7 @@ const { OFF, JOINING, ACTIVE, LEAVING } = SynchronousState;
 
 function joins(primary: TestSite, value: Site): boolean {
   primary.control({ case: "join", value });
-  const found = rules.findSite(primary.shared, value.name);
-  return found?.id === value.id && found.urls.join() === value.urls.join();
+  return rules.isRegistered(primary.shared, value);
 }
 
 test("only the synchronous standby releases requests, and only those that it can have", () => {
@@ -211,4 +210,26 @@ test("the record keeps the latest 32 epochs and removed sites", () => {
     east.control({ case: "remove", value: siteOf(id, "south") });
   }
   assert.deepEqual([east.shared.epochs[0]!.number, east.shared.removed[0]], [10, 18]);
+});
+
+test("the synchronous standby's voters may change unless the old and the new can both run", () => {
+  const withVoters = (ids: string): Site => ({ ...siteOf(WEST), voters: ids.split("") });
+  for (const [one, other, expected] of [
+    ["a", "ab", true],
+    ["ab", "abc", true],
+    ["abc", "abd", true],
+    ["ab", "abcd", true],
+    ["a", "abc", false],
+    ["ab", "abcde", false],
+  ] as const) {
+    for (const [before, after] of [
+      [one, other],
+      [other, one],
+    ] as const) {
+      const { east } = federation();
+      joins(east, withVoters(before));
+      east.control(mode("west"));
+      assert.equal(joins(east, withVoters(after)), expected, `${before} to ${after}`);
+    }
+  }
 });

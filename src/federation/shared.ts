@@ -41,14 +41,27 @@ export function isSynchronousStandby(shared: Shared, id: number): boolean {
 /**
  * True if `site` has the name of the synchronous standby, and may be another cluster. It would
  * acknowledge writes that the operator believes to be at that standby. A copy of the standby's
- * directories has the same id too, so only its URLs tell it apart.
+ * directories has the same id too, so only its URLs tell it apart. A member that was started with
+ * `--force-new-cluster` differs from the majority that it has left only in its voters.
  */
 export function isNamesake(shared: Shared, site: Site): boolean {
   const holder = findSite(shared, site.name);
   if (holder === undefined || site.id === epochOf(shared).primary) return false;
   if (holder.id !== site.id) return isSynchronousStandby(shared, holder.id);
   const isElsewhere = holder.urls.length > 0 && !holder.urls.some((url) => site.urls.includes(url));
-  return isElsewhere && holder.id === shared.waitsFor;
+  const isSplit = hasQuorumWithout(holder, site) || hasQuorumWithout(site, holder);
+  return (isElsewhere || isSplit) && holder.id === shared.waitsFor;
+}
+
+/** True if `site` can run without the voters of `other`. A change of one voter keeps it false. */
+function hasQuorumWithout(site: Site, other: Site): boolean {
+  return 2 * site.voters.filter((id) => !other.voters.includes(id)).length > site.voters.length;
+}
+
+/** True if the record has this site with its present URLs and voters. */
+export function isRegistered(shared: Shared, { id, urls, voters }: Site): boolean {
+  const known = findSite(shared, id);
+  return known?.urls.join() === urls.join() && known.voters.join() === voters.join();
 }
 
 /**

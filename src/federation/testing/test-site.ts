@@ -15,7 +15,7 @@ export const LINEAGE = 77;
 
 /** The site with this id, by default with the name of its constant. */
 export function siteOf(id: number, name = ["", "east", "west", "north"][id]!): pb.Site {
-  return { id, name, urls: [`http://host${id}`], clusterId: BigInt(id) };
+  return { id, name, urls: [`http://host${id}`], clusterId: BigInt(id), voters: ["a"] };
 }
 
 /** The data of a log entry. */

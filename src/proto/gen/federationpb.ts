@@ -63,6 +63,7 @@ export interface Site {
   name: string;
   urls: string[];
   clusterId: bigint;
+  voters: string[];
 }
 
 export function createSite(): Site {
@@ -71,6 +72,7 @@ export function createSite(): Site {
     name: "",
     urls: [],
     clusterId: 0n,
+    voters: [],
   };
 }
 
@@ -101,6 +103,9 @@ export function mergeSite(m: Site, c: Cursor): void {
       case 32:
         m.clusterId = readUint64(c);
         break;
+      case 42:
+        m.voters.push(readString(c));
+        break;
       default:
         skipField(c, tag);
     }
@@ -120,6 +125,9 @@ export function sizeSite(m: Site): number {
   }
   if (m.clusterId !== 0n) {
     n += 1 + varint64Size(m.clusterId);
+  }
+  for (const v of m.voters) {
+    n += 1 + delimitedSize(textSize(v));
   }
   return n;
 }
@@ -141,6 +149,10 @@ export function encodeSite(m: Site, into: Uint8Array, start: number): number {
   if (m.clusterId !== 0n) {
     into[at++] = 32;
     at = writeVarint64(m.clusterId, into, at);
+  }
+  for (const v of m.voters) {
+    into[at++] = 42;
+    at = writeText(v, into, at);
   }
   return finish(into, at);
 }

@@ -414,3 +414,17 @@ test("a cluster with another --federation-name is not fenced at the old one's ad
   world.clock.runFor(5000);
   calls.put(e, "a", "1");
 });
+
+test("a forced member of the synchronous standby acknowledges writes only after a command", () => {
+  const { world, calls, east, west, e, w } = started({ size: 3 });
+  calls.useSynchronous(east, west);
+  force(world, w);
+  world.start(west.hosts);
+  world.clock.runFor(6000);
+  assert.match(putError(calls, e), /timed out|wait for the synchronous standby/u);
+  assert.match(statusOf(w)!.problem, /cannot take the place.*remove west/u);
+  assert.ok(calls.federation(e, "Remove", WEST).ok);
+  world.until("synchronous mode", () => statusOf(w)!.synchronousState === ACTIVE);
+  world.until("writes", () => serves(east, "PRIMARY"));
+  calls.put(e, "a", "1");
+});
