@@ -134,8 +134,8 @@ export class Fencing {
     const reason =
       `this cluster lacks changes that ${name} remembers. It was rolled back or forced, or ` +
       "one of its members has left it with --force-new-cluster, and must be stopped first. " +
-      "Start this cluster on its latest data directories, or run skeinctl federation promote at the " +
-      `standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
+      "Start this cluster on its latest data directories, or run skeinctl federation promote " +
+      `at the standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
     return { ...createFence(), reason };
   }
 

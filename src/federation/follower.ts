@@ -36,6 +36,7 @@ const REPORTS_MAX = 8;
 /** One attempt to follow the primary, on one connection. */
 interface Session {
   readonly term: number;
+  readonly url: string;
   /** The epochs of this cluster and of the primary when the session began. */
   readonly own: Epoch | undefined;
   theirs: Epoch | undefined;
@@ -127,6 +128,7 @@ export class Follower {
     }
     const session: Session = {
       term: host.group.term,
+      url: remote.url,
       own: state.epoch,
       theirs: undefined,
       call: null,
@@ -281,7 +283,8 @@ export class Follower {
     this.#retryMs = now() + (session.isSeeding ? SEED_RETRY_MS : pauseMs);
     if (failure !== "") {
       this.problem.set(failure);
-      this.#remote.rotate();
+      // A failed connection has moved on already. A second step would skip a member each time.
+      if (this.#remote.url === session.url) this.#remote.rotate();
       this.#links.doubt();
     }
     wake();

@@ -428,3 +428,15 @@ test("a forced member of the synchronous standby acknowledges writes only after 
   world.until("writes", () => serves(east, "PRIMARY"));
   calls.put(e, "a", "1");
 });
+
+test("a refused standby keeps trying a URL of the primary whose neighbour is dead", () => {
+  const { world, calls, east, west, e } = started();
+  calls.useSynchronous(east, west);
+  const second = addNamesake(world, west, east);
+  setStandbyOf(second, [...east.urls, "http://east0:1"]);
+  world.kill(west.hosts);
+  world.start(second.hosts);
+  world.clock.runFor(10_000);
+  assert.ok(calls.federation(e, "Remove", WEST).ok);
+  world.until("the new standby", () => serves(second, "STANDBY"));
+});
