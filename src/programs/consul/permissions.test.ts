@@ -181,3 +181,11 @@ test("callers share a question only if it is equally strict and not yet sent", a
   await Promise.all([true, false, true, false].map(grant));
   assert.deepEqual(cluster.calls, ["local", "quorum", "quorum"]);
 });
+
+test("a scope with a list and a single key gives the readable part of the list", async () => {
+  const cluster = new TestCluster();
+  cluster.allow("read kv/a");
+  const scope: Need[] = [...ALL_KEYS, { action: "get", key: "nodes/a/" }];
+  const { mayRead } = await cluster.permissions.grant(ANN, scope, false);
+  assert.deepEqual(["kv/a", "kv/b", "nodes/a/"].filter(mayRead), ["kv/a"]);
+});

@@ -123,3 +123,10 @@ test("a caller that may only write can neither read a value nor confirm a guess"
   for (const verb of ["get", "get-tree", "check-index", "check-not-exists"])
     assert.match(await ask("PUT txn", [op("set", "k"), op(verb, "k")]), /^403/);
 });
+
+test("an unchanged key keeps its index beside the deletion of an unreadable key", async () => {
+  const { cluster, ask } = testApi();
+  cluster.putText("kv/k", "");
+  cluster.allow("read kv/k", "write kv/*");
+  assert.match(await ask("PUT txn", [op("set", "k"), op("delete", "j")]), /"ModifyIndex":2}/);
+});
