@@ -118,8 +118,11 @@ export class ConsulPermissions {
     // One transaction may not name a key in both a put and a deletion.
     for (const group of Map.groupBy(needs, ({ action }) => action).values()) {
       await this.#as(caller, async (options) => {
-        await this.#ask(group, options, false).catch((error: unknown) => {
-          throw isDenied(error) ? this.denial(group, isNamed) : error;
+        await this.#askEvenIfFull(group, options).catch((error: unknown) => {
+          if (isDenied(error)) throw this.denial(group, isNamed);
+          // The question has no effect, whatever has become of it.
+          const isUnknown = error instanceof EtcdError && error.mayHaveApplied;
+          throw isUnknown ? new EtcdError(error.grpcCode, error.message) : error;
         });
       });
     }
@@ -199,6 +202,19 @@ export class ConsulPermissions {
     const { roles } = await auth.userGet(user, options);
     const results = await Promise.all(roles.map((role) => auth.roleGet(role, options)));
     return results.flatMap(({ permissions }) => permissions);
+  }
+
+  /** A full cluster refuses puts unchecked. A caller that may delete a key may also write it. */
+  async #askEvenIfFull(needs: readonly Need[], options: CallOptions): Promise<void> {
+    try {
+      await this.#ask(needs, options, false);
+    } catch (error) {
+      if (!(error instanceof EtcdError && error.code === "NoSpace")) throw error;
+      const deletions = needs.map((need): Need =>
+        need.action === "put" ? { ...need, action: "delete" } : need,
+      );
+      await this.#ask(deletions, options, false);
+    }
   }
 
   /** Returns the revision at which the cluster has allowed `needs`. */

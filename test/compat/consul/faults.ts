@@ -186,6 +186,11 @@ async function noQuorum(dir: string): Promise<void> {
       Check: { TTL: "1h", Status: "passing" },
     });
   await until(async () => (await get("health")).ok);
+  using diskless = await startConsul([cluster.members[1].endpoint], "--node=b");
+  await diskless.http.ok("PUT agent/service/register", {
+    Name: "db",
+    Check: { TTL: "10s", Status: "passing" },
+  });
   await register("10.0.0.1");
   await sleep(1000);
   await cluster.end(cluster.members[0], "SIGKILL");
@@ -199,7 +204,12 @@ async function noQuorum(dir: string): Promise<void> {
     assert.match(await (await get("metrics")).text(), /^skein_consul_stale 1$/m);
     assert.ok((await get("readyz")).ok);
   }
+  await diskless.http.ok("PUT agent/check/pass/service:db");
+  await diskless.restart("SIGKILL");
   cluster.launch(cluster.members[0]);
+  // The deadline in the catalog is from before the outage.
+  await until(async () => (await diskless.http.send("GET agent/checks")).status === 200);
+  await diskless.http.ok("GET agent/health/service/id/db");
   await resolves(agent, "10.0.0.1,10.0.0.2");
   console.log("ok no quorum");
 }

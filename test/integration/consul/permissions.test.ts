@@ -15,8 +15,8 @@ const ROLES = {
 };
 
 /** Authentication is enabled while the agent runs. Root's data contains the word "secret". */
-async function setUp(t: TestContext) {
-  const { endpoints, client } = await testMember(t);
+async function setUp(t: TestContext, flags = {}) {
+  const { endpoints, client } = await testMember(t, { flags });
   for (const [name, keys] of Object.entries(ROLES)) {
     await client.auth.userAdd(name, "pw");
     await client.auth.roleAdd(name);
@@ -242,4 +242,22 @@ test("health fails while the cluster refuses the default user", async (t) => {
   await admin.auth.userChangePassword("keys", "new");
   await b.advance(10_000);
   await until(async () => b.agent.problem() === null);
+});
+
+test("a full cluster still checks heartbeats, and a stranger keeps no TTL alive", async (t) => {
+  const { a, admin, root, app } = await setUp(t, { "quota-backend-bytes": 1_000_000 });
+  await assert.rejects(admin.kv.put("large", "x".repeat(1_100_000)), { code: "NoSpace" });
+  await root.ok("PUT agent/check/pass/x");
+  await a.advance(1_800_000);
+  assert.equal((await app.send("PUT agent/check/pass/x")).status, 403);
+  await a.advance(1_800_000);
+  assert.equal((await root.ok("GET agent/checks")).x.Status, "critical");
+  assert.match(a.agent.problem()!, /out of date/);
+});
+
+test("no TTL expires while the cluster only reads", async (t) => {
+  const { a, root } = await setUp(t);
+  t.mock.method(a.client.kv, "runTxn", () => Promise.reject(new Error("timed out")));
+  await a.advance(7_200_000);
+  assert.equal((await root.ok("GET agent/checks")).x.Status, "passing");
 });

@@ -59,6 +59,8 @@ export class LocalNode {
   readonly records: LocalRecords;
   /** False until the records have come from the disk or from the catalog. */
   isRestored = false;
+  /** Set after a heartbeat could not be checked. The next tick asks the cluster itself. */
+  doubtsWrites = false;
   /** Makes the catalog agree, if this process has the node. Never rejects. */
   readonly send = inRounds(() => this.#sendAll());
   /** Reads `--config-dir` again. Changes nothing if a file is not valid. @throws Error */
@@ -74,6 +76,8 @@ export class LocalNode {
   #definitions: Definitions = { services: [], checks: [] };
   #configProblem: string | null = null;
   #diskProblem: string | null = null;
+  /** In an outage, the last agent may have accepted heartbeats that the catalog does not show. */
+  #hasSeenOutage = false;
 
   constructor(parts: AgentParts, membership: AgentMembership, options: LocalOptions) {
     const { mirror, self, nowMs } = parts;
@@ -151,13 +155,16 @@ export class LocalNode {
 
   /** Does the work that is due. With `needsCluster`, only the cluster can admit a heartbeat. */
   async tick(needsCluster: boolean): Promise<void> {
-    const { mirror, nowMs } = this.#parts;
+    const { mirror, writer, nowMs } = this.#parts;
     const { records } = this;
     const probes = this.#checks.tick(nowMs());
+    this.#hasSeenOutage ||= mirror.problem !== null;
     let isRefusing = this.refusal !== null || (needsCluster && mirror.isLate);
     // An outage may just have begun.
-    if (!isRefusing && needsCluster && records.hasExpiry)
-      await mirror.sync().catch(() => (isRefusing = true));
+    if (!isRefusing && needsCluster && (this.doubtsWrites || records.hasExpiry)) {
+      this.doubtsWrites = false;
+      isRefusing = !(await writer.checksWrites(SEND_WAIT_MS));
+    }
     if (isRefusing) records.excuse();
     records.advance();
     for (const id of [...this.#failures.keys()].slice(0, SENDS_MAX)) records.unsent.add(id);
@@ -175,7 +182,9 @@ export class LocalNode {
   }
 
   #adopt(): void {
-    this.records.restore(adoptable(this.#parts.mirror.state, this.records.node));
+    this.records.restore(
+      adoptable(this.#parts.mirror.state, this.records.node, !this.#hasSeenOutage),
+    );
     this.#checks.markInherited();
     this.isRestored = true;
     try {

@@ -95,8 +95,8 @@ async function report(
   try {
     return await writeLocal(request, planner, [request.name], true);
   } catch (error) {
-    // A cluster that only reads, as with a full disk, knows the user but cannot check a write.
-    if (request.user && !(error instanceof HttpError)) request.parts.local.records.excuse([key]);
+    // A cluster that only reads, as in a switch-over, knows the user but cannot check a write.
+    if (request.user && !(error instanceof HttpError)) request.parts.local.doubtsWrites = true;
     throw error;
   }
 }

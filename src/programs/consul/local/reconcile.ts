@@ -47,14 +47,18 @@ export function instancesToCompare(
     .map((entry) => (isIn(DEADLINES, entry) ? entry.record.ServiceID : instanceIdOf(entry)!));
 }
 
-/** What an earlier agent of the node has left in the catalog. */
-export function adoptable(catalog: ConsulState, node: string): SavedInstance[] {
+/** What an earlier agent of the node has left in the catalog, perhaps without its deadlines. */
+export function adoptable(
+  catalog: ConsulState,
+  node: string,
+  hasDeadlines = true,
+): SavedInstance[] {
   const services = catalog
     .under(serviceKey(node))
     .flatMap(({ record }) => (record.IsLocal ? record : []));
   return [null, ...services].map((Service) => {
     const ID = Service?.ID ?? "";
-    const deadlines = catalog.get(deadlineKey(node, ID))?.record.UnixMs;
+    const deadlines = hasDeadlines ? catalog.get(deadlineKey(node, ID))?.record.UnixMs : null;
     const Checks = agentChecks(catalog, node, ID).map(({ record }) => ({
       Check: record,
       DeadlineUnixMs: deadlines?.[shortId(record)] ?? 0,

@@ -23,8 +23,6 @@ test("only a heartbeat, a refusal of heartbeats or a new TTL moves a deadline", 
   const cases: [(node: Node) => void, number][] = [
     [(node) => node.beat("c"), 10_000],
     [(node) => node.records.excuse(), 10_000],
-    [(node) => node.records.excuse([checkKey("a", "c")]), 10_000],
-    [(node) => node.records.excuse([checkKey("a", "other")]), 6000],
     [(node) => node.records.renew(checkKey("a", "other")), 6000],
     [(node) => node.register({ Name: "web", Tags: ["new"] }), 6000],
     [(node) => node.register(web({ TTL: "1s" })), 1000],

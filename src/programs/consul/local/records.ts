@@ -130,13 +130,13 @@ export class LocalRecords {
     this.#mark(entry);
   }
 
-  /** Says that heartbeats are refused now, by default all. The time until now does not count. */
-  excuse(keys: Iterable<string> = this.#times.keys()): void {
+  /** Says that heartbeats are refused now. The time until now does not count. */
+  excuse(): void {
     const nowMs = this.#settings.nowMs();
-    for (const key of keys) {
-      const [entry, times] = [this.state.get<CheckRecord>(key), this.#times.get(key)];
-      if (!entry || !times || ttlMsOf(entry.record) <= 0) continue;
+    for (const [key, times] of this.#times) {
+      const entry = this.state.get<CheckRecord>(key)!;
       const ttlMs = ttlMsOf(entry.record);
+      if (ttlMs <= 0) continue;
       const stepOf = (ms: number): number => Math.floor(ms / (ttlMs * DEADLINE_LAG_FRACTION));
       if (stepOf(times.deadlineMs) !== stepOf(nowMs + ttlMs)) this.#mark(entry);
       times.deadlineMs = nowMs + ttlMs;

@@ -1,12 +1,13 @@
 // The only path by which records change: plan, check the permissions, commit, repeat on a conflict.
 
-import { EtcdError } from "../../../client/index.ts";
+import { EtcdError, ops } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { isRefused } from "../../common/tokens.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
 import { type ConsulMirror, RIGHTS_REMEDY } from "../store/mirror.ts";
 import { type Need, WritePlan } from "../store/plan.ts";
 import { isIn, type Stored } from "../store/state.ts";
-import { CHECKS, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
+import { CHECKS, clusterKey, RENEWALS, tableOf, VALUES } from "../store/tables.ts";
 import { cascade, repairSome } from "./repair.ts";
 
 /** The part of the state's memory that keys may fill. It leaves room for the catalog. */
@@ -99,6 +100,13 @@ export class ConsulWriter {
     const trial = this.newPlan();
     planner(trial);
     if (trial.writes.size > 0) await this.write(planner);
+  }
+
+  /** True if the cluster decides on a permission to write within `timeoutMs`. Changes nothing. */
+  checksWrites(timeoutMs: number): Promise<boolean> {
+    const { client, prefixes } = this.#options;
+    const failure = [ops.delete(clusterKey(prefixes, "state/filler"))];
+    return client.kv.runTxn({ failure }, { timeoutMs }).then(() => true, isRefused);
   }
 
   /** One try, on the state as it is now. @throws HttpError, EtcdError */
