@@ -45,7 +45,11 @@ export const EXPECTED_FAILURES: Readonly<Record<string, readonly string[]>> = {
   "The ACL API is not supported.": ["Agent_ServiceRegisterOpts_Token", "API_AgentUpdateToken"],
   "Script checks are not supported.": ["API_AgentScriptCheck", "API_AgentChecks_Docker"],
   "Transactions are supported only for keys.": ["API_ClientTxn", "API_ClientTxnWrite"],
-  "There is no gossip protocol to join.": ["API_AgentMembersOpts", "API_AgentJoin"],
+  "There is no gossip protocol to join.": [
+    "API_AgentMembersOpts",
+    "API_AgentJoin",
+    "API_AgentLeave",
+  ],
   "They manage Consul's own process.": [
     "API_AgentHost",
     "API_AgentMetrics",

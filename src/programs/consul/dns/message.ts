@@ -145,7 +145,8 @@ export class DnsMessage {
       this.add(this.answers, record);
       added.add(id);
       offset += record.length;
-      if (glue) glues.set(host!, glue);
+      // c-ares expands these names, and refuses a response that would then exceed 64 KiB.
+      if (glue) glues.set(host!, this.#isTcp ? target.glue! : glue);
     }
     if (type === "SRV") {
       for (const glue of glues.values()) this.add(this.#additionals, glue);
