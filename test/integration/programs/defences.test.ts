@@ -46,7 +46,7 @@ const HTTP_FAULTS: Readonly<Record<string, readonly (readonly [string, string])[
     ["programs/metad/metad Metad problem", "GET /health"],
   ],
   consul: [
-    ["programs/consul/store/state ConsulState indexOf", "GET /v1/catalog/nodes"],
+    ["programs/consul/store/state ConsulState changesOf", "GET /v1/catalog/nodes"],
     ["programs/consul/store/plan WritePlan deleteTree", "DELETE /v1/kv/k?recurse"],
   ],
   gateway: [["programs/tcp-proxy/tcp-proxy TcpProxy canConnect", "GET /health"]],
