@@ -4,6 +4,7 @@ import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
 import {
   parseBool,
+  parseDurationMs,
   parseFlagDurationMs,
   parseInt64,
   parseUint64,
@@ -12,6 +13,13 @@ import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { parseSize, withoutUnit } from "../../common/size.ts";
 import { parseUrls } from "../../common/urls.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
+
+/** Skein's own long periods. The time-outs and intervals of etcd are read exactly as by Go. */
+const TAKES_DAYS: ReadonlySet<string> = new Set([
+  "audit-log-max-age",
+  "self-repair-interval",
+  "shard-replace-after",
+]);
 
 /** The value of a flag. Durations are milliseconds. */
 export type Value =
@@ -55,7 +63,8 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
     case "uint64":
       return parseInteger(flag.kind, withoutUnit(flag.name, text));
     case "duration": {
-      const parsed = parseFlagDurationMs(toByteString(text), text);
+      const parse = TAKES_DAYS.has(flag.name) ? parseFlagDurationMs : parseDurationMs;
+      const parsed = parse(toByteString(text), text);
       return "value" in parsed ? parsed : { error: "parse error" };
     }
     case "size":
