@@ -1,9 +1,10 @@
 /** The page: navigation, login, and the current view. */
+import { effect } from "@preact/signals";
 import { render } from "preact";
 import { useEffect } from "preact/hooks";
 import { heartbeat, isConnected, refusal, status, statusDenial } from "./api/cluster.ts";
 import { currentUser, logIn, login, logOut, needsLogin } from "./api/gateway.ts";
-import { isReadOnly, isSkeinctl, server } from "./api/server.ts";
+import { isReadOnly, isSkeinctl, isSnapshot, server } from "./api/server.ts";
 import { Keys } from "./keys/keys.tsx";
 import { language, t, theme } from "./lib/i18n.ts";
 import { hasUnfinishedWork, link, view } from "./lib/route.ts";
@@ -32,6 +33,15 @@ const VIEWS = [
   { name: "access", title: "Users and roles", shortcut: "u", View: Access },
   { name: "operations", title: "Operations", shortcut: "p", View: Operations },
 ] as const;
+
+/** A snapshot file has keys, but no members and no traffic. */
+function shownViews() {
+  return VIEWS.filter(({ name }) => !isSnapshot.value || name === "keys");
+}
+
+effect(() => {
+  if (isSnapshot.value && view.value !== "keys") location.replace(link("keys"));
+});
 
 let lastKey = "";
 addEventListener("keydown", (event) => {
@@ -123,7 +133,7 @@ function Sidebar() {
     <aside>
       <Brand />
       <nav>
-        {VIEWS.map(({ name, title, shortcut }) => (
+        {shownViews().map(({ name, title, shortcut }) => (
           <a href={link(name)} aria-current={name === view.value ? "page" : undefined}>
             <Icon name={name} />
             {t(title)}
@@ -134,7 +144,7 @@ function Sidebar() {
       <footer>
         <p class="muted">
           <span class={`dot ${isConnected.value ? "good" : "bad"}`} />
-          {server.value?.endpoints?.join(" ") ?? location.host}
+          {server.value?.snapshot ?? server.value?.endpoints?.join(" ") ?? location.host}
         </p>
         <div class="tools">
           <strong class="grow">{currentUser.value}</strong>
@@ -178,7 +188,7 @@ function Banner() {
       </Notice>
     );
   }
-  if (status.value === null || status.value.leader !== undefined) return null;
+  if (isSnapshot.value || status.value === null || status.value.leader !== undefined) return null;
   return (
     <Notice tone="bad" title={t("No leader")}>
       {t("Writes fail until a majority of the members can reach each other. Reads may be stale.")}
@@ -187,7 +197,7 @@ function Banner() {
 }
 
 function Content() {
-  const current = VIEWS.find(({ name }) => name === view.value);
+  const current = shownViews().find(({ name }) => name === view.value);
   const title = current === undefined ? t("There is no such page") : t(current.title);
   useEffect(() => void (document.title = `${title} · Skein`), [title]);
   if (current === undefined) return <Empty icon="warning" title={title} />;

@@ -14,19 +14,21 @@ export function localClient(
   member: Pick<Member, "connect">,
   options: LocalClientOptions = {},
 ): Client {
+  return new Client(localClientOptions(member, options));
+}
+
+/** The options of such a client, for a caller that makes its own connections. */
+export function localClientOptions(
+  member: Pick<Member, "connect">,
+  options: LocalClientOptions = {},
+): ClientOptions {
   const base = options.platform ?? nodePlatform();
   const platform: ClientPlatform = {
     ...base,
     connect: (_target, _tls, handler) => connect(member, base, handler),
   };
   // A member in this process cannot hang while the client runs.
-  const inProcess: ClientOptions = {
-    keepalive: null,
-    ...options,
-    endpoints: ["in-process"],
-    platform,
-  };
-  return new Client(inProcess);
+  return { keepalive: null, ...options, endpoints: ["in-process"], platform };
 }
 
 function connect(

@@ -8,10 +8,13 @@ export interface Server {
   /** The user of the calls that have no token. */
   readonly user?: string;
   readonly isReadOnly?: boolean;
+  /** The name of the file that skeinctl reads instead of a cluster. */
+  readonly snapshot?: string;
 }
 
 /** Null until the first heartbeat. */
 export const server = signal<Server | null>(null);
 export const isSkeinctl = computed(() => server.value?.endpoints !== undefined);
+export const isSnapshot = computed(() => server.value?.snapshot !== undefined);
 /** Only for disabling buttons. The server refuses the changes. */
-export const isReadOnly = computed(() => server.value?.isReadOnly === true);
+export const isReadOnly = computed(() => server.value?.isReadOnly === true || isSnapshot.value);

@@ -1,48 +1,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import type { Io } from "./io.ts";
 import { renderTable } from "../common/table.ts";
 import { rootCommand } from "./command/root.ts";
-import { runCtl } from "./run.ts";
-
-/** Runs the tool without a cluster. */
-async function ctl(
-  argv: readonly string[],
-  stdin = "",
-  env: Io["env"] = {},
-): Promise<{ code: number; out: string; err: string }> {
-  let [out, err, rest] = ["", "", stdin];
-  const io: Io = {
-    out: (text) => (out += text),
-    err: (text) => (err += text),
-    readAll: () => {
-      const all = rest;
-      rest = "";
-      return Promise.resolve(all);
-    },
-    readLine: () => {
-      const end = rest.indexOf("\n");
-      if (end < 0) return Promise.resolve(null);
-      const line = rest.slice(0, end + 1);
-      rest = rest.slice(end + 1);
-      return Promise.resolve(line);
-    },
-    env,
-    isTerminal: false,
-    sleep: () => Promise.resolve(),
-    nowMs: () => 0,
-    wallMs: () => 0,
-    newFile: () => {
-      throw new Error("no files here");
-    },
-    promptSecret: () => Promise.resolve("secret"),
-    runProgram: () => Promise.resolve({ exitCode: 0, error: "" }),
-    interruption: () => new AbortController().signal,
-  };
-  const code = await runCtl(argv, io, "9.9.9");
-  return { code, out, err };
-}
+import { ctl } from "./testing/ctl.ts";
 
 /** An endpoint where nothing listens: commands that try to connect have passed their own checks. */
 const NOWHERE = ["--endpoints=127.0.0.1:1", "--command-timeout=10ms"];

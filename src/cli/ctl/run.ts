@@ -3,6 +3,7 @@ import { rootCommand } from "./command/root.ts";
 import { ToolError } from "../common/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Io } from "./io.ts";
+import { checkSnapshotFlag } from "./snapshot/flags.ts";
 
 /** The error line of a command that exists only in v2 mode. */
 const V2_ONLY =
@@ -26,6 +27,7 @@ export async function runCtl(argv: readonly string[], io: Io, version: string): 
       usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinctl", flags, io.env);
+        checkSnapshotFlag(flags);
         return { args, flags, io };
       },
     });

@@ -26,6 +26,8 @@ export interface ConsoleSettings {
   readonly client: ClientOptions;
   readonly listenAddress: string;
   readonly isReadOnly: boolean;
+  /** The name of the file that `client` reads, if it reads no cluster. */
+  readonly snapshot: string | undefined;
   /** The text of `--memory-limit`. */
   readonly memoryLimit: string;
   /** Writes to standard output. The address must not reach a log. */
@@ -43,14 +45,14 @@ export function serveConsole(settings: ConsoleSettings): Promise<number> {
 
 async function start(context: ProgramContext, settings: ConsoleSettings): Promise<void> {
   const { platform, exchanges } = context;
-  const { client, isReadOnly } = settings;
+  const { client, isReadOnly, snapshot } = settings;
   const { tls = {}, auth, token } = client;
   const listenAddress = checkedAddress(context, settings.listenAddress);
   const endpoints = [client.endpoints!]
     .flat()
     .map((text) => parseEndpoint(text, client.tls !== undefined));
   const cluster = new ClusterAccess(platform, {
-    platform: nodePlatform(),
+    platform: client.platform ?? nodePlatform(),
     endpoints,
     tls,
     login: auth,
@@ -69,6 +71,7 @@ async function start(context: ProgramContext, settings: ConsoleSettings): Promis
     user: token === undefined ? (auth?.username ?? commonNameOf(tls)) : userOfJwt(token),
     token,
     isReadOnly,
+    snapshot,
   });
   await new Promise((resolve) => {
     cluster.pool.whenReady(resolve);
@@ -80,11 +83,13 @@ async function start(context: ProgramContext, settings: ConsoleSettings): Promis
   const { path, handler } = behindSecretPath(routes.handle);
   const bound = await serveStreamingHttp(context, listenAddress, handler);
   context.onStop(() => cluster.proxy.endLongLivedCalls());
-  void cluster.activity();
-  const recording = setInterval(() => void cluster.activity(), ACTIVITY_INTERVAL_MS);
-  context.onStop(() => clearInterval(recording));
+  if (snapshot === undefined) {
+    void cluster.activity();
+    const recording = setInterval(() => void cluster.activity(), ACTIVITY_INTERVAL_MS);
+    context.onStop(() => clearInterval(recording));
+  }
   const host = bound.replace(/^(0\.0\.0\.0|\[::\]):/, "127.0.0.1:");
-  const rights = isReadOnly ? "read what you can read" : "do what you can do";
+  const rights = isReadOnly || snapshot ? "read what you can read" : "do what you can do";
   settings.print(
     `Paste this address into your browser:\n\n  http://${host}${path}${CONSOLE_PATH}\n\n` +
       `Keep it secret: with it, anyone can ${rights}. Press Ctrl-C to stop.\n`,

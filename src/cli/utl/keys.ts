@@ -4,7 +4,7 @@ import { MasterKeys } from "../../storage/encryption/header.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { KEY_FLAGS } from "../common/key-flags.ts";
-import { type Command, textFlag, type World } from "./world.ts";
+import { type Command, type Invocation, textFlag, type World } from "./world.ts";
 
 /** Loads the keys that `KEY_FLAGS` name; null if they name none. @throws ToolError. */
 export async function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {
@@ -27,14 +27,16 @@ export function withKeys(command: Command): Command {
   return {
     ...command,
     flags: [...(command.flags ?? []), ...KEY_FLAGS],
-    async run(invocation) {
-      const { world, flags } = invocation;
-      const keys = await masterKeysOf(flags);
-      if (keys === null) return command.run!(invocation);
-      const disk = new EncryptedDisk(world.disk, keys, { readsPlainFiles: true });
-      return command.run!({ ...invocation, world: { ...world, disk } });
-    },
+    run: async (invocation) =>
+      command.run!({ ...invocation, world: await worldWithKeys(invocation) }),
   };
+}
+
+/** The invocation's world, with a disk that uses the keys of `KEY_FLAGS`. @throws ToolError. */
+export async function worldWithKeys({ world, flags }: Invocation): Promise<World> {
+  const keys = await masterKeysOf(flags);
+  if (keys === null) return world;
+  return { ...world, disk: new EncryptedDisk(world.disk, keys, { readsPlainFiles: true }) };
 }
 
 /**

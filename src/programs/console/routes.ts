@@ -30,6 +30,8 @@ export interface ConsoleRoutesOptions {
   /** `--auth-jwt-token`. */
   readonly token: string | undefined;
   readonly isReadOnly: boolean;
+  /** The name of the snapshot file that stands in for the cluster. */
+  readonly snapshot?: string | undefined;
 }
 
 /**
@@ -72,11 +74,11 @@ export class ConsoleRoutes {
 
   readonly #answer: ExchangeHandler = ({ request }) => {
     const { target, method } = request;
-    const { cluster, endpoints, user, isReadOnly } = this.#options;
+    const { cluster, endpoints, user, isReadOnly, snapshot } = this.#options;
     if (target === LOGIN_PATH && method === "POST") return this.#loginReply();
-    if (target === ACTIVITY_PATH) return cluster.activity();
+    if (target === ACTIVITY_PATH && snapshot === undefined) return cluster.activity();
     if (target === SERVER_PATH) {
-      return jsonReply(200, JSON.stringify({ endpoints, user, isReadOnly }));
+      return jsonReply(200, JSON.stringify({ endpoints, user, isReadOnly, snapshot }));
     }
     if (!target.startsWith(CONSOLE_PATH)) return notFound();
     return consoleFile({ readAsset, gzip: new NodeGzip() }, request);

@@ -48,11 +48,14 @@ test("every flipped byte of a snapshot is reported without a crash", () => {
   const rig = newRig();
   writeSnapshot(rig.disk, "/snap", CHANGES);
   const { length } = bytesOf(rig.disk, "/snap");
+  const sum = Buffer.from(bytesOf(rig.disk, "/snap").slice(-32)).toString("hex");
   for (let at = 7; at < length; at += 997) {
     rig.disk.flip("/snap", at, 0x40);
     const { problems, digest } = check(rig);
     assert.equal(digest, "wrong");
-    assert.ok(problems[0]?.startsWith(`digest at byte ${length - 32}: expected sha256 [`));
+    assert.ok(
+      problems[0]?.startsWith(`digest at byte ${length - 32}: expected sha256 ${sum}, got `),
+    );
     rig.disk.flip("/snap", at, 0x40);
   }
   assert.deepEqual(check(rig).problems, []);

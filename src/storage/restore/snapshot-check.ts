@@ -11,7 +11,6 @@ import { SchemaError } from "../schema/error.ts";
 import { readSchema } from "../schema/open-schema.ts";
 import { CountedPages } from "./counted-pages.ts";
 import {
-  digestProblem,
   type SnapshotScan,
   snapshotShape,
   lengthProblem,
@@ -68,8 +67,10 @@ export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
   if (wrongLength !== null) problems.push(wrongLength);
   if (digest !== null) {
     const found = scanSnapshot({ ...check, onProgress: at("digest") }, snapshotBytes, null);
-    const problem = digestProblem(digest, found);
-    if (problem !== null) problems.push(`digest at byte ${snapshotBytes}: ${problem}`);
+    const [expected, got] = [digest, found].map(hexOf);
+    if (expected !== got) {
+      problems.push(`digest at byte ${snapshotBytes}: expected sha256 ${expected}, got ${got}`);
+    }
   }
   const state = digest === null ? "absent" : problems.length === 0 ? "right" : "wrong";
   const none = { pages: 0, freePages: 0, pairs: 0, changes: 0, revision: 0 };
@@ -87,6 +88,11 @@ export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
     problems.push(withoutRemedy(error));
     return { problems, digest: state, ...none };
   }
+}
+
+/** A digest as sha256sum prints it. */
+function hexOf(digest: Uint8Array): string {
+  return Array.from(digest, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
 /** The message without its remedy, which is meant for members and not for files. */

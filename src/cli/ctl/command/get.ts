@@ -6,6 +6,7 @@ import { goQuote } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { checkRangeFlags, keyBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
+import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 const REVISION_FILTERS: readonly FlagSpec[] = [
   ["min-create-rev", "leave out keys created before this revision"],
@@ -189,6 +190,7 @@ export const GET: Command = {
       fallback: "false",
       usage: "with -w yaml: show the data of Kubernetes Secrets",
     },
+    ...SNAPSHOT_FLAGS,
   ],
   run: runGet,
 };

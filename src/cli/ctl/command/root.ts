@@ -3,6 +3,7 @@ import { extension, lazy } from "../../common/command-tree.ts";
 import { flagTable } from "../../common/flag-help.ts";
 import type { Command, Invocation } from "../io.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
+import { LEADING_SNAPSHOT_FLAG } from "../snapshot/flags.ts";
 
 const UTILITY = "Utility commands";
 
@@ -66,7 +67,7 @@ export function rootCommand(version: string): Command {
   const root: Command = {
     name: "skeinctl",
     summary: "Talks to a Skein or etcd cluster from the command line",
-    sharedFlags: GLOBAL_FLAGS,
+    sharedFlags: [...GLOBAL_FLAGS, LEADING_SNAPSHOT_FLAG],
     hideSharedFlags: true,
     children: [...COMMANDS, OPTIONS, ...builtins],
   };

@@ -89,9 +89,22 @@ function warnOfRetry(io: Io, notice: RetryNotice): void {
   log(io, "warn", "attempt failed, trying again", { method, attempt, error: error.message });
 }
 
+/** The cluster's endpoints, and the options with which a client gets access to it. */
+async function clusterOf({ flags, io }: Invocation) {
+  const discovered = await discoveredEndpoints(flags, io);
+  const endpoints =
+    discovered.length > 0 ? discovered : flags.list("endpoints").map((each) => each.trim());
+  const tls = certificates(flags);
+  const token = flags.text("auth-jwt-token");
+  const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
+  const access: ClientOptions = { ...login, ...(tls && { tls }), keepalive: keepaliveOf(flags) };
+  return { endpoints, access };
+}
+
 /**
  * Runs `body` with a session made from the global flags and the environment; closes its clients
- * afterwards. @throws ToolError for mistakes of the user.
+ * afterwards. With `--snapshot`, the clients read that file, and the connection flags are ignored.
+ * @throws ToolError for mistakes of the user.
  */
 export async function withSession(
   invocation: Invocation,
@@ -106,27 +119,26 @@ export async function withSession(
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
   if (flags.flag("debug")) dumpSettings(flags, io);
-  const discovered = await discoveredEndpoints(flags, io);
-  const endpoints =
-    discovered.length > 0 ? discovered : flags.list("endpoints").map((each) => each.trim());
-  const tls = certificates(flags);
-  const token = flags.text("auth-jwt-token");
-  const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
+  using file = flags.changed("snapshot")
+    ? await (await import("../snapshot/serve.ts")).serveSnapshot(invocation)
+    : null;
+  const { endpoints, access } =
+    file === null
+      ? await clusterOf(invocation)
+      : { endpoints: ["snapshot"], access: file.clientOptions };
   const valueOnly = options.valueOnly ?? false;
   const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
   const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const clientOptions = {
-    ...login,
+    ...access,
     endpoints: endpoints.map(fromByteString),
-    ...(tls === undefined ? {} : { tls }),
     ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
     ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
     // As in etcdctl, a command without a time limit waits for the cluster.
     timeoutMs: Infinity,
     connectTimeoutMs: flags.durationMs("dial-timeout"),
-    keepalive: keepaliveOf(flags),
   };
   const opened: Client[] = [];
   let hasConnected = false;

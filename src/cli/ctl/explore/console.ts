@@ -1,31 +1,38 @@
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { EtcdError } from "../../../client/index.ts";
-import { withErrorTexts, withSession } from "../command/session.ts";
+import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
+import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 async function runConsole(invocation: Invocation): Promise<number> {
   const { flags, io } = invocation;
   // Other local users can read the command line, which may contain a password or a token.
   process.title = "skeinctl console";
   return withSession(invocation, async (session) => {
-    // Wrong endpoints, certificates and passwords fail as in every other command.
-    const client = await session.client();
-    await withErrorTexts(() =>
-      client.cluster
-        .memberList({ serializable: true, timeoutMs: session.timeoutMs })
-        .catch(ignoreRefusal),
-    );
-    client.close();
+    const snapshot = fromByteString(flags.text("snapshot")) || undefined;
+    if (snapshot === undefined) await checkConnection(session);
     // `skeinctl help` loads this file, and should not load a server.
     const { serveConsole } = await import("../../programs/console.ts");
     return serveConsole({
       client: session.clientOptions,
       listenAddress: fromByteString(flags.text("listen-addr")),
       isReadOnly: flags.flag("read-only"),
+      snapshot,
       memoryLimit: flags.text("memory-limit"),
       print: (text) => io.out(toByteString(text)),
     });
   });
+}
+
+/** Wrong endpoints, certificates and passwords fail as in every other command. */
+async function checkConnection(session: Session): Promise<void> {
+  const client = await session.client();
+  await withErrorTexts(() =>
+    client.cluster
+      .memberList({ serializable: true, timeoutMs: session.timeoutMs })
+      .catch(ignoreRefusal),
+  );
+  client.close();
 }
 
 /** A refusal proves that a member answers. The page explains it, or asks for a login. */
@@ -53,6 +60,7 @@ export const CONSOLE: Command = {
       usage: "memory to stay within, as 512MiB; 0: what the system allows",
     },
     { name: "read-only", type: "bool", fallback: "false", usage: "refuse every change" },
+    ...SNAPSHOT_FLAGS,
   ],
   run: runConsole,
 };

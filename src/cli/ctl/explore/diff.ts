@@ -16,6 +16,7 @@ import { keyValue, object } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { type KeySet, pinKeys, RESPONSE_BYTES_MAX, scan, word } from "./scan.ts";
+import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 /** Not 1 as in diff(1), because that is skeinctl's exit code for a failed request. */
 const EXIT_DIFFERENT = 6;
@@ -145,6 +146,7 @@ export const DIFF: Command = {
       usage: "--endpoints for the destination",
     },
     ...DESTINATION_FLAGS,
+    ...SNAPSHOT_FLAGS,
   ],
   run: runDiff,
 };

@@ -9,6 +9,7 @@ import { keyValue } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { word } from "./scan.ts";
+import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 /**
  * Delay before each progress request, in ms. Old releases of etcd 3.4 and 3.5 answer one before the
@@ -101,7 +102,10 @@ export const HISTORY: Command = {
   args: "<key>",
   summary: "Shows the changes of a key since the last compaction, oldest first",
   group: "Key-value commands",
-  flags: [{ name: "rev", type: "int64", fallback: "0", usage: "begin at this revision" }],
+  flags: [
+    { name: "rev", type: "int64", fallback: "0", usage: "begin at this revision" },
+    ...SNAPSHOT_FLAGS,
+  ],
   run: (invocation) => {
     if (invocation.args.length !== 1) throw new ToolError(Exit.badArgs, "history takes one key");
     return withSession(invocation, (session) =>

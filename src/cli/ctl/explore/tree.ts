@@ -8,6 +8,7 @@ import type { Command, Invocation } from "../io.ts";
 import { wantsJson } from "../print/printer.ts";
 import { KeyTree, type Totals, type TreeNode, type TreeShape } from "./key-tree.ts";
 import { pinKeys, RESPONSE_BYTES_MAX, scan, word } from "./scan.ts";
+import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 /** Printing is recursive, and a key may consist of a million separators. */
 const DEPTH_MAX = 100;
@@ -92,6 +93,7 @@ export const TREE: Command = {
     { name: "separator", type: "string", fallback: "/", usage: "text between the levels of a key" },
     { name: "rev", type: "int64", fallback: "0", usage: "read at this revision" },
     { name: "keys-only", type: "bool", fallback: "false", usage: "do not read or count values" },
+    ...SNAPSHOT_FLAGS,
   ],
   run: runTree,
 };

@@ -1,9 +1,14 @@
+import type { FileId } from "../../../platform/disk.ts";
 import { readOrigin } from "../../../shards/store/origin.ts";
 import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
-import { checkSnapshot, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
+import {
+  checkSnapshot,
+  type CheckStage,
+  type SnapshotReport,
+} from "../../../storage/restore/snapshot-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+import { type Command, type Invocation, newProgress, textFlag, type World } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, reportText } from "../print/print.ts";
 
@@ -19,25 +24,32 @@ function compactedOf(reader: BackendReader): number {
   return readOrigin(reader) === null ? readCompactionMarks(reader).scheduled : Infinity;
 }
 
+/** Runs all checks on an open file, with a progress bar. @throws DiskError. */
+export function checkWithProgress(world: World, file: FileId, path: string): SnapshotReport {
+  const { disk, newDigest } = world;
+  const progress = newProgress(world);
+  const onProgress = (stage: CheckStage, done: number, total: number): void =>
+    progress.show(STAGE_TEXTS[stage], done, total);
+  try {
+    return checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
+  } finally {
+    progress.end();
+  }
+}
+
 async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
   const file = await openLocked(world, { path, timeoutMs: flags.durationMs("timeout") });
-  const progress = newProgress(world);
-  const { disk, newDigest } = world;
   try {
-    const onProgress = (stage: CheckStage, done: number, total: number): void =>
-      progress.show(STAGE_TEXTS[stage], done, total);
-    const report = checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
-    progress.end();
+    const report = checkWithProgress(world, file, path);
     world.out(reportText(path, report, format));
     const count = report.problems.length;
     if (count === 0) return Exit.ok;
     const what = count === 1 ? "1 problem" : `${count} problems`;
     throw new ToolError(Exit.error, `${path} has ${what}: use another snapshot, or another member`);
   } finally {
-    progress.end();
-    disk.closeSync(file);
+    world.disk.closeSync(file);
   }
 }
 

@@ -1,0 +1,26 @@
+import { Exit, ToolError } from "../../common/exit.ts";
+import type { FlagSet, FlagSpec } from "../../common/flags.ts";
+import { KEY_FLAGS } from "../../common/key-flags.ts";
+
+const SNAPSHOT_FLAG: FlagSpec = {
+  name: "snapshot",
+  type: "string",
+  fallback: "",
+  usage: "read this snapshot or database file instead of a cluster",
+};
+
+/** The flags of a command that can read a file. Its session then reads the file. */
+export const SNAPSHOT_FLAGS: readonly FlagSpec[] = [SNAPSHOT_FLAG, ...KEY_FLAGS];
+
+/** The root command's copy of the flag, which lets it stand before the name of a command. */
+export const LEADING_SNAPSHOT_FLAG: FlagSpec = { ...SNAPSHOT_FLAG };
+
+/** A command that ignored `--snapshot` would act on the cluster instead. @throws ToolError */
+export function checkSnapshotFlag(flags: FlagSet): void {
+  if (!flags.changed("snapshot") || flags.specs.includes(SNAPSHOT_FLAG)) return;
+  throw new ToolError(
+    Exit.badArgs,
+    "a snapshot file is read-only: --snapshot works with get, tree, history, diff, doctor and " +
+      "console. To copy keys from the file into a cluster, use undo --from FILE.",
+  );
+}
