@@ -1,10 +1,10 @@
 /** The panel beside the tree: one key, or one prefix. */
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { isEncrypted, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
-import { isReadOnly } from "../api/server.ts";
+import { isReadOnly, isSnapshot } from "../api/server.ts";
 import {
   type Bytes,
   escaped,
@@ -64,7 +64,7 @@ function KeyFacts({ kv }: { kv: Kv }) {
           <span class="muted">{object.apiVersion}</span>
         </p>
       )}
-      {kv.value.startsWith("k8s:enc:") && (
+      {isEncrypted(kv.value) && (
         <p>
           <Badge tone="accent">{t("Encrypted by Kubernetes")}</Badge>
         </p>
@@ -77,12 +77,12 @@ function KeyFacts({ kv }: { kv: Kv }) {
           [t("Modified at revision"), kv.modRevision],
           [
             t("Lease"),
-            lease ? (
+            lease && !isSnapshot.value ? (
               <a class="mono" href={link("leases", { id: lease })}>
                 {lease}
               </a>
             ) : (
-              "–"
+              (lease ?? "–")
             ),
           ],
         ]}
@@ -99,7 +99,7 @@ export function LazyEditor(props: EditorOptions) {
 
 /** An edit would bypass the API server's validation. A manifest stored by a user has no uid. */
 function belongsToKubernetes({ key, value }: Kv): boolean {
-  if (value.startsWith("k8s\0") || value.startsWith("k8s:enc:")) return true;
+  if (value.startsWith("k8s\0") || isEncrypted(value)) return true;
   return (
     (key.startsWith("/registry/") || value.includes('"uid":')) && kubernetesObject(value) !== null
   );
@@ -133,9 +133,11 @@ export function KeyDetail({ name }: { name: Bytes }) {
             value={tab}
             onChange={(to) => setParams({ tab: to })}
           />
-          <a class="button" href={link("watch", { prefix: escaped(name) })}>
-            {t("Watch")}
-          </a>
+          {!isSnapshot.value && (
+            <a class="button" href={link("watch", { prefix: escaped(name) })}>
+              {t("Watch")}
+            </a>
+          )}
           <button onClick={() => download("value.bin", [toArray(kv.value)])}>
             {t("Download")}
           </button>
@@ -196,9 +198,11 @@ function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly Key
         <>
           <Facts facts={[[t("Keys"), number(count)]]} />
           <div class="tools">
-            <a class="button" href={link("watch", { prefix: escaped(prefix) })}>
-              {t("Watch")}
-            </a>
+            {!isSnapshot.value && (
+              <a class="button" href={link("watch", { prefix: escaped(prefix) })}>
+                {t("Watch")}
+              </a>
+            )}
             <button disabled={count === 0} onClick={() => exportPrefix(prefix, ranges)}>
               {t("Export")}
             </button>

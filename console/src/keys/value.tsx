@@ -2,7 +2,7 @@
 import { diffLines } from "diff";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { isSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
@@ -26,15 +26,14 @@ const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 
 /** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
 async function objectYaml(value: Bytes, showsSecrets: boolean): Promise<string | null> {
-  const object = kubernetesObject(value);
-  if (object === null) return null;
-  const { kubernetesYaml } = await import("../../../src/programs/keyspace/kubernetes-yaml.ts");
-  return kubernetesYaml(object, showsSecrets) ?? (isSecret(object) && !showsSecrets ? "" : null);
+  if (kubernetesObject(value) === null && !holdsSecret(value)) return null;
+  const { shownYaml } = await import("../../../src/programs/keyspace/kubernetes-yaml.ts");
+  return shownYaml(value, showsSecrets);
 }
 
 /** Whether `values` have a Secret that the user has not asked for, and the button that asks. */
 function useSecrets(...values: Bytes[]) {
-  const hasSecret = useMemo(() => values.map(kubernetesObject).some(isSecret), values);
+  const hasSecret = useMemo(() => values.some(holdsSecret), values);
   const [isShown, setShown] = useState(false);
   const toggle = hasSecret && (
     <button type="button" onClick={() => setShown(!isShown)}>

@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv } from "../api/kv.ts";
@@ -94,9 +94,10 @@ class Feed {
 /** The start of a value, or the name of a Kubernetes object that opens to its YAML. */
 function previewOf(value: Bytes) {
   const object = kubernetesObject(value);
-  if (object === null) return shortened(value, PREVIEW_BYTES);
+  if (object === null && !holdsSecret(value)) return shortened(value, PREVIEW_BYTES);
+  const name = object === null ? "Secret" : `${object.kind} ${object.name}`;
   return (
-    <Disclosure summary={`${object.kind} ${object.name}`.slice(0, PREVIEW_BYTES)}>
+    <Disclosure summary={name.slice(0, PREVIEW_BYTES)}>
       <Value value={value} />
     </Disclosure>
   );

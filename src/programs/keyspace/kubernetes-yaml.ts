@@ -2,7 +2,13 @@
 
 import { stringify } from "yaml";
 import { decodeObject, type Tree } from "./kubernetes-decode.ts";
-import { isSecret, type KubernetesObject } from "./kubernetes.ts";
+import {
+  hasSecretManifest,
+  holdsSecret,
+  type KubernetesObject,
+  kubernetesObject,
+} from "./kubernetes.ts";
+import type { Bytes } from "./store.ts";
 
 /** Not valid base64, so the API server refuses a Secret that is applied with hidden data. */
 const HIDDEN = "(hidden)";
@@ -25,6 +31,30 @@ function hide(parent: Tree, name: string): void {
   else if (value !== undefined) parent[name] = HIDDEN;
 }
 
+/** Hides the data of each Secret in `tree`. A nested one without data is only a reference. */
+function hideSecrets(tree: Tree, isWhole: boolean): void {
+  if (tree["kind"] === "Secret" && (isWhole || "data" in tree || "stringData" in tree)) {
+    for (const name of Object.keys(tree)) if (!PUBLIC_FIELDS.includes(name)) hide(tree, name);
+    // `kubectl apply` and other tools copy the data into an annotation.
+    if (isTree(tree["metadata"])) hide(tree["metadata"], "annotations");
+  }
+  for (const [name, value] of Object.entries(tree)) {
+    if (isTree(value)) hideSecrets(value, false);
+    else if (typeof value === "string" && hasSecretManifest(value)) tree[name] = HIDDEN;
+  }
+}
+
+/**
+ * What skeinctl and the console show instead of a value's bytes. Null if they may show the bytes.
+ *
+ * Invariant: unless `showsSecrets` is set, a value that holds a Secret never gives null.
+ */
+export function shownYaml(value: Bytes, showsSecrets: boolean): string | null {
+  const object = kubernetesObject(value);
+  const yaml = object && kubernetesYaml(object, showsSecrets);
+  return yaml ?? (!showsSecrets && holdsSecret(value) ? `value: ${HIDDEN}\n` : null);
+}
+
 /**
  * The object as `kubectl get -o yaml` shows it, and so without `metadata.managedFields`. Null if
  * the object is damaged.
@@ -34,11 +64,7 @@ export function kubernetesYaml(object: KubernetesObject, showsSecrets: boolean):
     const tree = decodeObject(object);
     const metadata = isTree(tree["metadata"]) ? tree["metadata"] : {};
     delete metadata["managedFields"];
-    if (isSecret(object) && !showsSecrets) {
-      for (const name of Object.keys(tree)) if (!PUBLIC_FIELDS.includes(name)) hide(tree, name);
-      // `kubectl apply` and other tools copy the data into an annotation.
-      hide(metadata, "annotations");
-    }
+    if (!showsSecrets) hideSecrets(tree, true);
     return yamlText(tree);
   } catch (error) {
     if (error instanceof SyntaxError || error instanceof RangeError) return null;

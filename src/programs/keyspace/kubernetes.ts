@@ -94,7 +94,21 @@ export function kubernetesObject(value: Bytes): KubernetesObject | null {
   return value.includes('"apiVersion"') ? fromJson(value) : null;
 }
 
-/** True if the object's content must be shown only on request. */
-export function isSecret(object: KubernetesObject | null): boolean {
-  return object?.kind === "Secret";
+/** True if the API server has encrypted the value. */
+export function isEncrypted(value: Bytes): boolean {
+  return value.startsWith("k8s:enc:");
+}
+
+/** True if `text` has the manifest of a Secret, in JSON or YAML, and also if that is quoted. */
+export function hasSecretManifest(text: string): boolean {
+  return /kind[\\"'\s]*:[\\"'\s]*Secret\b/.test(text) && /(?<!meta)[dD]ata[\\"'\s]*:/.test(text);
+}
+
+/**
+ * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
+ * The key plays no part, so this holds under every prefix.
+ */
+export function holdsSecret(value: Bytes): boolean {
+  if (!value.includes("Secret")) return false;
+  return hasSecretManifest(value) || kubernetesObject(value)?.kind === "Secret";
 }

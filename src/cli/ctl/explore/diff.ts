@@ -17,6 +17,7 @@ import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { type KeySet, pinKeys, RESPONSE_BYTES_MAX, scan, word } from "./scan.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
+import { SHOW_SECRETS_FLAG, ValuePrinter } from "./values.ts";
 
 /** Not 1 as in diff(1), because that is skeinctl's exit code for a failed request. */
 const EXIT_DIFFERENT = 6;
@@ -37,9 +38,11 @@ function simpleText([a, b]: Pair, flags: FlagSet): string {
     if (b === undefined) return `- ${show(a!.key)}\n`;
     return `${a === undefined ? "+" : "~"} ${show(b.key)}\n`;
   }
-  const line = (sign: string, kv: KeyValue | undefined): string =>
-    kv === undefined ? "" : `${sign} ${show(kv.key)} ${show(kv.value)}\n`;
-  return line("-", a) + line("+", b);
+  const values = new ValuePrinter(flags);
+  const [before, after] = [a, b].map((kv) => kv && { key: kv.key, value: byteText(kv.value) });
+  const line = (sign: string, kv: typeof before): string =>
+    kv === undefined ? "" : `${sign} ${show(kv.key)} ${values.inline(kv)}\n`;
+  return line("-", before) + line("+", after) + values.changes(before, after);
 }
 
 function jsonText([a, b]: Pair, flags: FlagSet): string {
@@ -145,6 +148,7 @@ export const DIFF: Command = {
       fallback: "",
       usage: "--endpoints for the destination",
     },
+    SHOW_SECRETS_FLAG,
     ...DESTINATION_FLAGS,
     ...SNAPSHOT_FLAGS,
   ],

@@ -8,7 +8,7 @@ import type { Command, Invocation, Io } from "../io.ts";
 import { keyValue } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
-import { word } from "./scan.ts";
+import { SHOW_SECRETS_FLAG, ValuePrinter } from "./values.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 
 /**
@@ -52,11 +52,12 @@ async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
   }
 }
 
-function lineOf({ type, kv }: Change, isJson: boolean, isHex: boolean): string {
+function lineOf({ type, kv }: Change, isJson: boolean, values: ValuePrinter): string {
   if (isJson) return `{"type":"${type.toUpperCase()}","kv":${keyValue(kv)}}\n`;
   if (type === "delete") return `${kv.modRevision} DELETE\n`;
   const lease = kv.lease === 0n ? "" : ` lease=${kv.lease.toString(16)}`;
-  return `${kv.modRevision} PUT ${word(byteText(kv.value), isHex)} version=${kv.version}${lease}\n`;
+  const value = values.inline({ value: byteText(kv.value) });
+  return `${kv.modRevision} PUT ${value} version=${kv.version}${lease}\n`;
 }
 
 async function printHistory({ args, flags, io }: Invocation, session: Session): Promise<number> {
@@ -71,10 +72,15 @@ async function printHistory({ args, flags, io }: Invocation, session: Session): 
     endsWithEvent: kvs.length > 0,
   };
   const progress = new ProgressBar(io);
+  const values = new ValuePrinter(flags);
   let printed = 0;
+  let before: { value: string } | undefined;
   const print = (change: Change): void => {
     progress.end();
-    io.out(lineOf(change, isJson, flags.flag("hex")));
+    io.out(lineOf(change, isJson, values));
+    const after = change.type === "put" ? { value: byteText(change.kv.value) } : undefined;
+    if (!isJson && after !== undefined) io.out(values.changes(before, after));
+    before = after;
     printed = change.kv.modRevision;
   };
   const printFrom = async (startRevision: number): Promise<void> => {
@@ -104,6 +110,7 @@ export const HISTORY: Command = {
   group: "Key-value commands",
   flags: [
     { name: "rev", type: "int64", fallback: "0", usage: "begin at this revision" },
+    SHOW_SECRETS_FLAG,
     ...SNAPSHOT_FLAGS,
   ],
   run: (invocation) => {

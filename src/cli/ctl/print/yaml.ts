@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { KeyValue } from "../../../client/index.ts";
-import { kubernetesYaml, yamlText } from "../../../programs/keyspace/kubernetes-yaml.ts";
-import { isSecret, kubernetesObject } from "../../../programs/keyspace/kubernetes.ts";
+import { shownYaml, yamlText } from "../../../programs/keyspace/kubernetes-yaml.ts";
+import { holdsSecret } from "../../../programs/keyspace/kubernetes.ts";
 import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
 import { byteText } from "./simple.ts";
@@ -18,12 +18,11 @@ function entry(name: string, bytes: Uint8Array): string {
 }
 
 function documentOf({ key, value }: KeyValue, showsSecrets: boolean): string {
-  const object = kubernetesObject(byteText(value));
-  const yaml = object && kubernetesYaml(object, showsSecrets);
-  const isHidden = isSecret(object) && !showsSecrets;
+  const yaml = shownYaml(byteText(value), showsSecrets);
+  const isHidden = !showsSecrets && holdsSecret(byteText(value));
   const hint = isHidden ? "# This Secret is hidden. To see it, add --show-secrets.\n" : "";
   if (yaml !== null) return `# ${fromByteString(word(byteText(key), false))}\n${hint}${yaml}`;
-  return entry("key", key) + (isHidden ? hint : entry("value", value));
+  return entry("key", key) + entry("value", value);
 }
 
 /** Prints one YAML document for each key: its Kubernetes object, or else `key` and `value`. */

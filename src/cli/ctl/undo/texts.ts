@@ -2,12 +2,12 @@
 
 import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
 import { EtcdError } from "../../../client/index.ts";
-import { kubernetesObject } from "../../../programs/keyspace/kubernetes.ts";
 import type { Kv } from "../../../programs/keyspace/store.ts";
 import type { SkipReason, UndoResult } from "../../../programs/keyspace/undo-apply.ts";
 import type { Change, UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
 import { errorText } from "../command/session.ts";
 import { word } from "../explore/scan.ts";
+import type { ValuePrinter } from "../explore/values.ts";
 import type { Invocation } from "../io.ts";
 
 /** Two values and a key should fit into a line or two. */
@@ -36,13 +36,11 @@ function keysText(count: number): string {
   return count === 1 ? "1 key" : `${count} keys`;
 }
 
-/** A Kubernetes object is only named, which also keeps a Secret hidden. */
-function valueText({ value, lease }: Kv, other: Kv | undefined, isHex: boolean): string {
+function valueText({ value, lease }: Kv, other: Kv | undefined, printer: ValuePrinter): string {
+  const { isHex } = printer;
   const leaseText = lease === null ? "" : ` lease=${BigInt(lease).toString(16)}`;
-  const object = kubernetesObject(value);
-  if (object !== null) {
-    return `(${word(toByteString(object.kind), false)}, ${value.length} bytes)${leaseText}`;
-  }
+  const label = printer.label({ value });
+  if (label !== null) return label + leaseText;
   if (value.length <= SHOWN_VALUE_BYTES) return word(value, isHex) + leaseText;
   let same = 0;
   while (same < value.length && value[same] === other?.value[same]) same++;
@@ -59,12 +57,13 @@ export function skipLine(key: string, reason: SkipReason, isHex: boolean): strin
 }
 
 /** A line of the preview, with the signs of `diff --keys-only`. */
-export function changeLine({ kind, key, current, past }: Change, isHex: boolean): string {
+export function changeLine({ kind, key, current, past }: Change, printer: ValuePrinter): string {
+  const { isHex } = printer;
   if (kind === "leaseGone") return skipLine(key, kind, isHex);
   const sign = { create: "+", update: "~", delete: "-" }[kind];
   const values = [
-    current && valueText(current, past, isHex),
-    past && valueText(past, current, isHex),
+    current && valueText(current, past, printer),
+    past && valueText(past, current, printer),
   ];
   return `${sign} ${word(key, isHex)} ${values.filter(Boolean).join(" -> ")}\n`;
 }

@@ -16,6 +16,7 @@ import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { clientStore } from "./client-store.ts";
 import * as texts from "./texts.ts";
+import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 
 /** The result differs from the preview. `diff` has the same exit code for differences. */
 const EXIT_SKIPPED = 6;
@@ -99,9 +100,10 @@ async function preview(
     ? await (await import("./from-backup.ts")).fromBackup(invocation, client, target, warn)
     : { ...target, past: () => store.scan(keys, boundedFlag(flags, "to-revision", 1)) };
   const progress = new ProgressBar(io);
+  const values = new ValuePrinter(flags);
   const planning = planUndo(undo, (change) => {
     progress.end();
-    io.out(texts.changeLine(change, flags.flag("hex")));
+    io.out(texts.changeLine(change, values) + values.changes(change.current, change.past));
   });
   const plan = await progress.during("comparing keys", planning);
   io.out(texts.planText(plan));
@@ -175,6 +177,7 @@ export const UNDO: Command = {
     { name: "to-revision", type: "int64", fallback: "0", usage: "the revision to go back to" },
     { name: "dry-run", type: "bool", fallback: "false", usage: "only show the changes" },
     { name: "yes", type: "bool", fallback: "false", usage: "apply the changes without asking" },
+    SHOW_SECRETS_FLAG,
     ...BACKUP_FLAGS,
   ],
   run: (invocation) => {
