@@ -1,6 +1,7 @@
 /** `npm run bench`: Skein and etcd in turn under the same load. See USAGE and bench/RESULTS.md. */
 import { parseArgs } from "node:util";
-import { withCoresAwake } from "./cores.ts";
+import { withCoresAwake } from "./pinning.ts";
+import { CORES_USAGE, runCores } from "./cores/compare.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { runFederation } from "./cluster/federation.ts";
@@ -46,6 +47,8 @@ const USAGE = `npm run bench -- [options]
 ${KUBERNETES_USAGE}
 
 ${EVERYDAY_USAGE}
+
+${CORES_USAGE}
 
 npm run bench -- streams [options]: watches and leases
   --rows A,B         only these (all): ${STREAMS_ROWS.map(({ name }) => name).join(", ")}
@@ -163,6 +166,7 @@ async function main(argv: readonly string[]): Promise<number> {
     return Math.max(everyday, await runFull(parse(argv), "npm run bench"));
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
+  if (argv[0] === "cores") return runCores(argv);
   if (argv[0] === "everyday") return runEveryday(argv);
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));

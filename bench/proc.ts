@@ -55,9 +55,14 @@ export function cpuSeconds(pid: number): number {
 
 /** Like `cpuSeconds`, but in ms and exact to the microsecond. Omits threads that have ended. */
 export function exactCpuMs(pid: number): number {
+  return [...threadCpuUs(pid).values()].reduce((sum, us) => sum + us, 0) / 1000;
+}
+
+/** The CPU time of each thread of a process, in µs, by thread id. The main thread's id is `pid`. */
+export function threadCpuUs(pid: number): Map<number, number> {
   const runNs = (thread: string) =>
     Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "latin1"), 10);
-  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + runNs(thread), 0) / 1e6;
+  return new Map(readdirSync(`/proc/${pid}/task`).map((id) => [Number(id), runNs(id) / 1000]));
 }
 
 /** Memory of a process and its descendants, in MiB. */

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
-import { pinTo } from "../cores.ts";
+import { pinTo } from "../pinning.ts";
 import { load, type LoadFlags, startLoad } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
@@ -210,7 +210,7 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
     const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a database
 of 1 GiB get a third one, while 500 puts a second go to the leader. The two members and the load
 share a core. The third has the other core and writes to a RAM disk. Both cores are kept busy
-(\`bench/cores.ts\`). Rounds: ${values.rounds}.
+(\`bench/pinning.ts\`). Rounds: ${values.rounds}.
 
 - Machine: ${machine}`;
     writeSection("A fresh member", `${about}\n\n${markdownTable(HEADINGS, rows)}`);

@@ -10,7 +10,7 @@ import { Client } from "../../src/client/index.ts";
 import { until } from "../../test/compat/cluster/raft-snapshots.ts";
 import { Relay } from "../../test/integration/federation/relay.ts";
 import { chooseDir } from "../compare.ts";
-import { pinTo } from "../cores.ts";
+import { pinTo } from "../pinning.ts";
 import { load } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";

@@ -33,7 +33,7 @@ interface Place {
   readonly peer: string;
 }
 
-/** A running cluster that load can be sent to. */
+/** A running cluster that load can be sent to. The leader has the first address and process id. */
 export interface ClusterTarget extends Target {
   /** Value of `--initial-cluster` that its members were started with. */
   readonly cluster: string;
@@ -88,7 +88,9 @@ export async function startCluster(options: StartOptions, size: number): Promise
     name: options.name,
     cluster,
     address: addresses.join(),
-    pids: members.flatMap(({ pids }) => pids),
+    pids: addresses.map(
+      (each) => members[places.findIndex(({ address }) => address === each)]!.pid,
+    ),
     alive: () => members.every((member) => member.alive()),
     stop: async () => void (await Promise.all(members.map((member) => member.stop()))),
   };

@@ -7,7 +7,7 @@ import { statSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
-import { pinTo, withCoresAwake } from "../cores.ts";
+import { pinTo, withCoresAwake } from "../pinning.ts";
 import { load, type LoadFlags, type RunningLoad, startLoad } from "../loader.ts";
 import { median } from "../proc.ts";
 import { preload, requireVerified } from "../round.ts";

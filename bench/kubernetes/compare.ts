@@ -1,5 +1,5 @@
 /** `npm run bench -- kubernetes`: three members under the load of a large Kubernetes cluster. */
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
@@ -17,6 +17,7 @@ import {
   type ServerName,
   type StartOptions,
 } from "../servers.ts";
+import { buildGenerator } from "./generator.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const MEMBERS = 3;
@@ -36,6 +37,7 @@ const FIGURES = {
   watchP99: { label: "Write to watch event, p99", unit: "ms", target: 1, isKey: true },
   watchWorst: { label: "Write to watch event, worst", unit: "ms" },
   list: { label: "Paged list of all pods", unit: "s" },
+  olderList: { label: "List of all objects at an older revision", unit: "s" },
   restart: { label: "Restart of an API server", unit: "s" },
   failures: { label: "Failed and repeated", unit: "requests" },
   wrongEvents: { label: "Missing or duplicated", unit: "watch events", target: 0 },
@@ -69,7 +71,8 @@ these parts for ${seconds} s:
 - three API servers. Each has 60 prefix watches on connections of their own, makes 10 progress
   requests a second, and counts each prefix once a minute;
 - one compaction, one list of all pods in pages of 500, and one restart of an API server, which
-  lists all objects in pages of 10,000.
+  lists all objects in pages of 10,000;
+- two lists of all objects at an older revision, with which API servers verify their caches.
 
 CPU is the sum over the members. Memory is the mean RSS of a member, which for etcd includes its
 mapped database file. Delays count from the time at which a write
@@ -131,11 +134,7 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
   if (record && alone) throw new Error("--record needs both servers: no --alone");
   const baseDir = mkdtempSync(path.resolve(dir, "skein-kubernetes-"));
   try {
-    const generator = path.join(baseDir, "load");
-    // The module of the client tests pins the version of etcd's client.
-    execFileSync("go", ["build", "-o", generator, path.join(import.meta.dirname, "load.go")], {
-      cwd: path.join(ROOT, "test/compat/clients/go"),
-    });
+    const generator = buildGenerator("kubernetes/load.go");
     const [tls, packageDir] = [await createCertificates(baseDir), await buildPackage()];
     const savedFile = (name: ServerName): string =>
       path.join(ROOT, ".cache", `kubernetes-${name}-${size.pods}-${size.seconds}-${size.rates}`);

@@ -1,0 +1,22 @@
+import { execFileSync } from "node:child_process";
+import { cpSync } from "node:fs";
+import path from "node:path";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+
+/** Builds a Go file below `bench` together with objects.go, and returns the program's path. */
+export function buildGenerator(source: string): string {
+  const dir = path.join(ROOT, ".cache", `generator-${path.basename(source, ".go")}`);
+  // Go builds a list of files only if they are in one folder.
+  const files = [source, "kubernetes/objects.go"].map((file) => {
+    const copy = path.join(dir, path.basename(file));
+    cpSync(path.join(ROOT, "bench", file), copy);
+    return copy;
+  });
+  const program = path.join(dir, "generator");
+  // The module of the client tests pins the version of etcd's client.
+  execFileSync("go", ["build", "-o", program, ...files], {
+    cwd: path.join(ROOT, "test/compat/clients/go"),
+  });
+  return program;
+}
