@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- cores`: the CPU time of a request on each thread of the leader. Skein's capacity
+ * `npm run bench -- cores`: a request's CPU time on each thread of the leader. Skein's capacity
  * on a large machine is a second divided by the main thread's time, which a small one can measure.
  */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
@@ -20,7 +20,7 @@ const ETCD = "etcd";
 /** Lets perf name JavaScript functions. */
 const PERF_ARGS = ["--perf-basic-prof", "--logfile=/dev/null", "--no-logfile-per-isolate"];
 
-export const CORES_USAGE = `npm run bench -- cores [options]: CPU time per request of each thread; needs Go
+export const CORES_USAGE = `npm run bench -- cores [options]: CPU time by thread; needs Go
   --only A,B         of ${Object.keys(ROWS).join(", ")}
   --io-threads A,B   a cluster of Skein for each of these numbers (0,2)
   --against COMMIT   also measures an earlier Skein, with the first of those numbers
@@ -97,7 +97,7 @@ async function measure(subjects: Map<string, Subject>, options: Options): Promis
     return { main: of("main"), busiestOther: of("busiestOther"), all: of("all") };
   };
   const costsOf = (name: string) => new Map(options.rows.map((row) => [row, medianOf(name, row)]));
-  return new Map(subjects.keys().map((name) => [name, costsOf(name)]));
+  return new Map([...subjects.keys()].map((name) => [name, costsOf(name)]));
 }
 
 const HEADINGS = ["request", "I/O threads", "main thread", "busiest other", "all threads"];
@@ -132,8 +132,8 @@ function about({ size, rounds }: Options): string {
   return `The figures are µs of CPU time on the leader of three members with mutual TLS, beside etcd
 ${version}. They are medians of ${rounds} rounds after a warm-up, in which the clusters take turns.
 There are ${digits(size.nodes)} node leases of 500 B and ${digits(size.pods)} pods of 4 KiB, all in
-the system's cache. Updates are Kubernetes' transaction from etcd's Go client, 384 at a time over all
-members, with a \`prev_kv\` watcher on each member. The other requests go to the leader. The rows
+the system's cache. Updates are Kubernetes' transaction from etcd's Go client, 384 at a time over
+all members, with a \`prev_kv\` watcher on each. The other requests go to the leader. The rows
 with many connections have ${digits(size.connections)}.
 
 The main thread limits Skein, while etcd can use all cores. If etcd used eight cores perfectly, it

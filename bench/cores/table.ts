@@ -57,10 +57,10 @@ const UNITS_PER_NODE: Partial<Record<RowName, number>> = {
 /** The time of each second for which a thread may be busy. The rest is for bursts. */
 const BUSY_US_MAX = 700_000;
 
-export const NODE_MODEL = `The number of nodes is calculated, not measured. Each second a node causes
-0.1 lease updates, 0.02 pod updates and 0.004 events. Every five minutes it reports its status, and
-its ${PODS_PER_NODE} pods are listed and compacted. No thread of the leader may be busy for more than
-70 % of the time, and each has a core of its own.`;
+export const NODE_MODEL = `The number of nodes is calculated, not measured. Each second a node
+causes 0.1 lease updates, 0.02 pod updates and 0.004 events. Every five minutes it reports its
+status, and its ${PODS_PER_NODE} pods are listed and compacted. No thread of the leader may
+be busy for more than 70 % of the time, and each has a core of its own.`;
 
 /** The Kubernetes nodes that a cluster with these costs carries. NaN if a needed row is missing. */
 export function nodesCarried(costs: ReadonlyMap<string, Cost>): number {

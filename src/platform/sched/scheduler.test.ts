@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Sliced } from "../../base/sliced.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { Scheduler, SLICE_MS, type Task } from "./scheduler.ts";
+import { GROWN_SLICE_MS_MAX, Scheduler, SLICE_MS, type Task } from "./scheduler.ts";
 
 function newRig() {
   const clock = new BusyClock();
@@ -29,9 +29,29 @@ function newRig() {
 test("each priority gets its slice in every iteration, and no more", () => {
   const { scheduler, task, iterate } = newRig();
   scheduler.add(task("i", 100, SLICE_MS.input / 3), "input");
-  scheduler.add(task("b", 100, SLICE_MS.background / 2));
+  scheduler.add(task("b", 100, SLICE_MS.liveness / 2), "liveness");
   assert.deepEqual([iterate(), iterate()], ["iiibb", "iiibb"]);
 });
+
+for (const priority of ["bulk", "background"] as const) {
+  test(`${priority} work gets a third of the time for which it has waited, within bounds`, () => {
+    const { clock, scheduler, task, iterate } = newRig();
+    const stepMs = 0.25;
+    const sliceAfter = (waitMs: number): number => {
+      clock.spentMs += waitMs;
+      return iterate().length * stepMs;
+    };
+    const work = task("w", 100, stepMs);
+    scheduler.add(work, priority);
+    const base = SLICE_MS[priority];
+    assert.deepEqual([0, 6, 1, 500].map(sliceAfter), [base, 2, base, GROWN_SLICE_MS_MAX]);
+    scheduler.drop(work);
+    iterate();
+    clock.spentMs += 500;
+    scheduler.add(work, priority);
+    assert.equal(sliceAfter(0), base, "idle time earns nothing");
+  });
+}
 
 test("an owner with many tasks gets as many steps as an owner with one", () => {
   const { scheduler, task, iterate } = newRig();

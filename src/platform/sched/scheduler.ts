@@ -32,6 +32,15 @@ export const SLICE_MS = {
   background: 0.5,
 } as const;
 
+/**
+ * Under load an iteration is long, and a fixed slice would be a twentieth of it: lists would crawl,
+ * and a watcher that is behind would never catch up. So a slice of these priorities grows to this
+ * fraction of the time for which its tasks have waited.
+ */
+const SHARE_OF_WAIT: Partial<Record<Priority, number>> = { bulk: 1 / 3, background: 1 / 3 };
+/** A slice grows to this at most, which is its share when all other slices are full. */
+export const GROWN_SLICE_MS_MAX = 3;
+
 /** Ends a slice in the simulator, whose time stands still meanwhile. Real time runs out first. */
 const SLICE_STEPS_MAX = 4096;
 
@@ -47,10 +56,19 @@ class Lane {
   /** The end of the current slice; 0 if none has begun. */
   #deadlineMs = 0;
   #isScheduled = false;
+  readonly #shareOfWait: number;
+  /** When the last slice ended, if it left work to do. */
+  #waitsSinceMs: number | null = null;
 
-  constructor(clock: Clock, sliceMs: number, defer = (slice: () => void) => clock.defer(slice)) {
+  constructor(
+    clock: Clock,
+    sliceMs: number,
+    shareOfWait = 0,
+    defer = (slice: () => void) => clock.defer(slice),
+  ) {
     this.#clock = clock;
     this.#sliceMs = sliceMs;
+    this.#shareOfWait = shareOfWait;
     this.#defer = defer;
   }
 
@@ -75,17 +93,20 @@ class Lane {
       this.#deadlineMs = 0;
       this.#isScheduled = false;
       if (this.queue.size > 0) this.#schedule();
+      else this.#waitsSinceMs = null;
     }
   };
 
   #runSlice(): void {
     let nowMs = this.#clock.monotonicMs();
-    this.#deadlineMs = nowMs + this.#sliceMs;
+    const shareMs = (nowMs - (this.#waitsSinceMs ?? nowMs)) * this.#shareOfWait;
+    this.#deadlineMs = nowMs + Math.max(this.#sliceMs, Math.min(shareMs, GROWN_SLICE_MS_MAX));
     for (let left = SLICE_STEPS_MAX; left > 0 && nowMs < this.#deadlineMs; left -= 1) {
       this.queue.step(this.#deadlineMs, nowMs);
       if (this.queue.size === 0) return;
       nowMs = this.#clock.monotonicMs();
     }
+    this.#waitsSinceMs = nowMs;
   }
 }
 
@@ -111,7 +132,7 @@ export class Scheduler {
   constructor(clock: Clock) {
     this.#clock = clock;
     for (const priority of Object.keys(SLICE_MS) as Priority[]) {
-      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority]);
+      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority], SHARE_OF_WAIT[priority]);
     }
   }
 
@@ -180,7 +201,7 @@ export class Scheduler {
   throttled(writes: () => Writes): Scheduler {
     const clock = this.#clock;
     const throttle = new TransferThrottle({ clock, writes });
-    const background = new Lane(clock, SLICE_MS.background, (slice) => throttle.next(slice));
+    const background = new Lane(clock, SLICE_MS.background, 0, (slice) => throttle.next(slice));
     const child = this.scope();
     child.#lanes = { ...this.#lanes, background };
     return child;

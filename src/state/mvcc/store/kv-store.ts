@@ -18,6 +18,7 @@ import { RootHashJob } from "./hash-job.ts";
 import { KeyLookup } from "./key-lookup.ts";
 import type { StoreData } from "./store-data.ts";
 import { KeyWriter } from "./key-writer.ts";
+import { PageCounts } from "./page-counts.ts";
 import { IndexCursor } from "./range-cursor.ts";
 import { IndexMeasure } from "./range-measure.ts";
 import { rebuildIndex } from "./restore.ts";
@@ -34,7 +35,6 @@ export function openStore(options: KvStoreOptions): KvStore {
   return new IndexedStore(options);
 }
 
-/** The range of all keys. */
 /** The range of all keys that a request can name. */
 export function allKeys(): KeyRange {
   return { key: newSpan(Uint8Array.of(0)), end: newSpan(Uint8Array.of(0)) };
@@ -44,6 +44,7 @@ class IndexedStore implements KvStore, StoreData {
   readonly backend: Backend;
   readonly index: KeyIndex;
   readonly batch = newChangeBatch(CHANGE_READS_MAX);
+  readonly pageCounts = new PageCounts();
   readonly counts = { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0 };
   readonly #writer: KeyWriter;
   readonly #views = new Views();
@@ -182,6 +183,7 @@ class IndexedStore implements KvStore, StoreData {
 
   importChange(id: ChangeId, stored: Uint8Array): void {
     this.advanceTo(id.main);
+    this.pageCounts.clear();
     this.#writer.copy(id, stored);
     this.#keyCount = this.index.liveCount;
   }

@@ -21,7 +21,8 @@ export class RangeBounds {
   isEmpty = true;
   /** The key at which iteration starts or resumes. */
   readonly from: ByteSpan = newSpan();
-  readonly #end: ByteSpan = newSpan();
+  /** The end as the request has it. */
+  readonly end: ByteSpan = newSpan();
   /** Buffer for the resume key. */
   #ownBytes = NO_BYTES;
   #isBounded = false;
@@ -36,15 +37,15 @@ export class RangeBounds {
     this.#isBounded = kind === "bounded";
     this.#version = -1;
     borrow(range.key, this.from);
-    borrow(range.end, this.#end);
-    this.isEmpty = this.#isBounded && compareSpans(this.from, this.#end) >= 0;
+    borrow(range.end, this.end);
+    this.isEmpty = this.#isBounded && compareSpans(this.from, this.end) >= 0;
   }
 
   /** Makes the range begin right after `key`. */
   resumeAfter(key: ByteSpan): void {
     this.#beginAtCopy(key, 1);
     this.#version = -1;
-    if (this.#isBounded && compareSpans(this.from, this.#end) >= 0) this.isEmpty = true;
+    if (this.#isBounded && compareSpans(this.from, this.end) >= 0) this.isEmpty = true;
   }
 
   /** Saves the key to resume at if the tree changes. The current positions stay valid. */
@@ -63,7 +64,7 @@ export class RangeBounds {
     index.tree.seek(this.from, place);
     this.endPlace.leaf = 0;
     this.endPlace.at = 0;
-    if (this.#isBounded) index.tree.seek(this.#end, this.endPlace);
+    if (this.#isBounded) index.tree.seek(this.end, this.endPlace);
   }
 
   /** Makes `from` a copy of `key` with `zeros` zero bytes after it. */

@@ -30,6 +30,12 @@ export class IndexMeasure implements RangeMeasure {
   #revision = 0;
   #kvsMax = 0;
   #isDone = true;
+  /** True if the range may be a page of a list; see `PageCounts`. */
+  #isPage = false;
+  /** The count that the previous page has left; 0 if there is none. */
+  #knownCount = 0;
+  /** The record of the first key after the page; 0 until it is found. */
+  #nextRecord = 0;
 
   constructor(space: StoreData) {
     this.#space = space;
@@ -47,6 +53,10 @@ export class IndexMeasure implements RangeMeasure {
     this.leasedBytes = 0;
     this.isCompacted = false;
     this.#isDone = this.#bounds.isEmpty;
+    const isLimited = kvsMax > 0 && Number.isFinite(kvsMax) && !this.#bounds.isSingle;
+    this.#isPage = isLimited && atRevision <= this.#space.currentRevision;
+    this.#knownCount = 0;
+    this.#nextRecord = 0;
   }
 
   step(keysMax: number): boolean {
@@ -66,18 +76,42 @@ export class IndexMeasure implements RangeMeasure {
     const place = this.#place;
     if (!bounds.isCurrent(index)) bounds.locate(index, place);
     let budget = keysMax;
-    while (place.leaf !== 0 && budget > 0) budget -= this.#measureLeaf(budget);
+    while (place.leaf !== 0 && budget > 0 && !this.#knowsRest) {
+      budget -= this.#measureLeaf(budget);
+    }
     index.tree.settle(place);
     const { leaf, at } = bounds.endPlace;
     const isAtEnd = place.leaf === 0 || (place.leaf === leaf && place.at >= at);
-    if (isAtEnd) {
-      this.#isDone = true;
+    if (isAtEnd || this.#knowsRest) {
+      this.#finish();
       return true;
     }
     // Even if the tree changes meanwhile, the rest of the range begins at this key.
     index.keyOf(index.tree.leaves.slot(place.leaf, place.at), this.#key);
     bounds.resumeAt(this.#key);
     return false;
+  }
+
+  get #knowsRest(): boolean {
+    return this.#knownCount > 0 && this.#nextRecord !== 0;
+  }
+
+  #finish(): void {
+    this.#isDone = true;
+    if (this.#nextRecord === 0) return;
+    if (this.#knownCount > 0) this.count = this.#knownCount;
+    const rest = this.count - this.kvs;
+    this.#space.pageCounts.set(this.#revision, this.#nextRecord, this.#bounds.end, rest);
+  }
+
+  /** True if the next key that exists is the first one of this page or of the next page. */
+  get #isAtPageStart(): boolean {
+    return this.#isPage && (this.count === 0 || this.count === this.#kvsMax);
+  }
+
+  #notePageStart(record: number): void {
+    if (this.count > 0) this.#nextRecord = record;
+    else this.#knownCount = this.#space.pageCounts.get(this.#revision, record, this.#bounds.end);
   }
 
   /**
@@ -114,10 +148,11 @@ export class IndexMeasure implements RangeMeasure {
     return false;
   }
 
-  /** Adds a whole leaf's totals. Returns false if `kvsMax` ends inside the leaf. */
+  /** Adds a whole leaf's totals. Returns false if a page begins or ends in the leaf. */
   #addTotals(leaf: number): boolean {
     const { leaves } = this.#space.index.tree;
     const live = leaves.live(leaf);
+    if (live > 0 && this.#isAtPageStart) return false;
     if (this.kvs < this.#kvsMax) {
       if (this.kvs + live > this.#kvsMax) return false;
       this.kvs += live;
@@ -133,6 +168,7 @@ export class IndexMeasure implements RangeMeasure {
     const { index } = this.#space;
     const state = this.#state;
     if (record === 0 || !index.stateAt(record, this.#revision, state)) return 1;
+    if (this.#isAtPageStart) this.#notePageStart(record);
     this.count += 1;
     if (this.kvs >= this.#kvsMax) return 1;
     this.kvs += 1;
