@@ -101,6 +101,7 @@ export class ConsulAgent {
         timers,
         stopping,
         waiting: new Set(),
+        turns: new Map(),
       },
       metrics,
     );

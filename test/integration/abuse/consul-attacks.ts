@@ -121,6 +121,7 @@ export const CONSUL_ATTACKS: readonly Attack[] = [
   http("instances", 300, "GET health/service/web"),
   http("filters", 100, `GET health/service/web?filter=${"Node.ID==x+or+".repeat(60)}Node.ID==b`),
   http("blocking queries", 9000, "GET kv/a/?recurse&index=999999999"),
+  http("waits for instances", 9000, "GET health/service/web?index=999999999"),
   http("uploads", 600, "PUT kv/a/k", () => "v".repeat(500_000)),
   http("deep bodies", 100, "PUT txn", () => "[".repeat(250_000) + "]".repeat(250_000)),
   http("large transactions", 100, "PUT txn", txn(64, "get-tree", "a/large")),

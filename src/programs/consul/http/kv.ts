@@ -26,7 +26,7 @@ import {
 } from "../store/schema.ts";
 import type { KeyMeta } from "../store/records.ts";
 import { type Stored, TOPICS } from "../store/state.ts";
-import { KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
+import { type Key, KEY_METAS, keyIn, VALUES } from "../store/tables.ts";
 import { replyBytes, ROW_BYTES, serveQuery } from "./query.ts";
 import { items, json, NOT_FOUND, plain, type Reply, streamed } from "./replies.ts";
 import { type ConsulRequest, type Endpoints } from "./request.ts";
@@ -106,11 +106,17 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
     isRefusable: !prefix,
     topics: [prefix ? key : TOPICS.key(key)],
     index: (state) => (prefix ? undefined : state.get(key)?.modRevision),
-    rows: (state) =>
-      (prefix ? state.under(key) : state.only(key)).map((value): Row => [
-        value,
-        state.get(keyIn(KEY_METAS, nameOf(value))),
-      ]),
+    rows(state) {
+      const list = <T>(at: Key<T>): Stored<T>[] => (prefix ? state.under(at) : state.only(at));
+      // Few keys have flags or a lock, so this builds far fewer strings than a lookup for each key.
+      const metas = new Map(
+        list(keyIn(KEY_METAS, nameBytes)).map((meta) => [
+          VALUES.dir + meta.key.slice(KEY_METAS.dir.length),
+          meta,
+        ]),
+      );
+      return list(key).map((value): Row => [value, metas.get(value.key)]);
+    },
     entryOf: ([value]) => value,
     view,
     reply(rows) {

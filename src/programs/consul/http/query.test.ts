@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
+import { stub } from "../../../base/testing/stub.ts";
+import type { Exchange } from "../../../edge/http/exchange.ts";
 import { CHECKS, NODES, SERVICES } from "../store/tables.ts";
 import { testApi } from "../testing/api.ts";
 import { replyBytes } from "./query.ts";
@@ -170,4 +172,23 @@ test("a long list shows each row that passes the filter once, and counts its mem
   assert.equal((JSON.parse(text) as unknown[]).length, 139);
   assert.ok(account.bytes > cluster.state.bytes);
   assert.equal(replyBytes([1, 10, 2]), 53);
+});
+
+test("a client selects one list at a time, which delays no other client and no get", async () => {
+  const { cluster, parts, ask, isWaiting } = setUp();
+  cluster.allow("read *");
+  const earlier = stub<Exchange>({ wake() {} });
+  const queue = new Set([earlier]);
+  parts.turns.set("user bob", queue);
+  assert.match(await ask("GET kv/?keys"), /^200/);
+  parts.turns.clear();
+  parts.turns.set("user ann", queue);
+  void ask("GET kv/?keys&index=2");
+  const lists = [ask("GET kv/?keys"), ask("GET health/service/web")];
+  assert.equal(await ask("GET kv/k?raw"), "200 old");
+  assert.deepEqual([await isWaiting(), queue.size], [false, 4]);
+  queue.delete(earlier);
+  [...queue][0].wake();
+  assert.deepEqual(await Promise.all(lists), ['200 ["k"]', "200 []"]);
+  assert.deepEqual([await isWaiting(), parts.turns.size], [true, 0]);
 });

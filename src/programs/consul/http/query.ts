@@ -193,12 +193,31 @@ class QueryRun<Row> {
     return { floor, revision, heading, hasHash: query.isKnown?.(state) ?? false };
   }
 
-  /** Invariant: the result and `#shown` depend on no record that the caller may not read. */
+  /**
+   * A client selects one list at a time. `#capture` cannot be sliced, and a flood would otherwise
+   * run thousands of captures back to back, each filling an event-loop iteration and holding rows.
+   */
   async #select(): Promise<Selection> {
+    const grant = await this.#refresh();
+    const { source, isRefusable } = this.#query;
+    try {
+      // The get of one key and the agent's own state are short.
+      if (source !== "local" && !isRefusable) await this.#request.awaitTurn();
+      return await this.#selectFor(grant);
+    } finally {
+      this.#request.endTurn();
+    }
+  }
+
+  /** Invariant: the result and `#shown` depend on no record that the caller may not read. */
+  async #selectFor(grant: Grant): Promise<Selection> {
     const [request, query, { seen, filter }] = [this.#request, this.#query, this.#options];
-    let grant = await this.#refresh();
     const { floor, revision, heading, hasHash } = await request.step(() => this.#capture());
-    if (query.source !== "local" && revision > grant.revision) grant = await this.#refresh();
+    if (query.source !== "local" && revision > grant.revision) {
+      // The client's other lists must not wait for the cluster too.
+      request.endTurn();
+      grant = await this.#refresh();
+    }
     const hash = createHash("sha256");
     // After a restore, one revision can stand for two writes, which were seen at different times.
     const add = ({ key, modRevision, seenMs }: Stored) =>

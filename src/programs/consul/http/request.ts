@@ -8,6 +8,7 @@ import {
   HttpError,
   SMALL_BODY_BYTES,
 } from "../../../edge/http/exchange.ts";
+import { clientOf } from "../../../platform/sched/fair-share.ts";
 import type { LocalNode } from "../agent/local-node.ts";
 import type { AgentMembership } from "../agent/membership.ts";
 import { notSupported } from "../model/definitions.ts";
@@ -37,6 +38,8 @@ export interface ApiParts {
   readonly stopping: AbortSignal;
   /** The blocking queries that wait now. */
   readonly waiting: Set<Exchange>;
+  /** By client: the requests that have called `awaitTurn`. The first one has the turn. */
+  readonly turns: Map<string, Set<Exchange>>;
 }
 
 /** By method and path below `/v1/`. A path that ends with a slash is followed by a name. */
@@ -61,6 +64,8 @@ export class ConsulRequest implements ConsulCaller, Requester {
   /** True for a write to the agent's own state, which needs no quorum without authentication. */
   isLocal = false;
   readonly #authorized = new Set<string>();
+  /** The key of this request in `parts.turns`. */
+  #client = "";
 
   constructor(parts: ApiParts, exchange: Exchange, rest: string, query: string) {
     const { headers, remoteAddress } = exchange.request;
@@ -179,6 +184,23 @@ export class ConsulRequest implements ConsulCaller, Requester {
       this.exchange.signal.throwIfAborted();
       return work();
     });
+  }
+
+  /** Waits for the client's earlier requests. `endTurn` must follow, also after an error. */
+  awaitTurn(): Promise<void> {
+    const { exchange, parts, address, user = null } = this;
+    this.#client = clientOf({ user, address });
+    const queue = parts.turns.get(this.#client) ?? new Set();
+    parts.turns.set(this.#client, queue.add(exchange));
+    return exchange.until(() => queue.values().next().value === exchange);
+  }
+
+  /** Lets the client's next request go on. Does nothing without `awaitTurn`. */
+  endTurn(): void {
+    const queue = this.parts.turns.get(this.#client);
+    if (!queue?.delete(this.exchange)) return;
+    if (queue.size === 0) this.parts.turns.delete(this.#client);
+    else queue.values().next().value!.wake();
   }
 
   /** Writes with the permissions of the caller. `needs` are checked before any work is done. */

@@ -147,7 +147,8 @@ export class ConsulState {
 
   /** The changes since the floor of the topics with these prefixes; see `visibleIndex`. */
   changesOf(topics: readonly string[]): TopicChange[] {
-    return topics.flatMap((prefix) => this.#topics.under(prefix));
+    // `flatMap` copies long arrays far more slowly.
+    return ([] as TopicChange[]).concat(...topics.map((prefix) => this.#topics.under(prefix)));
   }
 
   /** The changes that an agent cannot learn by reading all records. */

@@ -84,6 +84,7 @@ export function testApi(defaultLogin?: string) {
     },
     stopping: stop.signal,
     waiting: new Set<Exchange>(),
+    turns: new Map<string, Set<Exchange>>(),
   });
   const api = new ConsulApi(
     parts,
