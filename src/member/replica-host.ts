@@ -16,6 +16,7 @@ import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
+import { forkReadGate } from "../replica/peers/read-gate.ts";
 import { DiskMonitor } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
@@ -64,6 +65,7 @@ export class ReplicaHost {
     const { platform, transport } = options;
     this.keySpaces = options.newProvider({ platform, transport, onFatal });
     options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
+    options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),
       handOver: (done) =>

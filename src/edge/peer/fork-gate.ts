@@ -7,6 +7,7 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 export interface HistoryJudge {
   hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
   dialledBy(id: bigint): void;
+  hasLeftBehind(id: bigint): boolean;
 }
 
 /**
@@ -21,13 +22,17 @@ export function refuseFork(
   const { target, headers } = exchange.request;
   if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
   const [id, history] = [callerOf(exchange.request) ?? 0n, headers.get(HISTORY_FIELD)];
+  if (guard.hasLeftBehind(id)) return refuse(exchange);
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && target === `/raft/stream/message/${id.toString(16)}`)
     guard.dialledBy(id);
   if (history === undefined || history === "" || guard.hear(id, history, readVoters(headers)))
     return null;
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
-  if (target.startsWith("/raft")) return null;
+  return target.startsWith("/raft") ? null : refuse(exchange);
+}
+
+function refuse(exchange: Exchange): ReturnType<Serve> {
   // Not 412, which the sender of a promotion takes for the leader's decision.
   exchange.reply(errorReply(409, FORKED));
   return { onBody: () => {}, onEnd: () => {} };

@@ -48,13 +48,15 @@ export function requestHashes(
 }
 
 function requestHash(
-  { platform, clusterId, timeoutMs }: Requester,
+  { platform, memberId, clusterId, timeoutMs }: Requester,
   { id, peerUrls: urls }: ClusterMember,
   revision: number,
   done: (answer: HashAnswer | null) => void,
 ): void {
   const fields: HeadField[] = [
     ["Content-Type", "application/json"],
+    // A forced member refuses its former peers, which would raise CORRUPT for its hash.
+    ["X-Server-From", memberId.toString(16)],
     ["X-Etcd-Cluster-ID", clusterId.toString(16)],
   ];
   const body = encodePeerHashRequest(revision);

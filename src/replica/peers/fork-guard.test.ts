@@ -40,7 +40,8 @@ function guarded(members = THREE, isJoining = false) {
     unapplied: () => [entry(2, 20)],
   };
   const ids = { memberId: 1n, clusterId: 0xc1n };
-  const start = { ...ids, joining: isJoining ? { ...ids, members } : null };
+  const forceRemoved = new Set([7n]);
+  const start = { ...ids, forceRemoved, joining: isJoining ? { ...ids, members } : null };
   const guard = new ForkGuard(
     {
       platform,
@@ -54,7 +55,7 @@ function guarded(members = THREE, isJoining = false) {
     },
     {
       reconnect: () => actions.push("reconnect"),
-      raiseAlarm: (id) => actions.push(`alarm ${id}`),
+      raiseAlarm: (id) => actions.push(`alarm ${id.toString(16)}`),
       stop: (id) => actions.push(`stop ${id}`),
     },
   );
@@ -70,10 +71,10 @@ test("a majority stops only if it may have lost something", () => {
     ["the same history", 2n, HISTORY, null, "admit"],
     ["a longer history", 2n, AHEAD, null, "admit"],
     ["etcd", 2n, "", null, "admit"],
-    ["this member has voted there", 2n, FORK, [1n, 2n], "refuse, alarm 2"],
-    ["another member has", 2n, FORK, [2n, 3n], "refuse, alarm 2"],
-    ["a removed member has", 2n, FORK, [2n, REMOVED], "refuse, alarm 2"],
-    ["the voters are not known", 2n, FORK, null, "refuse, alarm 2"],
+    ["this member has voted there", 2n, FORK, [1n, 2n], "refuse, alarm c1, alarm 2"],
+    ["another member has", 2n, FORK, [2n, 3n], "refuse, alarm c1, alarm 2"],
+    ["a removed member has", 2n, FORK, [2n, REMOVED], "refuse, alarm c1, alarm 2"],
+    ["the voters are not known", 2n, FORK, null, "refuse, alarm c1, alarm 2"],
     ["the peer was alone", 2n, FORK, [2n], "refuse"],
     ["the peer has voted with strangers", 2n, FORK, [2n, UNKNOWN], "refuse"],
     ["a restore with a bumped revision", 2n, "1-3-3-1000000005", [1n, 2n], "refuse"],
@@ -85,7 +86,7 @@ test("a majority stops only if it may have lost something", () => {
 
 test("a leader raises the alarm for a restored peer that never ran here, and has more", () => {
   for (const [state, revision, outcome] of [
-    [{}, 11, "refuse, alarm 2"],
+    [{}, 11, "refuse, alarm c1, alarm 2"],
     [{}, 10, "refuse"],
     [{ isLeader: false }, 11, "refuse"],
     [{ term: 3 }, 11, "refuse"],
@@ -126,7 +127,7 @@ test("the only voter stops when an unknown member has entries that it lacks", ()
     ["nothing more", UNKNOWN, HISTORY, "admit"],
     ["a peer that never had a leader", UNKNOWN, "1-30-30-5", "refuse"],
     ["a removed peer", REMOVED, FORK, "refuse"],
-    ["its own learner", 2n, AHEAD, "refuse, alarm 2"],
+    ["its own learner", 2n, AHEAD, "refuse, alarm c1, alarm 2"],
   ] as const)
     assert.equal(guarded(LONE).hear(id, history), outcome, why);
 });
@@ -170,7 +171,44 @@ test("the alarm needs a leader, and is proposed once per election timeout until 
   group.leader = 3n;
   assert.deepEqual([0, 999, 1].map(raisesAfter), [true, false, true]);
   alarms.activate(2n, AlarmType.corrupt);
+  assert.ok(raisesAfter(1000), "a member's alarm does not stop reads");
+  alarms.activate(0xc1n, AlarmType.corrupt);
   assert.ok(!raisesAfter(1000));
+});
+
+test("reads stop at the first sign of a loss, and while the cluster has its alarm", () => {
+  const { rig, guard, group, alarms, hear } = guarded();
+  const stopsAfter = (ms: number): boolean => {
+    rig.clock.runFor(ms);
+    guard.tick();
+    const found = guard.refusals().map(({ name, refusesReads }) => [name, refusesReads]);
+    assert.deepEqual(found, guard.mayLackWrites ? [["MAY_LACK_WRITES", true]] : []);
+    return guard.mayLackWrites;
+  };
+  group.leader = 0n;
+  alarms.activate(2n, AlarmType.corrupt);
+  hear(2n, FORK, [2n]);
+  assert.ok(!stopsAfter(10));
+  hear(2n, FORK);
+  assert.deepEqual([0, 999, 1].map(stopsAfter), [true, true, false]);
+  alarms.activate(0xc1n, AlarmType.corrupt);
+  assert.ok(stopsAfter(5000));
+});
+
+test("a member that a forced start has left behind never reaches the answer of removal", () => {
+  const { rig, guard } = guarded();
+  rig.membership.forceRemovedSinceStart.add(6n);
+  const statuses = [6n, 7n, REMOVED, 2n].map((id) => {
+    const fields = { "x-etcd-cluster-id": "c1", "x-server-from": String(id) };
+    const request: Partial<Exchange["request"]> = {
+      target: "/raft",
+      headers: new Map(Object.entries(fields)),
+    };
+    let status = 0;
+    const reply: Exchange["reply"] = (answer) => void (status = answer.status);
+    return refuseFork({ request, reply } as Exchange, 0xc1n, guard) && status;
+  });
+  assert.deepEqual(statuses, [409, 409, null, null]);
 });
 
 test("a member refuses clients while peers with another history leave it no quorum", () => {

@@ -6,6 +6,9 @@
 //   unknown, but it knows this member  this member is the only voter        this member stops
 //   unknown                            there are other voters               we go on without it
 //   removed                                                                 we go on without it
+//
+// etcd serves reads under CORRUPT. A side that may lack acknowledged writes must not, so it raises
+// the alarm for the cluster's id too. That reaches all its members, and outlasts their restarts.
 
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
@@ -33,7 +36,7 @@ const VOTERS_MAX = 64;
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
   readonly config: MemberConfig;
-  readonly start: Pick<StartState, "memberId" | "clusterId" | "joining">;
+  readonly start: Pick<StartState, "memberId" | "clusterId" | "joining" | "forceRemoved">;
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly history: TermHistory;
@@ -56,8 +59,8 @@ export interface ForkGuardOptions {
 export interface ForkActions {
   /** Closes all streams, so that the peers present their histories again. */
   readonly reconnect: () => void;
-  /** Stops the writes of this side, until an operator has chosen between the sides. */
-  readonly raiseAlarm: (peer: bigint) => void;
+  /** Raises CORRUPT for a peer or the cluster, until an operator has chosen between the sides. */
+  readonly raiseAlarm: (id: bigint) => void;
   /** Ends this member, and keeps it from starting again on this data. */
   readonly stop: (peer: bigint) => void;
 }
@@ -76,6 +79,8 @@ export class ForkGuard {
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
+  /** When a peer last showed a possible loss; null after an election timeout without that. */
+  #lossMs: number | null = null;
   #former: { readonly term: number | null } | null = null;
   #savedVersion = -1;
   #isSaving = false;
@@ -99,10 +104,30 @@ export class ForkGuard {
     return rest.length < quorum || (isAstray && refused >= quorum);
   }
 
+  /** True if a linearizable read could miss acknowledged writes. Cheap enough for every call. */
+  get mayLackWrites(): boolean {
+    return this.#lossMs !== null || this.#hasAlarm();
+  }
+
+  /**
+   * True if `--force-new-cluster` has removed member `id`. Its own cluster has not, and may still
+   * be a healthy majority, so it must never get the answer "removed".
+   */
+  hasLeftBehind(id: bigint): boolean {
+    const { start, membership } = this.#options;
+    return start.forceRemoved?.has(id) === true || membership.forceRemovedSinceStart.has(id);
+  }
+
   /** For `Dispatcher.refusals`. */
   refusals(): readonly Refusal[] {
-    if (!this.isOutnumbered) return NO_REFUSALS;
+    const { isOutnumbered } = this;
+    if (!isOutnumbered && !this.mayLackWrites) return NO_REFUSALS;
     const remedy = forkRemedy(this.#options.config);
+    if (!isOutnumbered) {
+      const cause =
+        "a member with another history may have acknowledged writes that this one lacks";
+      return [{ name: "MAY_LACK_WRITES", message: `${cause}. ${remedy}`, refusesReads: true }];
+    }
     const message = `this member's data has another history than that of its peers. ${remedy}`;
     return [{ name: "OTHER_HISTORY", message, refusesReads: true, explainsNoLeader: true }];
   }
@@ -206,6 +231,8 @@ export class ForkGuard {
     if (this.#isSuspicious) this.#actions.reconnect();
     this.#isSuspicious = false;
     const { platform, config, history, membership } = this.#options;
+    const nowMs = platform.clock.monotonicMs();
+    if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
     const { version } = history;
     if (this.#isSaving || version === this.#savedVersion || isStalled(platform.disk)) return;
     // A single member needs its history only to tell later members from former ones.
@@ -258,12 +285,20 @@ export class ForkGuard {
     return membership.get(id) !== undefined || membership.isRemoved(id);
   }
 
+  #hasAlarm(): boolean {
+    const { alarms, start } = this.#options;
+    if (!alarms.active(AlarmType.corrupt)) return false;
+    return alarms.list(AlarmType.corrupt).some(({ memberId }) => memberId === start.clusterId);
+  }
+
   #raiseAlarm(id: bigint): void {
-    const { platform, config, alarms, group } = this.#options;
+    const { platform, config, start, group } = this.#options;
     const nowMs = platform.clock.monotonicMs();
+    this.#lossMs = nowMs;
     if (group().leader === 0n || nowMs - this.#alarmMs < config.electionTimeoutMs) return;
-    if (alarms.list(AlarmType.corrupt).length > 0) return;
+    if (this.#hasAlarm()) return;
     this.#alarmMs = nowMs;
+    this.#actions.raiseAlarm(start.clusterId);
     this.#actions.raiseAlarm(id);
   }
 }

@@ -143,14 +143,18 @@ export class Peers {
   }
 
   #newForkGuard(): ForkGuard {
-    const { platform, config, service, onFatal } = this.#options;
+    const { platform, config, start, service, onFatal } = this.#options;
     return new ForkGuard(this.#options, {
       reconnect: () => {
         this.transport.setMembers([]);
         this.transport.setMembers(this.#members());
       },
       raiseAlarm: (id) => {
-        raiseCorrupt(platform.logger, service(), id, "its data has another history");
+        const reason =
+          id === start.clusterId
+            ? "this cluster may lack acknowledged writes"
+            : "its data has another history";
+        raiseCorrupt(platform.logger, service(), id, reason);
       },
       // Deferred, because the peer port is in the middle of a request.
       stop: (id) => {

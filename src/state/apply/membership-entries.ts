@@ -76,8 +76,10 @@ export class MembershipEntries {
     const { backend, membership } = this.#context;
     const { id, type, nodeId } = change;
     applyChange(membership, change);
+    if (type !== ConfChangeType.removeNode) return writeMember(backend, membership.get(nodeId)!);
     // A change without a request id was made by `--force-new-cluster`.
-    if (type === ConfChangeType.removeNode) removeMember(backend, nodeId, id === 0n);
-    else writeMember(backend, membership.get(nodeId)!);
+    const isForced = id === 0n;
+    removeMember(backend, nodeId, isForced);
+    if (isForced) membership.forceRemovedSinceStart.add(nodeId);
   }
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import { shardedWorld } from "../shards/world.ts";
 import { Accidents } from "./accidents.ts";
@@ -24,6 +25,7 @@ for (const [shape, kind, frozenStarts, exit] of [
   ["grown", "roll back", 3, /another history/u],
   ["grown", "restore", 0, /was restored from a snapshot/u],
   ["grown", "restore", 2, /^runs$/u],
+  ["static", "force", 0, /^runs$/u],
   ["static", "restore", 1, /^runs$/u],
 ] as const) {
   test(`a ${shape} cluster outlives "${kind}" with ${frozenStarts} unheard starts`, () => {
@@ -99,3 +101,27 @@ for (const kind of ["restore", "force"] as const) {
     assert.match(first.exit!.message, /another history/u);
   });
 }
+
+test("a rolled-back majority denies no write, also after a restart, until it is disarmed", () => {
+  const { cluster, accidents, hosts } = founded("static");
+  const [[intact, ...rest], { operator }, { world }] = [hosts, accidents, cluster];
+  const copies = rest.map((host) => operator.copy(host));
+  accidents.requireWrites(hosts);
+  intact.crash("kill");
+  rest.forEach((host, at) => operator.mount(host, copies[at]));
+  for (const host of rest) host.start();
+  accidents.requireWrites(rest);
+  intact.start();
+  cluster.run(2000);
+  for (const host of hosts) host.crash("kill");
+  for (const host of rest) host.start();
+  cluster.run(4000);
+  const { machine } = rest[0];
+  const range = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: Buffer.from("k") });
+  assert.match(JSON.stringify(world.call(machine, "Range", range)), /this one lacks.*disarm/u);
+  for (const { memberId: memberID, type: alarm } of machine.member!.replica.alarms.list(0)) {
+    const request = { action: pb.AlarmRequestAlarmAction.DEACTIVATE, memberID, alarm };
+    assert.ok(world.call(machine, "Maintenance/Alarm", pb.encodeAlarmRequestToBytes(request)).ok);
+  }
+  assert.ok(world.call(machine, "Range", range).ok);
+});

@@ -2,7 +2,8 @@
 // oracle is strict: they keep taking writes, and keep every write that they have acknowledged.
 
 import type { Prng } from "../../../src/base/prng.ts";
-import { type ClusterWorld, putBytes } from "../cluster/world.ts";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { type ClusterWorld, peerUrl, putBytes } from "../cluster/world.ts";
 import { probe } from "../probe.ts";
 import type { Plan } from "../seeds/plan.ts";
 import { Violation } from "../seeds/violation.ts";
@@ -74,6 +75,7 @@ export class Accidents {
     host.start();
     cluster.run(SETTLE_MS);
     this.requireWrites(others);
+    if (kind === "force") this.#growForced(host, others);
     // These two are the operator's command to begin a new cluster.
     if (kind === "force" || (kind === "restore" && frozenStarts > 0)) return;
     // A write that the member acknowledges from now on must reach the cluster.
@@ -122,6 +124,27 @@ export class Accidents {
   requireKeys({ name, machine }: RepairHost): void {
     const lost = this.#acknowledged.find((key) => this.cluster.world.get(machine, key) !== "");
     if (lost !== undefined) throw new Violation("answer", `${name} lacks ${lost}`);
+  }
+
+  /** With a second member, the forced `host` answers on its peer port again. */
+  #growForced(host: RepairHost, others: readonly RepairHost[]): void {
+    const { cluster } = this;
+    const request = pb.encodeMemberAddRequestToBytes({
+      peerURLs: [peerUrl("new")],
+      isLearner: true,
+    });
+    const added = cluster.world.call(host.machine, "Cluster/MemberAdd", request);
+    if (!added.ok) throw new Violation("liveness", "the forced member adds no member");
+    cluster.run(SETTLE_MS / 3);
+    others[0]!.crash("kill");
+    others[0]!.start();
+    this.requireWrites(others);
+    const { id } = pb.decodeMemberAddResponse(added.message, 0, added.message.length).member!;
+    cluster.world.call(
+      host.machine,
+      "Cluster/MemberRemove",
+      pb.encodeMemberRemoveRequestToBytes({ id }),
+    );
   }
 
   /** Freezes `others`, and restarts `host`. Returns the keys that it then acknowledges. */

@@ -79,11 +79,14 @@ for (const [event, newKeys, config] of [
     assert.match(JSON.stringify(world.put(b.machine, "refused", "")), /corrupt cluster/u);
 
     // The remedy, for an operator who chooses the majority.
-    const disarm = encodeAlarmRequestToBytes({ action: 2, memberID: a.id, alarm: 2 });
+    const alarmed = [a.id, replicaOf(b)!.start.clusterId];
     operator.rejoin(a);
     serve(a);
     until(() => cluster.isWhole());
-    assert.ok(world.call(b.machine, "Maintenance/Alarm", disarm).ok);
+    for (const memberID of alarmed) {
+      const disarm = encodeAlarmRequestToBytes({ action: 2, memberID, alarm: 2 });
+      assert.ok(world.call(b.machine, "Maintenance/Alarm", disarm).ok);
+    }
     write("after", 1);
     assert.deepEqual(keysAt(a), [...theirs, "after0"]);
   });
