@@ -47,6 +47,30 @@ export function hasAppliedTerm({ group }: KeySpaceHost): boolean {
   return group.leader !== 0n && group.appliedTerm === group.term;
 }
 
+/** See `Context.ownSite`. */
+export function ownSiteOf(host: KeySpaceHost, { stored, shared }: FederatedState): Site {
+  const { config, membership, clusterId } = host;
+  const { name, advertiseUrls } = config.federation;
+  const voters = membership.list().filter(({ isLearner }) => !isLearner);
+  const own = stored ?? { id: 0, name: name || clusterId.toString(16) };
+  const recorded = shared?.sites.find(({ id }) => id === own.id)?.voters ?? [];
+  return {
+    id: own.id,
+    name: own.name,
+    urls: advertiseUrls.length > 0 ? [...advertiseUrls] : voters.flatMap((each) => each.clientUrls),
+    clusterId,
+    voters: voters.map(({ id }) => id.toString(16)),
+    isForced: hasLeftBehindAny(host, recorded),
+  };
+}
+
+/** True if a forced start of this cluster has removed one of `voters`, which are hexadecimal. */
+export function hasLeftBehindAny({ membership, forks }: KeySpaceHost, voters: string[]): boolean {
+  return membership.removed.some(
+    (id) => forks.hasLeftBehind(id) && voters.includes(id.toString(16)),
+  );
+}
+
 /** A random id from 1 to 2^53 - 1. */
 export function newId({ random }: Pick<ProcessPlatform, "random">): number {
   return (random.uint32() >>> 11) * 2 ** 32 + (random.uint32() || 1);

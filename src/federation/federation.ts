@@ -23,7 +23,7 @@ import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import type { RunEntry } from "../state/apply/results.ts";
 import { AdminService, type Reply } from "./admin-service.ts";
 import { controlProblem, PRIMARY_DISK_FULL } from "./admission.ts";
-import { type Context, hasAppliedTerm } from "./context.ts";
+import { type Context, hasAppliedTerm, ownSiteOf } from "./context.ts";
 import { listReports } from "./divergence.ts";
 import { Enrolment, PrimaryDuties } from "./duties.ts";
 import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
@@ -373,15 +373,7 @@ export class FederatedKeySpace implements KeySpace {
           () => later(done, false),
         ),
       mayServe: () => this.#mayServe(),
-      ownSite: () => {
-        const { name, advertiseUrls } = config.federation;
-        const voters = host.membership.list().filter(({ isLearner }) => !isLearner);
-        const urls =
-          advertiseUrls.length > 0 ? advertiseUrls : voters.flatMap((each) => each.clientUrls);
-        const own = state.stored ?? { id: 0, name: name || host.clusterId.toString(16) };
-        const [{ clusterId }, ids] = [host, voters.map(({ id }) => id.toString(16))];
-        return { id: own.id, name: own.name, urls: [...urls], clusterId, voters: ids };
-      },
+      ownSite: () => ownSiteOf(host, state),
       wake: () => this.#wake(),
     };
   }

@@ -3,7 +3,16 @@ import { test } from "node:test";
 import type { Addressee, Claim } from "../proto/gen/federationpb.ts";
 import { claimOf, Fencing } from "./fencing.ts";
 import { leaveLineage } from "./records.ts";
-import { EAST, federation, LINEAGE, synchronous, TestSite, WEST } from "./testing/test-site.ts";
+import {
+  EAST,
+  federation,
+  LINEAGE,
+  mode,
+  synchronous,
+  TestSite,
+  WEST,
+  witness,
+} from "./testing/test-site.ts";
 
 const ignore = (): void => {};
 
@@ -147,4 +156,61 @@ test("a cluster without the state is fenced if it is the one that the sender exp
   assert.match(fenceOf(wiped, {})!.reason, /directories aside/u);
   leaveLineage(wiped.backend, LINEAGE);
   assert.ok(!fenceOf(wiped, {}), "the operator has given up that federation");
+});
+
+/** Member f of `east` is forced, after `before` has happened to it. */
+function split(before: (forced: TestSite) => void = ignore, isForced = true) {
+  const { east: forced, west, north } = federation();
+  before(forced);
+  forced.term += 1;
+  forced.control({ case: "join", value: { ...forced.site, voters: ["f"], isForced } });
+  return { east: federation().east, forced, west, north };
+}
+
+function elect(site: TestSite): void {
+  site.term += 5;
+  site.put("own");
+}
+
+test("a primary ignores only what a forced member has taken after it left the majority", () => {
+  type Sites = ReturnType<typeof split>;
+  const putLost = (site: TestSite): void => site.put("lost");
+  const cases: [string, Sites, (sites: Sites) => unknown, boolean][] = [
+    ["an idle majority", split(), ignore, true],
+    ["a new leader", split(), ({ east }) => elect(east), true],
+    ["only a report is missing", split((site) => site.progress(WEST)), ignore, true],
+    ["the member was removed since", split(), ({ east }) => east.removed.push(0xfn), true],
+    ["an earlier write is missing", split(putLost), ignore, false],
+    ["another write has its number", split(putLost), ({ east }) => elect(east), false],
+    ["an earlier term is missing", split(elect), ({ east }) => east.put("a"), false],
+    ["an ordinary change of voters", split(ignore, false), ignore, false],
+    ["the forced member, rolled back", split(), ({ east }) => (east.memberId = 0xfn), false],
+    ["its cluster, rolled back", split(), (sites) => (sites.east = split().forced), false],
+    ["forced too", split(), ({ east }) => (east.removed = east.leftBehind = [0xfn]), false],
+    ["synchronous mode", split(), ({ forced }) => forced.control(mode("west")), false],
+    ["a witness", split(), ({ forced }) => forced.control(witness(["w"])), false],
+  ];
+  for (const [why, sites, change, isIgnored] of cases) {
+    change(sites);
+    const { east, forced, west } = sites;
+    forced.put("theirs");
+    west.mirror(forced);
+    const { fence, ignoredTimeline } = told(east, claimOf(west));
+    assert.deepEqual([fence === undefined, ignoredTimeline !== 0], [isIgnored, isIgnored], why);
+  }
+});
+
+test("only a standby that has followed the forced member stops, until a later epoch", () => {
+  const { east, forced, west, north } = split();
+  west.mirror(forced);
+  const majority = told(east, claimOf(west));
+  const hello = { ...claimOf(east)!, ignoredTimeline: majority.ignoredTimeline };
+  assert.match(told(west, hello).fence!.reason, /force-new-cluster.*promote --force.*rejoin/u);
+  assert.ok(!told(north, hello).fence && !told(west, claimOf(east)).fence);
+  assert.ok(!told(forced, hello).fence && !told(north).ignores(claimOf(west)!));
+  east.promote();
+  assert.ok(!majority.ignores(claimOf(west)!), "the standby may fetch a seed");
+  forced.promote();
+  west.control({ case: "begin", value: forced.state.epoch! });
+  assert.equal(told(west, hello).fence, undefined);
 });

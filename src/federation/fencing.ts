@@ -1,12 +1,19 @@
 /** Stops a cluster when another cluster or the witness remembers a history that this one lacks. */
 import { type Claim, createFence, type Fence } from "../proto/gen/federationpb.ts";
-import type { Context } from "./context.ts";
-import { contains, isInEpoch, pointOf } from "./history.ts";
+import { type Context, hasLeftBehindAny } from "./context.ts";
+import { contains, isBesideSplit, isInEpoch, pointOf } from "./history.ts";
 import { hasLeftLineage } from "./records.ts";
+import { wantedStandby } from "./shared.ts";
 
 const OVERRIDE =
   "To go on with this cluster's data instead, and give up the writes that it lacks, " +
   "run skeinctl federation promote --force here";
+
+const TWO_SIDES =
+  "this standby has followed a member of the primary that was started with --force-new-cluster, " +
+  "but the primary's other members have gone on without it. Stop the side that you give up, and " +
+  "run skeinctl federation promote --force at the other side. This standby then follows; if it " +
+  "does not find that side, run skeinctl federation rejoin here with its client URLs";
 
 /**
  * This cluster's statement of its history, which it sends with every message to another cluster.
@@ -15,12 +22,16 @@ const OVERRIDE =
 export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
   const { stored, shared } = state;
   if (shared === undefined) return undefined;
+  // With either of these, the operator has asked that only one side acknowledges writes.
+  const isGuarded = shared.witness !== undefined || wantedStandby(shared) !== 0;
   return {
     lineage: shared.lineage,
     name: stored!.name,
     point: pointOf(shared),
     addressee: undefined,
     wasRefused: false,
+    split: isGuarded ? undefined : shared.split,
+    ignoredTimeline: 0,
   };
 }
 
@@ -35,6 +46,8 @@ export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
 export class Fencing {
   /** The highest epoch of this lineage that this member has heard of. */
   highestEpoch = 0;
+  /** The timeline of a forced member, without which this primary goes on; 0 if there is none. */
+  ignoredTimeline = 0;
   readonly #context: Context;
   readonly #wantsPrimary: () => boolean;
   /** A conflict that this member has confirmed. */
@@ -86,10 +99,25 @@ export class Fencing {
       this.#checks -= 1;
       this.#note(claim);
       const fence = isCurrent ? this.#conflict(claim) : null;
-      if (fence !== null) this.#found ??= { claim, fence };
+      if (fence !== null && this.ignores(claim)) this.ignoredTimeline = claim.split!.timeline;
+      else if (fence !== null) this.#found ??= { claim, fence };
       wake();
       done(isCurrent);
     });
+  }
+
+  /**
+   * True if this primary lacks only those requests of the claim that a forced member took after it
+   * had left. None of the remaining members has voted for them, so they have lost nothing. Call it
+   * after `check`, because a member that is behind on the forced side looks the same.
+   */
+  ignores({ point, split }: Claim): boolean {
+    const { state, host } = this.#context;
+    if (split === undefined || point === undefined || !state.isPrimary) return false;
+    if (!isInEpoch(state.shared!, point) || !isBesideSplit(state.shared!, split)) return false;
+    // A second forced member is no majority, and the first one may have been rolled back.
+    if (hasLeftBehindAny(host, split.voters)) return false;
+    return !split.voters.includes(host.memberId.toString(16));
   }
 
   /** Call after each control entry. */
@@ -123,6 +151,8 @@ export class Fencing {
     const { stored, shared, epoch } = this.#context.state;
     const { name, point, wasRefused } = claim;
     if (claim.lineage !== shared?.lineage) return this.#lostState(claim);
+    if (claim.ignoredTimeline === shared.split?.timeline && epoch!.primary !== stored!.id)
+      return { ...createFence(), reason: TWO_SIDES };
     if (epoch!.primary !== stored!.id || point!.epoch !== epoch!.number) return null;
     if (!isInEpoch(shared, point!)) {
       const reason =

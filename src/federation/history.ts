@@ -12,7 +12,7 @@
  */
 import { crc32cUpdate } from "../base/crc32c.ts";
 import { termDigest } from "../consensus/term-digest.ts";
-import type { Epoch, Point, Shared, Timeline } from "../proto/gen/federationpb.ts";
+import type { Epoch, Point, Shared, Split, Timeline } from "../proto/gen/federationpb.ts";
 import type { Entry } from "../raft/types.ts";
 import { FIRST_REVISION } from "../state/mvcc/types.ts";
 
@@ -38,6 +38,7 @@ export function isSameEpoch(a: Epoch, b: Epoch): boolean {
 export function beginHistory(shared: Shared): void {
   const { id, number: epoch, start, sequence, revision } = epochOf(shared);
   shared.digest = 0;
+  shared.split = undefined;
   if (id === 0) return;
   addTimeline(shared, { id, epoch, term: start!.term, index: start!.index, sequence, revision });
 }
@@ -84,6 +85,21 @@ export function contains(shared: Shared, point: Point): boolean {
     ({ epoch, index }) => epoch === point.epoch && index <= point.index,
   );
   return timeline === undefined || timeline.id === point.timeline;
+}
+
+/** Records that the latest timeline began after a forced start, and has only these voters. */
+export function noteSplit(shared: Shared, voters: string[]): void {
+  const previous = shared.timelines.at(-2);
+  if (previous === undefined) return;
+  const { id: timeline, sequence } = shared.timelines.at(-1)!;
+  shared.split = { previousTimeline: previous.id, sequence, timeline, voters };
+}
+
+/** True if `shared` has every request from before the forced start, and none from after it. */
+export function isBesideSplit({ timelines, sequence }: Shared, split: Split): boolean {
+  const at = timelines.findIndex(({ id }) => id === split.previousTimeline);
+  const next = timelines[at + 1];
+  return at >= 0 && next?.id !== split.timeline && (next?.sequence ?? sequence) >= split.sequence;
 }
 
 /** True if `next` begins with exactly the requests that `shared` has now. */

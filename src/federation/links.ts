@@ -296,7 +296,7 @@ export class Links {
     const otherUrls = shared!.sites.flatMap((each) => (each.id === site ? [] : each.urls));
     const isAdvertised = id !== HINTS && (wasReached || !LOCAL_URL.test(remote.url));
     const addressee = { name: nameOf(shared!, site), isAdvertised, otherUrls };
-    return { ...claim, addressee };
+    return { ...claim, addressee, ignoredTimeline: this.#fencing.ignoredTimeline };
   }
 
   #hello(id: number, link: Link): void {

@@ -62,6 +62,8 @@ export class PeerService {
     if (message.lineage === this.#context.state.shared?.lineage) fencing.heard(message.epoch);
     if (request?.case === "hello") return reply({ view: this.#view() });
     if (fencing.fence !== undefined) return reply("the primary is fenced; see its status");
+    if (message.claim !== undefined && fencing.ignores(message.claim))
+      return reply("the sender has followed a member that has left this cluster by force");
     if (request?.case === "join") return this.#join(message, request.value, reply);
     if (!this.#isPrimaryOf(message)) return reply(NOT_PRIMARY);
     switch (request?.case) {
@@ -70,6 +72,8 @@ export class PeerService {
           reply({}),
         );
       case "read":
+        if (this.#context.host.forks.mayLackWrites)
+          return reply("the primary may lack acknowledged writes; see its alarms");
         return this.#afterRead(message, reply, () => {
           reply({ sequence: this.#context.state.appliedSequence });
         });
@@ -142,6 +146,9 @@ export class PeerService {
       if (view.isHandingOver && lineage === view.lineage) return reply({ view });
       if (!isPrimary) return reply("this cluster is not the primary");
       if (lineage !== 0 && lineage !== shared!.lineage) return reply("this is another lineage");
+      // A standby must learn of a forced start together with the first entries after it.
+      const own = this.#context.ownSite();
+      if (own.isForced) return void propose({ case: "join", value: own }, again);
       const problem = this.#nameProblem(site, message);
       if (problem !== null) return reply(problem);
       if (isNamesake(shared!, site))

@@ -2,7 +2,7 @@
 import { assert } from "../base/assert.ts";
 import type { Epoch, Progress, Shared, Site, Step } from "../proto/gen/federationpb.ts";
 import { type ConfigureRequest, SynchronousState } from "../proto/gen/skeinpb.ts";
-import { beginHistory, epochOf } from "./history.ts";
+import { beginHistory, epochOf, noteSplit } from "./history.ts";
 
 /** Epochs that the record remembers. */
 const EPOCHS_MAX = 32;
@@ -105,6 +105,8 @@ export function join(shared: Shared, site: Site): void {
   const { primary, previousPrimary } = epochOf(shared);
   if (site.id !== primary && findSite(shared, site.name)?.id === primary) return;
   if (isNamesake(shared, site)) return;
+  if (site.isForced && site.id === primary && !isRegistered(shared, site))
+    noteSplit(shared, site.voters);
   // A cluster that had lost this name was promoted. It must not wait for itself.
   if (site.id === primary && shared.mode?.standby === site.name)
     shared.mode.standby = findSite(shared, previousPrimary)?.name ?? "";

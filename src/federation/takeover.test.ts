@@ -318,3 +318,14 @@ test("a copy of the synchronous standby takes over neither by itself nor without
     if (!isSwitchover) assert.equal(byHand(), "lossy 2");
   }
 });
+
+test("a standby that has not caught up since its start is lossless only after a step down", () => {
+  for (const hasEnded of [false, true]) {
+    const { east, west, record } = withWitness();
+    if (hasEnded) east.end(NORTH);
+    west.mirror(east);
+    const { links, byItself } = leaderOf(west, record);
+    links.completeMs = Number.NEGATIVE_INFINITY;
+    assert.equal(byItself(), hasEnded ? "lossless 2" : "lossy 2");
+  }
+});

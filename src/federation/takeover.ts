@@ -38,7 +38,8 @@ export interface Plan {
 /**
  * Invariant: with a witness, a cluster begins an epoch only after the record names it.
  * Invariant: a promotion counts as lossless only if the old primary has stepped down in this
- * cluster's view, or the record names this cluster as the synchronous standby of its own epoch.
+ * cluster's view, or the record names this cluster as the synchronous standby of its own epoch
+ * and this member has caught up with the primary since its start.
  */
 export class Takeover {
   readonly problem: Problem;
@@ -221,7 +222,10 @@ export class Takeover {
       return { ...base, epoch: record.epoch, lossless: record.lossless, swap: null };
     }
     const isSameEpoch = record.epoch === from && record.primary === primary && highestEpoch <= from;
-    const lossless = isSameEpoch && this.#hasEveryWrite(record);
+    const isEntitled = isSameEpoch && this.#seemsComplete(record);
+    // The witness does not see each write, so it cannot tell a restart from a rollback.
+    const isConfirmed = Number.isFinite(this.#links.completeMs) || shared.successor !== 0;
+    const lossless = isEntitled && isConfirmed;
     const epoch = Math.max(record.epoch, from, highestEpoch) + 1;
     const plan = { ...base, epoch, lossless, swap };
     if (lease !== 0n) {
@@ -229,14 +233,14 @@ export class Takeover {
       const name = nameOf(shared, record.primary);
       return isAutomatic ? "" : `${name} is the primary and has its lease; switch over instead`;
     }
-    return isAutomatic ? (this.#objection(seen, isSameEpoch, lossless) ?? plan) : plan;
+    return isAutomatic ? (this.#objection(seen, isSameEpoch, isEntitled) ?? plan) : plan;
   }
 
   /**
-   * True if this cluster has every acknowledged write. The witness's record proves that only if
+   * True if this cluster has every acknowledged write according to the witness's record, and
    * nothing shows that the witness or this cluster was rolled back.
    */
-  #hasEveryWrite({ takeover, generation, point }: WitnessRecord): boolean {
+  #seemsComplete({ takeover, generation, point }: WitnessRecord): boolean {
     const { stored } = this.#context.state;
     const shared = stored!.shared!;
     if (this.#fencing.ahead !== undefined || this.#links.isDisplaced) return false;
@@ -256,13 +260,13 @@ export class Takeover {
   #objection(
     { record, modRevision }: WitnessState,
     isSame: boolean,
-    lossless: boolean,
+    isEntitled: boolean,
   ): string | null {
     const nowMs = this.#context.now();
     if (this.#vacant?.modRevision !== modRevision) this.#vacant = { modRevision, sinceMs: nowMs };
     const { sinceMs } = this.#vacant;
     if (nowMs - sinceMs < GRACE_MS) return "";
-    if (lossless) return null;
+    if (isEntitled) return null;
     const remedy = "; if the primary stays down, run skeinctl federation promote";
     const { id, shared } = this.#context.state.stored!;
     const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);

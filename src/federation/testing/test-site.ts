@@ -15,7 +15,14 @@ export const LINEAGE = 77;
 
 /** The site with this id, by default with the name of its constant. */
 export function siteOf(id: number, name = ["", "east", "west", "north"][id]!): pb.Site {
-  return { id, name, urls: [`http://host${id}`], clusterId: BigInt(id), voters: ["a"] };
+  return {
+    id,
+    name,
+    urls: [`http://host${id}`],
+    clusterId: BigInt(id),
+    voters: ["a"],
+    isForced: false,
+  };
 }
 
 /** The data of a log entry. */
@@ -65,6 +72,10 @@ export class TestSite {
   nowMs = 0;
   isLeader = true;
   hasQuorum = true;
+  memberId = 0xan;
+  /** The removed members, and those of them that a forced start has removed. */
+  removed: bigint[] = [];
+  leftBehind: bigint[] = [];
 
   constructor(id: number) {
     this.site = siteOf(id);
@@ -155,7 +166,14 @@ export class TestSite {
         electionTimeoutMs: 1000,
         heartbeatIntervalMs: 100,
       },
-      host: { group, storage: { backend: this.backend }, store: { currentRevision: 1 } },
+      host: {
+        group,
+        memberId: this.memberId,
+        membership: { removed: this.removed },
+        forks: { hasLeftBehind: (id: bigint) => this.leftBehind.includes(id) },
+        storage: { backend: this.backend },
+        store: { currentRevision: 1 },
+      },
       state: this.state,
       timeoutMs: 7000,
       now: () => this.nowMs,

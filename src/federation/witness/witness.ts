@@ -5,7 +5,7 @@
 import { GrpcCode } from "../../client/errors.ts";
 import { METHODS } from "../../client/transport/method.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { Claim, Point, Shared } from "../../proto/gen/federationpb.ts";
+import { type Claim, createClaim, type Point, type Shared } from "../../proto/gen/federationpb.ts";
 import { SynchronousState } from "../../proto/gen/skeinpb.ts";
 import type { Context } from "../context.ts";
 import { CallError, Remote } from "../remote.ts";
@@ -75,7 +75,7 @@ export function recordOf(shared: Shared): WitnessRecord {
 /** What the witness remembers of a federation's history. */
 export function claimOfWitness({ lineage }: Shared, { record }: WitnessState): Claim {
   const point = record?.point;
-  return { lineage, name: "the witness", point, addressee: undefined, wasRefused: false };
+  return { ...createClaim(), lineage, name: "the witness", point };
 }
 
 /** The calls to the witness. After a failure the next call goes to another of its members. */

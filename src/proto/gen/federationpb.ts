@@ -64,6 +64,7 @@ export interface Site {
   urls: string[];
   clusterId: bigint;
   voters: string[];
+  isForced: boolean;
 }
 
 export function createSite(): Site {
@@ -73,6 +74,7 @@ export function createSite(): Site {
     urls: [],
     clusterId: 0n,
     voters: [],
+    isForced: false,
   };
 }
 
@@ -106,6 +108,9 @@ export function mergeSite(m: Site, c: Cursor): void {
       case 42:
         m.voters.push(readString(c));
         break;
+      case 48:
+        m.isForced = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -128,6 +133,9 @@ export function sizeSite(m: Site): number {
   }
   for (const v of m.voters) {
     n += 1 + delimitedSize(textSize(v));
+  }
+  if (m.isForced) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -154,12 +162,110 @@ export function encodeSite(m: Site, into: Uint8Array, start: number): number {
     into[at++] = 42;
     at = writeText(v, into, at);
   }
+  if (m.isForced) {
+    into[at++] = 48;
+    into[at++] = m.isForced ? 1 : 0;
+  }
   return finish(into, at);
 }
 
 export function encodeSiteToBytes(m: Site): Uint8Array {
   const into = new Uint8Array(sizeSite(m));
   encodeSite(m, into, 0);
+  return into;
+}
+
+/** federationpb.Split */
+export interface Split {
+  previousTimeline: number;
+  sequence: number;
+  timeline: number;
+  voters: string[];
+}
+
+export function createSplit(): Split {
+  return {
+    previousTimeline: 0,
+    sequence: 0,
+    timeline: 0,
+    voters: [],
+  };
+}
+
+export function decodeSplit(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Split {
+  const m = createSplit();
+  const c = new Cursor(bytes, start, end);
+  mergeSplit(m, c);
+  return m;
+}
+
+export function mergeSplit(m: Split, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.previousTimeline = readUint(c);
+        break;
+      case 16:
+        m.sequence = readUint(c);
+        break;
+      case 24:
+        m.timeline = readUint(c);
+        break;
+      case 34:
+        m.voters.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSplit(m: Split): number {
+  let n = 0;
+  if (m.previousTimeline !== 0) {
+    n += 1 + varintSize(m.previousTimeline);
+  }
+  if (m.sequence !== 0) {
+    n += 1 + varintSize(m.sequence);
+  }
+  if (m.timeline !== 0) {
+    n += 1 + varintSize(m.timeline);
+  }
+  for (const v of m.voters) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodeSplit(m: Split, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.previousTimeline !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.previousTimeline, into, at);
+  }
+  if (m.sequence !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.sequence, into, at);
+  }
+  if (m.timeline !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.timeline, into, at);
+  }
+  for (const v of m.voters) {
+    into[at++] = 34;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSplitToBytes(m: Split): Uint8Array {
+  const into = new Uint8Array(sizeSplit(m));
+  encodeSplit(m, into, 0);
   return into;
 }
 
@@ -625,6 +731,8 @@ export interface Claim {
   point: Point | undefined;
   addressee: Addressee | undefined;
   wasRefused: boolean;
+  split: Split | undefined;
+  ignoredTimeline: number;
 }
 
 export function createClaim(): Claim {
@@ -634,6 +742,8 @@ export function createClaim(): Claim {
     point: undefined,
     addressee: undefined,
     wasRefused: false,
+    split: undefined,
+    ignoredTimeline: 0,
   };
 }
 
@@ -675,6 +785,16 @@ export function mergeClaim(m: Claim, c: Cursor): void {
       case 40:
         m.wasRefused = readBool(c);
         break;
+      case 50: {
+        const outer = enter(c, readUint(c));
+        const value = (m.split ??= createSplit());
+        mergeSplit(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 56:
+        m.ignoredTimeline = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -697,6 +817,12 @@ export function sizeClaim(m: Claim): number {
   }
   if (m.wasRefused) {
     n += 1 + 1;
+  }
+  if (m.split !== undefined) {
+    n += 1 + delimitedSize(sizeSplit(m.split));
+  }
+  if (m.ignoredTimeline !== 0) {
+    n += 1 + varintSize(m.ignoredTimeline);
   }
   return n;
 }
@@ -724,6 +850,15 @@ export function encodeClaim(m: Claim, into: Uint8Array, start: number): number {
   if (m.wasRefused) {
     into[at++] = 40;
     into[at++] = m.wasRefused ? 1 : 0;
+  }
+  if (m.split !== undefined) {
+    into[at++] = 50;
+    at = writeVarint(sizeSplit(m.split), into, at);
+    at = encodeSplit(m.split, into, at);
+  }
+  if (m.ignoredTimeline !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.ignoredTimeline, into, at);
   }
   return finish(into, at);
 }
@@ -930,6 +1065,7 @@ export interface Shared {
   timelines: Timeline[];
   digest: number;
   removed: number[];
+  split: Split | undefined;
 }
 
 export function createShared(): Shared {
@@ -952,6 +1088,7 @@ export function createShared(): Shared {
     timelines: [],
     digest: 0,
     removed: [],
+    split: undefined,
   };
 }
 
@@ -1055,6 +1192,13 @@ export function mergeShared(m: Shared, c: Cursor): void {
         c.end = outer;
         break;
       }
+      case 154: {
+        const outer = enter(c, readUint(c));
+        const value = (m.split ??= createSplit());
+        mergeSplit(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1118,6 +1262,9 @@ export function sizeShared(m: Shared): number {
     let packed = 0;
     for (const v of m.removed) packed += varintSize(v);
     n += 2 + delimitedSize(packed);
+  }
+  if (m.split !== undefined) {
+    n += 2 + delimitedSize(sizeSplit(m.split));
   }
   return n;
 }
@@ -1206,6 +1353,12 @@ export function encodeShared(m: Shared, into: Uint8Array, start: number): number
     for (const v of m.removed) packed += varintSize(v);
     at = writeVarint(packed, into, at);
     for (const v of m.removed) at = writeVarint(v, into, at);
+  }
+  if (m.split !== undefined) {
+    into[at++] = 154;
+    into[at++] = 1;
+    at = writeVarint(sizeSplit(m.split), into, at);
+    at = encodeSplit(m.split, into, at);
   }
   return finish(into, at);
 }

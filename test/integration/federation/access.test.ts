@@ -91,7 +91,10 @@ test("a standby without data, and so without users, lets nobody in", async () =>
     assert.match(await post(url, path, { key: btoa("a") }), /has no data yet/u, path);
   }
   const requests: fed.Request["request"][] = [
-    { case: "join", value: { id: 7, name: "rogue", urls: [], clusterId: 0n, voters: [] } },
+    {
+      case: "join",
+      value: { id: 7, name: "rogue", urls: [], clusterId: 0n, voters: [], isForced: false },
+    },
     { case: "forward", value: { requests: [NOTHING] } },
   ];
   for (const request of requests)

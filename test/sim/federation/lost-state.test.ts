@@ -440,3 +440,43 @@ test("a refused standby keeps trying a URL of the primary whose neighbour is dea
   assert.ok(calls.federation(e, "Remove", WEST).ok);
   world.until("the new standby", () => serves(second, "STANDBY"));
 });
+
+for (const kept of ["majority", "forced member"]) {
+  test(`a standby that follows a forced member stops, until the ${kept} is chosen`, () => {
+    const { world, calls, east, west, e, w } = started({ size: 3 });
+    const [majority, { config }] = [east.hosts.slice(0, 2), east];
+    world.clock.runFor(500);
+    world.kill(east.hosts);
+    east.config = { ...config, forceNewCluster: true };
+    world.start([e]);
+    east.config = config;
+    world.clock.runFor(3000);
+    calls.put(w, "forced member", "1");
+    world.start(majority);
+    world.until("the standby's fence", () => statusOf(w)!.fenced);
+    world.clock.runFor(2000);
+    for (const host of majority) calls.put(host, "majority", "1");
+    assert.match(answerOf(world, w, "/health"), /^503 .*FENCED.*gone on without it/u);
+
+    world.kill(kept === "majority" ? [e] : majority);
+    assert.ok(calls.promote(kept === "majority" ? majority[0]! : e, { force: true }).ok);
+    world.until("the standby follows", () => serves(west, "STANDBY", 2));
+    assert.equal(calls.get(w, kept), "1");
+    assert.equal(reportOf(w).includes(btoa("forced member")), kept === "majority");
+  });
+}
+
+test("a standby that is rolled back while the primary is down uses no revision twice", () => {
+  const { world, calls, east, west, witness, e, w } = started();
+  calls.useWitness(east, witness, 3);
+  calls.useSynchronous(east, west);
+  world.clock.runFor(500);
+  const copy = copyOf(world, west);
+  calls.put(e, "lost", "1");
+  world.kill(east.hosts);
+  rollBack(world, west, copy);
+  world.start(west.hosts);
+  world.until("the takeover", () => serves(west, "PRIMARY"));
+  assert.equal(stateOf(w)!.epoch!.lossless, false);
+  assert.ok(calls.put(w, "new", "1") > REVISION_BUMP);
+});
