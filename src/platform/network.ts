@@ -27,6 +27,8 @@ export interface TlsSession {
    * `clientCertAuth` is on, because only then does etcd take the name for a user.
    */
   readonly commonName: string | null;
+  /** The whole subject of that certificate, as in `CN=ann,O=Example` (RFC 2253). */
+  readonly subject?: string;
 }
 
 /** The events of a socket. None follows after `onClose`. */

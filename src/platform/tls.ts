@@ -47,6 +47,8 @@ export interface TlsEndpointOptions extends TlsConfig {
   readonly cipherSuites: readonly string[];
   /** The limit for accepted connections whose handshake is not complete. */
   readonly pendingMax: number;
+  /** Sets `TlsSession.subject`, if `clientCertAuth` is on. */
+  readonly reportsSubject?: boolean;
   /** If set, the certificates of dialled servers are not verified. */
   readonly selfSigned?: SelfSigned;
 }

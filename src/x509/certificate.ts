@@ -71,7 +71,8 @@ export function readName(name: Der): Map<string, string> {
   return new Map(attributes.map((each) => [each.next(Tag.oid).asOid(), readText(each.next())]));
 }
 
-function readText(element: Der): string {
+/** The value of an attribute of a name. @throws Error unless it is text. */
+export function readText(element: Der): string {
   const { tag, bytes } = element;
   const restricted = (text: string, forbidden: RegExp): string => {
     check(!forbidden.test(text), "invalid character in a name");

@@ -47,4 +47,9 @@ export const SUBCOMMANDS: readonly Subcommand[] = [
     summary: "Serve etcd's v2 API, and store its keys in a v3 cluster.",
     load: () => import("../programs/v2-proxy.ts"),
   },
+  {
+    name: "zookeeper",
+    summary: "Serve ZooKeeper's client protocol.",
+    load: () => import("../programs/zookeeper.ts"),
+  },
 ];

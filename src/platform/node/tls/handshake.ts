@@ -12,6 +12,7 @@ import {
   missingHandleMembers,
   type TakeTurn,
 } from "../../../x509/handshake/metered-input.ts";
+import { nameText } from "../../../x509/name-text.ts";
 import { hostError, ipText } from "../../../x509/names.ts";
 import { readSentChain } from "../../../x509/sent-chain.ts";
 import { chainError, type Trust } from "../../../x509/verify.ts";
@@ -218,7 +219,10 @@ export class Handshake {
     this.#context.clock.defer(() => {
       if (stream.destroyed) return this.fail(EOF);
       const identity = this.#context.options.clientCertAuth ? this.#certificate : undefined;
-      const session = { commonName: identity?.commonName ?? null };
+      const commonName = identity?.commonName ?? null;
+      const subject =
+        this.#context.options.reportsSubject && identity && nameText(identity.subject);
+      const session = subject ? { commonName, subject } : { commonName };
       this.#finish(new SecureSocket(stream, this.#raw.remoteAddress, session));
     });
   }

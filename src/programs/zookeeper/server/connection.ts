@@ -1,0 +1,338 @@
+// The protocol of one client connection: its session, its login, and the order of its requests.
+//
+// Invariant: replies have the order of their requests. A read runs after the connection's earlier
+// writes and before its later ones, because it runs as soon as the write before it is applied.
+
+import { hash } from "node:crypto";
+import { assert } from "../../../base/assert.ts";
+import { Queue } from "../../../base/queue.ts";
+import type { ByteSocket } from "../../../platform/network.ts";
+import { Code, Op, REQUEST_BYTES_MAX } from "../protocol/codes.ts";
+import { JuteReader } from "../protocol/jute.ts";
+import { type Answer, beginReply, PASSWORD_BYTES, writeAnswer } from "../protocol/replies.ts";
+import { writeConnected, writeEvent } from "../protocol/replies.ts";
+import { type ConnectRequest, type ControlRequest, decodeConnect } from "../protocol/requests.ts";
+import { decodeControl, decodeRead, decodeWrite, type ReadRequest } from "../protocol/requests.ts";
+import type { ZkCaller } from "../state/acl.ts";
+import type { Proposal } from "../store/appender.ts";
+import { type ChannelContext, type FrameHandler, ZkChannel } from "./channel.ts";
+import { ZkLogin } from "./login.ts";
+import { ZkReads } from "./reads.ts";
+import type { ZkService } from "./service.ts";
+import type { SessionTimer } from "./sessions.ts";
+import { randomBytes, type ZkSettings } from "./settings.ts";
+import type { Watcher } from "./watches.ts";
+
+/** The time for the handshake, and for a required login, which a person may have to type. */
+const LIMIT_MS = { handshake: 10_000, login: 60_000 } as const;
+/** The longest frame of a caller that is not admitted yet. A SASL response has up to 4 KiB. */
+const EARLY_FRAME_BYTES_MAX = 8192;
+/** The memory of an unanswered request, besides its frame. */
+const PENDING_BYTES = 512;
+/** A host may have this many sessions for each allowed connection, as sessions outlive them. */
+const SESSIONS_PER_CONNECTION = 4;
+const BEFORE_LOGIN: ReadonlySet<number> = new Set([Op.auth, Op.sasl, Op.ping]);
+
+/** What all connections of a port share. */
+export interface ConnectionContext extends ChannelContext {
+  readonly settings: ZkSettings;
+  /** Null while no instance serves. */
+  readonly service: ZkService | null;
+  onClosed(connection: ZkConnection): void;
+}
+
+/** An unanswered request: a log entry, or a reply that waits for the entries before it. */
+type Pending = { readonly bytes: number } & (Proposal | { readonly reply: () => void });
+
+/** The session that a connection has, or is asking for. */
+interface Grant {
+  readonly service: ZkService;
+  readonly id: number;
+  readonly timeoutMs: number;
+  readonly password: string;
+  readonly reads: ZkReads;
+}
+
+/** One client connection. */
+export class ZkConnection implements FrameHandler, Watcher {
+  readonly channel: ZkChannel;
+  pendingBytes = 0;
+  readonly #context: ConnectionContext;
+  readonly #login: ZkLogin;
+  /** Invariant: the first item is a log entry. */
+  readonly #pending = new Queue<Pending>();
+  #grant: Grant | null = null;
+  /** Null until the log has given the session to this connection. */
+  #timer: SessionTimer | null = null;
+  #isWaiting = false;
+  #afterConfirmation = (): void => {};
+  /** The longest unanswered write, whose data each read behind it may return. */
+  #writeBytesMax = 0;
+
+  constructor(context: ConnectionContext, socket: ByteSocket) {
+    this.#context = context;
+    this.#login = new ZkLogin(context.settings, context.platform.random, socket);
+    this.channel = new ZkChannel(context, socket, this);
+    this.channel.identify(this.#login.user);
+    this.channel.closeAfter(LIMIT_MS.handshake);
+  }
+
+  get caller(): ZkCaller {
+    return this.#login.caller;
+  }
+
+  /** Null before the handshake. */
+  get session(): Pick<Grant, "id" | "timeoutMs"> | null {
+    return this.#grant;
+  }
+
+  get pendingCount(): number {
+    return this.#pending.size;
+  }
+
+  get frameBytesMax(): number {
+    if (this.#isWaiting) return 0;
+    return this.#timer !== null && this.#isAdmitted ? REQUEST_BYTES_MAX : EARLY_FRAME_BYTES_MAX;
+  }
+
+  onFrame(frame: Buffer, nowMs: number): void {
+    if (this.#grant === null) return this.#connect(decodeConnect(frame), nowMs);
+    if (this.#timer !== null) this.#timer.heardMs = nowMs;
+    const input = new JuteReader(frame);
+    const xid = input.int();
+    const op = input.int();
+    if (!this.#isAdmitted && !BEFORE_LOGIN.has(op)) return this.#refuse(xid, Code.authRequired);
+    const read = decodeRead(op, input);
+    if (read !== null) return this.#read(xid, read, frame.length);
+    // Decoding keeps malformed requests out of the log.
+    if (decodeWrite(op, input) === null) {
+      return this.#control(xid, decodeControl(op, input), frame.length);
+    }
+    this.#write(xid, frame, op === Op.closeSession, nowMs);
+  }
+
+  beforeSend(nowMs: number): boolean {
+    if (this.#timer === null) return true;
+    const { service, timeoutMs } = this.#grant!;
+    this.#timer.sentMs = nowMs;
+    return service.sessions.mayServe(timeoutMs, nowMs);
+  }
+
+  notify(type: number, path: string, zxid: number): void {
+    if (this.channel.isClosed) return;
+    writeEvent(this.channel.out, type, path, zxid);
+    this.channel.wrote();
+  }
+
+  chargeWatch(bytes: number): boolean {
+    return this.channel.chargeWatch(bytes);
+  }
+
+  onClosed(): void {
+    while (this.#pending.size > 0) {
+      const pending = this.#pending.shift()!;
+      if ("entry" in pending) pending.entry = null;
+    }
+    if (this.#timer !== null) this.#timer.disconnect = null;
+    this.#grant?.service.watches.removeAll(this);
+    this.#grant?.service.awaitingConfirmation.delete(this.#afterConfirmation);
+    this.#context.onClosed(this);
+  }
+
+  get #isAdmitted(): boolean {
+    return !this.#context.settings.requiresAuth || this.#login.user !== null;
+  }
+
+  #connect(request: ConnectRequest, nowMs: number): void {
+    const { service, settings, platform } = this.#context;
+    const { sessionTimeoutMsMin: min, sessionTimeoutMsMax: max } = settings;
+    const timeoutMs = Math.min(Math.max(request.timeoutMs, min), max);
+    if (!service?.sessions.mayServe(timeoutMs, nowMs)) return this.channel.close();
+    let { session: id, password } = request;
+    if (id === 0) {
+      // The id has 52 random bits, so that it is a safe integer.
+      id = 2 ** 52 + (platform.random.uint32() >>> 12) * 2 ** 32 + platform.random.uint32();
+      password = randomBytes(platform.random, PASSWORD_BYTES).toString("latin1");
+    }
+    const reads = new ZkReads(service, this, id, this.channel.out);
+    this.#grant = { service, id, timeoutMs, password, reads };
+    const { sessions, zxid } = service.machine;
+    const isKnown = request.session === 0 || sessions.has(id);
+    if (isKnown && request.lastZxid <= zxid) return this.#admit(request);
+    // The client may come from an instance that has applied more of the log.
+    this.#isWaiting = true;
+    this.#afterConfirmation = () => this.#admit(request);
+    service.awaitingConfirmation.set(this.#afterConfirmation, nowMs);
+  }
+
+  #admit({ session, lastZxid }: ConnectRequest): void {
+    const { service, id, timeoutMs, password } = this.#grant!;
+    const { machine } = service;
+    const record = machine.sessions.get(session);
+    const isOwner = record?.passwordHash === hashOf(password);
+    const hasLostWrites = machine.isForeign(lastZxid);
+    this.#isWaiting = false;
+    if (isOwner && hasLostWrites) {
+      // A restore may have taken the client's locks, and only an expiry can tell it so.
+      service.propose({ entry: { type: "expire", session, fence: record.fence }, done: () => {} });
+    }
+    if (lastZxid > machine.zxid) {
+      this.#context.platform.logger.log("warn", "refused a client that has seen a higher zxid", {
+        address: this.channel.remoteAddress,
+        remedy: "Restart the client. Restore a cluster with --bump-revision to avoid this.",
+      });
+      return this.channel.close();
+    }
+    const accept = (): void => {
+      writeConnected(this.channel.out, id, timeoutMs, password);
+      this.channel.closeAfter(this.#isAdmitted ? null : LIMIT_MS.login);
+      this.channel.wrote();
+    };
+    if (session !== 0) {
+      return isOwner && !hasLostWrites ? this.#attach("move", accept) : this.#reportExpiry();
+    }
+    // A caller that has yet to log in must not write to the log, so its session is opened later.
+    return this.#isAdmitted ? this.#attach("open", accept) : accept();
+  }
+
+  /** Gives the session to this connection. Input waits until `reply` has been called. */
+  #attach(type: "open" | "move", reply: () => void): void {
+    const { service, id, timeoutMs, password } = this.#grant!;
+    const { settings, platform } = this.#context;
+    const { channel } = this;
+    const sessionsMax = SESSIONS_PER_CONNECTION * settings.connectionsPerHostMax || Infinity;
+    if (type === "open" && service.sessions.countOf(channel.host) >= sessionsMax) {
+      return channel.evict();
+    }
+    const done = (answer: Answer): void => {
+      this.#pending.shift();
+      this.pendingBytes -= PENDING_BYTES;
+      if (answer === Code.sessionExpired) return this.#reportExpiry();
+      if (answer !== Code.ok) return channel.close();
+      const record = service.machine.sessions.get(id)!;
+      // The session counts for its host even if the connection has been closed.
+      const timer = service.sessions.track(record, channel.host, platform.clock.monotonicMs());
+      if (channel.isClosed) return;
+      timer.disconnect = channel.close;
+      this.#timer = timer;
+      this.#isWaiting = false;
+      reply();
+    };
+    this.#isWaiting = true;
+    const entry = { type, id, timeoutMs, passwordHash: hashOf(password) };
+    this.#enqueue({ bytes: PENDING_BYTES, entry, done });
+  }
+
+  #reportExpiry(): void {
+    writeConnected(this.channel.out);
+    this.channel.finish();
+  }
+
+  #read(xid: number, request: ReadRequest, frameBytes: number): void {
+    const { caller } = this;
+    if (this.#pending.size === 0) return this.#answerRead(xid, request, caller);
+    const replyBytes = this.#grant!.reads.replyBytes(request, caller) + this.#writeBytesMax;
+    this.#inOrder(frameBytes + replyBytes, () => this.#answerRead(xid, request, caller));
+  }
+
+  #answerRead(xid: number, request: ReadRequest, caller: ZkCaller): void {
+    const { reads } = this.#grant!;
+    if (!this.channel.reserve(reads.replyBytes(request, caller))) return;
+    reads.answer(xid, request, caller);
+    this.channel.wrote();
+  }
+
+  #write(xid: number, frame: Buffer, isLast: boolean, startMs: number): void {
+    const { service, id } = this.#grant!;
+    const { counts, platform } = this.#context;
+    const { caller, channel } = this;
+    const timer = this.#timer!;
+    const done = (answer: Answer): void => {
+      if (channel.isClosed) return;
+      assert(this.#pending.shift() === pending, "the writes of a connection keep their order");
+      this.pendingBytes -= pending.bytes;
+      const durationMs = platform.clock.monotonicMs() - startMs;
+      counts.writes++;
+      counts.writeMs += durationMs;
+      counts.writeMsMax = Math.max(counts.writeMsMax, durationMs);
+      if (isLast) {
+        // The end of the session must not close the connection before this reply is sent.
+        timer.disconnect = null;
+        channel.closeAfter(LIMIT_MS.handshake);
+      }
+      writeAnswer(channel.out, xid, service.machine.zxid, answer);
+      channel.wrote();
+      this.#replyUpToNextEntry();
+    };
+    const entry = { type: "request", session: id, fence: timer.fence, caller, frame } as const;
+    const pending: Pending = { bytes: PENDING_BYTES + frame.length, entry, done };
+    this.#writeBytesMax = Math.max(this.#writeBytesMax, frame.length);
+    this.#enqueue(pending);
+    if (isLast) channel.finish();
+  }
+
+  #control(xid: number, request: ControlRequest, frameBytes: number): void {
+    if (request.type === "unknown") return this.#refuse(xid, Code.unimplemented);
+    const { channel } = this;
+    const token = request.type === "sasl" ? this.#login.sasl(request.token) : null;
+    const isAccepted =
+      request.type === "sasl"
+        ? token !== null
+        : this.#login.addAuth(request.scheme, request.secret);
+    if (!isAccepted) return this.#refuse(xid, Code.authFailed);
+    channel.identify(this.#login.user);
+    const reply = (): void => {
+      const start = beginReply(channel.out, xid, 0, Code.ok);
+      if (token !== null) channel.out.data(token);
+      channel.out.end(start);
+      if (this.#isAdmitted) channel.closeAfter(null);
+      channel.wrote();
+    };
+    if (this.#timer === null && this.#isAdmitted) this.#attach("open", reply);
+    else this.#inOrder(frameBytes, reply);
+  }
+
+  /** Answers with an error, and then closes the connection. */
+  #refuse(xid: number, code: number): void {
+    const { channel } = this;
+    this.#context.counts[code === Code.unimplemented ? "malformed" : "denied"]++;
+    this.#inOrder(0, () => {
+      const start = beginReply(channel.out, xid, 0, code);
+      // Java's client reads a token from every reply to a SASL request.
+      if (code === Code.authFailed && xid >= 0) channel.out.data(null);
+      channel.out.end(start);
+      channel.wrote();
+    });
+    channel.finish();
+  }
+
+  #inOrder(bytes: number, reply: () => void): void {
+    if (this.#pending.size === 0) reply();
+    else this.#enqueue({ bytes: PENDING_BYTES + bytes, reply });
+  }
+
+  #enqueue(pending: Pending): void {
+    this.#pending.push(pending);
+    this.pendingBytes += pending.bytes;
+    if ("entry" in pending) this.#grant!.service.propose(pending, this.channel.host);
+  }
+
+  #replyUpToNextEntry(): void {
+    for (let next = this.#pending.peek(); next !== undefined; next = this.#pending.peek()) {
+      if ("entry" in next) return;
+      this.#pending.shift();
+      this.pendingBytes -= next.bytes;
+      try {
+        next.reply();
+      } catch (error) {
+        this.channel.onError(error);
+      }
+    }
+    this.#writeBytesMax = 0;
+  }
+}
+
+/** Only the hash is stored, so that a reader of the prefix cannot take over a session. */
+function hashOf(password: string): string {
+  return hash("sha256", password, "base64");
+}

@@ -1,0 +1,38 @@
+import type { Outcome, ZkMachine } from "../state/machine.ts";
+import type { Proposal } from "../store/appender.ts";
+import { type Presence, ZkSessions } from "./sessions.ts";
+import { ZkWatches } from "./watches.ts";
+
+/** What an instance offers its connections. It does not know the cluster. */
+export class ZkService {
+  readonly machine: ZkMachine;
+  readonly sessions: ZkSessions;
+  readonly watches = new ZkWatches();
+  /** See `ZkAppender.propose`. */
+  readonly propose: (proposal: Proposal, host?: string) => void;
+  /** Each function is called and removed at the first confirmation that starts after its time. */
+  readonly awaitingConfirmation = new Map<() => void, number>();
+
+  constructor(machine: ZkMachine, instance: string, propose: ZkService["propose"]) {
+    this.machine = machine;
+    this.propose = propose;
+    this.sessions = new ZkSessions(machine, instance, propose);
+  }
+
+  /** Call it after each entry, with its proposal if this instance has made it. */
+  onApplied({ answer, changes, session }: Outcome, proposal: Proposal | undefined): void {
+    // Invariant: a client gets the event of a change before any reply that shows the change.
+    for (const change of changes) this.watches.fire(change, this.machine.zxid);
+    proposal?.done(answer);
+    if (session !== 0) this.sessions.onChanged(session);
+  }
+
+  onConfirmed(presence: Presence): void {
+    this.sessions.presence = presence;
+    for (const [resume, sinceMs] of this.awaitingConfirmation) {
+      if (presence.startMs <= sinceMs) continue;
+      this.awaitingConfirmation.delete(resume);
+      resume();
+    }
+  }
+}

@@ -1,0 +1,117 @@
+// Decides when a session is disconnected, and when it expires. T is the session's timeout.
+//
+// Invariant: a client knows that it is disconnected before its session expires.
+// - A client gives up a connection after 2T/3 without input.
+// - An instance sends nothing once its last confirmation is T/3 old. So T after the instance's
+//   key has gone, all its clients have given up, and the janitor may end their sessions.
+// - An instance ends a session of its own only 2T/3 after it has last sent something.
+
+import type { SessionRecord, ZkMachine } from "../state/machine.ts";
+import type { Proposal } from "../store/appender.ts";
+import type { Confirmation } from "../store/follower.ts";
+
+/** Allows for the travel time of the last reply. ZooKeeper's ticks add up to 2 s. */
+export const EXPIRY_GRACE_MS = 500;
+
+/** What the sessions need to know of a confirmation. */
+export type Presence = Pick<Confirmation, "startMs" | "zxidBound" | "instances">;
+
+/** The activity of a session at one fence. Its connection updates the times, in monotonic ms. */
+export interface SessionTimer {
+  readonly fence: number;
+  /** The client's host, or "" if the session has had no connection here. */
+  readonly host: string;
+  heardMs: number;
+  sentMs: number;
+  /** Closes the connection; null if there is none. */
+  disconnect: (() => void) | null;
+  isExpiring: boolean;
+}
+
+/** The timers of the sessions that belong to this instance, or to one that has vanished. */
+export class ZkSessions {
+  /** The last confirmation. */
+  presence: Presence = { startMs: -Infinity, zxidBound: 0, instances: [] };
+  readonly #machine: ZkMachine;
+  readonly #instance: string;
+  readonly #propose: (proposal: Proposal) => void;
+  readonly #timers = new Map<number, SessionTimer>();
+  readonly #countByHost = new Map<string, number>();
+
+  constructor(machine: ZkMachine, instance: string, propose: (proposal: Proposal) => void) {
+    this.#machine = machine;
+    this.#instance = instance;
+    this.#propose = propose;
+  }
+
+  /** True if the instance may send something to a session with this timeout. */
+  mayServe(timeoutMs: number, nowMs: number): boolean {
+    return nowMs - this.presence.startMs <= timeoutMs / 3;
+  }
+
+  /** The sessions of a client host at this instance, including those without a connection. */
+  countOf(host: string): number {
+    return this.#countByHost.get(host) ?? 0;
+  }
+
+  /** Starts the timer of a session that has a new fence, and disconnects its old connection. */
+  track({ id, fence }: SessionRecord, host: string, nowMs: number): SessionTimer {
+    this.onChanged(id);
+    const timer: SessionTimer = {
+      fence,
+      host,
+      heardMs: nowMs,
+      sentMs: nowMs,
+      disconnect: null,
+      isExpiring: false,
+    };
+    this.#timers.set(id, timer);
+    this.#countByHost.set(host, this.countOf(host) + 1);
+    return timer;
+  }
+
+  /** Disconnects and forgets a session if it has moved or ended. */
+  onChanged(id: number): void {
+    const timer = this.#timers.get(id);
+    if (timer === undefined || timer.fence === this.#machine.sessions.get(id)?.fence) return;
+    this.#timers.delete(id);
+    const count = this.countOf(timer.host) - 1;
+    if (count === 0) this.#countByHost.delete(timer.host);
+    else this.#countByHost.set(timer.host, count);
+    timer.disconnect?.();
+  }
+
+  /** Checks all sessions. Call it several times within a third of the shortest timeout. */
+  sweep(nowMs: number): void {
+    const { instances, zxidBound } = this.presence;
+    for (const session of this.#machine.sessions.values()) {
+      const { id, timeoutMs, instance, fence } = session;
+      const isOwn = instance === this.#instance;
+      // An instance that has joined since the confirmation is not listed in it.
+      if (!isOwn && (fence >= zxidBound || instances.includes(instance))) continue;
+      const timer = this.#timers.get(id) ?? this.track(session, "", nowMs);
+      if (!this.mayServe(timeoutMs, nowMs)) {
+        timer.disconnect?.();
+        // No client can resume its session during an outage, so the timeout starts after it.
+        timer.heardMs = nowMs;
+      }
+      if (nowMs - timer.heardMs <= timeoutMs) continue;
+      timer.disconnect?.();
+      const dueMs = Math.max(timer.heardMs + timeoutMs, timer.sentMs + (2 * timeoutMs) / 3);
+      if (nowMs <= dueMs + EXPIRY_GRACE_MS || timer.isExpiring) continue;
+      if (isOwn || instances[0] === this.#instance) this.#expire(id, timer);
+    }
+  }
+
+  #expire(session: number, timer: SessionTimer): void {
+    timer.isExpiring = true;
+    this.#propose({
+      entry: { type: "expire", session, fence: timer.fence },
+      // This matters only if the cluster refuses writes. The client cannot resume then either.
+      done: () => {
+        timer.isExpiring = false;
+        timer.heardMs = this.presence.startMs;
+      },
+    });
+  }
+}

@@ -1,0 +1,259 @@
+// The keys below the prefix, and their values. The README of the program has a table of them.
+
+import { asBuffer, JuteReader, JuteWriter } from "../protocol/jute.ts";
+import { decodeWrite } from "../protocol/requests.ts";
+import { type AclTable, ZkCaller } from "../state/acl.ts";
+import { type Command, type RequestEntry, RULES_VERSION } from "../state/machine.ts";
+import type { Summary, ZkMachine } from "../state/machine.ts";
+import type { Author } from "../state/transaction.ts";
+import { type NodeRecord, nodeRecord } from "../state/tree.ts";
+
+/** The most entries in a batch, and so the number of zxids for each revision. */
+export const BATCH_ENTRIES_MAX = 4096;
+/** The most operations in a transaction: the default of etcd's `--max-txn-ops`. */
+export const TXN_OPS_MAX = 128;
+/** Only a single item makes a transaction larger, and it stays below etcd's limit of 1.5 MiB. */
+export const TXN_BYTES = 1024 * 1024;
+
+/** The names of keys and of their prefixes. A node's path follows `tree`. */
+export const Key = {
+  checkpoint: "checkpoint",
+  delta: "delta/",
+  head: "head",
+  instances: "instances/",
+  log: "log/",
+  sessions: "sessions/",
+  tree: "tree",
+} as const;
+
+const COMMAND_TYPES: ReadonlySet<string> = new Set([
+  "open",
+  "move",
+  "expire",
+  "reap",
+  "settings",
+  "join",
+]);
+/** Numbers in keys have this many digits, so that the keys sort by them. */
+const NUMBER_DIGITS = 12;
+
+/** The stored data cannot be served. The message says what the operator can do. */
+export class ZkDataError extends Error {
+  override readonly name = "ZkDataError";
+}
+
+/** The place of a batch in the log. The key `head` describes the last batch in the same way. */
+export interface Position {
+  /** The batch's name, `INSTANCE/NUMBER`: the value of `head`. */
+  readonly head: string;
+  /** The revision of the batch and of `head`. */
+  readonly revision: number;
+  /** The number of batches up to this one: the version of `head`. */
+  readonly batches: number;
+}
+
+/** The value of `checkpoint`, as JSON: the state that the keys of nodes and sessions hold. */
+export interface Checkpoint extends Summary, Position {
+  /** Is added to all zxids, so that they lie above those of imported nodes. */
+  readonly base: number;
+  readonly digest: number;
+  /** Present from the commit of a checkpoint until it has been copied to the keys. */
+  readonly delta?: {
+    readonly chunks: number;
+    /** For each instance, the number of its last batch that the checkpoint covers. */
+    readonly covered: Readonly<Record<string, number>>;
+  };
+}
+
+/** A client's request on its way to the log. `frame` has its xid, its type and its body. */
+export interface EncodedRequest extends Author {
+  readonly type: "request";
+  readonly fence: number;
+  readonly frame: Uint8Array;
+}
+
+/** The value of a key in `log/`. */
+export interface Batch {
+  readonly timeMs: number;
+  readonly entries: readonly (Command | RequestEntry)[];
+}
+
+/** The checkpoint of a prefix that has no log yet. Later zxids lie above that of `machine`. */
+export function firstCheckpoint({ summary, digest }: ZkMachine): Checkpoint {
+  return { ...summary, head: "", revision: 0, batches: 0, base: summary.zxid, digest };
+}
+
+/** @throws ZkDataError if the checkpoint is malformed or needs a newer program. */
+export function decodeCheckpoint(value: Uint8Array): Checkpoint {
+  return decoding(Key.checkpoint, () => {
+    const checkpoint = JSON.parse(asBuffer(value).toString()) as Checkpoint;
+    const { rules, zxid, base, revision, batches, gaps } = checkpoint;
+    checkRules(rules);
+    const numbers = [rules, zxid, base, revision, batches, ...gaps.flat()];
+    if (!numbers.every(Number.isSafeInteger)) throw new Error("a number is missing");
+    return checkpoint;
+  });
+}
+
+/** A number as a part of a key. */
+export function numberInKey(value: number): string {
+  return String(value).padStart(NUMBER_DIGITS, "0");
+}
+
+/** The name of a batch, which follows `log/` in its key. */
+export function batchName(instance: string, number: number): string {
+  return `${instance}/${numberInKey(number)}`;
+}
+
+/**
+ * The value of a node's key, with one character for each byte: a line of JSON, and then the data.
+ * The JSON leaves out the defaults of `nodeRecord`. Null data has no line break before it.
+ */
+export function encodeNode(record: NodeRecord): string {
+  const { czxid, ctime, data } = record;
+  const line =
+    `{"czxid":${czxid},"ctime":${ctime}` +
+    field("mzxid", record.mzxid, czxid) +
+    field("mtime", record.mtime, ctime) +
+    field("pzxid", record.pzxid, czxid) +
+    field("version", record.version) +
+    field("aversion", record.aversion) +
+    field("creates", record.creates) +
+    field("owner", record.owner) +
+    field("ttlMs", record.ttlMs) +
+    `,"acl":${record.acl.text}}`;
+  return data === null ? line : `${line}\n${data}`;
+}
+
+/** Reverses `encodeNode`. It may throw any error; the digest finds the damage that it accepts. */
+export function decodeNode(path: string, value: Uint8Array, acls: AclTable): NodeRecord {
+  const bytes = asBuffer(value);
+  const end = bytes.indexOf("\n");
+  const line = bytes.toString("latin1", 0, end < 0 ? bytes.length : end);
+  const fields = JSON.parse(line) as { acl: [string, string, number][] };
+  const acl = acls.of(fields.acl.map(([scheme, id, perms]) => ({ perms, scheme, id })));
+  const data = end < 0 ? null : bytes.toString("latin1", end + 1);
+  return nodeRecord({ ...fields, path, acl, data });
+}
+
+/** Packs keys with their new values into the values of `delta/`. Null deletes a key. */
+export function* encodeDelta(writes: Iterable<[string, string | null]>): Generator<Buffer> {
+  const out = new JuteWriter();
+  for (const [key, value] of writes) {
+    const bytes = Buffer.byteLength(key) + (value?.length ?? 0);
+    if (out.length > 0 && out.length + bytes > TXN_BYTES) yield out.take();
+    out.string(key).data(value);
+  }
+  if (out.length > 0) yield out.take();
+}
+
+/** The keys and values in one chunk of a delta. @throws JuteError */
+export function decodeDelta(chunk: Uint8Array): [string, Uint8Array | null][] {
+  const writes: [string, Uint8Array | null][] = [];
+  for (const input = new JuteReader(chunk); !input.isAtEnd;) {
+    writes.push([input.string(), input.buffer()]);
+  }
+  return writes;
+}
+
+/** Encodes a batch. Each caller is written once, and later entries have only its index. */
+export class BatchEncoder {
+  readonly #out = new JuteWriter();
+  readonly #callers = new Map<string, number>();
+  #count = 0;
+
+  constructor(rules: number, timeMs: number) {
+    this.#out.int(rules).long(Math.floor(timeMs));
+  }
+
+  /** Returns false if the batch is full. The first entry always fits. */
+  add(entry: Command | EncodedRequest): boolean {
+    const out = this.#out;
+    const bytes = out.length + (entry.type === "request" ? entry.frame.length : 0);
+    if (this.#count === BATCH_ENTRIES_MAX || (this.#count > 0 && bytes > TXN_BYTES)) return false;
+    this.#count++;
+    if (entry.type !== "request") {
+      out.int(-1).string(JSON.stringify(entry));
+      return true;
+    }
+    const { text } = entry.caller;
+    const index = this.#callers.get(text);
+    out.int(index ?? this.#callers.size);
+    if (index === undefined) {
+      out.string(text);
+      this.#callers.set(text, this.#callers.size);
+    }
+    out.long(entry.session).long(entry.fence).buffer(entry.frame);
+    return true;
+  }
+
+  finish(): Buffer {
+    return this.#out.take();
+  }
+}
+
+/** @throws ZkDataError if the batch is malformed or needs a newer program. */
+export function decodeBatch(name: string, value: Uint8Array): Batch {
+  return decoding(Key.log + name, () => {
+    const input = new JuteReader(value);
+    checkRules(input.int());
+    const timeMs = input.long();
+    const callers: ZkCaller[] = [];
+    const entries: (Command | RequestEntry)[] = [];
+    while (!input.isAtEnd) {
+      const index = input.int();
+      if (index === callers.length) callers.push(new ZkCaller(JSON.parse(input.string())));
+      entries.push(index < 0 ? decodeCommand(input) : decodeRequest(input, callers[index]));
+    }
+    return { timeMs, entries };
+  });
+}
+
+/** Runs `decode`, and reports its exception as damage of `key`. @throws ZkDataError */
+export function decoding<T>(key: string, decode: () => T): T {
+  try {
+    return decode();
+  } catch (error) {
+    if (error instanceof ZkDataError) throw error;
+    throw damaged(`the key ${JSON.stringify(key)} is not understood (${(error as Error).message})`);
+  }
+}
+
+/** The error for keys that this program cannot have left as they are. */
+export function damaged(finding: string): ZkDataError {
+  return new ZkDataError(
+    `${finding}. Only skein zookeeper may write below --prefix; ` +
+      "revert other writes with `skeinctl undo`, or restore a backup",
+  );
+}
+
+function decodeCommand(input: JuteReader): Command {
+  const command = JSON.parse(input.string()) as Command;
+  if (!COMMAND_TYPES.has(command.type)) throw new Error("unknown command");
+  if (command.type === "settings") checkRules(command.rules ?? RULES_VERSION);
+  return command;
+}
+
+function decodeRequest(input: JuteReader, caller: ZkCaller): RequestEntry {
+  const session = input.long();
+  const fence = input.long();
+  const frame = new JuteReader(input.buffer()!);
+  // Only the connection needs the xid.
+  frame.int();
+  const request = decodeWrite(frame.int(), frame);
+  if (request === null) throw new Error("unknown request");
+  return { type: "request", session, fence, caller, request };
+}
+
+function checkRules(rules: number): void {
+  if (rules > RULES_VERSION) {
+    throw new ZkDataError(
+      `the data follows version ${rules} of the rules, and this program knows only version ` +
+        `${RULES_VERSION}; upgrade Skein on this host`,
+    );
+  }
+}
+
+function field(name: keyof NodeRecord, value: number, fallback = 0): string {
+  return value === fallback ? "" : `,"${name}":${value}`;
+}

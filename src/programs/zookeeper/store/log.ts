@@ -1,0 +1,171 @@
+// Applies batches to the state machine, and remembers what the last checkpoint lacks. No I/O.
+
+import { assert } from "../../../base/assert.ts";
+import { Queue } from "../../../base/queue.ts";
+import type { Outcome, ZkMachine } from "../state/machine.ts";
+import { BATCH_ENTRIES_MAX, type Checkpoint, decodeBatch, encodeNode } from "./formats.ts";
+import { Key, type Position } from "./formats.ts";
+
+/** Writers wait while the log is this long. A starting instance replays it in a few seconds. */
+export const LOG_MAX = { bytes: 32 * 1024 * 1024, batches: 32_768 } as const;
+
+/** A key of `log/`. */
+export interface StoredBatch {
+  readonly name: string;
+  readonly revision: number;
+  readonly value: Uint8Array;
+}
+
+/** What a new checkpoint has to store. It does not change when more batches are applied. */
+export interface Capture {
+  readonly checkpoint: Checkpoint;
+  /** See `Checkpoint.delta`. */
+  readonly covered: Record<string, number>;
+  /** Keys with their values, or null for a deletion. They are encoded while they are iterated. */
+  readonly writes: Iterable<[string, string | null]>;
+}
+
+/** A position, with the digest of the state there and the bytes of all batches up to it. */
+interface Mark extends Position {
+  readonly digest: number;
+  readonly totalBytes: number;
+}
+
+/** The log as one instance has applied it. After any exception, the state must be loaded again. */
+export class ZkLog {
+  readonly machine: ZkMachine;
+  readonly #base: number;
+  /** The position of the last checkpoint, followed by that of each later batch. */
+  readonly #marks = new Queue<Mark>();
+  /** For each instance with a batch after the checkpoint, the number of its last batch. */
+  readonly #numbers = new Map<string, number>();
+  /** What has changed since the checkpoint, with the revision of the last change. */
+  readonly #changedNodes = new Map<string, number>();
+  readonly #changedSessions = new Map<number, number>();
+  #isApplying = false;
+  readonly #captures: ((capture: Capture) => void)[] = [];
+
+  /** `machine` must have the state of `checkpoint`. */
+  constructor(machine: ZkMachine, { head, revision, batches, digest, base }: Checkpoint) {
+    this.machine = machine;
+    this.#base = base;
+    this.#marks.push({ head, revision, batches, digest, totalBytes: 0 });
+  }
+
+  /** The last batch that is applied completely. */
+  get position(): Position {
+    return this.#last;
+  }
+
+  /** The size of the batches that no checkpoint covers. */
+  get bytes(): number {
+    return this.#last.totalBytes - this.#marks.peek()!.totalBytes;
+  }
+
+  /** The length of the log as a fraction of `LOG_MAX`; 0 if a checkpoint covers all of it. */
+  get fullness(): number {
+    return Math.max(this.bytes / LOG_MAX.bytes, (this.#marks.size - 1) / LOG_MAX.batches);
+  }
+
+  /** The zxid of the first entry of a batch with this revision. */
+  zxidAt(revision: number): number {
+    return this.#base + revision * BATCH_ENTRIES_MAX;
+  }
+
+  /** Applies the next batch, one entry for each step. @throws Error if a batch was missed. */
+  *apply({ name, revision, value }: StoredBatch): Generator<Outcome, void> {
+    assert(!this.#isApplying, "batches are applied one at a time");
+    const { timeMs, entries } = decodeBatch(name, value);
+    const [instance, number] = splitName(name);
+    const last = this.#last;
+    const previous = this.#numbers.get(instance) ?? number - 1;
+    if (revision <= last.revision || number !== previous + 1) {
+      throw new Error(`the batch ${name} is out of order`);
+    }
+    this.#isApplying = true;
+    this.#numbers.set(instance, number);
+    let zxid = this.zxidAt(revision);
+    for (const entry of entries) {
+      const outcome = this.machine.apply(entry, { zxid: zxid++, timeMs, instance });
+      for (const { before } of outcome.changes) this.#changedNodes.set(before.path, revision);
+      if (outcome.session !== 0) this.#changedSessions.set(outcome.session, revision);
+      yield outcome;
+    }
+    this.#marks.push({
+      head: name,
+      revision,
+      batches: last.batches + 1,
+      digest: this.machine.digest,
+      totalBytes: last.totalBytes + value.length,
+    });
+    this.#isApplying = false;
+    this.#captures.pop()?.(this.#capture());
+  }
+
+  /** True if `position` is that of the last checkpoint, or of a batch that was applied since. */
+  includes({ head, revision, batches }: Position): boolean {
+    const mark = this.#markOf(batches);
+    return mark?.head === head && mark.revision === revision;
+  }
+
+  /** Forgets what a checkpoint covers. @throws Error if it is not one of this instance's states. */
+  cover(checkpoint: Checkpoint): void {
+    const mark = this.#markOf(checkpoint.batches);
+    if (!this.includes(checkpoint) || mark!.digest !== checkpoint.digest) {
+      throw new Error("the state of this instance differs from the checkpoint");
+    }
+    if (this.#marks.peek() === mark) return;
+    while (this.#marks.peek() !== mark) {
+      this.#marks.shift();
+      const [instance, number] = splitName(this.#marks.peek()!.head);
+      if (this.#numbers.get(instance) === number) this.#numbers.delete(instance);
+    }
+    forgetUpTo(this.#changedNodes, checkpoint.revision);
+    forgetUpTo(this.#changedSessions, checkpoint.revision);
+  }
+
+  /** Calls `done` now, or at the end of the batch that is being applied. */
+  capture(done: (capture: Capture) => void): void {
+    if (this.#isApplying) this.#captures.push(done);
+    else done(this.#capture());
+  }
+
+  get #last(): Mark {
+    return this.#marks.at(this.#marks.size - 1)!;
+  }
+
+  #markOf(batches: number): Mark | undefined {
+    const index = batches - this.#marks.peek()!.batches;
+    return index < 0 ? undefined : this.#marks.at(index);
+  }
+
+  #capture(): Capture {
+    const { tree, sessions, summary } = this.machine;
+    const { head, revision, batches, digest } = this.#last;
+    const paths = [...this.#changedNodes.keys()];
+    const records = paths.map((path) => tree.get(path)?.record);
+    const changed = [...this.#changedSessions.keys()].map((id) => [id, sessions.get(id)] as const);
+    function* writes(): Generator<[string, string | null]> {
+      for (const [id, session] of changed) {
+        yield [Key.sessions + id.toString(16), session ? JSON.stringify(session) : null];
+      }
+      for (const [at, record] of records.entries()) {
+        yield [Key.tree + paths[at], record ? encodeNode(record) : null];
+      }
+    }
+    return {
+      checkpoint: { ...summary, head, revision, batches, digest, base: this.#base },
+      covered: Object.fromEntries(this.#numbers),
+      writes: writes(),
+    };
+  }
+}
+
+function splitName(name: string): [instance: string, number: number] {
+  const [instance, number] = name.split("/");
+  return [instance, Number(number)];
+}
+
+function forgetUpTo<K>(changed: Map<K, number>, revision: number): void {
+  for (const [key, changedAt] of changed) if (changedAt <= revision) changed.delete(key);
+}

@@ -1,0 +1,179 @@
+// The composition root: the client port, and one instance after another behind it.
+
+import { AssertionError } from "../../base/assert.ts";
+import type { Client } from "../../client/index.ts";
+import { pause } from "../../client/transport/pause.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
+import { explain, LEASE_SECONDS, ZkInstance } from "./instance.ts";
+import { registerMetrics } from "./metrics.ts";
+import { ZkPort } from "./server/port.ts";
+import type { ZkPlatform, ZkSettings } from "./server/settings.ts";
+import { Key, ZkDataError } from "./store/formats.ts";
+import { StoreLink } from "./store/link.ts";
+import { load } from "./store/load.ts";
+
+/** The time for each step of a shutdown: last replies, last checkpoint, and the lease. */
+const STOP_STEP_MS = 3000;
+/** A change of the health is logged within this time. */
+const REPORT_MS = 1000;
+/** The rest of the memory limit is for requests, replies and uncollected garbage. */
+const TREE_FRACTION_MAX = 1 / 2;
+
+export interface ZooKeeperOptions {
+  readonly platform: ZkPlatform;
+  /** A client that has not made a call yet. */
+  readonly client: Client;
+  readonly prefix: string;
+  readonly settings: ZkSettings;
+  /** A new limit of the tree, for all instances. Without it, the logged limit stays. */
+  readonly treeBytesMax?: number | undefined;
+}
+
+/** `skein zookeeper`. It uses no clock or socket except those of its platform and its client. */
+export class ZooKeeperServer {
+  readonly port: ZkPort;
+  readonly #options: ZooKeeperOptions;
+  readonly #stopping = new AbortController();
+  #link: StoreLink | null = null;
+  #instance: ZkInstance | null = null;
+  #failure = "the tree is being loaded";
+  /** The number of instances that have served. */
+  #starts = 0;
+  #running: Promise<void> = Promise.resolve();
+
+  constructor(options: ZooKeeperOptions) {
+    const { platform, client, settings } = options;
+    this.#options = options;
+    this.port = new ZkPort(platform, settings, this);
+    registerMetrics(platform.metrics, this);
+    // A restore restarts all members, so one connection that stays open rules it out. Without
+    // such a connection, a revision may belong to another history, and the watch must not resume.
+    const connected = new Set<string>();
+    client.on("connected", ({ endpoint }) => void connected.add(endpoint));
+    client.on("disconnected", ({ endpoint }) => {
+      if (!connected.delete(endpoint) || connected.size > 0) return;
+      this.#link?.end(new Error("all connections to it were lost"));
+    });
+  }
+
+  /** The instance that serves; null while the tree is being loaded. */
+  get instance(): ZkInstance | null {
+    return this.#instance;
+  }
+
+  /** How often the tree had to be loaded again. */
+  get reloads(): number {
+    return Math.max(this.#starts - 1, 0);
+  }
+
+  /** Why reads are refused; null if they are served. */
+  unreadiness(): string | null {
+    if (this.#stopping.signal.aborted) return "the program is shutting down";
+    return this.#instance === null ? this.#failure : this.#instance.unreadiness;
+  }
+
+  /** Why reads or writes are refused; null if both are served. */
+  problem(): string | null {
+    return this.unreadiness() ?? this.#instance!.writeProblem;
+  }
+
+  /**
+   * Resolves when clients are served, for which it waits as long as the cluster is unavailable.
+   * @throws ZkDataError if the prefix cannot be served.
+   */
+  start(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#running = this.#run(resolve, reject);
+      void this.#reportHealth();
+    });
+  }
+
+  /** Answers the requests in flight, and closes all connections. Their sessions can move. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.port.drain(STOP_STEP_MS);
+    // If the link ends meanwhile, the next instance writes the checkpoint.
+    await this.#instance?.leave(STOP_STEP_MS).catch(() => {});
+    this.#link?.end(this.#stopping.signal.reason);
+    await this.#running;
+  }
+
+  async #run(onServing: () => void, onRefused: (error: Error) => void): Promise<void> {
+    const { platform, client, prefix } = this.#options;
+    const { signal } = this.#stopping;
+    for (let failures = 0; !signal.aborted; failures++) {
+      const link = (this.#link = new StoreLink(client.namespace(prefix), platform.clock));
+      link.signal.addEventListener("abort", () => {
+        if (this.#instance !== null) failures = 0;
+        this.#failure = `cannot follow the cluster: ${explain(link.signal.reason as Error)}`;
+        this.#instance = null;
+        this.port.serve(null);
+      });
+      await this.#runInstance(link, onServing).catch(link.end);
+      const reason: unknown = link.signal.reason;
+      if (reason instanceof AssertionError) throw reason;
+      const isDamaged = reason instanceof ZkDataError;
+      if (isDamaged && this.#starts === 0) return onRefused(reason);
+      const pauseMs = backoffMs(isDamaged ? "background" : "connection", failures);
+      await pause(client.platform, pauseMs, signal);
+    }
+  }
+
+  async #runInstance(link: StoreLink, onServing: () => void): Promise<void> {
+    const { platform, client, settings, treeBytesMax } = this.#options;
+    const isFirst = this.#starts === 0;
+    const loaded = await load(link, isFirst);
+    const { id: lease } = await client.lease.grant(LEASE_SECONDS, link.limits());
+    const instance = new ZkInstance({ platform, settings, link, loaded, lease });
+    try {
+      await instance.start(isFirst && treeBytesMax ? [{ type: "settings", treeBytesMax }] : []);
+      link.signal.throwIfAborted();
+      this.#starts++;
+      this.#instance = instance;
+      this.port.serve(instance.service);
+      const nodes = instance.log.machine.tree.size;
+      platform.logger.log("info", "loaded the tree", { instance: instance.id, nodes });
+      onServing();
+      if (isFirst) void this.#advise(link, instance);
+      await link.sleep(Infinity);
+    } catch (error) {
+      link.end(error);
+    }
+    if (!this.#stopping.signal.aborted) {
+      platform.logger.log("warn", "loading the tree again", { reason: this.#failure });
+    }
+    // If this fails, the lease ends by itself.
+    await client.lease.revoke(lease, { timeoutMs: STOP_STEP_MS }).catch(() => {});
+  }
+
+  async #advise(link: StoreLink, { log }: ZkInstance): Promise<void> {
+    const { logger, memory } = this.#options.platform;
+    const { treeBytesMax } = log.machine.settings;
+    if (treeBytesMax > memory.limitBytes * TREE_FRACTION_MAX) {
+      logger.log("warn", "a full tree would not fit the memory limit", {
+        treeBytesMax,
+        remedy: "Set --max-tree-bytes to at most half of the memory limit.",
+      });
+    }
+    // The API does not show the settings for compaction, only whether one has happened.
+    const first = link.store.kv.range(Key.head, { revision: 1, ...link.limits() });
+    if ((await first.catch(() => null)) === null) return;
+    logger.log("warn", "the cluster has never been compacted, and every write adds history", {
+      remedy: "Make sure that its members have --auto-compaction-retention.",
+    });
+  }
+
+  async #reportHealth(): Promise<void> {
+    const { platform, client } = this.#options;
+    const { signal } = this.#stopping;
+    for (let reported: string | null = null; ;) {
+      await pause(client.platform, REPORT_MS, signal);
+      if (signal.aborted) return;
+      const reason = this.problem();
+      if (reason === reported) continue;
+      if (reason === null) platform.logger.log("info", "serving all requests");
+      else platform.logger.log("warn", "not serving all requests", { reason });
+      reported = reason;
+    }
+  }
+}
