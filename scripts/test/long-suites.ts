@@ -162,6 +162,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isPartlyInCi: true,
   },
+  "backup-etcd": {
+    module: "test/integration/backup/etcd-suite.ts",
+    what: "skein backup of etcd with kills, compactions and restores; --only PATTERN, --events N",
+    inCi: true,
+    isPartlyInCi: true,
+  },
   campaign: {
     module: "test/integration/campaign/suite.ts",
     what: "clusters under load: leaders killed, members restarted and replaced; --members N",

@@ -407,7 +407,9 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     request: Uint8Array,
     options: CallOptions = {},
   ): AsyncIterableIterator<Uint8Array> {
-    return this.#rpc.stream({ path, policy: "read" }, request, options);
+    // A gRPC proxy ends a watch whose caller has closed its side of the stream.
+    const isOpen = path === METHODS.watch.path;
+    return this.#rpc.stream({ path, policy: "read", isOpen }, request, options);
   }
 
   /**

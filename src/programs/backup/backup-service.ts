@@ -3,7 +3,7 @@ import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
 import { type Backup, changesFiles, link, manifestFile, newBackupId } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
-import { addAnchor, relationOf, relationUpTo } from "./history.ts";
+import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
 import type { Member, Members, Session } from "./members.ts";
 import { Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
@@ -29,6 +29,9 @@ const CHECK_FLUSHES = 3;
 const LISTING_PAGE_FILES = 1000;
 /** The schedule follows the wall clock, which can jump, so it is read at least this often. */
 const SLEEP_MAX_MS = 60_000;
+const WATCH_LIMITS =
+  "A watch carries only keys. A restore takes users and roles from the last snapshot (see " +
+  "--snapshot-interval), and starts each lease that has keys again with its full TTL.";
 
 export interface BackupServiceOptions extends MonitorOptions {
   readonly members: Members;
@@ -50,7 +53,7 @@ interface Recording {
 /** A backup that the catalog does not list yet, and its recording. */
 interface StoredSnapshot {
   readonly backup: Backup;
-  readonly next: Recording | null;
+  readonly next: Recording;
 }
 
 /**
@@ -113,7 +116,8 @@ export class BackupService {
       for (const { recorder } of this.#recordings) recorder.stop();
     });
     const newest = this.#catalog.backups.at(-1);
-    if (newest?.hasChanges === true && this.#gap === null) {
+    if (newest?.hasChanges === false) this.#noteGap("it is a snapshot without changes");
+    if (newest !== undefined && this.#gap === null) {
       this.#current = this.#record(newest, null);
       const fields = { backup: newest.id, revision: newest.end.revision };
       this.#options.logger.log("info", "continuing the last backup", fields);
@@ -146,7 +150,9 @@ export class BackupService {
         else if (attempts > 0) await pause(backoffMs("connection", attempts), signal);
         const isStored = await this.#beginBackup();
         attempts = isStored ? 0 : attempts + 1;
-        if (isStored) await this.#hash();
+        // The keys of a watch have just been read.
+        if (isStored && this.#current?.recorder.backup.isWatched) this.#hashedMs = Date.now();
+        else if (isStored) await this.#hash();
         if (isStored && !this.#current?.recorder.gap) this.#downloads = 0;
         await this.#attempt("retention", () => this.#prune());
       } else if (hashInMs <= 0) await this.#hash();
@@ -214,9 +220,7 @@ export class BackupService {
       return snapshot && this.#store(session, member, snapshot, previous);
     });
     if (stored === null && withoutStream.length > 0) {
-      const loss = "A restore loses the writes since the last snapshot; see --snapshot-interval.";
-      const text = "etcd has no change stream; taking snapshots only";
-      logger.log("warn", text, { loss });
+      logger.log("info", "the cluster runs etcd; following a watch", { limits: WATCH_LIMITS });
       const store = async (session: Session, member: Member): Promise<StoredSnapshot> =>
         this.#store(session, member, await openEtcdSnapshot(session), previous);
       stored = await this.#onAnyMember("snapshot", store, withoutStream);
@@ -237,35 +241,32 @@ export class BackupService {
     snapshot: OpenSnapshot,
     previous: Backup | undefined,
   ): Promise<StoredSnapshot> {
-    const { repository, hashIntervalMs } = this.#options;
+    const { repository } = this.#options;
     const backup = newBackup(snapshot, this.#gap !== null);
     this.#catalog.begunId = backup.id;
     this.#downloads += 1;
     // Both read the log at once, because it could be purged before a large snapshot is stored.
-    const next = backup.hasChanges ? this.#record(backup, member) : null;
-    const relating = relationOf(session, previous, backup);
+    const next = this.#record(backup, member, snapshot.keys);
+    const relating = relationOf(session, previous, backup, this.#current?.recorder.received);
     relating.catch(() => {});
     try {
       const bytes = await storeSnapshot(repository, backup, snapshot.chunks, session.progressed);
       backup.storedBytes += bytes;
       this.monitor.writtenBytes.add(bytes);
       if (previous !== undefined) link(backup, previous, await relating);
-      if (backup.hasChanges && backup.start.checksum === 0) await addAnchor(session);
-      if (!backup.hasChanges && hashIntervalMs > 0) {
-        backup.fingerprint = await fetchHash(session, backup.start.revision);
-      }
-      const manifest: Backup = { ...backup, end: backup.start, runs: [] };
+      if (!backup.isWatched && backup.start.checksum === 0) await addAnchor(session);
+      const manifest: Backup = { ...backup, end: snapshot.end, runs: [] };
       await repository.write(manifestFile(backup), Buffer.from(JSON.stringify(manifest)));
       return { backup, next };
     } catch (error) {
-      next?.recorder.stop();
-      await next?.ended;
+      next.recorder.stop();
+      await next.ended;
       this.#catalog.begunId = null;
       throw error;
     }
   }
 
-  async #publish(backup: Backup, next: Recording | null): Promise<void> {
+  async #publish(backup: Backup, next: Recording): Promise<void> {
     const { signal } = this.#stopping;
     const previous = this.#current;
     [this.#current, this.#gap] = [next, null];
@@ -279,15 +280,21 @@ export class BackupService {
       await pause(backoffMs("snapshot", failures), signal);
     }
     this.#statusDue.wake();
-    if (next === null || backup.followsGap || backup.history === backup.id)
+    const wasWatched = previous?.recorder.backup.isWatched;
+    const hasLostStream = backup.isWatched && !wasWatched;
+    if (hasLostStream || backup.followsGap || backup.history === backup.id)
       previous?.recorder.stop();
-    else previous?.recorder.finishAt(backup.start.index);
+    else previous?.recorder.finishAt(wasWatched ? backup.start.revision : backup.start.index);
     await previous?.ended;
   }
 
-  #record(backup: Backup, source: Member | null): Recording {
+  #record(backup: Backup, source: Member | null, keys: OpenSnapshot["keys"] = null): Recording {
     const { monitor } = this;
-    const recorder = new Recorder({ ...this.#options, catalog: this.#catalog, monitor }, backup);
+    const recorder = new Recorder(
+      { ...this.#options, catalog: this.#catalog, monitor },
+      backup,
+      keys,
+    );
     const ended = recorder
       .run(source)
       .catch(this.#fail)
@@ -306,11 +313,20 @@ export class BackupService {
     const recorder = this.#current?.recorder;
     if (this.#options.hashIntervalMs === 0 || recorder === undefined) return;
     await this.#onAnyMember("hash", async (session) => {
+      if (recorder.backup.isWatched) return this.#compareKeys(session, recorder);
       const hash = await (recorder.backup.isSharded ? fetchKeyHash(session) : fetchHash(session));
       const relation = await relationUpTo(session, recorder.backup.clusterId, recorder.received, 0);
       if (hash !== null && relation === "same") recorder.addHash(hash);
     });
     this.#hashedMs = Date.now();
+  }
+
+  /** Finds events that a member's watch has lost, and a new history behind a proxy. */
+  async #compareKeys(session: Session, recorder: Recorder): Promise<void> {
+    const { received, backup } = recorder;
+    if ((await relationAt(session, backup.clusterId, received)) !== "other") return;
+    recorder.stop();
+    this.#noteGap(`the cluster differs from the backup at revision ${received.revision}`);
   }
 
   async #prune(): Promise<void> {
@@ -327,8 +343,8 @@ export class BackupService {
       await this.#statusDue.wait(STATUS_INTERVAL_MS, signal);
       if (signal.aborted) return;
       const newest = this.#catalog.saved;
-      // etcd has no console.
-      if (newest?.hasChanges !== true) continue;
+      // A backup of etcd writes nothing to the cluster.
+      if (newest?.hasChanges !== true || newest.isWatched) continue;
       const status = JSON.stringify({
         target: repository.target.location,
         time: new Date(newest.end.completeMs),
@@ -390,18 +406,19 @@ function retainedSinceMs({ retentionMs }: BackupServiceOptions): number {
 }
 
 function newBackup(snapshot: OpenSnapshot, followsGap: boolean): Backup {
-  const { clusterId, hasChanges, isSharded, start } = snapshot;
+  const { clusterId, isWatched, isSharded, start, end } = snapshot;
   const id = newBackupId(start.completeMs);
   const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [], hashes: [] };
   return {
     id,
     history: id,
     clusterId,
-    hasChanges,
+    hasChanges: true,
+    isWatched,
     isSharded,
     followsGap,
     start,
-    end: start,
+    end,
     ...empty,
   };
 }

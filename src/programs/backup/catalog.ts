@@ -24,8 +24,13 @@ export interface Backup {
   history: string;
   /** The id of the first backup that it is proven to continue. Older catalogs have none. */
   chain?: string;
-  /** False for a snapshot of etcd, which has no change stream. */
+  /** False only in older catalogs, for a snapshot of etcd that no watch follows. */
   readonly hasChanges: boolean;
+  /**
+   * True if the changes are from a watch, as for etcd. etcd does not tell the revision of a
+   * snapshot, so `start` is an upper bound, and `end` begins at a lower one.
+   */
+  readonly isWatched?: boolean;
   /** True if the changes are those of a sharded cluster. Its `hashes` are from Shards.KeyHash. */
   readonly isSharded?: boolean;
   /** True if the previous backup could not be continued. */
@@ -42,8 +47,17 @@ export interface Backup {
   storedBytes: number;
   /** What the cluster reported, for `backup verify`. */
   hashes: readonly SourceHash[];
-  /** Only without changes: a hash that the cluster reports again if it keeps its history. */
-  fingerprint?: SourceHash | null;
+}
+
+/** A revision, and the digest of all events from the beginning of the watch up to it. */
+export type HistoryMark = readonly [revision: number, digest: number];
+
+/** Identifies the history of a watch up to a point. */
+export interface WatchProof {
+  /** The digest of all keys, with their values, revisions, versions and leases. */
+  readonly keys: number;
+  /** Some recent revisions, in ascending order. The last one is the point's. */
+  readonly marks: readonly HistoryMark[];
 }
 
 /** The last entry with a request at or before a point. Its checksum is 0 if none is known. */
@@ -54,13 +68,15 @@ export type Relation = "same" | "other" | "unknown";
 
 /** A state of the cluster. Times are in ms since the Unix epoch. */
 export interface Point {
-  /** With `term` and `checksum`, the position in the log. All are 0 for etcd. */
+  /** With `term` and `checksum`, the position in the log. For a watch, it is the revision. */
   readonly index: number;
   readonly term: number;
   readonly checksum: number;
   /** Identifies the history. If it is absent, the position is the anchor. */
   readonly anchor?: Anchor;
-  /** A lower bound for etcd, and while the stream catches up; otherwise exact. */
+  /** Only for a watch. It is absent if a compaction came before the keys had been read. */
+  readonly proof?: WatchProof | undefined;
+  /** A lower bound while the stream catches up; otherwise exact. */
   readonly revision: number;
   /** The state has no change that was committed after this time. */
   readonly timeMs: number;
@@ -118,9 +134,13 @@ export function changesFiles(backup: Backup): string[] {
 /** True if `next` does not continue `previous`, although both record changes. */
 export function hasGap(previous: Backup, next: Backup): boolean {
   if (!previous.hasChanges || !next.hasChanges) return false;
-  return (
-    next.followsGap || previous.history !== next.history || previous.end.index < next.start.index
-  );
+  return next.followsGap || previous.history !== next.history || !reaches(previous, next);
+}
+
+/** True if `previous` has the changes up to the snapshot of `next`. */
+function reaches(previous: Backup, next: Backup): boolean {
+  const unit = previous.isWatched || next.isWatched ? "revision" : "index";
+  return previous.end[unit] >= next.start[unit];
 }
 
 /**

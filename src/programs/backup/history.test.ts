@@ -185,23 +185,14 @@ test("a snapshot continues a backup only if the same cluster's log leads to it",
     assert.equal(await relationOf(session, other, backupOf(6, 6)), "other");
 });
 
-test("snapshots of etcd are of one history unless a comparable hash contradicts that", async () => {
-  const known = { revision: 5, compactRevision: 3, hash: 1 };
-  const compacted = new EtcdError(
-    GrpcCode.outOfRange,
-    "etcdserver: mvcc: required revision has been compacted",
-  );
-  for (const [fingerprint, found, relation] of [
-    [known, known, "same"],
-    [known, { ...known, hash: 2 }, "other"],
-    [known, { ...known, compactRevision: 2 }, "other"],
-    [known, { compactRevision: 4, hash: 2 }, "same"],
-    [known, null, "same"],
-    [null, known, "same"],
-  ] as const) {
-    const { session } = member([], { hashKv: async () => found ?? Promise.reject(compacted) });
-    const previous = backupOf(5, 5, { hasChanges: false, fingerprint });
-    assert.equal(await relationOf(session, previous, backupOf(6, 6)), relation);
+test("nothing is proven without recorded changes, or after a return to etcd", async () => {
+  const { session } = member([batch(5), batch(6)]);
+  for (const [before, after] of [
+    [{ hasChanges: false }, {}],
+    [{}, { isWatched: true }],
+  ]) {
+    const previous = backupOf(1, 5, { end: POINT, ...before });
+    assert.equal(await relationOf(session, previous, backupOf(6, 6, after)), "unknown");
   }
 });
 

@@ -11,8 +11,8 @@ import { peekV2Method } from "../../proto/v2-request.ts";
 import { Cursor, readLength, readTag, skipField } from "../../proto/wire.ts";
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import type { Anchor, Backup, Point, Relation } from "./catalog.ts";
-import type { Session } from "./members.ts";
-import { fetchHash } from "./snapshot.ts";
+import { otherHistory, type Session } from "./members.ts";
+import { proveHistory } from "./watch/proof.ts";
 
 /** raftpb.EntryType of a request. */
 const NORMAL = 0;
@@ -22,8 +22,6 @@ const FEDERATION_TAG = 2045 * 8 + 2;
 const ANCHOR_TIMEOUT_MS = 1000;
 /** A member confirms its stream every second. After a longer time, it may have fallen behind. */
 const LIVE_MS = 1500;
-/** The words with which a member refuses a position of another history. */
-const OTHER_HISTORY = "the position is not in this cluster's history";
 
 /** What an error of `changesAfter` says about the history; null if it says nothing. */
 export function relationAfter(error: EtcdError): Relation | null {
@@ -101,33 +99,37 @@ export async function relationUpTo(
     }
     return "same";
   } catch (error) {
-    const relation = error instanceof EtcdError ? relationAfter(error) : null;
-    if (relation === null) throw error;
-    return relation;
+    return relationOrThrow(error);
   }
+}
+
+function relationOrThrow(error: unknown): Relation {
+  const relation = error instanceof EtcdError ? relationAfter(error) : null;
+  if (relation === null) throw error;
+  return relation;
+}
+
+/** Whether the member has the history of a watch up to `point`. @throws EtcdError */
+export function relationAt(session: Session, clusterId: string, point: Point): Promise<Relation> {
+  return proveHistory(session, clusterId, point).then(() => "same", relationOrThrow);
 }
 
 /**
  * How the snapshot `next`, which this member has sent, relates to `previous`. The two overlap, so
- * `previous` must be as it was before the snapshot was requested. @throws EtcdError
+ * `previous` must be as it was before the snapshot was requested. `latest` is a later point of
+ * `previous`, which is less likely to be compacted. @throws EtcdError
  */
 export async function relationOf(
   session: Session,
   previous: Backup | undefined,
   next: Backup,
+  latest?: Point,
 ): Promise<Relation> {
   if (previous?.clusterId !== next.clusterId) return "other";
   if (next.start.revision < previous.end.revision) return "other";
-  if (previous.hasChanges)
-    return relationUpTo(session, previous.clusterId, previous.end, next.start.index);
-  // Without a log, a hash is the only evidence, and it lasts until the next compaction. To doubt
-  // every snapshot after a compaction would end retention.
-  const { fingerprint } = previous;
-  const found = fingerprint && (await fetchHash(session, fingerprint.revision));
-  if (!fingerprint || !found || found.compactRevision > fingerprint.compactRevision) return "same";
-  const isSame =
-    found.compactRevision === fingerprint.compactRevision && found.hash === fingerprint.hash;
-  return isSame ? "same" : "other";
+  if (previous.isWatched) return relationAt(session, previous.clusterId, latest ?? previous.end);
+  if (!previous.hasChanges || next.isWatched) return "unknown";
+  return relationUpTo(session, previous.clusterId, previous.end, next.start.index);
 }
 
 /**
@@ -136,10 +138,6 @@ export async function relationOf(
  */
 export async function addAnchor({ client, signal }: Session): Promise<void> {
   await client.maintenance.alarmList({ signal, timeoutMs: ANCHOR_TIMEOUT_MS }).catch(() => {});
-}
-
-function otherHistory(reason: string): EtcdError {
-  return new EtcdError(GrpcCode.failedPrecondition, OTHER_HISTORY, reason);
 }
 
 function hasRequest({ type, data }: CommittedEntry): boolean {

@@ -14,6 +14,8 @@ export interface Session {
   readonly signal: AbortSignal;
   /** Reports progress, which makes a probe unnecessary. */
   readonly progressed: () => void;
+  /** Aborts the work if the connection ends. The next one could reach another history. */
+  readonly requireOneConnection: () => void;
 }
 
 /** A client of a single member, because a snapshot and a stream concern one member. */
@@ -25,6 +27,12 @@ export interface Member {
 /** The cheapest linearizable read. On a standby, it needs the primary. @throws EtcdError */
 export function confirmedRead({ client, signal }: Session, limit: { timeoutMs?: number } = {}) {
   return client.kv.range("skein", { countOnly: true, signal, ...limit });
+}
+
+/** The error with which a member of Skein refuses a position of another history. */
+export function otherHistory(reason: string): EtcdError {
+  const text = "the position is not in this cluster's history";
+  return new EtcdError(GrpcCode.failedPrecondition, text, reason);
 }
 
 /**
@@ -62,7 +70,11 @@ export class Members {
       progress += 1;
       this.#preferred = this.#members.indexOf(member);
     };
-    const session = { client: member.client, signal, progressed };
+    const { client } = member;
+    const onDisconnected = ({ reason }: { reason: string }): void =>
+      ending.abort(new EtcdError(GrpcCode.unavailable, "no connection to the member", reason));
+    const requireOneConnection = (): void => void client.on("disconnected", onDisconnected);
+    const session = { client, signal, progressed, requireOneConnection };
     void this.#untilUnusable(session, () => progress).then((error) => ending.abort(error));
     try {
       return await work(session);
@@ -70,6 +82,7 @@ export class Members {
       const { reason } = ending.signal;
       throw error instanceof EtcdError && reason instanceof EtcdError ? reason : error;
     } finally {
+      client.off("disconnected", onDisconnected);
       ending.abort();
     }
   }

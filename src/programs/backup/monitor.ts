@@ -69,8 +69,7 @@ export class Monitor {
 
   /** The age above which the newest backup is unhealthy. */
   get ageMaxMs(): number {
-    const { flushIntervalMs, snapshotIntervalMs } = this.#options;
-    if (this.#newest()?.hasChanges === false) return INTERVALS_MAX * snapshotIntervalMs;
+    const { flushIntervalMs } = this.#options;
     return Math.max(CONTINUOUS_AGE_MAX_MS, INTERVALS_MAX * flushIntervalMs);
   }
 

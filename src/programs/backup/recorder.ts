@@ -3,12 +3,14 @@ import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
 import { type Backup, changesFile, type Point, type SourceHash } from "./catalog.ts";
 import type { CatalogWriter } from "./catalog-writer.ts";
-import { anchorAfter, changesAfter, relationAfter, type TimedBatch } from "./history.ts";
-import type { Member, Members } from "./members.ts";
+import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
+import type { Member, Members, Session } from "./members.ts";
 import type { Monitor } from "./monitor.ts";
 import { encodeBatch, FILE_BYTES, type Repository } from "./repository.ts";
 import { TargetError } from "./target.ts";
 import { Wakeup } from "./wakeup.ts";
+import type { KeysDigest } from "./watch/digests.ts";
+import { type Step, watchAfter } from "./watch/follow.ts";
 
 /** Without changes, the catalog is saved this often, to record that there were none. */
 const IDLE_SAVE_MS = 10_000;
@@ -57,8 +59,11 @@ export class Recorder {
   /** When the last confirmation arrived, and the same for what is stored; monotonic. */
   #confirmedMs = performance.now();
   #storedMs = this.#confirmedMs;
+  #freshKeys: KeysDigest | null;
 
-  constructor(options: RecorderOptions, backup: Backup) {
+  /** `keys` is `OpenSnapshot.keys` of a new backup. */
+  constructor(options: RecorderOptions, backup: Backup, keys: KeysDigest | null) {
+    this.#freshKeys = keys;
     this.#options = options;
     this.backup = backup;
     this.#received = backup.end;
@@ -142,10 +147,9 @@ export class Recorder {
     const { signal } = this.#stopping;
     try {
       await members.attempt(member, signal, async (session) => {
-        const { clusterId } = this.backup;
-        for await (const batch of changesAfter(session, clusterId, this.#received, { isFresh })) {
-          this.#take(batch);
-          if (batch.position.index >= this.#finalIndex) return;
+        for await (const step of this.#steps(session, isFresh)) {
+          this.#take(step);
+          if (step.position.index >= this.#finalIndex) return;
           while (this.#batchBytes >= FILE_BYTES && !signal.aborted) {
             this.#flushDue.wake();
             await this.#hasCapacity.wait(backoffMs("stream", Infinity), signal);
@@ -163,13 +167,24 @@ export class Recorder {
     }
   }
 
-  #take(batch: TimedBatch): void {
-    const { entries, effects, position, header, appliedIndex, timeMs, completeMs } = batch;
+  async *#steps(session: Session, isFresh: boolean): AsyncGenerator<Step, void, undefined> {
+    const { clusterId, isWatched } = this.backup;
+    const keys = this.#freshKeys;
+    this.#freshKeys = null;
+    if (isWatched) return yield* watchAfter(session, clusterId, this.#received, keys);
+    for await (const batch of changesAfter(session, clusterId, this.#received, { isFresh })) {
+      const { entries, effects, header, appliedIndex } = batch;
+      const { index, term, checksum } = batch.position;
+      // A busy sharded member has applied more entries by the time it has fetched the effects.
+      const lastEffect = effects.findLast((effect) => effect.index <= index);
+      const revision = index === appliedIndex ? header.revision : (lastEffect?.revision ?? 0);
+      const anchor = anchorAfter(this.#received, entries);
+      yield { ...batch, revision, position: { index, term, checksum, anchor } };
+    }
+  }
+
+  #take({ entries, effects, revision, position, timeMs, isLive, completeMs }: Step): void {
     const before = this.#received;
-    const { index, term, checksum } = position;
-    // A busy sharded member has applied more entries by the time it has fetched the effects.
-    const lastEffect = effects.findLast((effect) => effect.index <= index);
-    const revision = index === appliedIndex ? header.revision : (lastEffect?.revision ?? 0);
     if (entries.length + effects.length > 0) {
       const encoded = encodeBatch({
         entries,
@@ -177,16 +192,13 @@ export class Recorder {
         revision,
         timeMs,
         completeMs: before.completeMs,
-        isLive: batch.isLive,
+        isLive,
       });
       this.#batches.push(encoded);
       this.#batchBytes += encoded.length;
     }
     this.#received = {
-      index,
-      term,
-      checksum,
-      anchor: anchorAfter(before, entries),
+      ...position,
       revision: Math.max(before.revision, revision),
       timeMs: entries.length > 0 ? timeMs : before.timeMs,
       completeMs: Math.max(before.completeMs, completeMs),

@@ -4,6 +4,7 @@ import { crc32c } from "../../base/crc32c.ts";
 import { type Backup, type Catalog, changesFile, manifestFile, type Point } from "./catalog.ts";
 import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { CATALOG_COPY, decodeBatches, type Repository } from "./repository.ts";
+import { proofAfter } from "./watch/digests.ts";
 
 /** Consecutive files of one run that no catalog lists. */
 interface Tail {
@@ -104,15 +105,16 @@ async function readTails(repository: Repository, backup: Backup): Promise<Tail[]
     const names: string[] = [];
     for (let at = listed + 1; present.has(changesFile(backup, runId, at)); at += 1)
       names.push(changesFile(backup, runId, at));
-    tails.push({ runId, listed, ...(await readEnds(repository, names)) });
+    tails.push({ runId, listed, ...(await readEnds(repository, backup, names)) });
   }
   return tails;
 }
 
 /** Stops before the first damaged file. */
-async function readEnds(repository: Repository, names: readonly string[]) {
+async function readEnds(repository: Repository, backup: Backup, names: readonly string[]) {
   const ends = new Map<number, Point>();
   let [after, revision, at] = [-1, 0, -1];
+  let proof: Point["proof"];
   try {
     for await (const [, content] of repository.readEach(names)) {
       const batches = [...decodeBatches(content)].filter(({ entries }) => entries.length > 0);
@@ -122,7 +124,9 @@ async function readEnds(repository: Repository, names: readonly string[]) {
       for (const batch of batches) revision = Math.max(revision, batch.revision);
       const { entries, timeMs, completeMs } = batches.at(-1)!;
       const { index, term, data } = entries.at(-1)!;
-      ends.set(at, { index, term, checksum: crc32c(data), revision, timeMs, completeMs });
+      const end = { index, term, checksum: crc32c(data), revision, timeMs, completeMs };
+      if (backup.isWatched) for (const batch of batches) proof = proofAfter(proof, batch.entries);
+      ends.set(at, proof === undefined ? end : { ...end, checksum: 0, proof });
     }
   } catch (error) {
     ifDamaged(error);

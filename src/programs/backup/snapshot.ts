@@ -6,6 +6,9 @@ import { type Backup, type Point, snapshotFile, type SourceHash } from "./catalo
 import { confirmedRead, type Session } from "./members.ts";
 import { FILE_BYTES, type Repository } from "./repository.ts";
 import { BackupError } from "./target.ts";
+import type { KeysDigest } from "./watch/digests.ts";
+import { isCompacted } from "./watch/events.ts";
+import { confirmedRevision, readKeysDigest } from "./watch/proof.ts";
 
 const DIGEST_BYTES = 32;
 /** A member hashes 8 GiB in a few minutes, also while it is busy. */
@@ -17,28 +20,19 @@ export class BadSnapshotError extends BackupError {
 }
 
 /** A snapshot that a member has begun to send. */
-export interface OpenSnapshot extends Pick<Backup, "clusterId" | "hasChanges" | "start"> {
+export interface OpenSnapshot extends Pick<Backup, "clusterId" | "start" | "end"> {
+  readonly isWatched: boolean;
+  /** For a watch, the digest at `end`. */
+  readonly keys: KeysDigest | null;
   readonly isSharded: boolean;
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
-/**
- * The member's HashKV at `revision`, where 0 is the newest. Null if that revision is compacted, or
- * if the member does not say which one is the newest, as etcd 3.5 does not. @throws EtcdError
- */
-export async function fetchHash(
-  { client, signal }: Session,
-  revision = 0,
-): Promise<SourceHash | null> {
-  try {
-    const reply = await client.maintenance.hashKv({ revision, signal, timeoutMs: HASH_TIMEOUT_MS });
-    const { hash, hashRevision, compactRevision } = reply;
-    const hashed = revision || hashRevision;
-    return hashed > 0 ? { revision: hashed, compactRevision, hash } : null;
-  } catch (error) {
-    if (error instanceof EtcdError && error.code === "Compacted") return null;
-    throw error;
-  }
+/** The member's HashKV. Null if the member does not name the revision, as etcd 3.5 does not. */
+export async function fetchHash({ client, signal }: Session): Promise<SourceHash | null> {
+  const reply = await client.maintenance.hashKv({ signal, timeoutMs: HASH_TIMEOUT_MS });
+  const { hash, hashRevision: revision, compactRevision } = reply;
+  return revision > 0 ? { revision, compactRevision, hash } : null;
 }
 
 /** The hash of a sharded cluster's current keys. @throws EtcdError */
@@ -57,7 +51,7 @@ export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot 
     });
     const { index, term, checksum } = position;
     const exact = { ...start, index, term, checksum, revision: header.revision, timeMs };
-    return { clusterId, hasChanges: true, isSharded, start: exact, chunks };
+    return { clusterId, isWatched: false, isSharded, start: exact, end: exact, keys: null, chunks };
   } catch (error) {
     if (error instanceof EtcdError && error.code === "Unimplemented") return null;
     throw error;
@@ -66,20 +60,25 @@ export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot 
 
 /** Begins a snapshot through etcd's API. @throws EtcdError */
 export async function openEtcdSnapshot(session: Session): Promise<OpenSnapshot> {
-  const { clusterId, start } = await confirmedState(session);
+  session.requireOneConnection();
+  const { clusterId, start: before } = await confirmedState(session);
+  // A snapshot that cannot be continued is better than none.
+  const keys = await readKeysDigest(session, before.revision).catch((error: unknown) => {
+    if (isCompacted(error)) return null;
+    throw error;
+  });
   const pieces = session.client.maintenance.snapshot({ signal: session.signal });
   const first = await pieces.next();
   async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
     if (first.done !== true) yield first.value.blob;
     for await (const { blob } of pieces) yield blob;
   }
-  return {
-    clusterId,
-    hasChanges: false,
-    isSharded: false,
-    start: { ...start, timeMs: Date.now() },
-    chunks: chunks(),
-  };
+  const revision = await confirmedRevision(session, clusterId, before.revision);
+  const start = { ...before, index: revision, revision, timeMs: Date.now() };
+  const marks = [[before.revision, 0] as const];
+  const proof = keys === null ? undefined : { keys: keys.value, marks };
+  const end = { ...start, index: before.revision, revision: before.revision, proof };
+  return { clusterId, isWatched: true, isSharded: false, start, end, keys, chunks: chunks() };
 }
 
 /** Makes a linearizable read, because a member that is cut off would send an old snapshot. */

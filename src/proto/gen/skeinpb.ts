@@ -2486,12 +2486,14 @@ export function encodeEffectToBytes(m: Effect): Uint8Array {
 export interface EffectData {
   changes: KeyChange[];
   ended: LeaseEnd[];
+  leases: LeaseTtl[];
 }
 
 export function createEffectData(): EffectData {
   return {
     changes: [],
     ended: [],
+    leases: [],
   };
 }
 
@@ -2526,6 +2528,14 @@ export function mergeEffectData(m: EffectData, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = createLeaseTtl();
+        m.leases.push(value);
+        mergeLeaseTtl(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2539,6 +2549,9 @@ export function sizeEffectData(m: EffectData): number {
   }
   for (const v of m.ended) {
     n += 1 + delimitedSize(sizeLeaseEnd(v));
+  }
+  for (const v of m.leases) {
+    n += 1 + delimitedSize(sizeLeaseTtl(v));
   }
   return n;
 }
@@ -2555,12 +2568,87 @@ export function encodeEffectData(m: EffectData, into: Uint8Array, start: number)
     at = writeVarint(sizeLeaseEnd(v), into, at);
     at = encodeLeaseEnd(v, into, at);
   }
+  for (const v of m.leases) {
+    into[at++] = 26;
+    at = writeVarint(sizeLeaseTtl(v), into, at);
+    at = encodeLeaseTtl(v, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeEffectDataToBytes(m: EffectData): Uint8Array {
   const into = new Uint8Array(sizeEffectData(m));
   encodeEffectData(m, into, 0);
+  return into;
+}
+
+/** skeinpb.LeaseTtl */
+export interface LeaseTtl {
+  lease: bigint;
+  ttl: number;
+}
+
+export function createLeaseTtl(): LeaseTtl {
+  return {
+    lease: 0n,
+    ttl: 0,
+  };
+}
+
+export function decodeLeaseTtl(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): LeaseTtl {
+  const m = createLeaseTtl();
+  const c = new Cursor(bytes, start, end);
+  mergeLeaseTtl(m, c);
+  return m;
+}
+
+export function mergeLeaseTtl(m: LeaseTtl, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.lease = readInt64(c);
+        break;
+      case 16:
+        m.ttl = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeLeaseTtl(m: LeaseTtl): number {
+  let n = 0;
+  if (m.lease !== 0n) {
+    n += 1 + varint64Size(m.lease);
+  }
+  if (m.ttl !== 0) {
+    n += 1 + varintSize(m.ttl);
+  }
+  return n;
+}
+
+export function encodeLeaseTtl(m: LeaseTtl, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.lease !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.lease, into, at);
+  }
+  if (m.ttl !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.ttl, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeLeaseTtlToBytes(m: LeaseTtl): Uint8Array {
+  const into = new Uint8Array(sizeLeaseTtl(m));
+  encodeLeaseTtl(m, into, 0);
   return into;
 }
 

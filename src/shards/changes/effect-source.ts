@@ -145,7 +145,7 @@ class Round {
       const changes = yield* this.#changesUpTo(revision, room);
       const isLast = this.#next === null || this.#next.revision > revision;
       if (isLast && this.#revision !== revision) throw this.#missing();
-      const data = encodeEffectDataToBytes({ changes, ended: isLast ? ended : [] });
+      const data = encodeEffectDataToBytes({ changes, ended: isLast ? ended : [], leases: [] });
       effects.push({ index, part: this.#part, revision, data });
       this.#part = isLast ? 0 : this.#part + 1;
       if (!isLast) break;

@@ -363,7 +363,7 @@ test("backups and restored directories are encrypted, and keys rotate", async (t
   }
 });
 
-test("against etcd it takes snapshots only, and says so", async (t) => {
+test("against etcd it follows a watch, says what that lacks, and writes nothing", async (t) => {
   if (needOracle(t, "etcd", "3.7") === undefined) return;
   const rig = new Rig(t);
   const cluster = await ProcessCluster.start(["etcd"]);
@@ -374,12 +374,8 @@ test("against etcd it takes snapshots only, and says so", async (t) => {
   await rig.start(endpoints, { snapshotIntervalMs: 200, statusKey: "status" });
   await rig.put(client, "a", "2");
   await rig.stop();
-  assert.match(rig.log, /no change stream; taking snapshots only/);
-  assert.match((await rig.utl("list")).out, /snapshot only/);
+  assert.match(rig.log, /following a watch.*users and roles/);
   assert.equal((await rig.utl("verify")).code, 0);
-  assert.match(await rig.failure("restore", "--to-revision=2"), /choose a snapshot of etcd/);
-  const expected = await stateOf(client);
-  await rig.restored(["--no-bump"], async (restored) =>
-    assert.deepEqual(await stateOf(restored), expected),
-  );
+  assert.equal((await stateOf(client)).revision, 3);
+  for (const revision of [2, 3]) await rig.assertRestores(await stateOf(client, revision));
 });

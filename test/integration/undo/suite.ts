@@ -196,11 +196,7 @@ async function runRounds(target: string, prng: Prng, rounds: number): Promise<vo
   await until("a first write", () => client.kv.put("a", "v"));
   const rig = target.endsWith("backup") ? new Rig({ after: (step) => stack.defer(step) }) : null;
   if (rig) rig.keyFile = rig.newKeyFile("key");
-  // etcd has no change stream, so its backups consist of snapshots.
-  await rig?.start(
-    [server.endpoint],
-    version === undefined ? {} : { snapshotIntervalMs: 200, retentionMs: 60_000 },
-  );
+  await rig?.start([server.endpoint]);
   for (let at = 0; at < rounds; at++) {
     const round = new Round(client, prng);
     const goal = await round.writeHistory();

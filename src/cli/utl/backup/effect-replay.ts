@@ -6,12 +6,15 @@ import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 
 /**
- * Applies the effects that a sharded cluster has sent, in place of their entries (ADR 0034).
+ * Applies the effects that a sharded cluster has sent, in place of their entries (ADR 0034), and
+ * those that were made from a watch (ADR 0064).
  *
  * Invariant: no part of an effect is applied before its entry, because a backup may end between
  * two parts.
  */
 export class EffectReplay {
+  /** The last granted TTL that a watch has recorded for each lease, in seconds. */
+  readonly ttls = new Map<bigint, number>();
   readonly #store: KvStore;
   readonly #lastRevision: number;
   /** By log index: all parts so far of each effect in the current batch. */
@@ -34,6 +37,18 @@ export class EffectReplay {
       if (parts?.length !== part) throw new BackupError(`entry ${index} lacks some of its changes`);
       parts.push(effect);
       this.#parts.set(index, parts);
+    }
+  }
+
+  /** Applies one revision of a watch. @throws BackupError */
+  applyRevision(main: number): void {
+    const parts = this.#parts.get(main);
+    if (parts === undefined) throw new BackupError(`revision ${main} lacks its changes`);
+    for (const { data } of parts) {
+      const { changes, leases } = decodeEffectData(data, 0, data.length);
+      for (const { sub, isTombstone, value } of changes)
+        this.#store.importChange({ main, sub, isTombstone }, value);
+      for (const { lease, ttl } of leases) this.ttls.set(lease, ttl);
     }
   }
 

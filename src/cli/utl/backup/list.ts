@@ -10,7 +10,8 @@ const MISSING_SHOWN_MAX = 10;
 
 function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
   const size = `${(storedBytes / 1e6).toFixed(1)} MB`;
-  if (!hasChanges) return [id, timeText(start.timeMs), "snapshot only", `${start.revision}+`, size];
+  if (!hasChanges || end.revision < start.revision)
+    return [id, timeText(start.timeMs), "snapshot only", `${end.revision}+`, size];
   const to = timeText(Math.max(start.timeMs, end.completeMs));
   return [id, timeText(start.timeMs), to, `${start.revision}-${end.revision}`, size];
 }
@@ -18,7 +19,8 @@ function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
 function gapRow(previous: Backup, next: Backup): string[] {
   const { end } = previous;
   const [first, last] = [end.revision + 1, next.start.revision - 1];
-  const isSame = previous.history === next.history && end.index <= next.start.index;
+  const unit = previous.isWatched || next.isWatched ? "revision" : "index";
+  const isSame = previous.history === next.history && end[unit] <= next.start[unit];
   const revisions = !isSame ? "new history" : first <= last ? `${first}-${last}` : "-";
   return ["gap", timeText(end.completeMs), timeText(next.start.timeMs), revisions, "-"];
 }

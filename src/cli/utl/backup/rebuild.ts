@@ -4,13 +4,28 @@ import { REVISION_BUMP } from "../../../federation/state.ts";
 import { type Backup, changesFiles, snapshotFiles } from "../../../programs/backup/catalog.ts";
 import {
   decodeBatches,
+  FILE_BYTES,
   type Repository,
   type StoredBatch,
 } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
+import { proofAfter } from "../../../programs/backup/watch/digests.ts";
+import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import type { ProgressBar } from "../../common/progress.ts";
 import type { World } from "../world.ts";
 import { Replay } from "./replay.ts";
+
+/** A compaction visits every key, so a replay makes one only after this many bytes of changes. */
+const COMPACT_BYTES = 4 * FILE_BYTES;
+
+/** Bounds of the time at which a change was committed, in ms since the Unix epoch. */
+export interface ChangeTime {
+  /** 0 if nothing is known, as for the history in a snapshot. */
+  readonly earliestMs: number;
+  readonly latestMs: number;
+  /** True if the backup received the change as it happened, so that `latestMs` is its time. */
+  readonly isLive: boolean;
+}
 
 /** Where to stop. Infinity in both fields means the end of the backup. */
 export interface Goal {
@@ -31,6 +46,15 @@ export interface Rebuild {
   readonly goal: Goal;
   /** The file to create. */
   readonly path: string;
+  /**
+   * True if the history is not needed. A watch has no compactions, so the file could otherwise
+   * outgrow the quota of the cluster.
+   */
+  readonly mayCompact?: boolean;
+  /** True if the keys are not to be compared with what the cluster reported. */
+  readonly skipsHashes?: boolean;
+  /** Called after the snapshot and after each entry. The replay ends when it returns false. */
+  readonly observe?: (store: KvStore, time: ChangeTime) => boolean;
 }
 
 /** The state in the file. */
@@ -43,6 +67,8 @@ export interface Rebuilt {
   readonly hasGap: boolean;
   /** The revisions at which its hash was compared with the cluster's. */
   readonly hashedRevisions: readonly number[];
+  /** The number of leases whose TTL the backup does not know. */
+  readonly guessedLeases: number;
 }
 
 /**
@@ -89,26 +115,39 @@ class ChangeReader {
   #completeMs: number;
   /** True if the first change that was left out is known to be later than the goal's time. */
   #isNextLater = false;
+  /** A watch begins before its snapshot, which already has the entries up to this one. */
+  readonly #snapshotIndex: number;
+  /** The entry `#index` of a watch, with the digest of the keys; empty until it is read. */
+  #lastEntry: StoredBatch["entries"] = [];
+  #uncommittedBytes = 0;
+  #uncompactedBytes = 0;
 
   constructor(work: Rebuild, replay: Replay) {
     this.#work = work;
     this.#replay = replay;
-    this.#unchecked = work.backup.hashes;
-    this.#index = work.backup.start.index;
+    this.#unchecked = work.skipsHashes ? [] : work.backup.hashes;
+    this.#index = work.backup.isWatched ? replay.store.currentRevision : work.backup.start.index;
+    this.#snapshotIndex = this.#index;
     this.#completeMs = work.backup.start.completeMs;
   }
 
   async run(): Promise<Rebuilt> {
     const { backup, goal } = this.#work;
     this.#checkHashes();
-    if (backup.hasChanges) this.#checkRevision(backup.start.revision, `${backup.id}'s snapshot`);
-    if (!this.#isAtGoal && (await this.#applyFiles())) {
-      if (this.#index !== backup.end.index) {
+    const { revision, timeMs } = backup.start;
+    const isWithinBound = backup.isWatched && this.#index <= revision;
+    if (backup.hasChanges && !isWithinBound)
+      this.#checkRevision(revision, `${backup.id}'s snapshot`);
+    const time = { earliestMs: 0, latestMs: timeMs, isLive: false };
+    if (this.#goesOn(time) && (await this.#applyFiles())) {
+      if (this.#index !== Math.max(backup.end.index, this.#snapshotIndex)) {
         throw new BackupError(`${backup.id} ends at entry ${this.#index}, not ${backup.end.index}`);
       }
       this.#completeMs = backup.end.completeMs;
     }
+    const guessedLeases = backup.isWatched ? this.#finishWatch() : 0;
     return {
+      guessedLeases,
       index: this.#index,
       revision: this.#replay.store.currentRevision,
       completeMs: this.#completeMs,
@@ -117,8 +156,34 @@ class ChangeReader {
     };
   }
 
-  get #isAtGoal(): boolean {
-    return this.#replay.store.currentRevision >= this.#work.goal.revision;
+  #goesOn(time: ChangeTime): boolean {
+    const { store } = this.#replay;
+    const { observe, goal } = this.#work;
+    return observe?.(store, time) !== false && store.currentRevision < goal.revision;
+  }
+
+  /** The recorded digest comes from reads of the cluster, so it checks the snapshot too. */
+  #finishWatch(): number {
+    const { end } = this.#work.backup;
+    const revision = this.#index;
+    const proof = proofAfter(revision === end.index ? end.proof : undefined, this.#lastEntry);
+    if (proof !== undefined && this.#work.skipsHashes !== true)
+      this.#compare(revision, this.#replay.keysDigest(revision), proof.keys);
+    return this.#replay.storeLeases();
+  }
+
+  /** The applier commits and compacts by itself, but the changes of a watch bypass it. */
+  #boundWatch(bytes: number): void {
+    const { store } = this.#replay;
+    this.#uncommittedBytes += bytes;
+    this.#uncompactedBytes += bytes;
+    if (this.#uncommittedBytes < FILE_BYTES) return;
+    if (this.#work.mayCompact && this.#uncompactedBytes >= COMPACT_BYTES) {
+      store.compact(store.currentRevision);
+      this.#uncompactedBytes = 0;
+    }
+    this.#replay.commit();
+    this.#uncommittedBytes = 0;
   }
 
   /** Resolves with false if the goal comes before the end. */
@@ -128,6 +193,7 @@ class ChangeReader {
     const revisions = Math.min(goal.revision, end.revision) - start.revision;
     for await (const [name, content] of repository.readEach(changesFiles(backup))) {
       if (!this.#applyFile(name, content)) return false;
+      if (backup.isWatched) this.#boundWatch(content.length);
       this.#replay.maintain();
       const done = this.#replay.store.currentRevision - start.revision;
       progress.show("applying changes", done, revisions);
@@ -136,6 +202,7 @@ class ChangeReader {
   }
 
   #applyFile(name: string, content: Buffer): boolean {
+    const { isWatched } = this.#work.backup;
     for (const batch of decodeBatches(content)) {
       const { entries, effects, revision, timeMs, completeMs } = batch;
       this.#completeMs = completeMs;
@@ -144,21 +211,27 @@ class ChangeReader {
         return false;
       }
       this.#replay.effects.beginBatch(effects);
+      const time = { earliestMs: completeMs, latestMs: timeMs, isLive: batch.isLive };
       for (const entry of entries) {
+        if (isWatched && entry.index <= this.#snapshotIndex) continue;
         if (entry.index !== this.#index + 1) {
           throw new BackupError(`${name} has entry ${entry.index} after entry ${this.#index}`);
         }
         this.#apply(entry);
         this.#index = entry.index;
         this.#checkHashes();
-        if (this.#isAtGoal) return false;
+        if (!this.#goesOn(time)) return false;
       }
-      if (revision !== 0) this.#checkRevision(revision, name);
+      if (revision !== 0 && !isWatched) this.#checkRevision(revision, name);
     }
     return true;
   }
 
   #apply(entry: StoredBatch["entries"][number]): void {
+    if (this.#work.backup.isWatched) {
+      this.#lastEntry = [entry];
+      return this.#replay.effects.applyRevision(entry.index);
+    }
     const { store } = this.#replay;
     const { revision } = this.#work.goal;
     const first = store.currentRevision;
@@ -186,15 +259,19 @@ class ChangeReader {
       const found = this.#work.backup.isSharded
         ? this.#replay.keyHash(each.revision)
         : this.#replay.hash(each.revision);
-      if (found !== each.hash) {
-        const hashes = `has the hash ${found}, but the cluster had ${each.hash}`;
-        throw new BackupError(
-          `at revision ${each.revision}, ${this.#work.backup.id} ${hashes}. A member may ` +
-            "have had wrong data. Restore another backup, or this one with --skip-hash-check",
-        );
-      }
+      this.#compare(each.revision, found, each.hash);
       this.#unchecked = this.#unchecked.filter((other) => other !== each);
-      this.#hashedRevisions.push(each.revision);
     }
+  }
+
+  #compare(revision: number, found: number, expected: number): void {
+    if (found !== expected) {
+      const hashes = `has the hash ${found}, but the cluster had ${expected}`;
+      throw new BackupError(
+        `at revision ${revision}, ${this.#work.backup.id} ${hashes}. A member may ` +
+          "have had wrong data. Restore another backup, or this one with --skip-hash-check",
+      );
+    }
+    this.#hashedRevisions.push(revision);
   }
 }

@@ -1,5 +1,5 @@
 import { assert } from "../../../base/assert.ts";
-import { newSpan } from "../../../base/span.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import type { Entry } from "../../../raft/types.ts";
 import { ReplayRouter } from "../../../federation/replay.ts";
 import { addToKeyHash } from "../../../shards/changes/key-hash.ts";
@@ -13,8 +13,12 @@ import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import type { BoltBackend } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
+import { addToDigest } from "../../../programs/backup/watch/digests.ts";
+import { decodeKeyValue } from "../../../proto/gen/mvccpb.ts";
+import { writeLease } from "../../../storage/schema/leases.ts";
 import type { World } from "../world.ts";
 import { EffectReplay } from "./effect-replay.ts";
+import { ttlToStore } from "./watch-replay.ts";
 
 /** Stored changes that one step of a compaction or hash handles. */
 const STEP_CHANGES = 10_000;
@@ -90,13 +94,46 @@ export class Replay implements Disposable {
 
   /** Shards.KeyHash at a revision that the store has. */
   keyHash(revision: number): number {
-    const [cursor, stored] = [this.store.newCursor(), newSpan()];
     let hash = 0;
+    for (const stored of this.#keysAt(revision)) hash = addToKeyHash(hash, stored);
+    return hash;
+  }
+
+  /** `WatchProof.keys` at a revision that the store has. */
+  keysDigest(revision: number): number {
+    let digest = 0;
+    for (const { bytes, start, end } of this.#keysAt(revision))
+      digest = addToDigest(digest, bytes.subarray(start, end));
+    return digest;
+  }
+
+  /**
+   * Ends the replay of a watch: stores the leases that the keys name, without which these keys
+   * would never expire. Returns the number of leases whose TTL is not known.
+   */
+  storeLeases(): number {
+    const ids = new Set<bigint>();
+    for (const { bytes, start, end } of this.#keysAt(this.store.currentRevision))
+      ids.add(decodeKeyValue(bytes, start, end).lease);
+    ids.delete(0n);
+    let guessed = 0;
+    for (const id of ids) {
+      const recorded = this.effects.ttls.get(id);
+      const ttl = ttlToStore(recorded, this.lessor.has(id));
+      if (ttl === null) continue;
+      writeLease(this.#backend, { id, ttl, remaining: 0 });
+      if (recorded === undefined) guessed += 1;
+    }
+    return guessed;
+  }
+
+  /** Each span is valid until the next one. */
+  *#keysAt(revision: number): Generator<ByteSpan, void, undefined> {
+    const [cursor, stored] = [this.store.newCursor(), newSpan()];
     for (cursor.open(allKeys(), revision); cursor.next();) {
       assert(this.store.readKeyValue(cursor, stored), "the revision is not compacted");
-      hash = addToKeyHash(hash, stored);
+      yield stored;
     }
-    return hash;
   }
 
   /** Writes the applied entries to the file. */

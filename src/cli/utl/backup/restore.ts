@@ -14,6 +14,7 @@ import {
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { END, type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
+import { watchNote } from "./watch-replay.ts";
 
 /** RFC 3339. The zone is required, because the hosts of a cluster may differ in theirs. */
 const TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
@@ -187,8 +188,18 @@ async function run(invocation: Invocation): Promise<number> {
       `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpRevision}`,
     );
   const progress = newProgress(world);
-  const checked = flags.flag("skip-hash-check") ? { ...backup, hashes: [] } : backup;
-  const work = { world, progress, repository, backup: checked, goal, destination, cluster };
+  const [skipsHashes, mayCompact] = [flags.flag("skip-hash-check"), bump !== null];
+  const work = {
+    world,
+    progress,
+    repository,
+    backup,
+    goal,
+    destination,
+    cluster,
+    skipsHashes,
+    mayCompact,
+  };
   const rebuilt = await restoreBackup({ ...work, restoreShards: sharded?.restore }).catch(
     (error: unknown) => {
       if (!(error instanceof DamagedBackupError)) throw error;
@@ -200,6 +211,7 @@ async function run(invocation: Invocation): Promise<number> {
   if (rebuilt.hasGap)
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
+  if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);

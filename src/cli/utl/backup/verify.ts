@@ -27,9 +27,10 @@ async function drill(world: World, repository: Repository, backup: Backup, dataD
   const cluster = () => clusterOf(crypto, { ...member, token: "drill" });
   try {
     const work = { world, progress, repository, backup, goal: END, destination, cluster };
-    const { revision, hashedRevisions } = await restoreBackup(work);
+    const { revision, hashedRevisions } = await restoreBackup({ ...work, mayCompact: true });
     const hashed = hashedRevisions.at(-1);
-    const hash = hashed === undefined ? "" : `, the cluster's hash matches at revision ${hashed}`;
+    const what = backup.isWatched ? "the recorded hash of the keys" : "the cluster's hash";
+    const hash = hashed === undefined ? "" : `, ${what} matches at revision ${hashed}`;
     return `restored revision ${revision}${hash}`;
   } finally {
     progress.end();
