@@ -83,8 +83,12 @@ function post(path: string, request: object, signal: AbortSignal | null, headers
 }
 
 /** Calls one of the console's own routes, which need no login. @throws ApiError */
-export async function consoleRoute<T>(name: string, method = "GET"): Promise<T> {
-  const response = await fetchOk(name, { method, signal: AbortSignal.timeout(TIMEOUT_MS) });
+export async function consoleRoute<T>(
+  name: string,
+  method = "GET",
+  body: string | null = null,
+): Promise<T> {
+  const response = await fetchOk(name, { method, body, signal: AbortSignal.timeout(TIMEOUT_MS) });
   return (await response.json().catch(networkError)) as T;
 }
 

@@ -8,6 +8,8 @@ export interface Server {
   /** The user of the calls that have no token. */
   readonly user?: string;
   readonly isReadOnly?: boolean;
+  /** True if it reads a backup, which has the times of changes. */
+  readonly hasTimes?: boolean;
   /** The name of the file that skeinctl reads instead of a cluster. */
   readonly snapshot?: string;
 }

@@ -1,10 +1,12 @@
 import { useState } from "preact/hooks";
 import { Code, hasCode } from "../api/gateway.ts";
 import { get, type Kv } from "../api/kv.ts";
+import { server } from "../api/server.ts";
 import { type Bytes, singleKey } from "../lib/bytes.ts";
 import { size, t } from "../lib/i18n.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Loaded, Table } from "../ui/parts.tsx";
+import { ChangeTime } from "./change-time.tsx";
 import { DeletionCount, useDeletions } from "./deleted.tsx";
 import { Diff, Value } from "./value.tsx";
 
@@ -60,11 +62,13 @@ function Versions({
       />
     </td>
   );
+  const hasTimes = server.value?.hasTimes === true;
+  const timeHead = hasTimes ? [t("Time")] : [];
   const [before, after] = [versions[pair.from]!.value, versions[pair.to]!.value];
   return (
     <>
       {pair.from === pair.to ? <Value value={after} /> : <Diff before={before} after={after} />}
-      <Table head={[t("From"), t("To"), t("Version"), t("Revision"), t("Size"), ""]}>
+      <Table head={[t("From"), t("To"), t("Version"), t("Revision"), ...timeHead, t("Size"), ""]}>
         {versions.map((kv, at) => (
           <tr>
             {radio("from", at, t("From version {version}", { version: kv.version }))}
@@ -78,6 +82,17 @@ function Versions({
                 </Badge>
               )}
             </td>
+            {hasTimes && (
+              <td>
+                <ChangeTime kv={kv} />
+                {kv.deletedAt && (
+                  <div>
+                    {t("Deleted at {revision}", { revision: String(kv.deletedAt) })}:{" "}
+                    <ChangeTime kv={{ key: kv.key, value: "", modRevision: kv.deletedAt }} />
+                  </div>
+                )}
+              </td>
+            )}
             <td class="nowrap">{size(kv.value.length)}</td>
             <td class="right">
               {kv.modRevision !== current?.modRevision && (

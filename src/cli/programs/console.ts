@@ -8,7 +8,7 @@ import { parseEndpoint } from "../../client/transport/endpoint.ts";
 import type { PoolOptions } from "../../client/transport/pool.ts";
 import { CONSOLE_PATH } from "../../edge/http/console.ts";
 import { ClusterAccess } from "../../programs/console/cluster-access.ts";
-import { ConsoleRoutes } from "../../programs/console/routes.ts";
+import { ConsoleRoutes, type ConsoleRoutesOptions } from "../../programs/console/routes.ts";
 import { behindSecretPath } from "../../programs/console/secret-path.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { FlagSet } from "../common/flags.ts";
@@ -28,6 +28,7 @@ export interface ConsoleSettings {
   readonly isReadOnly: boolean;
   /** The name of the file that `client` reads, if it reads no cluster. */
   readonly snapshot: string | undefined;
+  readonly findTime?: ConsoleRoutesOptions["findTime"];
   /** The text of `--memory-limit`. */
   readonly memoryLimit: string;
   /** Writes to standard output. The address must not reach a log. */
@@ -71,6 +72,7 @@ async function start(context: ProgramContext, settings: ConsoleSettings): Promis
     user: token === undefined ? (auth?.username ?? commonNameOf(tls)) : userOfJwt(token),
     token,
     isReadOnly,
+    findTime: settings.findTime,
     snapshot,
   });
   await new Promise((resolve) => {

@@ -13,6 +13,7 @@ import { NodeGzip } from "../../platform/node/gzip.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Code } from "../../rpc/rpc.ts";
 import { jsonReply, notFound } from "../../wire/http1/reply.ts";
+import { type FindTime, TIME_PATH, timeReply } from "./time-route.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
 import { READ_ONLY } from "./read-only.ts";
 
@@ -30,6 +31,8 @@ export interface ConsoleRoutesOptions {
   /** `--auth-jwt-token`. */
   readonly token: string | undefined;
   readonly isReadOnly: boolean;
+  /** Only with a backup. */
+  readonly findTime?: FindTime | undefined;
   /** The name of the snapshot file that stands in for the cluster. */
   readonly snapshot?: string | undefined;
 }
@@ -72,13 +75,17 @@ export class ConsoleRoutes {
     return this.#gateway.handle(request.target, { ...request, headers }, response, []);
   };
 
-  readonly #answer: ExchangeHandler = ({ request }) => {
+  readonly #answer: ExchangeHandler = (exchange) => {
+    const { request } = exchange;
+    const { findTime } = this.#options;
     const { target, method } = request;
     const { cluster, endpoints, user, isReadOnly, snapshot } = this.#options;
     if (target === LOGIN_PATH && method === "POST") return this.#loginReply();
     if (target === ACTIVITY_PATH && snapshot === undefined) return cluster.activity();
+    if (target === TIME_PATH && findTime) return timeReply(exchange, findTime);
     if (target === SERVER_PATH) {
-      return jsonReply(200, JSON.stringify({ endpoints, user, isReadOnly, snapshot }));
+      const hasTimes = findTime && true;
+      return jsonReply(200, JSON.stringify({ endpoints, hasTimes, user, isReadOnly, snapshot }));
     }
     if (!target.startsWith(CONSOLE_PATH)) return notFound();
     return consoleFile({ readAsset, gzip: new NodeGzip() }, request);

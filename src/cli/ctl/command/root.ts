@@ -19,6 +19,7 @@ const COMMANDS: readonly Command[] = [
   lazy("txn", async () => (await import("./txn.ts")).TXN),
   lazy("watch", async () => (await import("../watch/watch.ts")).WATCH),
   extension("diff", async () => (await import("../explore/diff.ts")).DIFF),
+  extension("changes", async () => (await import("../changes/changes.ts")).CHANGES),
   extension("history", async () => (await import("../explore/history.ts")).HISTORY),
   extension("tree", async () => (await import("../explore/tree.ts")).TREE),
   extension("undo", async () => (await import("../undo/undo.ts")).UNDO),

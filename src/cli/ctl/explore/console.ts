@@ -1,5 +1,6 @@
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { EtcdError } from "../../../client/index.ts";
+import { FROM_FLAGS } from "../changes/from-backup.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
@@ -18,10 +19,17 @@ async function runConsole(invocation: Invocation): Promise<number> {
       listenAddress: fromByteString(flags.text("listen-addr")),
       isReadOnly: flags.flag("read-only"),
       snapshot,
+      findTime: flags.changed("from") ? await timesOf(invocation) : undefined,
       memoryLimit: flags.text("memory-limit"),
       print: (text) => io.out(toByteString(text)),
     });
   });
+}
+
+async function timesOf(invocation: Invocation) {
+  const { asUtl } = await import("../maintenance/offline.ts");
+  const { openChangeTimes } = await import("../../utl/backup/list-changes.ts");
+  return asUtl(invocation, openChangeTimes);
 }
 
 /** Wrong endpoints, certificates and passwords fail as in every other command. */
@@ -60,6 +68,13 @@ export const CONSOLE: Command = {
       usage: "memory to stay within, as 512MiB; 0: what the system allows",
     },
     { name: "read-only", type: "bool", fallback: "false", usage: "refuse every change" },
+    {
+      name: "from",
+      type: "string",
+      fallback: "",
+      usage: "show times from this backup: directory, or s3://BUCKET/PREFIX",
+    },
+    ...FROM_FLAGS.filter(({ name }) => name.startsWith("backup-key-")),
     ...SNAPSHOT_FLAGS,
   ],
   run: runConsole,

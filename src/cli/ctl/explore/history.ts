@@ -1,11 +1,15 @@
 // `history` replays a watch, the only API that also reports deletions and a key's earlier lives.
-import { type Client, WatchCompactedError, type WatchEvent } from "../../../client/index.ts";
+import { type Client, WatchCompactedError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { ProgressBar } from "../../common/progress.ts";
+import { ALWAYS } from "../../utl/backup/span.ts";
+import { type Change, changesInBackup, FROM_FLAGS, readsBackup } from "../changes/from-backup.ts";
+import { timeFields, timeWord } from "../changes/times.ts";
+import { applyEnvironment } from "../command/environment.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { keyValue } from "../print/json.ts";
+import { keyValue, object } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "./values.ts";
@@ -16,8 +20,6 @@ import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
  * watcher has caught up. They catch up every 100 ms.
  */
 const PROGRESS_DELAY_MS = 300;
-
-type Change = Pick<WatchEvent, "type" | "kv">;
 
 /** The changes of `key` from `startRevision` to `endRevision`. */
 interface Replay {
@@ -52,18 +54,48 @@ async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
   }
 }
 
-function lineOf({ type, kv }: Change, isJson: boolean, values: ValuePrinter): string {
-  if (isJson) return `{"type":"${type.toUpperCase()}","kv":${keyValue(kv)}}\n`;
-  if (type === "delete") return `${kv.modRevision} DELETE\n`;
+function lineOf({ type, kv, time }: Change, isJson: boolean, values: ValuePrinter): string {
+  if (isJson) {
+    const name = `"${type.toUpperCase()}"`;
+    return `${object([["type", name], ["kv", keyValue(kv)], ...timeFields(time)])}\n`;
+  }
+  const when = `${time ? `${timeWord(time)} ` : ""}${kv.modRevision}`;
+  if (type === "delete") return `${when} DELETE\n`;
   const lease = kv.lease === 0n ? "" : ` lease=${kv.lease.toString(16)}`;
   const value = values.inline({ value: byteText(kv.value) });
-  return `${kv.modRevision} PUT ${value} version=${kv.version}${lease}\n`;
+  return `${when} PUT ${value} version=${kv.version}${lease}\n`;
 }
 
-async function printHistory({ args, flags, io }: Invocation, session: Session): Promise<number> {
+/** Prints each change, and how its Kubernetes object differs from the one before. */
+function printerOf({ flags, io }: Invocation): (change: Change) => void {
+  const [isJson, values] = [wantsJson(flags), new ValuePrinter(flags)];
+  let before: { value: string } | undefined;
+  return (change) => {
+    io.out(lineOf(change, isJson, values));
+    const after = change.type === "put" ? { value: byteText(change.kv.value) } : undefined;
+    if (!isJson && after !== undefined) io.out(values.changes(before, after));
+    before = after;
+  };
+}
+
+async function printFromBackup(invocation: Invocation): Promise<number> {
+  const { args, flags, io } = invocation;
+  applyEnvironment(flags, io);
+  const span = { ...ALWAYS, fromRevision: boundedFlag(flags, "rev", 0) };
+  await changesInBackup(
+    invocation,
+    span,
+    (key) => byteText(key) === args[0],
+    printerOf(invocation),
+  );
+  return Exit.ok;
+}
+
+async function printHistory(invocation: Invocation, session: Session): Promise<number> {
+  const { args, flags, io } = invocation;
   const { timeoutMs } = session;
   const key = rawBytes(args[0]!);
-  const isJson = wantsJson(flags);
+  const printChange = printerOf(invocation);
   const fromRevision = Math.max(1, boundedFlag(flags, "rev", 0));
   const client = await session.client();
   const { header, kvs } = await client.kv.range(key, { keysOnly: true, timeoutMs });
@@ -72,15 +104,10 @@ async function printHistory({ args, flags, io }: Invocation, session: Session): 
     endsWithEvent: kvs.length > 0,
   };
   const progress = new ProgressBar(io);
-  const values = new ValuePrinter(flags);
   let printed = 0;
-  let before: { value: string } | undefined;
   const print = (change: Change): void => {
     progress.end();
-    io.out(lineOf(change, isJson, values));
-    const after = change.type === "put" ? { value: byteText(change.kv.value) } : undefined;
-    if (!isJson && after !== undefined) io.out(values.changes(before, after));
-    before = after;
+    printChange(change);
     printed = change.kv.modRevision;
   };
   const printFrom = async (startRevision: number): Promise<void> => {
@@ -111,10 +138,12 @@ export const HISTORY: Command = {
   flags: [
     { name: "rev", type: "int64", fallback: "0", usage: "begin at this revision" },
     SHOW_SECRETS_FLAG,
+    ...FROM_FLAGS,
     ...SNAPSHOT_FLAGS,
   ],
   run: (invocation) => {
     if (invocation.args.length !== 1) throw new ToolError(Exit.badArgs, "history takes one key");
+    if (readsBackup(invocation.flags)) return printFromBackup(invocation);
     return withSession(invocation, (session) =>
       withErrorTexts(() => printHistory(invocation, session)),
     );

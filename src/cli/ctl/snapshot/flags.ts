@@ -20,7 +20,8 @@ export function checkSnapshotFlag(flags: FlagSet): void {
   if (!flags.changed("snapshot") || flags.specs.includes(SNAPSHOT_FLAG)) return;
   throw new ToolError(
     Exit.badArgs,
-    "a snapshot file is read-only: --snapshot works with get, tree, history, diff, doctor and " +
-      "console. To copy keys from the file into a cluster, use undo --from FILE.",
+    "a snapshot file is read-only: --snapshot works with get, tree, history, changes, diff, " +
+      "doctor and console. To copy keys from the file into a cluster, " +
+      "use undo --from FILE.",
   );
 }

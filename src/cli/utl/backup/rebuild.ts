@@ -2,6 +2,7 @@
 
 import { REVISION_BUMP } from "../../../federation/state.ts";
 import { type Backup, changesFiles, snapshotFiles } from "../../../programs/backup/catalog.ts";
+import type { ChangeTime } from "../../../programs/backup/change-time.ts";
 import {
   decodeBatches,
   FILE_BYTES,
@@ -17,15 +18,6 @@ import { Replay } from "./replay.ts";
 
 /** A compaction visits every key, so a replay makes one only after this many bytes of changes. */
 const COMPACT_BYTES = 4 * FILE_BYTES;
-
-/** Bounds of the time at which a change was committed, in ms since the Unix epoch. */
-export interface ChangeTime {
-  /** 0 if nothing is known, as for the history in a snapshot. */
-  readonly earliestMs: number;
-  readonly latestMs: number;
-  /** True if the backup received the change as it happened, so that `latestMs` is its time. */
-  readonly isLive: boolean;
-}
 
 /** Where to stop. Infinity in both fields means the end of the backup. */
 export interface Goal {

@@ -25,11 +25,13 @@ export interface Source {
   readonly revisionMax: number;
 }
 
-/** @throws BackupError */
-export async function openSource({ flags, world }: Invocation): Promise<Source> {
+/** `id` selects one backup, or all if it is empty. @throws BackupError */
+export async function openSource(
+  { flags, world }: Invocation,
+  id = textFlag(flags, "backup"),
+): Promise<Source> {
   const flag = (name: string): string => textFlag(flags, name);
   const repository = await openRepository(flag("from"), flag, world.env);
-  const id = flag("backup");
   const all = (await repository.readCatalog())?.backups ?? [];
   const backups = all.filter((backup) => id === "" || backup.id === id);
   const revisionMax = all.reduce((max, { end }) => Math.max(max, end.revision), 0);
