@@ -87,3 +87,12 @@ export class ConcurrentWrites {
     this.#wake();
   }
 }
+
+/** What `applyUndo` needs to know about the writes of other clients. */
+export type ChangedKeys = Pick<ConcurrentWrites, "keys" | "add" | "check" | "except">;
+
+/** For an undo that only creates. It promises nothing about other keys, so it needs no watch. */
+export function unwatchedKeys(): ChangedKeys {
+  const keys = new Set<Bytes>();
+  return { keys, add: (key) => void keys.add(key), check: () => {}, except: (_, commit) => commit() };
+}

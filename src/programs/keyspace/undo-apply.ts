@@ -60,13 +60,13 @@ class UndoWriter {
   }
 
   async run(): Promise<UndoResult> {
-    const { store, keys, concurrent } = this.#plan;
+    const { store, keys, concurrent, onlyCreates } = this.#plan;
     try {
       const revision = await store.revision(keys.start || "\0");
       if (revision < this.#plan.revision) {
         throw new Error("the cluster was restored or replaced after the preview");
       }
-      if (revision > this.#plan.revision) await store.syncWatch?.(revision);
+      if (revision > this.#plan.revision && !onlyCreates) await store.syncWatch?.(revision);
       this.#observer.onStart(revision);
       for await (const batch of this.#batches()) await this.#write(batch);
       concurrent.check();
@@ -78,18 +78,21 @@ class UndoWriter {
   }
 
   async *#batches(): AsyncGenerator<Change[]> {
-    let [batch, bytes] = [[] as Change[], 0];
+    const batch: Change[] = [];
+    let bytes = 0;
     for await (const change of this.#plan.changes()) {
       if (change.kind === "leaseGone") {
         this.#skip(change.key, "leaseGone");
         continue;
       }
-      if (batch.length === this.#plan.txnOps || bytes + txnBytesOf(change) > TXN_BYTES_MAX) {
-        yield batch;
-        [batch, bytes] = [[], 0];
-      }
       batch.push(change);
       bytes += txnBytesOf(change);
+      while (batch.length > this.#plan.txnOps || (bytes > TXN_BYTES_MAX && batch.length > 1)) {
+        // Changes that belong together move to the next transaction, unless they fill this one.
+        const lastStart = batch.findLastIndex(({ joinsPrevious }) => !joinsPrevious);
+        yield batch.splice(0, lastStart > 0 ? lastStart : batch.length - 1);
+        bytes = batch.reduce((sum, each) => sum + txnBytesOf(each), 0);
+      }
     }
     yield batch;
   }

@@ -1,7 +1,7 @@
 // The first half of an undo: which writes lead from the current keys to the past ones.
 
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
-import { ConcurrentWrites } from "./concurrent-writes.ts";
+import { type ChangedKeys, ConcurrentWrites, unwatchedKeys } from "./concurrent-writes.ts";
 import { byKey, join } from "./scan.ts";
 import type { KeyRange, Kv, Store, Write } from "./store.ts";
 
@@ -24,6 +24,8 @@ const KNOWN_LEASES_MAX = 10_000;
 export interface Change extends Write {
   readonly kind: "create" | "update" | "delete" | "leaseGone";
   readonly current: Kv | undefined;
+  /** True if it should be in the same transaction as the change before it. */
+  readonly joinsPrevious?: boolean;
 }
 
 export interface UndoOptions {
@@ -33,12 +35,16 @@ export interface UndoOptions {
   readonly past: () => Iterable<Kv> | AsyncIterable<Kv>;
   /** True if `past` is from another history, where a lease id means a different lease. */
   readonly isForeign?: boolean;
+  /** Leaves every key that exists as it is. */
+  readonly onlyCreates?: boolean;
   /** Stops the work. The caller must abort it in the end, because a plan holds a watch. */
   readonly signal: AbortSignal;
 }
 
+type UndoTarget = Omit<UndoOptions, "past">;
+
 /** What the user is asked to confirm. */
-export interface UndoPlan extends UndoOptions {
+export interface UndoPlan extends UndoTarget {
   /** The revision that `past` was compared with. */
   readonly revision: number;
   readonly counts: Readonly<Record<Change["kind"], number>>;
@@ -50,7 +56,7 @@ export interface UndoPlan extends UndoOptions {
   readonly isAtomic: boolean;
   /** A number of operations that the server accepts in one transaction. */
   readonly txnOps: number;
-  readonly concurrent: ConcurrentWrites;
+  readonly concurrent: ChangedKeys;
   /** The changes of the preview. A large plan reads them again, at the same revisions. */
   readonly changes: () => Iterable<Change> | AsyncIterable<Change>;
 }
@@ -76,6 +82,7 @@ async function* changesAt(options: UndoOptions, revision: number): AsyncGenerato
   };
   for await (const [past, current] of join(options.past(), store.scan(keys, revision), byKey)) {
     signal.throwIfAborted();
+    if (options.onlyCreates && current !== undefined) continue;
     if (past?.value === current?.value && past?.lease === current?.lease) continue;
     let kind: Change["kind"] = current === undefined ? "create" : "update";
     if (past === undefined) kind = "delete";
@@ -87,7 +94,7 @@ async function* changesAt(options: UndoOptions, revision: number): AsyncGenerato
 }
 
 /** No call reports --max-txn-ops, but a transaction that only compares is subject to it too. */
-async function acceptedOps({ store, keys }: UndoOptions, wanted: number): Promise<number> {
+async function acceptedOps({ store, keys }: UndoTarget, wanted: number): Promise<number> {
   const expected = { key: keys.start || "\0", modRevision: 0 };
   for (let ops = wanted; ops > 1; ops = ops > TXN_OPS_DEFAULT ? TXN_OPS_DEFAULT : ops >> 1) {
     try {
@@ -107,17 +114,26 @@ async function acceptedOps({ store, keys }: UndoOptions, wanted: number): Promis
  * Passes each change to `preview`, in key order, and writes nothing.
  * @throws the errors of the store and of `past`, and the signal's reason.
  */
-export async function planUndo(
+export function planUndo(
   options: UndoOptions,
+  preview: (change: Change) => void,
+): Promise<UndoPlan> {
+  return planChanges(options, (revision) => changesAt(options, revision), preview);
+}
+
+/** As `planUndo`, for changes that the caller chooses and orders. `read` may be called twice. */
+export async function planChanges(
+  options: UndoTarget,
+  read: (revision: number) => Iterable<Change> | AsyncIterable<Change>,
   preview: (change: Change) => void,
 ): Promise<UndoPlan> {
   const { store, keys, signal } = options;
   const revision = await store.revision(keys.start || "\0");
-  const concurrent = new ConcurrentWrites(store, keys, revision, signal);
+  const concurrent = options.onlyCreates ? unwatchedKeys() : new ConcurrentWrites(store, keys, revision, signal);
   const counts = { create: 0, update: 0, delete: 0, leaseGone: 0 };
   let kept: Change[] | null = [];
   let [keptBytes, txnBytes, leased] = [0, 0, 0];
-  for await (const change of changesAt(options, revision)) {
+  for await (const change of read(revision)) {
     preview(change);
     counts[change.kind]++;
     if (change.kind !== "leaseGone") {
@@ -131,7 +147,7 @@ export async function planUndo(
   const writes = counts.create + counts.update + counts.delete;
   const txnOps = await acceptedOps(options, Math.min(writes, TXN_OPS_MAX));
   const isAtomic = writes <= 1 || (writes <= txnOps && txnBytes <= TXN_BYTES_MAX);
-  const changes = () => kept ?? changesAt(options, revision);
+  const changes = () => kept ?? read(revision);
   return { ...options, revision, counts, writes, leased, isAtomic, txnOps, concurrent, changes };
 }
 

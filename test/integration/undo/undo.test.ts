@@ -5,7 +5,7 @@ import { readdirSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { parseAllDocuments } from "yaml";
 import { startMember } from "../../../src/embed/embedded-member.ts";
-import { pod, secret } from "../../../src/programs/keyspace/testing/objects.ts";
+import { json, pod, secret, TERMINATING } from "../../../src/programs/keyspace/testing/objects.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
@@ -186,14 +186,14 @@ test("a backup of any cluster of a federation serves for an undo at any other", 
 
 test("get -w yaml decodes objects, and no command shows a Secret unasked", async (t) => {
   const { client, expect } = await afterMistake(t);
-  const json = '{"apiVersion":"v1","kind":"Secret","stringData":{"a":"hunter"}}';
+  const manifest = '{"apiVersion":"v1","kind":"Secret","stringData":{"a":"hunter"}}';
   const values = [
     pod("web", "on"),
     "plain",
     "\xff",
     secret("hunter"),
     secret("hunter2").slice(0, -1),
-    json,
+    manifest,
   ];
   for (const [at, value] of values.entries())
     await client.kv.put(`p/${at}`, Buffer.from(value, "latin1"));
@@ -211,4 +211,22 @@ test("get -w yaml decodes objects, and no command shows a Secret unasked", async
     await client.kv.put("q", value);
     await expect("get q -w yaml", 0, /value: !!binary/);
   }
+});
+
+test("a namespace comes back from the backup that has the beginning of its deletion", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints, expect } = await afterMistake(t);
+  const [{ kv }, key] = [client, "/registry/namespaces/shop"];
+  await kv.put(key, json("n"));
+  await rig.start(endpoints);
+  await kv.put("/registry/secrets/shop/db", secret("hunter"));
+  await kv.put(key, json("n", TERMINATING));
+  await kv.delete("/registry/", { prefix: true });
+  await kv.compact((await kv.put("a", "")).header.revision);
+  await rig.put(client, "b");
+  await rig.stop();
+  const from = `--from ${rig.location} --yes`;
+  await expect(`undo --namespace shop ${from}`, 0, /Put back 2 keys/);
+  await expect(`undo --namespace shop ${from}`, 0, /Nothing to undo/);
+  await expect(`undo --namespace other ${from}`, 1, /the backup has no active namespace other/);
 });

@@ -31,7 +31,8 @@ interface Replay {
   readonly endsWithEvent: boolean;
 }
 
-async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
+/** Yields the changes, oldest first. @throws WatchCompactedError, EtcdError. */
+export async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
   const { client, key, startRevision, endRevision, endsWithEvent } = wanted;
   if (startRevision > endRevision) return;
   const over = new AbortController();

@@ -1,3 +1,5 @@
+import { statSync } from "node:fs";
+import { fromByteString } from "../../../base/go/go-text.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
@@ -14,6 +16,15 @@ export const SNAPSHOT_FLAGS: readonly FlagSpec[] = [SNAPSHOT_FLAG, ...KEY_FLAGS]
 
 /** The root command's copy of the flag, which lets it stand before the name of a command. */
 export const LEADING_SNAPSHOT_FLAG: FlagSpec = { ...SNAPSHOT_FLAG };
+
+/** Whether `path`, a byte string, is a regular file. Null if it cannot be examined. */
+export function isFile(path: string): boolean | null {
+  try {
+    return statSync(fromByteString(path)).isFile();
+  } catch {
+    return null;
+  }
+}
 
 /** A command that ignored `--snapshot` would act on the cluster instead. @throws ToolError */
 export function checkSnapshotFlag(flags: FlagSet): void {

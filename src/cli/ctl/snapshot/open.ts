@@ -1,21 +1,12 @@
 // Load this module with `import()`: it brings the storage engine.
 
-import { statSync } from "node:fs";
 import { fromByteString } from "../../../base/go/go-text.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { worldWithKeys } from "../../utl/keys.ts";
 import { SnapshotFile } from "../../utl/snapshot-reader.ts";
 import type { Invocation } from "../io.ts";
 import { asUtl } from "../maintenance/offline.ts";
-
-/** Whether `path`, a byte string, is a regular file. Null if it cannot be examined. */
-export function isFile(path: string): boolean | null {
-  try {
-    return statSync(fromByteString(path)).isFile();
-  } catch {
-    return null;
-  }
-}
+import { isFile } from "./flags.ts";
 
 /**
  * Opens and verifies the file at `path`, a byte string. The command must have `KEY_FLAGS`.

@@ -1,11 +1,13 @@
 // The command line of an undo. `programs/keyspace` plans and applies it.
 
 import { EtcdError, prefixEnd } from "../../../client/index.ts";
+import { NamespaceError } from "../../../programs/keyspace/namespace/deletion.ts";
 import type { KeyRange } from "../../../programs/keyspace/store.ts";
 import { applyUndo } from "../../../programs/keyspace/undo-apply.ts";
-import { planUndo, type UndoOptions, type UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
+import { planUndo } from "../../../programs/keyspace/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
+import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
 import { boundedFlag, checkRangeFlags, keyBytes } from "../command/key-args.ts";
@@ -15,6 +17,9 @@ import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 import { clientStore } from "./client-store.ts";
+import { isFile } from "../snapshot/flags.ts";
+import { NAMESPACE_FLAGS, namespacePreview } from "./namespace.ts";
+import { historySource, type Preview, type Previewed, type UndoContext, type UndoSource } from "./source.ts";
 import * as texts from "./texts.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 
@@ -22,8 +27,11 @@ import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 const EXIT_SKIPPED = 6;
 const UNCHANGED = "Nothing was changed.";
 
-const BACKUP_FLAGS: readonly FlagSpec[] = [
-  ...SOURCE_FLAGS,
+const FROM_FLAGS: readonly FlagSpec[] = [
+  { name: "from", type: "string", fallback: "", usage: "snapshot file, or a backup's directory or s3://BUCKET/PREFIX" },
+  ...SOURCE_FLAGS.filter(({ name }) => name !== "from"),
+  ...KEY_FLAGS,
+  { name: "other-cluster", type: "bool", fallback: "false", usage: "with --from: accept a source of another cluster or history" },
   {
     name: "to-time",
     type: "string",
@@ -43,11 +51,20 @@ function refuse(text: string): never {
 }
 
 function checkGoal(flags: FlagSet): void {
-  if (flags.changed("to-revision") === flags.changed("to-time")) {
-    refuse("give either --to-revision, or --from and --to-time");
+  const from = flags.text("from");
+  const isFromFile = isFile(from) === true;
+  if (isFromFile && (flags.changed("to-time") || flags.changed("backup"))) {
+    refuse("--to-time and --backup need a backup; with a snapshot file, use --to-revision");
+  }
+  const goals = ["to-revision", "to-time"].filter((name) => flags.changed(name)).length;
+  if (goals === 0 && from !== "" && !from.includes("://") && isFile(from) === null) {
+    throw new ToolError(Exit.error, `cannot find ${from}; --from takes a snapshot file or a backup`);
+  }
+  if (goals === 2 || (goals === 0 && !isFromFile && !flags.changed("namespace"))) {
+    refuse("give either --to-revision, or --from and --to-time, or --from and a snapshot file");
   }
   if (flags.changed("to-revision")) boundedFlag(flags, "to-revision", 1);
-  const stray = BACKUP_FLAGS.find(({ name }) => flags.changed(name));
+  const stray = FROM_FLAGS.find(({ name }) => flags.changed(name));
   if (stray !== undefined && !flags.changed("from")) {
     refuse(`--${stray.name} needs a backup: add --from, or use only --to-revision`);
   }
@@ -56,8 +73,10 @@ function checkGoal(flags: FlagSet): void {
 function rangeOf({ args, flags }: Invocation): KeyRange {
   const [start, end] = args;
   if (start === undefined || args.length > 2) {
-    refuse("undo takes a key, a key and a range end, or --prefix and a prefix");
+    refuse("undo takes a key, a key and a range end, --prefix and a prefix, or --namespace");
   }
+  const stray = NAMESPACE_FLAGS.find(({ name }) => flags.changed(name));
+  if (stray !== undefined) refuse(`--${stray.name} needs --namespace`);
   checkRangeFlags(flags);
   const { key, range } = keyBytes(args, flags);
   if (range.fromKey) return { start, end: "" };
@@ -84,35 +103,44 @@ async function confirm({ flags, io }: Invocation, signal: AbortSignal): Promise<
   return /^y(es)?$/i.test(answer.trim());
 }
 
-async function preview(
-  invocation: Invocation,
-  session: Session,
-  keys: KeyRange,
-  signal: AbortSignal,
-) {
-  const { flags, io } = invocation;
-  const client = await session.client();
-  const store = clientStore(client, session.timeoutMs);
-  const target = { store, keys, signal };
-  let warnings = "";
-  const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
-  const undo: UndoOptions = flags.changed("from")
-    ? await (await import("./from-backup.ts")).fromBackup(invocation, client, target, warn)
-    : { ...target, past: () => store.scan(keys, boundedFlag(flags, "to-revision", 1)) };
-  const progress = new ProgressBar(io);
-  const values = new ValuePrinter(flags);
-  const planning = planUndo(undo, (change) => {
-    progress.end();
-    io.out(texts.changeLine(change, values) + values.changes(change.current, change.past));
-  });
-  const plan = await progress.during("comparing keys", planning);
-  io.out(texts.planText(plan));
-  // Above a long preview, nobody would see them.
-  io.err(warnings);
-  return plan;
+/** The preview of an undo of the key or range in the arguments. @throws ToolError */
+function rangePreview(invocation: Invocation): Preview {
+  const keys = rangeOf(invocation);
+  return async ({ flags, io, store, signal }, source) => {
+    const { scan, isForeign } = await source.open(keys);
+    const onlyCreates = flags.flag("only-create");
+    const undo = { store, keys, signal, past: () => scan(keys), isForeign, onlyCreates };
+    const [progress, values] = [new ProgressBar(io), new ValuePrinter(flags)];
+    const planning = planUndo(undo, (change) => {
+      progress.end();
+      io.out(texts.changeLine(change, values) + values.changes(change.current, change.past));
+    });
+    const plan = await progress.during("comparing keys", planning);
+    io.out(texts.planText(plan));
+    return { plan, epilogue: "" };
+  };
 }
 
-async function apply(invocation: Invocation, plan: UndoPlan): Promise<number> {
+async function sourceOf(context: UndoContext): Promise<UndoSource> {
+  if (!context.flags.changed("from")) return historySource(context);
+  const { backupSource, fileSource } = await import("./stored-sources.ts");
+  return isFile(context.flags.text("from")) ? fileSource(context) : backupSource(context);
+}
+
+async function show({ args, flags, io }: Invocation, session: Session, preview: Preview, signal: AbortSignal): Promise<Previewed> {
+  const { timeoutMs } = session;
+  const client = await session.client();
+  const store = clientStore(client, timeoutMs);
+  let warnings = "";
+  const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
+  const context = { args, flags, io, client, store, timeoutMs, signal, warn };
+  const previewed = await preview(context, await sourceOf(context));
+  // Above a long preview, nobody would see them.
+  io.err(warnings);
+  return previewed;
+}
+
+async function apply(invocation: Invocation, { plan, epilogue }: Previewed): Promise<number> {
   const { flags, io } = invocation;
   const progress = new ProgressBar(io);
   const print = (text: string): void => {
@@ -122,6 +150,7 @@ async function apply(invocation: Invocation, plan: UndoPlan): Promise<number> {
   const result = await applyUndo(plan, {
     // Before the first write, so that a process that is killed has printed it too.
     onStart(revision) {
+      if (flags.changed("namespace")) return;
       const command = texts.undoCommand(invocation, revision);
       print(`To undo this undo, run with the same connection flags:\n  ${command}\n`);
     },
@@ -132,7 +161,7 @@ async function apply(invocation: Invocation, plan: UndoPlan): Promise<number> {
       return confirm(invocation, plan.signal);
     },
   });
-  print(texts.resultText(result));
+  print(texts.resultText(result) + epilogue);
   if (result.error === null) {
     return result.written === plan.writes && result.skipped.changed === 0 ? Exit.ok : EXIT_SKIPPED;
   }
@@ -142,23 +171,24 @@ async function apply(invocation: Invocation, plan: UndoPlan): Promise<number> {
   throw new ToolError(Exit.error, texts.failureText(result.error, remedy));
 }
 
-async function undo(invocation: Invocation, session: Session, keys: KeyRange): Promise<number> {
+async function undo(invocation: Invocation, session: Session, preview: Preview): Promise<number> {
   const { flags, io } = invocation;
   if (flags.text("write-out") !== "simple") unsupported(flags.text("write-out"));
   const stop = new AbortController();
   const { signal } = stop;
   io.interruption().addEventListener("abort", () => stop.abort(new Error("interrupted")));
   try {
-    const plan = await unlessAborted(preview(invocation, session, keys, signal), signal);
-    if (plan.writes === 0) return Exit.ok;
+    const previewed = await unlessAborted(show(invocation, session, preview, signal), signal);
+    if (previewed.plan.writes === 0) return Exit.ok;
     if (flags.flag("dry-run")) {
       io.out(`This was a dry run. ${UNCHANGED}\n`);
       return Exit.ok;
     }
-    if (await confirm(invocation, signal)) return await apply(invocation, plan);
+    if (await confirm(invocation, signal)) return await apply(invocation, previewed);
     throw new ToolError(Exit.error, `not confirmed. ${UNCHANGED} Answer y, or add --yes.`);
   } catch (error) {
-    if (!(error instanceof EtcdError) && error !== signal.reason) throw error;
+    const isExpected = error instanceof EtcdError || error instanceof NamespaceError;
+    if (!isExpected && error !== signal.reason) throw error;
     throw new ToolError(Exit.error, texts.failureText(error as Error, UNCHANGED));
   } finally {
     stop.abort();
@@ -169,7 +199,7 @@ async function undo(invocation: Invocation, session: Session, keys: KeyRange): P
 export const UNDO: Command = {
   name: "undo",
   args: "[options] <key> [range_end]",
-  summary: "Puts keys back as they were at a revision or time, as new writes",
+  summary: "Puts keys or a Kubernetes namespace back as they were, as new writes",
   group: "Key-value commands",
   flags: [
     { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
@@ -178,12 +208,15 @@ export const UNDO: Command = {
     { name: "dry-run", type: "bool", fallback: "false", usage: "only show the changes" },
     { name: "yes", type: "bool", fallback: "false", usage: "apply the changes without asking" },
     SHOW_SECRETS_FLAG,
-    ...BACKUP_FLAGS,
+    { name: "only-create", type: "bool", fallback: "false", usage: "only bring back deleted keys; change and delete nothing" },
+    ...NAMESPACE_FLAGS,
+    ...FROM_FLAGS,
   ],
   run: (invocation) => {
-    const keys = rangeOf(invocation);
+    const isNamespace = invocation.flags.changed("namespace");
+    const preview = isNamespace ? namespacePreview(invocation) : rangePreview(invocation);
     checkGoal(invocation.flags);
     const limit = { maxReceiveBytes: RESPONSE_BYTES_MAX };
-    return withSession(invocation, (session) => undo(invocation, session, keys), limit);
+    return withSession(invocation, (session) => undo(invocation, session, preview), limit);
   },
 };

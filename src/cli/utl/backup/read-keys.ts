@@ -3,15 +3,15 @@
 import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { assert } from "../../../base/assert.ts";
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
-import { newSpan } from "../../../base/span.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
-import { decodeKeyValue, type KeyValue } from "../../../proto/gen/mvccpb.ts";
+import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
+import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { type Invocation, newProgress, textFlag } from "../world.ts";
+import { readChanges } from "./read-changes.ts";
 import { END, type Goal, rebuild } from "./rebuild.ts";
 import { Replay } from "./replay.ts";
 import { choose, parseTime, recordsRevision } from "./restore.ts";
@@ -24,8 +24,7 @@ export interface BackupKeys {
   readonly revision: number;
   /** Set if the keys are older than `--to-time`: the time up to which they have every change. */
   readonly endMs?: number;
-  /** Yields a range in ascending order. The bytes of each key are valid until the next one. */
-  read(key: Uint8Array, rangeEnd: Uint8Array): Generator<KeyValue>;
+  readonly store: KvStore;
   close(): void;
 }
 
@@ -58,30 +57,22 @@ function keysOf(replay: Replay, backup: Backup, revision: number): BackupKeys {
     const nearest = `the nearest is revision ${store.compactRevision} in ${backup.id}`;
     throw new BackupError(`no backup has revision ${revision}; ${nearest}`);
   }
-  function* read(key: Uint8Array, rangeEnd: Uint8Array): Generator<KeyValue> {
-    const [cursor, entry] = [store.newCursor(), newSpan()];
-    cursor.open({ key: newSpan(key), end: newSpan(rangeEnd) }, revision);
-    while (cursor.next()) {
-      assert(store.readKeyValue(cursor, entry), "nothing compacts this store");
-      yield decodeKeyValue(entry.bytes, entry.start, entry.end);
-    }
-    assert(!cursor.isPaused && !cursor.isCompacted, "the cursor has reached the range's end");
-  }
-  return { backup, revision, read, close };
+  return { backup, revision, store, close };
 }
 
 /**
- * Rebuilds the state of `--to-revision` or `--to-time` in an encrypted temporary file. The file is
- * unlinked as soon as it is open, or when `signal` aborts. @throws as `rebuild`.
+ * Rebuilds the state of `chosen`, `--to-revision` or `--to-time` in an encrypted temporary file.
+ * The file is unlinked as soon as it is open, or when `signal` aborts. @throws as `rebuild`.
  */
 export async function openBackupKeys(
   invocation: Invocation,
   signal: AbortSignal,
+  chosen?: Pick<BackupKeys, "backup" | "revision">,
 ): Promise<BackupKeys> {
   const world = withScratchKey(invocation.world);
-  const goal = goalOf(invocation.flags, world.clock.wallMs());
+  const goal = chosen ? { ...END, revision: chosen.revision } : goalOf(invocation.flags, world.clock.wallMs());
   const { repository, backups } = await openSource(invocation);
-  const backup = chooseForReading(backups, goal);
+  const backup = chosen?.backup ?? chooseForReading(backups, goal);
   const dir = `${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-${randomUUID()}`;
   const remove = (): void => rmSync(dir, { recursive: true, force: true });
   const [path, progress] = [`${dir}/db`, newProgress(world)];
@@ -95,5 +86,26 @@ export async function openBackupKeys(
   } finally {
     progress.end();
     remove();
+  }
+}
+
+/** Yields the puts and deletions of `key` in each backup, the newest backup first. */
+export async function* versionsInBackups(invocation: Invocation, key: Uint8Array): AsyncGenerator<{ backup: Backup; versions: KeyValue[] }> {
+  const { world, flags } = invocation;
+  const { repository, backups } = await openSource(invocation);
+  for (const backup of backups.toReversed()) {
+    const versions: KeyValue[] = [];
+    await readChanges({
+      world,
+      progress: newProgress(world),
+      repository,
+      backup,
+      tempDir: textFlag(flags, "temp-dir"),
+      wants: (each) => Buffer.compare(each, key) === 0,
+      fromRevision: 0,
+      toRevision: Infinity,
+      onChange: ({ kv }) => void versions.push(kv),
+    });
+    yield { backup, versions };
   }
 }

@@ -21,3 +21,16 @@ export function secret(password: string): string {
   const entry = field(1, "password") + field(2, password);
   return stored("Secret", field(1, field(1, "db") + field(12, entry)) + field(2, entry));
 }
+
+/** The metadata of an object whose deletion has begun. */
+export const TERMINATING = { deletionTimestamp: "2026-01-02T15:04:05Z" };
+
+/** An object in JSON, in which an API server can store every kind. */
+export function json(uid: string, metadata: object = {}, rest: object = {}): string {
+  return JSON.stringify({ apiVersion: "v1", kind: "Any", metadata: { uid, ...metadata }, ...rest });
+}
+
+/** The metadata of an object with these controllers, whose names equal their UIDs. */
+export function ownedBy(kind: string, ...uids: string[]): object {
+  return { ownerReferences: uids.map((uid) => ({ kind, uid, name: uid, controller: true })) };
+}

@@ -1,0 +1,131 @@
+// The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
+
+import { type Client, EtcdError } from "../../../client/index.ts";
+import { namespaceGoal } from "../../../programs/keyspace/namespace/deletion.ts";
+import type { Scan } from "../../../programs/keyspace/namespace/objects.ts";
+import type { KeyRange } from "../../../programs/keyspace/store.ts";
+import { hasOtherHistory } from "../../../programs/keyspace/undo-plan.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { type BackupKeys, openBackupKeys, versionsInBackups } from "../../utl/backup/read-keys.ts";
+import { timeText } from "../../utl/backup/source.ts";
+import { storedRange } from "../../utl/snapshot-reader.ts";
+import { rawBytes } from "../command/key-args.ts";
+import { asUtl } from "../maintenance/offline.ts";
+import { openSnapshotFile } from "../snapshot/open.ts";
+import { kvOf, wireRange } from "./client-store.ts";
+import type { Past, UndoContext, UndoSource } from "./source.ts";
+
+const OTHER_HISTORY =
+  "another history: this cluster was emptied, restored or replaced, or a fail-over has lost writes";
+
+function scanOf({ signal }: UndoContext, store: BackupKeys["store"], revision: number): Scan {
+  return function* (keys) {
+    signal.throwIfAborted();
+    for (const kv of storedRange(store, wireRange(keys), revision)) {
+      yield kvOf(kv);
+      signal.throwIfAborted();
+    }
+  };
+}
+
+/** Compares at the source's revision, or at the newest one if the cluster does not have that. */
+async function isContradicted({ store }: UndoContext, keys: KeyRange, { scan, revision }: Past): Promise<boolean> {
+  const undo = { store, keys, past: () => scan(keys) };
+  const newest = await store.revision(keys.start || "\0");
+  return hasOtherHistory(undo, revision, Math.min(revision, newest)).catch((error: unknown) => {
+    if (!(error instanceof EtcdError && error.code === "Compacted")) throw error;
+    return hasOtherHistory(undo, revision, newest);
+  });
+}
+
+/** The ids of the clusters that share this one's revisions and leases, in hexadecimal. */
+async function federatedIds(client: Client, timeoutMs: number): Promise<readonly string[]> {
+  try {
+    return (await client.federation.status({ timeoutMs })).clusterIds;
+  } catch (error) {
+    // etcd and sharded clusters refuse the call.
+    if (error instanceof EtcdError && error.code === "Unimplemented") return [];
+    throw error;
+  }
+}
+
+/** @throws ToolError that recommends `consent`, unless the user has asked for a foreign source. */
+function asForeign({ flags, warn }: UndoContext, past: Past, finding: string, consent: string): Past {
+  if (flags.text("backup") === "" && !flags.flag("other-cluster")) {
+    throw new ToolError(Exit.error, `${finding}. To use it anyway, add ${consent}`);
+  }
+  warn(`${finding}. Its leases count as gone.`);
+  return { ...past, isForeign: true };
+}
+
+/** The backups in the target that `--from` names. */
+export function backupSource(context: UndoContext): UndoSource {
+  const { client, io, signal, timeoutMs, warn } = context;
+  let searched: BackupKeys["backup"] | undefined;
+  return {
+    name: "the backup",
+    findDeletion: (key, current) =>
+      asUtl(context, async (utl) => {
+        for await (const { backup, versions } of versionsInBackups(utl, rawBytes(key))) {
+          searched = backup;
+          const goal = namespaceGoal(versions.map(kvOf), current);
+          if (goal !== null) return goal;
+        }
+        return null;
+      }),
+    async open(keys, found = Infinity) {
+      const { key, rangeEnd } = wireRange(keys);
+      // A missing permission or connection shows before the long download.
+      const { clusterId } = (await client.kv.range(key, { rangeEnd, countOnly: true, timeoutMs })).header;
+      const chosen = searched && { backup: searched, revision: found };
+      const opened = await asUtl(context, (utl) => openBackupKeys(utl, signal, chosen));
+      signal.addEventListener("abort", () => opened.close());
+      const { backup, revision, endMs } = opened;
+      if (endMs !== undefined) {
+        warn(
+          `the backup is complete only up to ${timeText(endMs)}. ` +
+            "Changes between then and --to-time may be missing from it, and are then undone too.",
+        );
+      }
+      io.out(`Using revision ${revision} of the backup ${backup.id}.\n`);
+      const past = { revision, scan: scanOf(context, opened.store, revision), isForeign: false };
+      const isRelated =
+        BigInt(`0x${backup.clusterId}`) === clusterId ||
+        (await federatedIds(client, timeoutMs)).includes(backup.clusterId);
+      if (isRelated && !(await isContradicted(context, keys, past))) return past;
+      const origin = isRelated ? OTHER_HISTORY : `another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
+      return asForeign(context, past, `the backup is of ${origin}`, `--backup ${backup.id}`);
+    },
+  };
+}
+
+/** The snapshot file that `--from` names. @throws ToolError if it is damaged. */
+export async function fileSource(context: UndoContext): Promise<UndoSource> {
+  const { client, flags, io, signal, timeoutMs } = context;
+  const name = flags.text("from");
+  const { members } = await client.cluster.memberList({ timeoutMs });
+  const file = await openSnapshotFile(context, name);
+  signal.addEventListener("abort", () => file[Symbol.dispose]());
+  return {
+    name,
+    async findDeletion(key) {
+      const wanted = rawBytes(key);
+      const changes = file.changes().filter(({ kv }) => Buffer.compare(kv.key, wanted) === 0);
+      return namespaceGoal(Array.from(changes, ({ kv }) => kvOf(kv)));
+    },
+    async open(keys, found = Number(flags.number("to-revision")) || Infinity) {
+      const revision = found === Infinity ? file.revision : found;
+      if (file.store().checkRevision(revision) !== null) {
+        const span = `${Math.max(file.compactRevision, 1)} to ${file.revision}`;
+        throw new ToolError(Exit.error, `${name} has the revisions ${span}, but not ${revision}`);
+      }
+      io.out(`Using revision ${revision} of ${name}.\n`);
+      const past = { revision, scan: scanOf(context, file.store(), revision), isForeign: false };
+      // A file does not have its cluster's id, but it has the ids of the members.
+      const isRelated = file.schema.members.some(({ id }) => members.some((each) => each.id === id));
+      if (isRelated && !(await isContradicted(context, keys, past))) return past;
+      const origin = isRelated ? OTHER_HISTORY : "another cluster, or all members were replaced";
+      return asForeign(context, past, `${name} is of ${origin}`, "--other-cluster");
+    },
+  };
+}

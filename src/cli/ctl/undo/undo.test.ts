@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { test, type TestContext } from "node:test";
+import { startMember } from "../../../embed/embedded-member.ts";
+import { json, secret, TERMINATING } from "../../../programs/keyspace/testing/objects.ts";
+import { ctl } from "../testing/ctl.ts";
+import { snapshotFile } from "../testing/snapshot-file.ts";
+
+async function cluster(t: TestContext) {
+  const member = await startMember({ inMemory: true, listenClientUrls: ["http://127.0.0.1:0"] });
+  t.after(() => member.close());
+  const { kv, maintenance } = member.client();
+  const flags = [`--endpoints=${member.clientUrls[0]}`, "--command-timeout=60s", "--yes"];
+  const undo = async (line: string, exitCode: number, expected: RegExp): Promise<void> => {
+    const { code, out, err } = await ctl(["undo", ...flags, ...line.split(" ")]);
+    assert.match(out + err, expected);
+    assert.equal(code, exitCode, line);
+  };
+  const save = async (): Promise<string> => {
+    const path = `${snapshotFile(t)}.saved`;
+    const chunks = await Array.fromAsync(maintenance.snapshot(), ({ blob }) => Buffer.from(blob));
+    writeFileSync(path, Buffer.concat(chunks));
+    return path;
+  };
+  return { kv, undo, save };
+}
+
+test("a file is a source at any of its revisions, and a foreign one needs consent", async (t) => {
+  const { kv, undo, save } = await cluster(t);
+  for (const key of ["a", "b", "c"]) await kv.put(key, "old");
+  const file = await save();
+  await kv.delete("a");
+  for (const key of ["b", "d"]) await kv.put(key, "new");
+  await kv.compact(7);
+  await undo(`a z --from ${file} --only-create`, 0, /^Using revision 4 .*\n\+ a old\n1 key/);
+  assert.deepEqual(await kv.getAllText(""), { a: "old", b: "new", c: "old", d: "new" });
+  await undo(`a z --from ${file} --to-revision 3`, 0, /1 to update, 2 to delete/);
+  await undo(`a --from ${file} --to-revision 5`, 1, /has the revisions 1 to 4, but not 5/);
+  await undo(`a --from ${file} --to-time 1m`, 128, /need a backup/);
+  await undo(`a --from ${file}x`, 1, /cannot find/);
+  await undo("a --from /", 128, /give either/);
+  await (await cluster(t)).undo(`a --from ${file}`, 1, /of another history/);
+  const foreign = `z --from ${snapshotFile(t, ["z", "1"])}`;
+  await undo(foreign, 1, /of another cluster.* add --other-cluster/);
+  await undo(`${foreign} --other-cluster`, 0, /Put back 1 key.*Warning/s);
+});
+
+test("a namespace comes back from the history, and after a compaction from a file", async (t) => {
+  const { kv, undo, save } = await cluster(t);
+  const [key, shop] = ["/k/namespaces/shop", "--namespace shop --registry-prefix /k"];
+  const remove = async (): Promise<void> => {
+    await kv.put(key, json("n", TERMINATING));
+    await kv.delete("/k/secrets/", { prefix: true });
+    await kv.delete("/k/events/", { prefix: true });
+    await undo(shop, 1, /is terminating/);
+    await kv.delete(key);
+  };
+  await kv.put(key, json("n"));
+  await kv.put("/k/events/shop/e", json("e"));
+  await kv.put("/k/secrets/shop/old", json("o", TERMINATING));
+  await kv.put("/k/secrets/shop/db", secret("hunter"));
+  await undo(shop, 1, /shop exists, and .* shows no deletion/);
+  const before = await save();
+  await remove();
+  await kv.compact(5);
+  await undo("--namespace shop", 1, /Check the name and --registry-prefix/);
+  await undo(`${shop} --to-revision 6`, 1, /already terminating/);
+  await undo(`${shop} --dry-run --show-objects`, 0, /password: \(hidden\).*uid: o/s);
+  await undo(shop, 0, /after revision 5\.\n\+.*\n\+.*\n!.*\nLeft .*: events \(1\).\n.*\nPut back 2 keys.\n1 object did/);
+  await undo(shop, 0, /Already there: namespaces \(1\), secrets \(1\).*Nothing to undo/s);
+  await remove();
+  const after = await save();
+  await kv.compact(11);
+  await undo(shop, 1, /If the deletion is compacted/);
+  await undo(`${shop} --from ${before} --dry-run`, 0, /2 to create.*ends before the deletion/s);
+  await undo(`${shop} --from ${after}`, 0, /revision 10 of.*2 keys.\nWarning.*--to-revision 5/s);
+  assert.deepEqual(await kv.keys("/"), [key, "/k/secrets/shop/db"]);
+  for (const line of [`${shop} a`, `${shop} --prefix`, "--namespace a/b", "a --show-objects"]) {
+    await undo(line, 128, /--namespace/);
+  }
+});

@@ -1,0 +1,49 @@
+// Finds the revision to go back to. Kubernetes first marks a namespace as terminating, then deletes
+// its objects, and deletes the Namespace object last. So the last revision with all objects is the
+// one before the mark, and not the one before the key's deletion.
+
+import type { Kv } from "../store.ts";
+import { fieldsOf, isTerminating } from "./objects.ts";
+
+/** Why a namespace is not brought back. The message says what to do. */
+export class NamespaceError extends Error {
+  override readonly name = "NamespaceError";
+}
+
+/** A change of the Namespace object. A deletion has an empty value. */
+export type Version = Pick<Kv, "value" | "modRevision" | "createRevision">;
+
+/** A revision at which the namespace was complete. */
+export interface NamespaceGoal {
+  /** Infinity stands for the last revision of the source, which has not seen the deletion. */
+  readonly revision: number;
+  /** The same for each earlier deletion in the source, oldest first. */
+  readonly earlier: readonly number[];
+}
+
+function isActive(version: Version | undefined): version is Version {
+  return version !== undefined && version.value !== "" && !isTerminating(fieldsOf(version.value));
+}
+
+/**
+ * Chooses the newest deletion in `versions`, which are oldest first. `current` is the Namespace
+ * object that the cluster has now, for example after an interrupted undo. Null if the source does
+ * not reach back to before a deletion. @throws NamespaceError if the versions are encrypted.
+ */
+export function namespaceGoal(versions: readonly Version[], current?: Version): NamespaceGoal | null {
+  const starts = versions.filter((each, at) => !isActive(each) && isActive(versions[at - 1]));
+  const earlier = starts.map(({ modRevision }) => modRevision - 1);
+  const last = versions.at(-1);
+  if (isActive(last) && last.createRevision !== current?.createRevision) {
+    return { revision: Infinity, earlier };
+  }
+  const revision = earlier.pop();
+  if (revision === undefined) return null;
+  const before = versions.findLast(({ modRevision }) => modRevision <= revision)!;
+  if (fieldsOf(before.value) !== null) return { revision, earlier };
+  throw new NamespaceError(
+    "the Namespace object is encrypted, so the beginning of its deletion cannot be seen. It " +
+      `changed at the revisions ${versions.map(({ modRevision }) => modRevision).join(", ")}. ` +
+      "Add --to-revision with the revision before the first change that belongs to the deletion",
+  );
+}
