@@ -50,6 +50,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "random histories, undone on Skein, shards and etcd, and from backups; --only PATTERN",
     inCi: true,
   },
+  "etcd-tools": {
+    module: "test/compat/kubernetes/tools-suite.ts",
+    what: "doctor, changes, undo and --snapshot on etcd under a real Kubernetes; --hold MINUTES",
+    inCi: false,
+  },
   "kubernetes-storage": {
     module: "test/compat/kubernetes/suite.ts",
     what: "Kubernetes' own storage tests; --only REGEX, --shards N, --members N",

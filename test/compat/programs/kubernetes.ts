@@ -88,8 +88,8 @@ export async function kubernetes(harness: Harness): Promise<void> {
   await harness.until("the API server's health checks", () => kubectl("get --raw /readyz"));
 }
 
-/** Starts the members, and an API server that stores its data in them. */
-export async function startApiServer(harness: Harness): Promise<void> {
+/** Starts the members, and an API server that stores its data in them. Returns their URLs. */
+export async function startApiServer(harness: Harness, flags: readonly string[] = []): Promise<string[]> {
   const [port] = await freePorts(1);
   await runKubeadm(harness, port!);
   const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);
@@ -97,10 +97,12 @@ export async function startApiServer(harness: Harness): Promise<void> {
     ...commandOf(harness, "kube-apiserver").filter((flag) => !flag.startsWith("--etcd-servers=")),
     "--bind-address=127.0.0.1",
     `--etcd-servers=${urls.join()}`,
+    ...flags,
   ]);
   await harness.until("the API server", () =>
     harness.run("kubectl", KUBECONFIG, "get", "--raw", "/readyz"),
   );
+  return urls;
 }
 
 /** Generates certificates, kubeconfigs and static pod manifests under the harness's directory. */
