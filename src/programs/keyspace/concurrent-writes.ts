@@ -94,5 +94,10 @@ export type ChangedKeys = Pick<ConcurrentWrites, "keys" | "add" | "check" | "exc
 /** For an undo that only creates. It promises nothing about other keys, so it needs no watch. */
 export function unwatchedKeys(): ChangedKeys {
   const keys = new Set<Bytes>();
-  return { keys, add: (key) => void keys.add(key), check: () => {}, except: (_, commit) => commit() };
+  return {
+    keys,
+    add: (key) => void keys.add(key),
+    check: () => {},
+    except: (_, commit) => commit(),
+  };
 }

@@ -129,7 +129,9 @@ export async function planChanges(
 ): Promise<UndoPlan> {
   const { store, keys, signal } = options;
   const revision = await store.revision(keys.start || "\0");
-  const concurrent = options.onlyCreates ? unwatchedKeys() : new ConcurrentWrites(store, keys, revision, signal);
+  const concurrent = options.onlyCreates
+    ? unwatchedKeys()
+    : new ConcurrentWrites(store, keys, revision, signal);
   const counts = { create: 0, update: 0, delete: 0, leaseGone: 0 };
   let kept: Change[] | null = [];
   let [keptBytes, txnBytes, leased] = [0, 0, 0];

@@ -32,7 +32,9 @@ export class ControlPlane {
     ];
     const skein = [process.execPath, path.join(ROOT, "src/cli/server/main.ts")];
     harness.start("backup", [...skein, "backup", ...this.flags, "--to=backups"]);
-    await harness.until("the backup", () => harness.read("backup.log").includes("stored a snapshot"));
+    await harness.until("the backup", () =>
+      harness.read("backup.log").includes("stored a snapshot"),
+    );
     // The garbage collector learns at its start of the custom resources that exist then.
     await this.apply("default", CLUSTER_OBJECTS);
     harness.start("kube-controller-manager", [

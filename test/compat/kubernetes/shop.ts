@@ -6,24 +6,41 @@ const STORAGE = { storage: "1Gi" };
 const CLAIM = { accessModes: ["ReadWriteOnce"], resources: { requests: STORAGE } };
 
 /** `type` is an API version and a kind, such as `apps/v1 Deployment`. */
-export function manifest(type: string, name: string, rest: object = {}, metadata: object = {}): object {
+export function manifest(
+  type: string,
+  name: string,
+  rest: object = {},
+  metadata: object = {},
+): object {
   const [apiVersion, kind] = type.split(" ");
   return { apiVersion, kind, metadata: { name, ...metadata }, ...rest };
 }
 
 function workload(kind: string, app: string, spec: object = {}): object {
   const template = { metadata: { labels: { app } }, spec: POD };
-  return manifest(`apps/v1 ${kind}`, app, { spec: { selector: { matchLabels: { app } }, template, ...spec } });
+  return manifest(`apps/v1 ${kind}`, app, {
+    spec: { selector: { matchLabels: { app } }, template, ...spec },
+  });
 }
 
 export function service(name: string, nodePort: number, clusterIP?: string): object {
-  const spec = { type: "NodePort", clusterIP, selector: { app: "web" }, ports: [{ port: 80, nodePort }] };
+  const spec = {
+    type: "NodePort",
+    clusterIP,
+    selector: { app: "web" },
+    ports: [{ port: 80, nodePort }],
+  };
   return manifest("v1 Service", name, { spec });
 }
 
 function volume(name: string): object {
   const { accessModes } = CLAIM;
-  const spec = { accessModes, capacity: STORAGE, hostPath: { path: `/${name}` }, storageClassName: name };
+  const spec = {
+    accessModes,
+    capacity: STORAGE,
+    hostPath: { path: `/${name}` },
+    storageClassName: name,
+  };
   return manifest("v1 PersistentVolume", name, { spec });
 }
 
@@ -31,7 +48,9 @@ function definition(kind: string, plural: string, scope: string): object {
   const openAPIV3Schema = { type: "object", "x-kubernetes-preserve-unknown-fields": true };
   const versions = [{ name: "v1", served: true, storage: true, schema: { openAPIV3Schema } }];
   const spec = { group: "example.com", scope, names: { kind, plural }, versions };
-  return manifest("apiextensions.k8s.io/v1 CustomResourceDefinition", `${plural}.example.com`, { spec });
+  return manifest("apiextensions.k8s.io/v1 CustomResourceDefinition", `${plural}.example.com`, {
+    spec,
+  });
 }
 
 export const CLUSTER_OBJECTS = [
@@ -59,17 +78,28 @@ export const SHOP_OBJECTS = [
   manifest("v1 ServiceAccount", "default", { imagePullSecrets: [{ name: "db" }] }),
   manifest("v1 ConfigMap", "encrypted", { data: { color: "blue" } }),
   manifest("v1 Pod", "bare", { spec: POD }),
-  manifest("v1 PersistentVolumeClaim", "loses-volume", { spec: { ...CLAIM, storageClassName: "scratch" } }),
-  manifest("batch/v1 Job", "import", { spec: { template: { spec: { ...POD, restartPolicy: "Never" } } } }),
+  manifest("v1 PersistentVolumeClaim", "loses-volume", {
+    spec: { ...CLAIM, storageClassName: "scratch" },
+  }),
+  manifest("batch/v1 Job", "import", {
+    spec: { template: { spec: { ...POD, restartPolicy: "Never" } } },
+  }),
   workload("StatefulSet", "db", {
     persistentVolumeClaimRetentionPolicy: { whenDeleted: "Delete" },
-    volumeClaimTemplates: [{ metadata: { name: "data" }, spec: { ...CLAIM, storageClassName: "kept" } }],
+    volumeClaimTemplates: [
+      { metadata: { name: "data" }, spec: { ...CLAIM, storageClassName: "kept" } },
+    ],
   }),
 ];
 
-/** Makes the API server encrypt ConfigMaps. Secrets stay readable, so that hiding them is tested. */
+/** Makes the API server encrypt ConfigMaps. Secrets stay readable, to test their hiding. */
 export const ENCRYPTION = {
   apiVersion: "apiserver.config.k8s.io/v1",
   kind: "EncryptionConfiguration",
-  resources: [{ resources: ["configmaps"], providers: [{ aesgcm: { keys: [{ name: "a", secret: btoa("k".repeat(32)) }] } }] }],
+  resources: [
+    {
+      resources: ["configmaps"],
+      providers: [{ aesgcm: { keys: [{ name: "a", secret: btoa("k".repeat(32)) }] } }],
+    },
+  ],
 };

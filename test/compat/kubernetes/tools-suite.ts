@@ -1,4 +1,4 @@
-/** The six questions of docs/guides/etcd-tools.md, asked of etcd under a real Kubernetes. */
+/** The six questions of an operator, asked of etcd under a real Kubernetes. */
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,7 +33,9 @@ async function whatFillsItAndWhoWrites(plane: ControlPlane): Promise<void> {
     manifest("example.com/v1 Widget", "report", { spec: { round, text: "x".repeat(278_000) } }),
   );
   plane.harness.write("report.json", { apiVersion: "v1", kind: "List", items });
-  await plane.kubectl("-n default apply --server-side --field-manager=reporter --validate=false -f report.json");
+  await plane.kubectl(
+    "-n default apply --server-side --field-manager=reporter --validate=false -f report.json",
+  );
   await expect(
     plane,
     "doctor",
@@ -51,19 +53,31 @@ async function whatChanged(plane: ControlPlane): Promise<void> {
   await plane.kubectl("-n shop-2 label secret db rotated=yes");
   await untilBackedUp(plane);
   const line = `changes --from backups --namespace shop-2 --since ${since}`;
-  await expect(plane, line, /\d\d:\d\d:\d\d.*deployments\/shop-2\/web/, /\+ .*image: shop:2/, /secrets\/shop-2\/db/);
+  await expect(
+    plane,
+    line,
+    /\d\d:\d\d:\d\d.*deployments\/shop-2\/web/,
+    /\+ .*image: shop:2/,
+    /secrets\/shop-2\/db/,
+  );
 }
 
 async function whatIsInThisSnapshot(plane: ControlPlane): Promise<void> {
   await expect(plane, "snapshot save snap.db", /saved/);
   await expect(plane, "--snapshot snap.db tree /registry/secrets/", /shop\/.*\n.*db/);
-  await expect(plane, "--snapshot snap.db history /registry/secrets/shop/db", /password: \(hidden\)/);
+  await expect(
+    plane,
+    "--snapshot snap.db history /registry/secrets/shop/db",
+    /password: \(hidden\)/,
+  );
 }
 
 /** What the API server shows of the objects that must come back. */
 async function shopObjects(plane: ControlPlane): Promise<string[]> {
   const columns = ":.metadata.name,:.metadata.uid,:.spec,:.data,:.imagePullSecrets";
-  const table = await plane.kubectl(`-n shop get ${KINDS} --no-headers -o custom-columns=${columns}`);
+  const table = await plane.kubectl(
+    `-n shop get ${KINDS} --no-headers -o custom-columns=${columns}`,
+  );
   const rows = table.replaceAll(/ +/g, " ").split("\n");
   return rows.filter((row) => /^(?!loses-|kube-root-ca)\S+ [\da-f-]{36} /.test(row));
 }
@@ -73,7 +87,10 @@ async function untilCollected(plane: ControlPlane): Promise<void> {
   const ownerReferences = [{ apiVersion: "v1", kind: "Secret", name: "none", uid: "none" }];
   await plane.apply("shop", [manifest("example.com/v1 Widget", "orphan", {}, { ownerReferences })]);
   const line = "-n shop get widget orphan --ignore-not-found";
-  await plane.harness.until("the garbage collector", async () => (await plane.kubectl(line)) === "");
+  await plane.harness.until(
+    "the garbage collector",
+    async () => (await plane.kubectl(line)) === "",
+  );
 }
 
 async function bringBackMyNamespace(plane: ControlPlane): Promise<void> {
@@ -89,7 +106,9 @@ async function bringBackMyNamespace(plane: ControlPlane): Promise<void> {
   const others = async (): Promise<string[]> => {
     const { kvs } = await kv.range("/registry/", { prefix: true, keysOnly: true });
     const all = kvs.map(({ key, modRevision }) => `${Buffer.from(key).toString()} ${modRevision}`);
-    return all.filter((row) => /\/shop-2|example.com\/shop\//.test(row) && !row.includes("/events/"));
+    return all.filter(
+      (row) => /\/shop-2|example.com\/shop\//.test(row) && !row.includes("/events/"),
+    );
   };
   const untouched = await others();
   const assertIsBack = async (): Promise<void> => {
@@ -99,11 +118,17 @@ async function bringBackMyNamespace(plane: ControlPlane): Promise<void> {
     assert.deepEqual(await others(), untouched);
   };
   const undo = "undo --namespace shop --from backups --yes";
-  const losses = [/loses-port.*30002 is taken/, /loses-address.*0.50 is taken/, /loses-volume.*was deleted/];
+  const losses = [
+    /loses-port.*30002 is taken/,
+    /loses-address.*0.50 is taken/,
+    /loses-volume.*was deleted/,
+  ];
   assert.equal(await expect(plane, undo, ...losses, /3 objects did not/, /Job import/), 0);
   await assertIsBack();
   const address = await plane.kubectl("-n shop get svc web -o jsonpath={.spec.clusterIP}");
-  await harness.until("the address to be reserved", () => plane.kubectl(`get ipaddress ${address}`));
+  await harness.until("the address to be reserved", () =>
+    plane.kubectl(`get ipaddress ${address}`),
+  );
   await expect(plane, undo, /Nothing to undo/);
   for (const source of ["", " --from snap.db"]) {
     await plane.kubectl("delete namespace shop");
@@ -115,12 +140,21 @@ async function bringBackMyNamespace(plane: ControlPlane): Promise<void> {
 async function isItHealthy(plane: ControlPlane): Promise<void> {
   await expect(plane, "doctor --skip-keys", /3 of 3 members answer.*can take 1 failure/);
   await plane.harness.killLeader();
-  assert.notEqual(await expect(plane, "doctor --skip-keys", /2 of 3 members answer.*no failure/), 0);
+  assert.notEqual(
+    await expect(plane, "doctor --skip-keys", /2 of 3 members answer.*no failure/),
+    0,
+  );
 }
 
-const QUESTIONS = [whatFillsItAndWhoWrites, whatChanged, whatIsInThisSnapshot, bringBackMyNamespace, isItHealthy];
+const QUESTIONS = [
+  whatFillsItAndWhoWrites,
+  whatChanged,
+  whatIsInThisSnapshot,
+  bringBackMyNamespace,
+  isItHealthy,
+];
 
-/** `--hold MINUTES` asks nothing, and keeps the cluster for that long, for trying things by hand. */
+/** `--hold MINUTES` asks nothing, and keeps the cluster for that long, for tests by hand. */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const { hold } = parseArgs({ args: [...args], options: { hold: { type: "string" } } }).values;
   const bin = install(PACKAGES.kubernetes);

@@ -89,7 +89,10 @@ export async function kubernetes(harness: Harness): Promise<void> {
 }
 
 /** Starts the members, and an API server that stores its data in them. Returns their URLs. */
-export async function startApiServer(harness: Harness, flags: readonly string[] = []): Promise<string[]> {
+export async function startApiServer(
+  harness: Harness,
+  flags: readonly string[] = [],
+): Promise<string[]> {
   const [port] = await freePorts(1);
   await runKubeadm(harness, port!);
   const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);

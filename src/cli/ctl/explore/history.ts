@@ -31,8 +31,7 @@ interface Replay {
   readonly endsWithEvent: boolean;
 }
 
-/** Yields the changes, oldest first. @throws WatchCompactedError, EtcdError. */
-export async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
+async function* replay(wanted: Replay, io: Io): AsyncGenerator<Change> {
   const { client, key, startRevision, endRevision, endsWithEvent } = wanted;
   if (startRevision > endRevision) return;
   const over = new AbortController();
@@ -92,41 +91,66 @@ async function printFromBackup(invocation: Invocation): Promise<number> {
   return Exit.ok;
 }
 
-async function printHistory(invocation: Invocation, session: Session): Promise<number> {
-  const { args, flags, io } = invocation;
-  const { timeoutMs } = session;
-  const key = rawBytes(args[0]!);
-  const printChange = printerOf(invocation);
-  const fromRevision = Math.max(1, boundedFlag(flags, "rev", 0));
-  const client = await session.client();
+/** Which changes of one key to read from a cluster. */
+export interface HistoryQuery {
+  readonly client: Client;
+  readonly key: Uint8Array;
+  readonly fromRevision: number;
+  /** For each request, in ms. */
+  readonly timeoutMs: number;
+  readonly onChange: (change: Change) => void;
+  /** Of the changes before `revision`, only the last put is left. */
+  readonly onCompacted?: (revision: number) => void;
+}
+
+/** Reports the changes up to now, oldest first. @throws EtcdError */
+export async function readHistory(query: HistoryQuery, io: Io): Promise<void> {
+  const { client, key, fromRevision, timeoutMs } = query;
   const { header, kvs } = await client.kv.range(key, { keysOnly: true, timeoutMs });
   const end = {
     endRevision: kvs[0]?.modRevision ?? header.revision,
     endsWithEvent: kvs.length > 0,
   };
-  const progress = new ProgressBar(io);
-  let printed = 0;
-  const print = (change: Change): void => {
-    progress.end();
-    printChange(change);
-    printed = change.kv.modRevision;
+  let reported = 0;
+  const report = (change: Change): void => {
+    query.onChange(change);
+    reported = change.kv.modRevision;
   };
-  const printFrom = async (startRevision: number): Promise<void> => {
+  const readFrom = async (startRevision: number): Promise<void> => {
     try {
-      for await (const change of replay({ client, key, startRevision, ...end }, io)) print(change);
+      for await (const change of replay({ client, key, startRevision, ...end }, io)) report(change);
     } catch (error) {
       if (!(error instanceof WatchCompactedError)) throw error;
       const revision = error.compactRevision;
-      progress.end();
-      io.err(`Changes before revision ${revision} were compacted.\n`);
+      query.onCompacted?.(revision);
       // A compaction keeps the value that was current, but a watch does not report it.
       const kept = await client.kv.get(key, { revision, timeoutMs });
-      const isWanted = kept !== null && kept.modRevision >= Math.max(fromRevision, printed + 1);
-      if (isWanted && kept.modRevision < revision) print({ type: "put", kv: kept });
-      await printFrom(revision);
+      const isWanted = kept !== null && kept.modRevision >= Math.max(fromRevision, reported + 1);
+      if (isWanted && kept.modRevision < revision) report({ type: "put", kv: kept });
+      await readFrom(revision);
     }
   };
-  await progress.during("reading history", printFrom(fromRevision));
+  await readFrom(fromRevision);
+}
+
+async function printHistory(invocation: Invocation, session: Session): Promise<number> {
+  const { args, flags, io } = invocation;
+  const [print, progress] = [printerOf(invocation), new ProgressBar(io)];
+  const query: HistoryQuery = {
+    key: rawBytes(args[0]!),
+    fromRevision: Math.max(1, boundedFlag(flags, "rev", 0)),
+    client: await session.client(),
+    timeoutMs: session.timeoutMs,
+    onChange(change) {
+      progress.end();
+      print(change);
+    },
+    onCompacted(revision) {
+      progress.end();
+      io.err(`Changes before revision ${revision} were compacted.\n`);
+    },
+  };
+  await progress.during("reading history", readHistory(query, io));
   return Exit.ok;
 }
 

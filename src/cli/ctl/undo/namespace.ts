@@ -4,7 +4,11 @@ import { toByteString } from "../../../base/go/go-text.ts";
 import { REGISTRY_PREFIX, registryPrefix } from "../../../programs/keyspace/kubernetes-keys.ts";
 import { NamespaceError } from "../../../programs/keyspace/namespace/deletion.ts";
 import { folderRange } from "../../../programs/keyspace/namespace/objects.ts";
-import { currentNamespace, type NamespaceTarget, planNamespaceUndo } from "../../../programs/keyspace/namespace/plan.ts";
+import {
+  currentNamespace,
+  type NamespaceTarget,
+  planNamespaceUndo,
+} from "../../../programs/keyspace/namespace/plan.ts";
 import type { Verdicts } from "../../../programs/keyspace/namespace/survey.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -17,9 +21,24 @@ import { changeLine, planText } from "./texts.ts";
 
 /** `--namespace`, and the flags that need it. */
 export const NAMESPACE_FLAGS: readonly FlagSpec[] = [
-  { name: "namespace", type: "string", fallback: "", usage: "bring back this deleted Kubernetes namespace" },
-  { name: "registry-prefix", type: "string", fallback: REGISTRY_PREFIX, usage: "with --namespace: the API server's --etcd-prefix" },
-  { name: "show-objects", type: "bool", fallback: "false", usage: "with --namespace: show the YAML of each object" },
+  {
+    name: "namespace",
+    type: "string",
+    fallback: "",
+    usage: "bring back this deleted Kubernetes namespace",
+  },
+  {
+    name: "registry-prefix",
+    type: "string",
+    fallback: REGISTRY_PREFIX,
+    usage: "with --namespace: the API server's --etcd-prefix",
+  },
+  {
+    name: "show-objects",
+    type: "bool",
+    fallback: "false",
+    usage: "with --namespace: show the YAML of each object",
+  },
 ];
 
 /** A sentence with names from stored objects, as a byte string that is safe on a terminal. */
@@ -27,7 +46,11 @@ function printable(text: string): string {
   return toByteString(text.replaceAll(/\p{C}/gu, "?"));
 }
 
-async function openPast(context: UndoContext, source: UndoSource, target: NamespaceTarget): Promise<Past> {
+async function openPast(
+  context: UndoContext,
+  source: UndoSource,
+  target: NamespaceTarget,
+): Promise<Past> {
   const { flags, io, warn } = context;
   const { prefix, name } = target;
   const { current } = await currentNamespace(target);
@@ -37,10 +60,12 @@ async function openPast(context: UndoContext, source: UndoSource, target: Namesp
   if (goal === null) {
     const finding =
       current === undefined
-        ? `${source.name} has no active namespace ${name} below ${prefix}. Check the name and --registry-prefix`
+        ? `${source.name} has no active namespace ${name} below ${prefix}. ` +
+          "Check the name and --registry-prefix"
         : `the namespace ${name} exists, and ${source.name} shows no deletion of it. ` +
           "To bring back objects that were deleted inside it, add --to-revision";
-    const remedy = "If the deletion is compacted, name an older backup or snapshot file with --from";
+    const remedy =
+      "If the deletion is compacted, name an older backup or snapshot file with --from";
     throw new NamespaceError(`${finding}. ${remedy}`);
   }
   if (goal.revision === Infinity) {
@@ -66,7 +91,7 @@ function printOthers({ flags, io }: Invocation, verdicts: Verdicts): number {
   }
   const headings = { exists: "Already there", madeAgain: "Left to Kubernetes to make again" };
   for (const [verdict, heading] of Object.entries(headings)) {
-    const objects = verdicts.keys().filter((object) => verdicts.get(object) === verdict);
+    const objects = [...verdicts.keys()].filter((object) => verdicts.get(object) === verdict);
     const groups = Map.groupBy(objects, ({ resource }) => word(resource, false));
     const counts = Array.from(groups, ([resource, { length }]) => `${resource} (${length})`);
     if (counts.length > 0) io.out(`${heading}: ${counts.sort().join(", ")}.\n`);
@@ -81,7 +106,10 @@ export function namespacePreview({ args, flags, io }: Invocation): Preview {
     throw new ToolError(Exit.badArgs, "give either --namespace or keys, but not both");
   }
   if (!/^[a-z\d-]+$/.test(name)) {
-    throw new ToolError(Exit.badArgs, "--namespace takes a name of lower-case letters, digits and -");
+    throw new ToolError(
+      Exit.badArgs,
+      "--namespace takes a name of lower-case letters, digits and -",
+    );
   }
   return async (context, source) => {
     const { store, signal, warn } = context;
@@ -98,6 +126,9 @@ export function namespacePreview({ args, flags, io }: Invocation): Preview {
     io.out(planText(plan));
     for (const text of cautions) warn(printable(text));
     const count = lost === 1 ? "1 object" : `${lost} objects`;
-    return { plan, epilogue: lost === 0 ? "" : `${count} did not come back; see the lines with "!".\n` };
+    return {
+      plan,
+      epilogue: lost === 0 ? "" : `${count} did not come back; see the lines with "!".\n`,
+    };
   };
 }

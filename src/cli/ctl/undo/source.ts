@@ -1,12 +1,16 @@
 // Where an undo finds the past keys. This file has the cluster's own history.
 
-import { type Client, WatchCompactedError } from "../../../client/index.ts";
-import { type NamespaceGoal, namespaceGoal, type Version } from "../../../programs/keyspace/namespace/deletion.ts";
+import type { Client } from "../../../client/index.ts";
+import {
+  type NamespaceGoal,
+  namespaceGoal,
+  type Version,
+} from "../../../programs/keyspace/namespace/deletion.ts";
 import type { Scan } from "../../../programs/keyspace/namespace/objects.ts";
 import type { Bytes, KeyRange, Store } from "../../../programs/keyspace/store.ts";
 import type { UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
-import { replay } from "../explore/history.ts";
+import { type HistoryQuery, readHistory } from "../explore/history.ts";
 import type { Invocation } from "../io.ts";
 import { kvOf } from "./client-store.ts";
 
@@ -52,31 +56,15 @@ export interface Previewed {
 /** Plans an undo, and prints the plan. */
 export type Preview = (context: UndoContext, source: UndoSource) => Promise<Previewed>;
 
-/** The versions of a key that the cluster still has, oldest first. */
-async function versionsOf({ client, io, timeoutMs }: UndoContext, key: Uint8Array): Promise<Version[]> {
-  const { header, kvs } = await client.kv.range(key, { keysOnly: true, timeoutMs });
-  const [endRevision, endsWithEvent] = [kvs[0]?.modRevision ?? header.revision, kvs.length > 0];
-  let [startRevision, kept] = [1, [] as Version[]];
-  for (;;) {
-    try {
-      const changes = replay({ client, key, startRevision, endRevision, endsWithEvent }, io);
-      return [...kept, ...(await Array.fromAsync(changes, ({ kv }) => kvOf(kv)))];
-    } catch (error) {
-      if (!(error instanceof WatchCompactedError)) throw error;
-      const revision = error.compactRevision;
-      kept = (await client.kv.range(key, { revision, timeoutMs })).kvs.map(kvOf);
-      startRevision = revision + 1;
-    }
-  }
-}
-
 /** The revisions that the cluster has not compacted yet. */
 export function historySource(context: UndoContext): UndoSource {
-  const { store, flags } = context;
+  const { client, store, flags, io, timeoutMs } = context;
   return {
     name: "the cluster's history",
     async findDeletion(key) {
-      const versions = await versionsOf(context, rawBytes(key));
+      const versions: Version[] = [];
+      const onChange: HistoryQuery["onChange"] = ({ kv }) => void versions.push(kvOf(kv));
+      await readHistory({ client, key: rawBytes(key), fromRevision: 1, timeoutMs, onChange }, io);
       return namespaceGoal(versions, versions.at(-1));
     },
     async open(_keys, revision = boundedFlag(flags, "to-revision", 1)) {

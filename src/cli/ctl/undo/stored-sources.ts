@@ -1,7 +1,7 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { namespaceGoal } from "../../../programs/keyspace/namespace/deletion.ts";
+import { namespaceGoal, type Version } from "../../../programs/keyspace/namespace/deletion.ts";
 import type { Scan } from "../../../programs/keyspace/namespace/objects.ts";
 import type { KeyRange } from "../../../programs/keyspace/store.ts";
 import { hasOtherHistory } from "../../../programs/keyspace/undo-plan.ts";
@@ -29,7 +29,11 @@ function scanOf({ signal }: UndoContext, store: BackupKeys["store"], revision: n
 }
 
 /** Compares at the source's revision, or at the newest one if the cluster does not have that. */
-async function isContradicted({ store }: UndoContext, keys: KeyRange, { scan, revision }: Past): Promise<boolean> {
+async function isContradicted(
+  { store }: UndoContext,
+  keys: KeyRange,
+  { scan, revision }: Past,
+): Promise<boolean> {
   const undo = { store, keys, past: () => scan(keys) };
   const newest = await store.revision(keys.start || "\0");
   return hasOtherHistory(undo, revision, Math.min(revision, newest)).catch((error: unknown) => {
@@ -50,7 +54,12 @@ async function federatedIds(client: Client, timeoutMs: number): Promise<readonly
 }
 
 /** @throws ToolError that recommends `consent`, unless the user has asked for a foreign source. */
-function asForeign({ flags, warn }: UndoContext, past: Past, finding: string, consent: string): Past {
+function asForeign(
+  { flags, warn }: UndoContext,
+  past: Past,
+  finding: string,
+  consent: string,
+): Past {
   if (flags.text("backup") === "" && !flags.flag("other-cluster")) {
     throw new ToolError(Exit.error, `${finding}. To use it anyway, add ${consent}`);
   }
@@ -76,7 +85,8 @@ export function backupSource(context: UndoContext): UndoSource {
     async open(keys, found = Infinity) {
       const { key, rangeEnd } = wireRange(keys);
       // A missing permission or connection shows before the long download.
-      const { clusterId } = (await client.kv.range(key, { rangeEnd, countOnly: true, timeoutMs })).header;
+      const { clusterId } = (await client.kv.range(key, { rangeEnd, countOnly: true, timeoutMs }))
+        .header;
       const chosen = searched && { backup: searched, revision: found };
       const opened = await asUtl(context, (utl) => openBackupKeys(utl, signal, chosen));
       signal.addEventListener("abort", () => opened.close());
@@ -93,7 +103,9 @@ export function backupSource(context: UndoContext): UndoSource {
         BigInt(`0x${backup.clusterId}`) === clusterId ||
         (await federatedIds(client, timeoutMs)).includes(backup.clusterId);
       if (isRelated && !(await isContradicted(context, keys, past))) return past;
-      const origin = isRelated ? OTHER_HISTORY : `another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
+      const origin = isRelated
+        ? OTHER_HISTORY
+        : `another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
       return asForeign(context, past, `the backup is of ${origin}`, `--backup ${backup.id}`);
     },
   };
@@ -110,8 +122,11 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
     name,
     async findDeletion(key) {
       const wanted = rawBytes(key);
-      const changes = file.changes().filter(({ kv }) => Buffer.compare(kv.key, wanted) === 0);
-      return namespaceGoal(Array.from(changes, ({ kv }) => kvOf(kv)));
+      const versions: Version[] = [];
+      for (const { kv } of file.changes()) {
+        if (Buffer.compare(kv.key, wanted) === 0) versions.push(kvOf(kv));
+      }
+      return namespaceGoal(versions);
     },
     async open(keys, found = Number(flags.number("to-revision")) || Infinity) {
       const revision = found === Infinity ? file.revision : found;
@@ -122,7 +137,9 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
       io.out(`Using revision ${revision} of ${name}.\n`);
       const past = { revision, scan: scanOf(context, file.store(), revision), isForeign: false };
       // A file does not have its cluster's id, but it has the ids of the members.
-      const isRelated = file.schema.members.some(({ id }) => members.some((each) => each.id === id));
+      const isRelated = file.schema.members.some(({ id }) =>
+        members.some((each) => each.id === id),
+      );
       if (isRelated && !(await isContradicted(context, keys, past))) return past;
       const origin = isRelated ? OTHER_HISTORY : "another cluster, or all members were replaced";
       return asForeign(context, past, `${name} is of ${origin}`, "--other-cluster");

@@ -22,7 +22,8 @@ const SKIP_TEXTS: Readonly<Record<SkipReason, string>> = {
 };
 
 const REMEDIES: Readonly<Record<string, string>> = {
-  Compacted: "To undo to a revision before the compaction, use a backup with --from, or a snapshot file.",
+  Compacted:
+    "To undo to a revision before the compaction, use a backup with --from, or a snapshot file.",
   FutureRev: "Choose an earlier revision; skeinctl history KEY lists those of a key.",
   PermissionDenied: "The user must be allowed to read, write and delete all of these keys.",
 };

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { appendFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { startMember } from "../../../embed/embedded-member.ts";
 import { json, secret, TERMINATING } from "../../../programs/keyspace/testing/objects.ts";
@@ -18,8 +18,7 @@ async function cluster(t: TestContext) {
   };
   const save = async (): Promise<string> => {
     const path = `${snapshotFile(t)}.saved`;
-    const chunks = await Array.fromAsync(maintenance.snapshot(), ({ blob }) => Buffer.from(blob));
-    writeFileSync(path, Buffer.concat(chunks));
+    for await (const { blob } of maintenance.snapshot()) appendFileSync(path, blob);
     return path;
   };
   return { kv, undo, save };
@@ -66,7 +65,11 @@ test("a namespace comes back from the history, and after a compaction from a fil
   await undo("--namespace shop", 1, /Check the name and --registry-prefix/);
   await undo(`${shop} --to-revision 6`, 1, /already terminating/);
   await undo(`${shop} --dry-run --show-objects`, 0, /password: \(hidden\).*uid: o/s);
-  await undo(shop, 0, /after revision 5\.\n\+.*\n\+.*\n!.*\nLeft .*: events \(1\).\n.*\nPut back 2 keys.\n1 object did/);
+  await undo(
+    shop,
+    0,
+    /revision 5\.\n\+.*\n\+.*\n!.*\nLeft .*: events \(1\).\n.*\nPut back 2 keys.\n1 object did/,
+  );
   await undo(shop, 0, /Already there: namespaces \(1\), secrets \(1\).*Nothing to undo/s);
   await remove();
   const after = await save();

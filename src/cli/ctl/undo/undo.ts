@@ -19,7 +19,13 @@ import { byteText } from "../print/simple.ts";
 import { clientStore } from "./client-store.ts";
 import { isFile } from "../snapshot/flags.ts";
 import { NAMESPACE_FLAGS, namespacePreview } from "./namespace.ts";
-import { historySource, type Preview, type Previewed, type UndoContext, type UndoSource } from "./source.ts";
+import {
+  historySource,
+  type Preview,
+  type Previewed,
+  type UndoContext,
+  type UndoSource,
+} from "./source.ts";
 import * as texts from "./texts.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 
@@ -28,10 +34,20 @@ const EXIT_SKIPPED = 6;
 const UNCHANGED = "Nothing was changed.";
 
 const FROM_FLAGS: readonly FlagSpec[] = [
-  { name: "from", type: "string", fallback: "", usage: "snapshot file, or a backup's directory or s3://BUCKET/PREFIX" },
+  {
+    name: "from",
+    type: "string",
+    fallback: "",
+    usage: "snapshot file, or a backup's directory or s3://BUCKET/PREFIX",
+  },
   ...SOURCE_FLAGS.filter(({ name }) => name !== "from"),
   ...KEY_FLAGS,
-  { name: "other-cluster", type: "bool", fallback: "false", usage: "with --from: accept a source of another cluster or history" },
+  {
+    name: "other-cluster",
+    type: "bool",
+    fallback: "false",
+    usage: "with --from: accept a source of another cluster or history",
+  },
   {
     name: "to-time",
     type: "string",
@@ -58,7 +74,10 @@ function checkGoal(flags: FlagSet): void {
   }
   const goals = ["to-revision", "to-time"].filter((name) => flags.changed(name)).length;
   if (goals === 0 && from !== "" && !from.includes("://") && isFile(from) === null) {
-    throw new ToolError(Exit.error, `cannot find ${from}; --from takes a snapshot file or a backup`);
+    throw new ToolError(
+      Exit.error,
+      `cannot find ${from}; --from takes a snapshot file or a backup`,
+    );
   }
   if (goals === 2 || (goals === 0 && !isFromFile && !flags.changed("namespace"))) {
     refuse("give either --to-revision, or --from and --to-time, or --from and a snapshot file");
@@ -127,7 +146,12 @@ async function sourceOf(context: UndoContext): Promise<UndoSource> {
   return isFile(context.flags.text("from")) ? fileSource(context) : backupSource(context);
 }
 
-async function show({ args, flags, io }: Invocation, session: Session, preview: Preview, signal: AbortSignal): Promise<Previewed> {
+async function show(
+  { args, flags, io }: Invocation,
+  session: Session,
+  preview: Preview,
+  signal: AbortSignal,
+): Promise<Previewed> {
   const { timeoutMs } = session;
   const client = await session.client();
   const store = clientStore(client, timeoutMs);
@@ -208,7 +232,12 @@ export const UNDO: Command = {
     { name: "dry-run", type: "bool", fallback: "false", usage: "only show the changes" },
     { name: "yes", type: "bool", fallback: "false", usage: "apply the changes without asking" },
     SHOW_SECRETS_FLAG,
-    { name: "only-create", type: "bool", fallback: "false", usage: "only bring back deleted keys; change and delete nothing" },
+    {
+      name: "only-create",
+      type: "bool",
+      fallback: "false",
+      usage: "only bring back deleted keys; change and delete nothing",
+    },
     ...NAMESPACE_FLAGS,
     ...FROM_FLAGS,
   ],

@@ -70,7 +70,9 @@ export async function openBackupKeys(
   chosen?: Pick<BackupKeys, "backup" | "revision">,
 ): Promise<BackupKeys> {
   const world = withScratchKey(invocation.world);
-  const goal = chosen ? { ...END, revision: chosen.revision } : goalOf(invocation.flags, world.clock.wallMs());
+  const goal = chosen
+    ? { ...END, revision: chosen.revision }
+    : goalOf(invocation.flags, world.clock.wallMs());
   const { repository, backups } = await openSource(invocation);
   const backup = chosen?.backup ?? chooseForReading(backups, goal);
   const dir = `${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-${randomUUID()}`;
@@ -90,7 +92,10 @@ export async function openBackupKeys(
 }
 
 /** Yields the puts and deletions of `key` in each backup, the newest backup first. */
-export async function* versionsInBackups(invocation: Invocation, key: Uint8Array): AsyncGenerator<{ backup: Backup; versions: KeyValue[] }> {
+export async function* versionsInBackups(
+  invocation: Invocation,
+  key: Uint8Array,
+): AsyncGenerator<{ backup: Backup; versions: KeyValue[] }> {
   const { world, flags } = invocation;
   const { repository, backups } = await openSource(invocation);
   for (const backup of backups.toReversed()) {

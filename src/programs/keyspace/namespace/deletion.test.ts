@@ -3,7 +3,12 @@ import { test } from "node:test";
 import { json, TERMINATING } from "../testing/objects.ts";
 import { namespaceGoal, type Version } from "./deletion.ts";
 
-const VALUES: Record<string, string> = { a: json("n"), t: json("n", TERMINATING), e: "k8s:enc:", x: "" };
+const VALUES: Record<string, string> = {
+  a: json("n"),
+  t: json("n", TERMINATING),
+  e: "k8s:enc:",
+  x: "",
+};
 
 /** One letter for each of the revisions 10, 20 …: active, terminating, encrypted or deleted. */
 function versions(letters: string): Version[] {

@@ -30,7 +30,10 @@ function isActive(version: Version | undefined): version is Version {
  * object that the cluster has now, for example after an interrupted undo. Null if the source does
  * not reach back to before a deletion. @throws NamespaceError if the versions are encrypted.
  */
-export function namespaceGoal(versions: readonly Version[], current?: Version): NamespaceGoal | null {
+export function namespaceGoal(
+  versions: readonly Version[],
+  current?: Version,
+): NamespaceGoal | null {
   const starts = versions.filter((each, at) => !isActive(each) && isActive(versions[at - 1]));
   const earlier = starts.map(({ modRevision }) => modRevision - 1);
   const last = versions.at(-1);

@@ -31,7 +31,11 @@ export interface Fields {
     readonly ports?: readonly { readonly nodePort?: number | bigint }[];
     readonly healthCheckNodePort?: number | bigint;
     readonly volumeName?: string;
-    readonly claimRef?: { readonly uid?: string; readonly namespace: string; readonly name: string };
+    readonly claimRef?: {
+      readonly uid?: string;
+      readonly namespace: string;
+      readonly name: string;
+    };
     readonly persistentVolumeReclaimPolicy?: string;
   };
   readonly status?: {
@@ -106,7 +110,7 @@ export class ObjectReader {
   /** The first object of each resource. It skips the others, so a large cluster costs little. */
   async *firstOfEachResource(): AsyncGenerator<StoredObject> {
     const { start, end } = folderRange(this.#prefix);
-    for (let first = await this.#first({ start, end }); first !== undefined; ) {
+    for (let first = await this.#first({ start, end }); first !== undefined;) {
       yield first;
       const next = folderRange(`${this.#prefix}${first.resource}/`).end;
       first = await this.#first({ start: next, end });

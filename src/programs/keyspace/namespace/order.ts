@@ -1,8 +1,8 @@
 // The order in which the objects of a namespace are written. Controllers act on each transaction:
 //
 // - The garbage collector deletes an object whose owners do not exist.
-// - A controller creates what it misses. A StatefulSet without its claims gets empty volumes, and an
-//   operator without its Secret makes up a new password.
+// - A controller creates what it misses. A StatefulSet without its claims gets empty volumes, and
+//   an operator without its Secret makes up a new password.
 //
 // So an owner comes before its dependents, and in the same transaction if they fit. Data and rules
 // come before the workloads that use them.
@@ -27,7 +27,10 @@ export type OwnerLookup = (owner: Owner) => StoredObject | undefined;
 /** Looks owners up by UID. An encrypted owner is recognized by its name and its kind's stem. */
 export function ownerLookup(objects: readonly StoredObject[]): OwnerLookup {
   const byUid = new Map(objects.map((each) => [each.fields?.metadata?.uid, each]));
-  const encrypted = Map.groupBy(objects.filter(({ fields }) => fields === null), ({ name }) => name);
+  const encrypted = Map.groupBy(
+    objects.filter(({ fields }) => fields === null),
+    ({ name }) => name,
+  );
   return ({ uid, name, kind }) =>
     byUid.get(uid) ??
     encrypted.get(name)?.find(({ resource }) => resource.includes(kind.toLowerCase().slice(0, -1)));
@@ -59,7 +62,8 @@ export function inWriteOrder(objects: readonly StoredObject[]): StoredObject[][]
   const lookUp = ownerLookup(objects);
   const owners = (object: StoredObject) => ownersOf(object).flatMap((each) => lookUp(each) ?? []);
   const dependents = new Map(objects.map((each) => [each, [] as StoredObject[]]));
-  for (const object of sorted) for (const owner of owners(object)) dependents.get(owner)!.push(object);
+  for (const object of sorted)
+    for (const owner of owners(object)) dependents.get(owner)!.push(object);
 
   const waiting = new Set(sorted);
   const take = (object: StoredObject): boolean =>

@@ -21,23 +21,49 @@ function deleted(past: Values, now: Values = {}): MemoryStore {
 
 function planOf(store: MemoryStore) {
   const { signal } = new AbortController();
-  const undo: NamespaceUndo = { store, signal, prefix: "/", name: "specs", revision: 1, past: (keys) => store.scan(keys, 1) };
+  const undo: NamespaceUndo = {
+    store,
+    signal,
+    prefix: "/",
+    name: "specs",
+    revision: 1,
+    past: (keys) => store.scan(keys, 1),
+  };
   return planNamespaceUndo(undo, ignore);
 }
 
 function apply(plan: UndoPlan) {
-  return applyUndo(plan, { onStart: ignore, onProgress: ignore, onSkip: ignore, confirmSplit: assert.fail });
+  return applyUndo(plan, {
+    onStart: ignore,
+    onProgress: ignore,
+    onSkip: ignore,
+    confirmSplit: assert.fail,
+  });
 }
 
-const [CREATE, AGAIN, SERVICE, CLAIM] = [/^"create"$/, /^"madeAgain"$/, "services/specs", "persistentvolumeclaims"];
-const rollout = (number: string) => ({ annotations: { "deployment.kubernetes.io/revision": number } });
-const replicaSet = (number: string, kind = "Deployment") => json("x", { ...ownedBy(kind, "d"), ...rollout(number) });
-const deployment = (paused: boolean) => ({ "/deployments/specs/d": json("d", rollout("2"), { spec: { paused } }) });
+const [CREATE, AGAIN, SERVICE, CLAIM] = [
+  /^"create"$/,
+  /^"madeAgain"$/,
+  "services/specs",
+  "persistentvolumeclaims",
+];
+const rollout = (number: string) => ({
+  annotations: { "deployment.kubernetes.io/revision": number },
+});
+const replicaSet = (number: string, kind = "Deployment") =>
+  json("x", { ...ownedBy(kind, "d"), ...rollout(number) });
+const deployment = (paused: boolean) => ({
+  "/deployments/specs/d": json("d", rollout("2"), { spec: { paused } }),
+});
 const rival = (fields: object) => ({ "/services/specs/b/s": spec(fields) });
 const volume = (value: string) => ({ "/persistentvolumes/v": value });
 const BOUND = spec({ volumeName: "v" });
-const definition = (value: string) => ({ "/apiextensions.k8s.io/customresourcedefinitions/ws.a.io": value });
-const tenant = (uid: string, metadata = {}) => ({ "/a.io/tenants/t": json(uid, metadata, { kind: "Tenant" }) });
+const definition = (value: string) => ({
+  "/apiextensions.k8s.io/customresourcedefinitions/ws.a.io": value,
+});
+const tenant = (uid: string, metadata = {}) => ({
+  "/a.io/tenants/t": json(uid, metadata, { kind: "Tenant" }),
+});
 const DYING = { "/secrets/specs/o": json("o", TERMINATING) };
 const ALIVE = { "/secrets/specs/p": json("p") };
 
@@ -67,12 +93,29 @@ const VERDICTS: [resource: string, value: string, RegExp, past?: Values, now?: V
   ["replicasets", replicaSet("2", "Rollout"), CREATE, deployment(false)],
   ["endpointslices", owned("Service", "s"), AGAIN],
   ["endpointslices", PLAIN, CREATE],
-  ["services/endpoints", PLAIN, AGAIN, { "/services/specs/specs/x": spec({ selector: { a: "b" } }) }],
+  [
+    "services/endpoints",
+    PLAIN,
+    AGAIN,
+    { "/services/specs/specs/x": spec({ selector: { a: "b" } }) },
+  ],
   ["services/endpoints", PLAIN, CREATE, { "/services/specs/specs/x": spec({}) }],
   [SERVICE, spec({ clusterIP: "1" }), CREATE, {}, rival({ clusterIP: "2" })],
   [SERVICE, spec({ clusterIP: "None", ports: [{}] }), CREATE, {}, rival({ clusterIP: "None" })],
-  [SERVICE, spec({ clusterIPs: ["1", "2"] }), /address 2 is taken.* b\/s/, {}, rival({ clusterIP: "2" })],
-  [SERVICE, spec({ ports: [{ nodePort: 3 }] }), /port 3 is taken/, {}, rival({ healthCheckNodePort: 3 })],
+  [
+    SERVICE,
+    spec({ clusterIPs: ["1", "2"] }),
+    /address 2 is taken.* b\/s/,
+    {},
+    rival({ clusterIP: "2" }),
+  ],
+  [
+    SERVICE,
+    spec({ ports: [{ nodePort: 3 }] }),
+    /port 3 is taken/,
+    {},
+    rival({ healthCheckNodePort: 3 }),
+  ],
   [SERVICE, spec({ ports: [{ nodePort: 3 }] }), /^"create",Kubernetes reserves/],
   [SERVICE, spec({ type: "LoadBalancer" }), /^"create",.*external address\.$/],
   [CLAIM, PLAIN, CREATE],
@@ -80,7 +123,13 @@ const VERDICTS: [resource: string, value: string, RegExp, past?: Values, now?: V
   [CLAIM, BOUND, /volume v was deleted/, {}, volume(json("v", TERMINATING))],
   [CLAIM, BOUND, CREATE, {}, volume(spec({ claimRef: { uid: "x" } }))],
   [CLAIM, BOUND, /now belongs to/, {}, volume(spec({ claimRef: { uid: "y" } }))],
-  [CLAIM, BOUND, /^"create",.*may be gone/, {}, volume(spec({ persistentVolumeReclaimPolicy: "Delete" }))],
+  [
+    CLAIM,
+    BOUND,
+    /^"create",.*may be gone/,
+    {},
+    volume(spec({ persistentVolumeReclaimPolicy: "Delete" })),
+  ],
   [CLAIM, owned("Pod", "p"), AGAIN, { "/pods/specs/p": json("p", ownedBy("Job", "j")) }],
   [CLAIM, owned("Pod", "p"), /^"create"/, { "/pods/specs/p": json("p") }],
   ["a.io/ws", PLAIN, CREATE],
@@ -109,7 +158,7 @@ test("each object comes back, is left to its controller, or is reported", async 
   }
 });
 
-test("data comes before workloads, and an owner shares a transaction with its dependents", async () => {
+test("data comes before workloads, and an owner is written with its dependents", async () => {
   const transactions: Values[] = [
     { [NAMESPACE]: json("n"), "/serviceaccounts/specs/default": PLAIN },
     { "/roles/specs/default": PLAIN, "/serviceaccounts/specs/a": PLAIN },
@@ -120,7 +169,10 @@ test("data comes before workloads, and an owner shares a transaction with its de
   ];
   const store = deleted(Object.fromEntries(transactions.flatMap((each) => Object.entries(each))));
   await apply({ ...(await planOf(store)).plan, txnOps: 2 });
-  assert.deepEqual(store.commits, transactions.map((each) => Object.keys(each).join("")));
+  assert.deepEqual(
+    store.commits,
+    transactions.map((each) => Object.keys(each).join("")),
+  );
 });
 
 test("a namespace that is not the deleted one is refused, also after the preview", async () => {
@@ -154,13 +206,25 @@ test("a namespace that is not the deleted one is refused, also after the preview
 });
 
 test("interrupted undos end with exactly the namespace, and never write an orphan", async () => {
-  const others = ["/services/specs/b/specs", "/a.io/specs/x", "/roles/specs-2/x", "/health", "/configmaps/specs/kube-root-ca.crt"];
+  const others = [
+    "/services/specs/b/specs",
+    "/a.io/specs/x",
+    "/roles/specs-2/x",
+    "/health",
+    "/configmaps/specs/kube-root-ca.crt",
+  ];
   const resources = fc.constantFrom("roles", "roles-2", "a.io/ws", "jobs", SERVICE);
-  const graphs = fc.array(fc.tuple(resources, fc.array(fc.nat(9), { maxLength: 3 })), { maxLength: 12 });
+  const graphs = fc.array(fc.tuple(resources, fc.array(fc.nat(9), { maxLength: 3 })), {
+    maxLength: 12,
+  });
   const property = fc.asyncProperty(graphs, fc.nat(6), fc.nat(3), async (graph, ops, failsAt) => {
     const keys = graph.map(([resource], at) => `/${resource}/specs/${99 - at}`);
-    const owners = graph.map(([, all], at) => all.filter((each) => each < at).map((each) => keys[each]!));
-    const objects = Object.fromEntries(keys.map((key, at) => [key, json(key, ownedBy("O", ...owners[at]!))]));
+    const owners = graph.map(([, all], at) =>
+      all.filter((each) => each < at).map((each) => keys[each]!),
+    );
+    const objects = Object.fromEntries(
+      keys.map((key, at) => [key, json(key, ownedBy("O", ...owners[at]!))]),
+    );
     const store = deleted({ ...objects, ...Object.fromEntries(others.map((key) => [key, PLAIN])) });
     store.opsMax = ops + 2;
     store.beforeTxn = () => {
@@ -172,7 +236,8 @@ test("interrupted undos end with exactly the namespace, and never write an orpha
     assert.deepEqual(store.values, { [NAMESPACE]: json("n"), ...objects });
     const writtenAt = (key: string): number => store.states.at(-1)!.get(key)!.modRevision;
     for (const [at, key] of keys.entries()) {
-      for (const owner of [NAMESPACE, ...owners[at]!]) assert.ok(writtenAt(owner) <= writtenAt(key));
+      for (const owner of [NAMESPACE, ...owners[at]!])
+        assert.ok(writtenAt(owner) <= writtenAt(key));
     }
   });
   await fc.assert(property);

@@ -7,7 +7,14 @@
 import type { Bytes, KeyRevision, Store, Write } from "../store.ts";
 import { type Change, planChanges, type UndoPlan } from "../undo-plan.ts";
 import { NamespaceError } from "./deletion.ts";
-import { folderRange, isSameObject, isTerminating, ObjectReader, type Scan, type StoredObject } from "./objects.ts";
+import {
+  folderRange,
+  isSameObject,
+  isTerminating,
+  ObjectReader,
+  type Scan,
+  type StoredObject,
+} from "./objects.ts";
 import { inWriteOrder } from "./order.ts";
 import { cautionsOf, serviceConflicts, SERVICES } from "./rules.ts";
 import { survey, type Verdicts } from "./survey.ts";
@@ -23,6 +30,7 @@ export interface NamespaceTarget {
   readonly name: Bytes;
 }
 
+/** A namespace, and the state to bring back. */
 export interface NamespaceUndo extends NamespaceTarget {
   /** The keys at `revision`, at which the namespace was complete. */
   readonly past: Scan;
@@ -62,7 +70,11 @@ async function checkedNamespace(undo: NamespaceUndo, namespace: StoredObject) {
 }
 
 /** The user may confirm minutes after the preview, so each transaction repeats its checks. */
-function guardedStore(undo: NamespaceUndo, namespace: StoredObject, services: readonly StoredObject[]): Store {
+function guardedStore(
+  undo: NamespaceUndo,
+  namespace: StoredObject,
+  services: readonly StoredObject[],
+): Store {
   const { store } = undo;
   const { key } = namespace.kv;
   const guardOf = async (writes: readonly Write[]): Promise<KeyRevision> => {
@@ -97,7 +109,10 @@ function guardedStore(undo: NamespaceUndo, namespace: StoredObject, services: re
  * Passes each object that will be created to `preview`, in the order of writing. It writes nothing.
  * @throws NamespaceError, and the errors of the store and of `past`.
  */
-export async function planNamespaceUndo(undo: NamespaceUndo, preview: (change: Change) => void): Promise<NamespacePlan> {
+export async function planNamespaceUndo(
+  undo: NamespaceUndo,
+  preview: (change: Change) => void,
+): Promise<NamespacePlan> {
   const { prefix, name, revision, signal } = undo;
   const past = new ObjectReader(undo.past, prefix);
   const namespace = await past.get(`namespaces/${name}`);
@@ -119,13 +134,18 @@ export async function planNamespaceUndo(undo: NamespaceUndo, preview: (change: C
   }
   const created = [...verdicts.keys()].filter((object) => verdicts.get(object) === "create");
   const cautions = new Set<string>();
-  for (const object of created) for await (const text of cautionsOf(object, now)) cautions.add(text);
+  for (const object of created)
+    for await (const text of cautionsOf(object, now)) cautions.add(text);
   const changes = inWriteOrder(created).flatMap((group) =>
     group.map(({ kv }, at): Change => {
       return { kind: "create", key: kv.key, past: kv, current: undefined, joinsPrevious: at > 0 };
     }),
   );
-  const store = guardedStore(undo, namespace, created.filter(({ resource }) => resource === SERVICES));
+  const store = guardedStore(
+    undo,
+    namespace,
+    created.filter(({ resource }) => resource === SERVICES),
+  );
   const target = { store, keys: folderRange(prefix), signal, onlyCreates: true };
   return { plan: await planChanges(target, () => changes, preview), verdicts, cautions };
 }

@@ -1,7 +1,13 @@
 // Which objects of a deleted namespace come back. An undo writes the stored bytes, past the API
 // server and its checks, so it must not create what would conflict with the cluster as it is now.
 
-import { isSameObject, isTerminating, type ObjectReader, ownersOf, type StoredObject } from "./objects.ts";
+import {
+  isSameObject,
+  isTerminating,
+  type ObjectReader,
+  ownersOf,
+  type StoredObject,
+} from "./objects.ts";
 
 /** A Deployment has the same value in this annotation as its newest ReplicaSet. */
 const ROLLOUT = "deployment.kubernetes.io/revision";
@@ -28,9 +34,12 @@ export function isMadeAgain(object: StoredObject, sibling: Sibling): boolean {
       return sibling(SERVICES, object.name)?.fields?.spec?.selector !== undefined;
     case "replicasets": {
       // Older ReplicaSets are the history of rollouts, and a paused Deployment creates none.
-      const owner = controller?.kind === "Deployment" && sibling("deployments", controller.name)?.fields;
+      const owner =
+        controller?.kind === "Deployment" && sibling("deployments", controller.name)?.fields;
       if (!owner || owner.spec?.paused === true) return false;
-      return owner.metadata?.annotations?.[ROLLOUT] === object.fields?.metadata?.annotations?.[ROLLOUT];
+      return (
+        owner.metadata?.annotations?.[ROLLOUT] === object.fields?.metadata?.annotations?.[ROLLOUT]
+      );
     }
     default:
       return false;
@@ -51,14 +60,19 @@ function allocationsOf(service: StoredObject): string[] {
 }
 
 /** Reads all Services. The result says why a Service conflicts with them, or returns null. */
-export async function serviceConflicts(now: ObjectReader): Promise<(service: StoredObject) => string | null> {
+export async function serviceConflicts(
+  now: ObjectReader,
+): Promise<(service: StoredObject) => string | null> {
   const holders = new Map<string, string>();
   for await (const service of now.list(SERVICES)) {
-    for (const each of allocationsOf(service)) holders.set(each, `${service.namespace}/${service.name}`);
+    for (const each of allocationsOf(service))
+      holders.set(each, `${service.namespace}/${service.name}`);
   }
   return (service) => {
     const taken = allocationsOf(service).find((each) => holders.has(each));
-    return taken === undefined ? null : `its ${taken} is taken by the Service ${holders.get(taken)}`;
+    return taken === undefined
+      ? null
+      : `its ${taken} is taken by the Service ${holders.get(taken)}`;
   };
 }
 
@@ -83,12 +97,16 @@ async function volumeObstacle(claim: StoredObject, now: ObjectReader): Promise<s
 export async function lostOwner(path: string, { past, now }: Surroundings): Promise<string | null> {
   const [before, after] = [await past.get(path), await now.get(path)];
   if (before === undefined) return null;
-  const isThere = after !== undefined && !isTerminating(after.fields) && isSameObject(before, after);
+  const isThere =
+    after !== undefined && !isTerminating(after.fields) && isSameObject(before, after);
   return isThere ? null : before.kv.key;
 }
 
 /** Why no object of a resource can come back; null if nothing speaks against it. */
-export async function resourceObstacle(resource: string, { past, now }: Surroundings): Promise<string | null> {
+export async function resourceObstacle(
+  resource: string,
+  { past, now }: Surroundings,
+): Promise<string | null> {
   if (!resource.includes(".")) return null;
   const path = `${DEFINITIONS}/${resource.split("/").reverse().join(".")}`;
   const [before, after] = [await past.get(path), await now.get(path)];
@@ -98,7 +116,10 @@ export async function resourceObstacle(resource: string, { past, now }: Surround
 }
 
 /** Why an object cannot come back, apart from its resource and its owners; null if it can. */
-export async function obstacleOf(object: StoredObject, around: Surroundings): Promise<string | null> {
+export async function obstacleOf(
+  object: StoredObject,
+  around: Surroundings,
+): Promise<string | null> {
   if (isTerminating(object.fields)) return "it was already being deleted";
   if (object.kv.lease !== null) return "it was stored only for a limited time";
   switch (object.resource) {
@@ -121,8 +142,10 @@ export async function obstacleOf(object: StoredObject, around: Surroundings): Pr
 export async function* cautionsOf(object: StoredObject, now: ObjectReader): AsyncGenerator<string> {
   const { resource, name, fields } = object;
   if (fields === null) {
-    yield `the ${resource} are encrypted, so their owners, addresses and volumes were not ` +
-      "checked. The API server must still have the key that encrypted them.";
+    yield (
+      `the ${resource} are encrypted, so their owners, addresses and volumes were not ` +
+      "checked. The API server must still have the key that encrypted them."
+    );
   } else if (resource === "jobs") {
     const isOver = fields.status?.conditions?.some(
       ({ type, status }) => status === "True" && ["Complete", "Failed"].includes(type),
@@ -130,12 +153,16 @@ export async function* cautionsOf(object: StoredObject, now: ObjectReader): Asyn
     if (!isOver) yield `the Job ${name} had not finished, and will run again.`;
   } else if (resource === "pods") {
     const isOver = ["Succeeded", "Failed"].includes(fields.status?.phase ?? "");
-    if (!isOver) yield `the Pod ${name} has no controller. It starts again if its node still exists.`;
+    if (!isOver)
+      yield `the Pod ${name} has no controller. It starts again if its node still exists.`;
   } else if (resource === SERVICES) {
-    if (fields.spec?.type === "LoadBalancer") yield `the Service ${name} may get another external address.`;
+    if (fields.spec?.type === "LoadBalancer")
+      yield `the Service ${name} may get another external address.`;
     if (nodePortsOf(object).length > 0) {
-      yield "Kubernetes reserves restored node ports within three minutes. " +
-        "Until then, create no other Service with a node port.";
+      yield (
+        "Kubernetes reserves restored node ports within three minutes. " +
+        "Until then, create no other Service with a node port."
+      );
     }
   } else if (resource === "persistentvolumeclaims" && fields.spec?.volumeName) {
     const volume = await now.get(`persistentvolumes/${fields.spec.volumeName}`);

@@ -1,6 +1,12 @@
 // Decides what becomes of each object of a deleted namespace.
 
-import { isSameObject, type ObjectReader, type Owner, ownersOf, type StoredObject } from "./objects.ts";
+import {
+  isSameObject,
+  type ObjectReader,
+  type Owner,
+  ownersOf,
+  type StoredObject,
+} from "./objects.ts";
 import { inWriteOrder, type OwnerLookup, ownerLookup } from "./order.ts";
 import * as rules from "./rules.ts";
 
@@ -11,7 +17,11 @@ export type Verdict = "create" | "exists" | "madeAgain" | { readonly lost: strin
 export type Verdicts = ReadonlyMap<StoredObject, Verdict>;
 
 /** Compares a namespace of `past` with the cluster. It holds the namespace's objects in memory. */
-export async function survey(namespace: StoredObject, past: ObjectReader, now: ObjectReader): Promise<Verdicts> {
+export async function survey(
+  namespace: StoredObject,
+  past: ObjectReader,
+  now: ObjectReader,
+): Promise<Verdicts> {
   const surveyor = new Surveyor({ past, now, conflictOf: await rules.serviceConflicts(now) });
   return surveyor.run(namespace);
 }
@@ -66,7 +76,11 @@ class Surveyor {
     if (rules.isMadeAgain(object, sibling)) return "madeAgain";
     const owners = ownersOf(object).map(lookUp);
     // What belongs to a Pod, such as an ephemeral volume's claim, comes with the next Pod.
-    if (owners.some((owner) => owner?.resource === "pods" && this.#verdicts.get(owner) === "madeAgain")) {
+    if (
+      owners.some(
+        (owner) => owner?.resource === "pods" && this.#verdicts.get(owner) === "madeAgain",
+      )
+    ) {
       return "madeAgain";
     }
     if (current) return { lost: "another object has its name now" };
@@ -87,13 +101,18 @@ class Surveyor {
     return key && `its owner ${key} is gone, so Kubernetes would delete it again`;
   }
 
-  async #keyIfGone({ kind, name }: Owner, inNamespace: StoredObject | undefined): Promise<string | null> {
+  async #keyIfGone(
+    { kind, name }: Owner,
+    inNamespace: StoredObject | undefined,
+  ): Promise<string | null> {
     if (inNamespace !== undefined) {
       // In a cycle of owners, one has no verdict yet.
       const verdict = this.#verdicts.get(inNamespace) ?? "create";
       return verdict === "create" || verdict === "exists" ? null : inNamespace.kv.key;
     }
     const resource = this.#clusterResources.get(kind);
-    return resource === undefined ? null : rules.lostOwner(pathOf({ resource, name }), this.#around);
+    return resource === undefined
+      ? null
+      : rules.lostOwner(pathOf({ resource, name }), this.#around);
   }
 }
