@@ -8,6 +8,7 @@ import { runFederation } from "./cluster/federation.ts";
 import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
+import { measureLarge } from "./disk/large.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
@@ -81,6 +82,7 @@ npm run bench -- consul [--record]: memory and DNS of skein consul, beside Consu
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
+npm run bench -- large [options]: restarts and a cold list; 2,300,000 keys are about 10 GiB
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- maintenance [options]: puts during a snapshot, a compaction and a defragmentation
 npm run bench -- maintenance-pinned [options]: the same, with server and load on separate cores
@@ -177,6 +179,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
+  if (argv[0] === "large") return runDisk(measureLarge, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
   if (argv[0] === "maintenance") return runDisk(measureMaintenance, argv);
   if (argv[0] === "maintenance-pinned") return runDisk(measureMaintenancePinned, argv);

@@ -104,6 +104,8 @@ export interface StartOptions {
   readonly nodeArgs?: readonly string[];
   /** Runs the Skein package in this folder instead of the sources. */
   readonly packageDir?: string;
+  /** Additional flags, which override the usual ones. */
+  readonly flags?: readonly string[];
   /** Additional environment variables. */
   readonly env?: Readonly<Record<string, string>>;
   /**
@@ -203,7 +205,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   if (options.tls !== undefined) flags.push(...options.tls.serverFlags);
   if (urls.peer.startsWith("https:")) flags.push(...options.tls!.peerFlags);
   // With the default quota of 2 GiB, a long run on a fast disk would end with an alarm.
-  flags.push("--quota-backend-bytes", String(8 * 1024 ** 3));
+  flags.push("--quota-backend-bytes", String(8 * 1024 ** 3), ...(options.flags ?? []));
   const log = openSync(path.join(dir, LOG_FILE), "w");
   const place = options.core === undefined ? [] : ["taskset", "-c", String(options.core)];
   const [file, ...args] = [...place, ...command, ...flags];

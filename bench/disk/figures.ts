@@ -11,7 +11,7 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
 
 /** Options of a benchmark. */
 export interface DiskOptions {
-  /** Number of keys, with values of 256 bytes. */
+  /** Number of keys, with values of 256 bytes unless the benchmark says otherwise. */
   readonly keys: number;
   readonly rounds: number;
   /** Where data directories are made. */
@@ -67,7 +67,7 @@ export function reportFigures(
     const day = new Date().toISOString().slice(0, 10);
     const parts = [
       `\`npm run bench -- ${argv.join(" ")}\`, ${day}, commit ${commitLine(ROOT)}.`,
-      `${figures.about} Medians of ${rounds} rounds.`,
+      `${figures.about} ${rounds === 1 ? "One run." : `Medians of ${rounds} rounds.`}`,
       `- Machine: ${machine}`,
       ...(figures.headings.some((heading) => heading.includes("etcd"))
         ? [`- ${versionOf("etcd-3.7")}`]

@@ -37,9 +37,10 @@ export async function withServer(
   name: ServerName,
   dataDir: string,
   use: (server: Server) => Promise<unknown>,
+  flags: readonly string[] = [],
 ): Promise<Start> {
   const sinceMs = performance.now();
-  const server = await spawnAlone({ name, baseDir: path.dirname(dataDir), dataDir });
+  const server = await spawnAlone({ name, baseDir: path.dirname(dataDir), dataDir, flags });
   try {
     while (!(await isHealthy(server.address))) {
       const isOver = !server.alive() || performance.now() - sinceMs > HEALTHY_MS;
