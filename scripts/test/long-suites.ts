@@ -11,6 +11,8 @@ export interface LongSuiteEntry {
   readonly inCi: boolean | "alternate";
   /** Set when CI never runs some of its scenarios, so that `npm run long -- all` includes it. */
   readonly isPartlyInCi?: true;
+  /** Its servers get two I/O threads on any machine, unless `ETCD_IO_THREADS` is set. */
+  readonly hasIoThreads?: true;
 }
 
 /** Every suite by name. CI starts them in this order, so the longest come first. */
@@ -311,6 +313,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/differential/cluster-suite.ts",
     what: "the same to clusters of three members, each request to any of them",
     inCi: true,
+    hasIoThreads: true,
   },
   "differential-shards": {
     module: "test/compat/differential/shards-suite.ts",
@@ -366,6 +369,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/h2spec/suite.ts",
     what: "h2spec, strict, against the client port",
     inCi: "alternate",
+    hasIoThreads: true,
   },
   "mutation-differential": {
     module: "test/compat/differential/mutation/suite.ts",
@@ -416,6 +420,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/integration/watch-guarantees/suite.ts",
     what: "watches under load, kills and compactions: ordered, complete, resumable",
     inCi: true,
+    hasIoThreads: true,
   },
   utl: {
     module: "test/compat/utl/suite.ts",

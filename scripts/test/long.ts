@@ -84,6 +84,7 @@ function usage(): string {
 
 async function runSuite(name: string, options: LongOptions): Promise<LongResult> {
   const entry = LONG_SUITES[name]!;
+  if (entry.hasIoThreads) process.env["ETCD_IO_THREADS"] ??= "2";
   const extra = options.args
     .map((arg) => (/^[\w./=,-]+$/.test(arg) ? ` ${arg}` : ` '${arg}'`))
     .join("");

@@ -53,6 +53,8 @@ export interface ByteSocket {
    * socket takes ownership of every buffer passed to `write`.
    */
   readonly copiesOnWrite?: boolean;
+  /** If this returns true, written buffers may be reused even though bytes are still queued. */
+  hasCopiedAll?(): boolean;
   /** Sets the handler. Must be called in the event-loop iteration that delivered the socket. */
   attach(handler: SocketHandler): void;
   /**
@@ -69,6 +71,13 @@ export interface ByteSocket {
   end(): void;
   /** Closes at once; what is queued is lost. */
   destroy(): void;
+}
+
+/** Whether the buffers that were written to `socket` so far may be changed. */
+export function mayReuseBuffers(
+  socket: Pick<ByteSocket, "copiesOnWrite" | "hasCopiedAll" | "queuedBytes">,
+): boolean {
+  return socket.copiesOnWrite === true && (socket.hasCopiedAll?.() ?? socket.queuedBytes() === 0);
 }
 
 /** An address on which connections are accepted. */

@@ -26,6 +26,8 @@ export interface Platform {
   readonly peerConnectionsMax?: number;
   /** The memory limit of the cgroup or the machine; unlimited if absent. */
   readonly memoryLimitBytes?: number;
+  /** Memory that the platform's threads take, which the memory budget must leave to them. */
+  readonly reservedMemoryBytes?: number;
   /** Loads certificates. Absent if there is no TLS. @throws TlsFileError by rejection. */
   readonly openTls?: (options: TlsEndpointOptions) => Promise<TlsEndpoint>;
   readonly resolver: Resolver;

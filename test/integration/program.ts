@@ -26,7 +26,8 @@ export async function withTempDir<T>(use: (dir: string) => Promise<T>): Promise<
 /** The environment without variables that would configure a server or tool by accident. */
 export function cleanEnv(extra: Readonly<Record<string, string>> = {}): NodeJS.ProcessEnv {
   // Without the compile cache, each program would strip the types of all its modules again.
-  const unwanted = /^(ETCD|npm_|NODE_(?!COMPILE_CACHE))/;
+  // ETCD_IO_THREADS runs any test with I/O threads.
+  const unwanted = /^(ETCD(?!_IO_THREADS$)|npm_|NODE_(?!COMPILE_CACHE))/;
   const kept = Object.entries(process.env).filter(([name]) => !unwanted.test(name));
   return { ...Object.fromEntries(kept), ...extra };
 }

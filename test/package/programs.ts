@@ -40,6 +40,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     "peer-transport-security: { auto-tls: true }",
     "enable-grpc-gateway: true",
     "enable-pprof: true",
+    "io-threads: 2",
   ];
   writeFileSync(path.join(cwd, "skein.yml"), config.join("\n"));
   assert.match(await tool("skein", "--version"), /^Skein Version: \d/);

@@ -6,8 +6,8 @@ import { nodePlatform } from "../../platform/node/platform.ts";
 import { runProgram } from "../server/program.ts";
 import { CuttableNetwork } from "./cuttable-network.ts";
 
-await runProgram((logger) => {
-  const platform = nodePlatform(logger);
+await runProgram((logger, disk, io) => {
+  const platform = nodePlatform(logger, disk, io);
   const network = new CuttableNetwork(platform.network);
   const end = (): void => void process.kill(process.pid, "SIGKILL");
   process.stdin.on("data", (bytes: Uint8Array) => bytes.forEach(() => network.toggle()));

@@ -1,3 +1,7 @@
+import { availableParallelism } from "node:os";
+import { NodeClock } from "../../platform/node/clock.ts";
+import type { IoThreads } from "../../platform/node/io/io-threads.ts";
+import { defaultIoThreads } from "../../platform/node/io/thread-count.ts";
 import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
@@ -5,7 +9,11 @@ import { type Member, startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
-import type { NodePlatform } from "../../platform/node/platform.ts";
+import {
+  type NodePlatform,
+  type nodePlatform,
+  systemMemoryBytes,
+} from "../../platform/node/platform.ts";
 import { budgetBytesOf, MEMORY_LIMIT_ADVISED_BYTES } from "../../platform/sched/memory-budget.ts";
 import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
@@ -26,6 +34,7 @@ import { openEncryption } from "./encryption.ts";
 export interface ServerSettings {
   readonly config: MemberConfig;
   readonly enableV2: boolean;
+  readonly ioThreads: number | "auto";
   readonly log: LogSettings;
   /** Log lines from reading the flags. */
   readonly notes: readonly Note[];
@@ -62,8 +71,8 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
  * graceful shutdown. `newPlatform` creates the member's platform.
  */
 export async function runServer(
-  { config, enableV2, log, notes }: ServerSettings,
-  newPlatform: (logger: NodeLogger) => NodePlatform,
+  { config, enableV2, ioThreads, log, notes }: ServerSettings,
+  newPlatform: typeof nodePlatform,
 ): Promise<void> {
   ignoreUserSignals();
   const logger = await openLog(log);
@@ -80,13 +89,14 @@ export async function runServer(
   });
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
-  const platform = newPlatform(logger);
-  const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
-  logMemoryBudget(logger, limitBytes);
   const signal = nextStopSignal();
+  const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
+  const io = await startIoThreads(ioThreads, limitBytes, logger);
+  const platform = newPlatform(logger, undefined, io);
+  logMemoryBudget(logger, limitBytes, io?.reservedBytes ?? 0);
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
   const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
-  const started = starting.catch((error: unknown) => failToStart(error, logger));
+  const started = starting.catch((error: unknown) => failToStart(error, logger, io));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {
     // Startup may wait indefinitely for a quorum. Exiting now is safe: the files are always
@@ -112,15 +122,43 @@ export async function runServer(
     const fields = { error: message, remedy: remedy || undefined };
     if (end instanceof RemovedError) logger.log("warn", "the member stopped", fields);
     else logger.fatal("the member stopped", fields);
+    await io?.flush();
     await logger.close();
     exitProcess(exitCodeAfter(end));
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
   await member.close();
+  await io?.flush();
   logger.log("info", "closed etcd server", { name: config.name, "data-dir": config.dataDir });
   platform.close();
   await logger.close();
   exitWithSignal(end);
+}
+
+/** Starts the I/O threads, unless their number is 0. The failure of one ends the process. */
+async function startIoThreads(
+  setting: number | "auto",
+  limitBytes: number,
+  logger: NodeLogger,
+): Promise<IoThreads | undefined> {
+  // libuv takes the CPU affinity and the cgroup's quota into account.
+  const cores = availableParallelism();
+  const count = setting === "auto" ? defaultIoThreads(cores, limitBytes) : setting;
+  if (count === 0) return undefined;
+  logger.log("info", "starting I/O threads", { "io-threads": count, "usable-cores": cores });
+  const onFailure = (error: Error): never => {
+    restoreDefaultSignals();
+    const remedy = "Restart the member. If this happens again, set --io-threads=0 and report it.";
+    logger.fatal("the member stopped", { error: error.message, remedy });
+    logger.flush();
+    exitProcess(EXIT_CRASH);
+  };
+  const { IoThreads } = await import("../../platform/node/io/io-threads.ts");
+  try {
+    return new IoThreads({ count, clock: new NodeClock(), logger, onFailure });
+  } catch (error) {
+    return onFailure(new Error(`cannot start an I/O thread: ${String(error)}`));
+  }
 }
 
 /** Starts the member on an encrypting disk if a key is configured. SIGHUP then reloads the keys. */
@@ -139,12 +177,13 @@ async function startWithKeys(
 }
 
 /** Logs the size of the memory budget. Warns if the limit is too low. */
-function logMemoryBudget(logger: NodeLogger, limitBytes: number): void {
-  const budgetBytes = budgetBytesOf(limitBytes);
+function logMemoryBudget(logger: NodeLogger, limitBytes: number, reservedBytes: number): void {
+  const advisedBytes = MEMORY_LIMIT_ADVISED_BYTES + reservedBytes;
+  const budgetBytes = budgetBytesOf(limitBytes - reservedBytes);
   const fields = { "memory-limit-bytes": limitBytes, "budget-bytes": budgetBytes };
   logger.log("info", "sized the memory budget", fields);
-  if (limitBytes < MEMORY_LIMIT_ADVISED_BYTES) {
-    const remedy = `Allow the member at least ${MEMORY_LIMIT_ADVISED_BYTES / 2 ** 20} MiB.`;
+  if (limitBytes < advisedBytes) {
+    const remedy = `Allow the member at least ${advisedBytes / 2 ** 20} MiB.`;
     logger.log("warn", "the process may exceed its memory limit under load", { remedy });
   }
 }
@@ -154,10 +193,11 @@ function signalText(signal: "SIGINT" | "SIGTERM"): string {
   return signal === "SIGINT" ? "interrupt" : "terminated";
 }
 
-async function failToStart(error: unknown, logger: NodeLogger): Promise<never> {
+async function failToStart(error: unknown, logger: NodeLogger, io?: IoThreads): Promise<never> {
   restoreDefaultSignals();
   const { message, remedy } = explainStartFailure(error);
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
+  await io?.flush();
   await logger.close();
   if (process.stderr.isTTY) process.stderr.write(`\nskein: ${message}\n${remedy}\n`);
   exitProcess(exitCodeAfter(error));

@@ -1,6 +1,6 @@
 import { hostOf } from "../../base/address.ts";
 import type { HttpHandler } from "../../platform/http.ts";
-import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import { type ByteSocket, mayReuseBuffers, type SocketHandler } from "../../platform/network.ts";
 import { FairShare, type Holding } from "../../platform/sched/fair-share.ts";
 import { anonymousCaller, type Caller } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
@@ -50,7 +50,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   readonly #owner: ConnectionOwner;
   readonly #core: ServerCore;
   readonly #socket: ByteSocket;
-  readonly #reusesBuffers: boolean;
   /** True while the socket has enough bytes queued, and takes no more. */
   #blocked = false;
   /** True while reading is stopped, because too much output or earlier input waits. */
@@ -84,7 +83,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#core = core;
     this.#socket = socket;
     this.plain = new PlainRequests(core, this, socket, httpOnly);
-    this.#reusesBuffers = socket.copiesOnWrite === true;
     const tlsIdentity = socket.tls?.commonName ?? null;
     this.caller = { ...anonymousCaller(socket.remoteAddress), tlsIdentity };
     this.#giveUpMs = clock.monotonicMs() + limits.handshakeMs;
@@ -180,7 +178,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
       left -= bytes.length;
       this.#core.counters.sentBytes += bytes.length;
       if (!socket.write(bytes)) this.#blocked = true;
-      else this.#recycle();
+      this.#recycle();
       if (untilMs > 0) break;
     }
     this.#chargeOutput();
@@ -374,7 +372,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
 
   /** Takes back the memory of the output, if the socket has passed on all of it. */
   #recycle(): void {
-    if (this.#reusesBuffers && this.#socket.queuedBytes() === 0) this.h2.recycleOutput();
+    if (mayReuseBuffers(this.#socket)) this.h2.recycleOutput();
   }
 
   #chargeOutput(): void {

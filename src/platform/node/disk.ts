@@ -47,9 +47,14 @@ const OPERATION: Readonly<Record<DiskOp["op"], string>> = {
  */
 export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();
-  readonly #channel = new DiskChannel();
+  readonly #channel: DiskChannel;
   readonly #buffers = new DiskBuffers((message) => this.#channel.sendBuffer(message));
   #nextFile = 1;
+
+  /** For `mayBlock`, see `DiskChannel`. */
+  constructor({ mayBlock = true } = {}) {
+    this.#channel = new DiskChannel(mayBlock);
+  }
 
   sharedBuffer(sizeBytes: number): Uint8Array {
     return new Uint8Array(new SharedArrayBuffer(sizeBytes));

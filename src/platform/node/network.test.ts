@@ -1,13 +1,18 @@
 import assert from "node:assert/strict";
 import dns from "node:dns";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import net from "node:net";
+import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../../base/testing/tcp-probes.ts";
-import type { ByteSocket, Listener } from "../network.ts";
+import type { Address, ByteSocket, Listener } from "../network.ts";
 import { NodeNetwork, NodeSocket } from "./network.ts";
 import { clientConnectionsMax } from "./platform.ts";
 import { SharedInput, withSharedInput } from "./shared-input.ts";
+import { networkOf, type NetworkTest, testOfBothNetworks } from "./testing/implementations.ts";
+
+const both = testOfBothNetworks();
 
 /** A socket that records its events. */
 class Recorder {
@@ -32,12 +37,12 @@ class Recorder {
 }
 
 async function until(isReached: () => boolean): Promise<void> {
-  while (!isReached()) await new Promise((resolve) => setImmediate(resolve));
+  while (!isReached()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
 /** Listens with our network; returns the port, and the accepted sockets with their events. */
-async function listen(t: TestContext, maxConnections?: number) {
-  const network = new NodeNetwork(maxConnections === undefined ? {} : { maxConnections });
+async function listen(t: NetworkTest, maxConnections?: number) {
+  const network = networkOf(t, maxConnections);
   const accepted: Recorder[] = [];
   const listener = await new Promise<Listener>((resolve, reject) => {
     network.listen(
@@ -62,10 +67,14 @@ async function client(t: TestContext, port: number): Promise<net.Socket> {
   return socket;
 }
 
-test("every socket brings its own bytes while others read into the same buffer", async (t) => {
+both("every socket brings its own bytes while others read into the same buffer", async (t) => {
   const { accepted, port } = await listen(t);
-  const clients = [await client(t, port), await client(t, port), await client(t, port)];
-  await until(() => accepted.length === clients.length);
+  const clients: net.Socket[] = [];
+  // Threads report connections in any order, so each is awaited.
+  while (clients.length < 3) {
+    clients.push(await client(t, port));
+    await until(() => accepted.length === clients.length);
+  }
   const wanted = clients.map(() => "");
   for (let round = 0; round < 20; round++) {
     for (const [i, socket] of clients.entries()) {
@@ -79,9 +88,8 @@ test("every socket brings its own bytes while others read into the same buffer",
   for (const { socket, text } of accepted) assert.equal(text, names.get(socket.remoteAddress));
 });
 
-const probing = { skip: CAN_READ_TCP_PROBES ? false : "only Linux tells" };
-
-test("TCP keepalive is enabled to detect dead peers", probing, async (t) => {
+both("TCP keepalive is enabled to detect dead peers", async (t) => {
+  if (!CAN_READ_TCP_PROBES) return t.skip("only Linux tells");
   const { accepted, port } = await listen(t);
   await client(t, port);
   await until(() => accepted.length === 1);
@@ -89,9 +97,11 @@ test("TCP keepalive is enabled to detect dead peers", probing, async (t) => {
   assert.ok(seconds !== null && seconds <= 30, `asked in ${seconds} s`);
 });
 
-test("a paused socket brings nothing; resumed, everything, in order", async (t) => {
+both("a paused socket brings nothing; resumed, everything, in order", async (t) => {
   const { accepted, port } = await listen(t);
-  const [sender, other] = [await client(t, port), await client(t, port)];
+  const sender = await client(t, port);
+  await until(() => accepted.length === 1);
+  const other = await client(t, port);
   await until(() => accepted.length === 2);
   const [paused, open] = [accepted[0]!, accepted[1]!];
   sender.write("a");
@@ -110,7 +120,7 @@ test("a paused socket brings nothing; resumed, everything, in order", async (t) 
   assert.ok(Buffer.from(paused.text.slice(1)).equals(rest));
 });
 
-test("half-open: after the peer's end it can be written to; then both are told", async (t) => {
+both("half-open: after the peer's end it can be written to; then both are told", async (t) => {
   const { accepted, port } = await listen(t);
   const peer = await client(t, port);
   await until(() => accepted.length === 1);
@@ -128,7 +138,7 @@ test("half-open: after the peer's end it can be written to; then both are told",
   assert.deepEqual(one.told, ["end", "close null"]);
 });
 
-test("a reader that stalls: full, queued, drained; the end comes behind all of it", async (t) => {
+both("a reader that stalls: full, queued, drained; the end comes behind all of it", async (t) => {
   const { accepted, port } = await listen(t);
   const peer = await client(t, port);
   await until(() => accepted.length === 1);
@@ -152,7 +162,7 @@ test("a reader that stalls: full, queued, drained; the end comes behind all of i
   assert.ok(received.equals(wanted), `${received.length} of ${wanted.length} bytes`);
 });
 
-test("a write that the peer's reset undoes closes the socket, once", async (t) => {
+both("a write that the peer's reset undoes closes the socket, once", async (t) => {
   const { accepted, port } = await listen(t);
   const peer = await client(t, port);
   await until(() => accepted.length === 1);
@@ -167,7 +177,7 @@ test("a write that the peer's reset undoes closes the socket, once", async (t) =
   assert.match(told[0]!, /^close (EPIPE|ECONNRESET)$/);
 });
 
-test("a reset is reported with its code, as the last event", async (t) => {
+both("a reset is reported with its code, as the last event", async (t) => {
   const { accepted, port } = await listen(t);
   const peer = await client(t, port);
   await until(() => accepted.length === 1);
@@ -176,7 +186,7 @@ test("a reset is reported with its code, as the last event", async (t) => {
   assert.deepEqual(accepted[0]!.told, ["close ECONNRESET"]);
 });
 
-test("connections over the limit are closed until another one ends", async (t) => {
+both("connections over the limit are closed until another one ends", async (t) => {
   const { accepted, port } = await listen(t, 2);
   await client(t, port);
   await client(t, port);
@@ -197,7 +207,7 @@ test("the client connection limit reserves descriptors for the member", () => {
   assert.equal(clientConnectionsMax(Infinity), Infinity, "the system does not say");
 });
 
-test("connect: both ends of a stream of our own", async (t) => {
+both("connect: both ends of a stream of our own", async (t) => {
   const { network, accepted, port } = await listen(t);
   const made = await new Promise<Recorder>((resolve, reject) => {
     const address = { kind: "tcp", host: "127.0.0.1", port } as const;
@@ -208,6 +218,45 @@ test("connect: both ends of a stream of our own", async (t) => {
   made.socket.write(Buffer.from("there"));
   accepted[0]!.socket.write(Buffer.from("back"));
   await until(() => made.text === "back" && accepted[0]!.text === "there");
+});
+
+both(
+  "a taken port and a refused dial are errors with their codes; a closed port is free",
+  async (t) => {
+    const network = networkOf(t);
+    const bind = (address: Address) =>
+      new Promise<Listener | Error>((resolve) => network.listen(address, () => {}, resolve));
+    const first = (await bind({ kind: "tcp", host: "127.0.0.1", port: 0 })) as Listener;
+    assert.match(((await bind(first.address)) as Error).message, /^EADDRINUSE/);
+    first.close();
+    ((await bind(first.address)) as Listener).close();
+    await t.io?.flush();
+    const dialled = new Promise((resolve, reject) =>
+      network.connect(first.address, resolve, reject),
+    );
+    await assert.rejects(dialled, { message: /^ECONNREFUSED/ });
+  },
+);
+
+both("a unix socket's server may speak first and close at once; its file is removed", async (t) => {
+  const network = networkOf(t);
+  const address = { kind: "unix", path: `${tmpdir()}/skein-${process.pid}.sock` } as const;
+  const greet = (socket: ByteSocket): void => {
+    socket.write(Buffer.from(`hello ${socket.remoteAddress}`));
+    socket.destroy();
+  };
+  const listener = await new Promise((resolve) => network.listen(address, greet, resolve));
+  for (let round = 0; round < 2; round++) {
+    const made = new Recorder(
+      await new Promise((resolve, reject) => network.connect(address, resolve, reject)),
+    );
+    await until(() => made.told.includes("end"));
+    made.socket.destroy();
+    assert.equal(made.text, "hello @");
+  }
+  (listener as Listener).close();
+  await t.io?.flush();
+  assert.equal(existsSync(address.path), false);
 });
 
 test("sockets also work on a Node without user buffers", async (t) => {

@@ -61,33 +61,17 @@ export class NodeNetwork implements Network {
   ): void {
     assert(address.tls === undefined, "a TLS listener must not fall back to plaintext");
     const { maxConnections = Infinity } = this.#options;
-    const { afterConnections, max, connectionsPerCopy } = LISTENER_COPIES;
-    let copies: net.Server[] = [];
-    let connections = 0;
-    const server = net.createServer(SERVER_OPTIONS, (accepted) => {
-      if (++connections === afterConnections)
-        copies = copiesOf(server, Math.min(max, Math.floor(maxConnections / connectionsPerCopy)));
-      if (this.#open >= maxConnections) return void accepted.destroy();
+    const admit = (stream: net.Socket): void => {
+      if (this.#open >= maxConnections) return void stream.destroy();
       this.#open++;
-      const input = new SharedInput();
-      const socket = withSharedInput(accepted, input);
-      socket.once("close", () => this.#open--);
-      accept(new NodeSocket(socket, input));
-    });
-    const fail = (error: NodeJS.ErrnoException): void => ready(describe(error));
-    server.once("error", fail);
-    server.listen(listenOptions(address), () => {
-      server.off("error", fail);
-      // Accept errors such as EMFILE are transient; the connection stays in the backlog.
-      server.on("error", () => {});
-      const close = (): void => [server, ...copies].forEach((each) => each.close());
-      ready({ address: boundAddress(server, address), close });
-    });
+      accept(acceptedSocket(stream, () => this.#open--));
+    };
+    listenForStreams(address, maxConnections, admit, ready);
   }
 
   connect(
     address: Address,
-    connected: (socket: ByteSocket) => void,
+    connected: (socket: NodeSocket) => void,
     failed: (error: Error) => void,
   ): void {
     assert(address.tls === undefined, "a TLS connection must not fall back to plaintext");
@@ -118,13 +102,52 @@ export class NodeNetwork implements Network {
   }
 }
 
+/** Like `Network.listen`, with paused sockets of Node. The caller enforces `maxConnections`. */
+export function listenForStreams(
+  address: Address,
+  maxConnections: number,
+  accept: (stream: net.Socket) => void,
+  ready: (result: Listener | Error) => void,
+): void {
+  const { afterConnections, max, connectionsPerCopy } = LISTENER_COPIES;
+  let copies: net.Server[] = [];
+  let connections = 0;
+  const server = net.createServer(SERVER_OPTIONS, (accepted) => {
+    if (++connections === afterConnections)
+      copies = copiesOf(server, Math.min(max, Math.floor(maxConnections / connectionsPerCopy)));
+    accept(accepted);
+  });
+  const fail = (error: NodeJS.ErrnoException): void => ready(describe(error));
+  server.once("error", fail);
+  server.listen(listenOptions(address), () => {
+    server.off("error", fail);
+    // Accept errors such as EMFILE are transient; the connection stays in the backlog.
+    server.on("error", () => {});
+    const close = (): void => [server, ...copies].forEach((each) => each.close());
+    ready({ address: boundAddress(server, address), close });
+  });
+}
+
+/** Takes over a connection from `listenForStreams`. `closed` is called before `onClose`. */
+export function acceptedSocket(stream: net.Socket, closed: () => void): NodeSocket {
+  const input = new SharedInput();
+  return new NodeSocket(withSharedInput(stream, input).once("close", closed), input);
+}
+
+/** A connection whose socket is in the current thread, with or without TLS. */
+export interface SystemSocket extends ByteSocket {
+  /** Called whenever `queuedBytes()` may have fallen, also from inside `write`. */
+  onWritten: (() => void) | null;
+}
+
 /**
  * One socket of the operating system. When `queuedBytes()` is 0 after a `write`, the system has
  * taken all the bytes, and the buffer may be used again.
  */
-export class NodeSocket implements ByteSocket {
+export class NodeSocket implements SystemSocket {
   readonly remoteAddress: string;
   readonly copiesOnWrite = true;
+  onWritten: (() => void) | null = null;
   readonly #socket: net.Socket;
   readonly #input: SharedInput;
   #handler: SocketHandler | null = null;
@@ -178,7 +201,7 @@ export class NodeSocket implements ByteSocket {
   write(bytes: Uint8Array): boolean {
     const socket = this.#socket;
     if (!socket.writable) return true;
-    if (this.queuedBytes() > 0) return socket.write(bytes);
+    if (this.queuedBytes() > 0) return socket.write(bytes, this.onWritten ?? undefined);
     this.#inFlightBytes = bytes.length;
     socket._write(bytes, "buffer" as BufferEncoding, this.#written);
     this.#owesDrain = this.#inFlightBytes > WRITE_HIGH_WATER_BYTES;
@@ -188,6 +211,7 @@ export class NodeSocket implements ByteSocket {
   readonly #written = (error?: Error | null): void => {
     this.#inFlightBytes = 0;
     if (error) return void this.#socket.destroy(error);
+    this.onWritten?.();
     if (!this.#owesDrain) return;
     this.#owesDrain = false;
     this.#handler?.onDrain();

@@ -6,6 +6,7 @@ import type { Platform } from "../platform.ts";
 import { NodeClock } from "./clock.ts";
 import { nodeCrypto } from "./crypto.ts";
 import { NodeDisk } from "./disk.ts";
+import type { IoThreads } from "./io/io-threads.ts";
 import { openLogFile } from "./log-file.ts";
 import { NodeNetwork } from "./network.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
@@ -23,6 +24,11 @@ const RESERVED_DESCRIPTORS = 256;
  * needs some 130, mostly for leases; one in etcd has no limit.
  */
 const PEER_CONNECTIONS_MAX = 4096;
+/**
+ * An I/O thread accepts peers while the main thread is busy. It may exceed the peer port's limit by
+ * this many, for which the main thread then closes idle connections.
+ */
+const PEER_CONNECTIONS_EXTRA = 32;
 
 /** The platform of a real process, with its means to close it. */
 export interface NodePlatform extends Platform {
@@ -41,13 +47,24 @@ export function requireServerNode(): void {
   throw new Error(`a Skein member needs Node 24.12 or newer, and this is ${version}`);
 }
 
-/** The platform of the operating system, for one member. `givenDisk` replaces the file system. */
-export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
+/** The memory limit of the cgroup or the machine, in bytes. */
+export function systemMemoryBytes(): number {
+  // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
+  return Math.min(process.constrainedMemory() || Infinity, totalmem());
+}
+
+/**
+ * The platform of the operating system, for one member. `givenDisk` replaces the file system. With
+ * `io`, sockets and TLS run in those threads.
+ */
+export function nodePlatform(logger: Logger, givenDisk?: Disk, io?: IoThreads): NodePlatform {
   requireServerNode();
-  const disk = givenDisk ?? new NodeDisk();
+  // One wake-up by an I/O thread can bring many requests, so a busy loop would seem quiet.
+  const disk = givenDisk ?? new NodeDisk({ mayBlock: io === undefined });
   const metrics = new MetricsRegistry();
   const clock = new NodeClock();
   registerProcessMetrics(metrics, clock);
+  io?.registerMetrics(metrics);
   const descriptorsMax = maxDescriptors() || Infinity;
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
   const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
@@ -56,15 +73,17 @@ export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
   return {
     clock,
     disk,
-    network: new NodeNetwork({ resolver }),
+    network:
+      io?.network("peer", peersMax + PEER_CONNECTIONS_EXTRA) ?? new NodeNetwork({ resolver }),
     peerConnectionsMax: peersMax,
     clientConnectionsMax: clientsMax,
-    clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
-    // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
-    memoryLimitBytes: Math.min(process.constrainedMemory() || Infinity, totalmem()),
+    clientNetwork:
+      io?.network("client", clientsMax) ?? new NodeNetwork({ maxConnections: clientsMax }),
+    memoryLimitBytes: systemMemoryBytes(),
+    reservedMemoryBytes: io?.reservedBytes ?? 0,
     openTls: async (options) => {
       const { NodeTls } = await import("./tls/endpoint.ts");
-      tls ??= new NodeTls({ clock, logger, metrics });
+      tls ??= new NodeTls({ clock, logger, metrics, newHandshaker: io?.newHandshaker });
       return tls.open(options);
     },
     resolver,

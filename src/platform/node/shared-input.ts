@@ -19,7 +19,8 @@ const KEPT_VIEW_BYTES = 2048;
 /** `views[n]` has the first n bytes. Making a new view takes as long as parsing a frame. */
 const VIEWS: (Uint8Array | undefined)[] = new Array(KEPT_VIEW_BYTES + 1).fill(undefined);
 
-function firstBytes(length: number): Uint8Array {
+/** The start of the buffer that all sockets of this thread read into. */
+export function firstBytes(length: number): Uint8Array {
   const view = VIEWS[length];
   if (view !== undefined) return view;
   const made = new Uint8Array(READ_BUFFER.buffer, READ_BUFFER.byteOffset, length);

@@ -229,10 +229,17 @@ export class MemoryBudget {
   #accounts = new Map<AccountName, Balance>();
   readonly #handles: MemoryAccount[] = [];
 
-  /** `caps` replaces the caps of single accounts, in bytes, for tests. */
-  constructor(limitBytes = Infinity, caps: Partial<Record<AccountName, number>> = {}) {
+  /**
+   * `caps` replaces the caps of single accounts, in bytes, for tests. `reservedBytes` of the limit
+   * are taken by I/O threads.
+   */
+  constructor(
+    limitBytes = Infinity,
+    caps: Partial<Record<AccountName, number>> = {},
+    reservedBytes = 0,
+  ) {
     this.limitBytes = limitBytes;
-    const totalBytes = budgetBytesOf(limitBytes);
+    const totalBytes = budgetBytesOf(limitBytes - reservedBytes);
     this.#total = newBalance(totalBytes);
     const connectionsMax = Math.ceil(limitBytes / LIMIT_BYTES_PER_CONNECTION);
     this.#clients = new ClientTable(Math.min(CONNECTIONS_MAX, connectionsMax));

@@ -19,7 +19,8 @@ export interface ProcessPlatform extends Platform, Resources {}
  * `memoryLimitBytes` of 0 stands for the platform's limit.
  */
 export function withResources(platform: Platform, memoryLimitBytes = 0): ProcessPlatform {
-  const memory = new MemoryBudget(memoryLimitBytes || platform.memoryLimitBytes);
+  const limitBytes = memoryLimitBytes || platform.memoryLimitBytes;
+  const memory = new MemoryBudget(limitBytes, {}, platform.reservedMemoryBytes);
   const { clientConnectionsMax = Infinity } = platform;
   const establishedMax = Math.floor(clientConnectionsMax * ESTABLISHED_FRACTION);
   memory.clients.connectionsMax = Math.min(memory.clients.connectionsMax, establishedMax);

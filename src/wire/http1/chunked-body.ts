@@ -1,7 +1,11 @@
+import { mayReuseBuffers } from "../../platform/network.ts";
+
 /** The output side of a connection. */
 export interface Wire {
   /** If true, written buffers may be reused once `queuedBytes()` is 0. Otherwise never. */
   readonly copiesOnWrite?: boolean;
+  /** See `ByteSocket.hasCopiedAll`. */
+  hasCopiedAll?(): boolean;
   write(bytes: Uint8Array): void;
   /** Bytes that were written, but not taken by the network yet. */
   queuedBytes(): number;
@@ -62,8 +66,7 @@ export class ChunkedBody {
     sealed.length = 0;
     const isHuge = this.bytes.length > HEAD_BYTES + COPIED_BYTES_MAX + TAIL_BYTES;
     if (isHuge) this.bytes = new Uint8Array(BUFFER_BYTES_MIN);
-    const isFree = this.#wire.copiesOnWrite === true && this.queuedBytes() === 0;
-    if (isHuge || isFree) this.#start = this.#end = HEAD_BYTES;
+    if (isHuge || mayReuseBuffers(this.#wire)) this.#start = this.#end = HEAD_BYTES;
   }
 
   /** Bytes that were flushed, but not taken by the network yet. */

@@ -70,10 +70,13 @@ export class Sandbox {
     const skein = [process.execPath, path.join(ROOT, "scripts/start.cjs")];
     const words = server === "etcd" ? [requireOracle("etcd")] : skein;
     const command = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
+    // The tests give their servers an environment of their own.
+    const threads = `--io-threads=${process.env["ETCD_IO_THREADS"] ?? "auto"}`;
     const script = [
       "#!/bin/sh",
+      "unset ETCD_IO_THREADS",
       `case "$1" in gateway | grpc-proxy) exec ${command} "$@" ;; esac`,
-      `exec ${command} ${server === "etcd" ? "" : flag} "$@"`,
+      `exec ${command} ${server === "etcd" ? "" : `${flag} ${threads}`} "$@"`,
     ];
     writeFileSync(path.join(this.#bin, "etcd"), `${script.join("\n")}\n`, { mode: 0o755 });
   }

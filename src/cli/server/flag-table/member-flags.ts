@@ -61,6 +61,12 @@ export const MEMBER_FLAGS = section("Member", [
     "Keys that a transaction with writes may read repeatedly; 0 is unlimited.",
   ],
   [
+    "io-threads",
+    "string",
+    "auto",
+    "Threads for sockets and TLS, 0 to 16; auto follows cores and memory, and is 0 below 4 cores.",
+  ],
+  [
     "memory-limit",
     "size",
     "0",

@@ -18,6 +18,7 @@ const COMMA_STRINGS: ReadonlySet<string> = new Set(["cors", "host-whitelist"]);
 /** Strings that YAML parses as numbers unless they are quoted. etcd demands the quotes. */
 const NUMERIC_STRINGS: ReadonlySet<string> = new Set([
   "auto-compaction-retention",
+  "io-threads",
   "max-cluster-version",
 ]);
 /** In one error etcd names the wrong flag; so do we. */

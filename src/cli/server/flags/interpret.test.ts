@@ -342,6 +342,23 @@ test("max-cluster-version is one of three, in a file also without quotes", () =>
   assert.match(reasonOf(["--config-file=f"], inFile("3.7.0")), /must be 3.5, 3.6 or 3.7/);
 });
 
+test("--io-threads is auto, or a number up to 16 from a flag, a variable or a file", () => {
+  const threadsOf = (args: string[], env = {}): unknown => {
+    const outcome = interpret(args, {
+      env,
+      readFile: () => "io-threads: 3",
+      hasMember: () => false,
+    });
+    return outcome.kind === "run" ? outcome.ioThreads : outcome;
+  };
+  assert.equal(threadsOf([]), "auto");
+  assert.equal(threadsOf(["--io-threads=0"]), 0);
+  assert.equal(threadsOf([], { ETCD_IO_THREADS: "16" }), 16);
+  assert.equal(threadsOf(["--config-file=f"]), 3);
+  for (const text of ["17", "-1", "1.5", "", "many"])
+    assert.match(reasonOf([`--io-threads=${text}`]), /a number from 0 to 16/);
+});
+
 test("--memory-limit takes bytes, or a decimal or binary unit", () => {
   const sizes = ["4096", "512MiB", "1.5Gi", "2GB"].map(
     (size) => configOf(["--memory-limit", size]).memoryLimitBytes,

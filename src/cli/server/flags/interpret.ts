@@ -60,6 +60,7 @@ export type Interpretation =
       readonly kind: "run";
       readonly config: MemberConfig;
       readonly enableV2: boolean;
+      readonly ioThreads: number | "auto";
       readonly log: LogSettings;
       readonly notes: readonly Note[];
     };
@@ -130,10 +131,12 @@ function fromSettings(
   if ("error" in outputs) return invalid(outputs.error, early);
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
+  const ioThreads = settings.text("io-threads");
   return {
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     enableV2: settings.bool("enable-v2"),
+    ioThreads: ioThreads === "auto" ? ioThreads : Number(ioThreads),
     log: {
       outputs: outputs.value,
       level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",

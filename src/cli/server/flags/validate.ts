@@ -9,6 +9,7 @@ import { checkRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
 import { canonicalIp } from "../../../base/ip.ts";
+import { IO_THREADS_MAX } from "../../../platform/node/io/thread-count.ts";
 
 /** The flags that name URLs to listen on. */
 const LISTEN_FLAGS = [
@@ -40,8 +41,15 @@ export function validate(settings: Settings): string | null {
     checkTls(settings) ??
     checkFederation(settings) ??
     checkProxies(settings) ??
+    checkIoThreads(settings) ??
     checkHttpApart(settings)
   );
+}
+
+function checkIoThreads(settings: Settings): string | null {
+  const text = settings.text("io-threads");
+  if (text === "auto" || (/^\d+$/u.test(text) && Number(text) <= IO_THREADS_MAX)) return null;
+  return `--io-threads must be "auto" or a number from 0 to ${IO_THREADS_MAX}, not "${text}"`;
 }
 
 function checkProxies(settings: Settings): string | null {

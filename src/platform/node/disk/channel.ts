@@ -39,13 +39,16 @@ export class DiskChannel {
   /** Keeps the process alive while lists are pending. Using the worker costs four C++ calls. */
   readonly #keepAlive = setInterval(() => {}, HOUR_MS).unref();
   readonly #loop = new QuietLoop();
+  readonly #mayBlock: boolean;
   #tail = 0;
   #done = 0;
   #failed = 0;
   #watching = false;
   #dead = false;
 
-  constructor() {
+  /** `mayBlock` lets an event loop that seems to have no other work wait for a write. */
+  constructor(mayBlock: boolean) {
+    this.#mayBlock = mayBlock;
     const control = new SharedArrayBuffer(CONTROL_WORDS * 4);
     const ring = new SharedArrayBuffer(RING_WORDS * 8);
     const { port1, port2 } = new MessageChannel();
@@ -107,7 +110,7 @@ export class DiskChannel {
     this.#lists.push(done);
     this.#publish();
     const isLone = this.#lists.size === 1 && !this.#watching;
-    if (isLone && this.#loop.isQuiet(performance.nodeTiming.uvMetricsInfo)) {
+    if (isLone && this.#mayBlock && this.#loop.isQuiet(performance.nodeTiming.uvMetricsInfo)) {
       this.#watching = true;
       // Let this event-loop iteration send its output before we block.
       setImmediate(this.#block);

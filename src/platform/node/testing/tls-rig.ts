@@ -2,14 +2,17 @@ import { EventEmitter, once } from "node:events";
 import { MetricsRegistry } from "../../../base/metrics/registry.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { Logger } from "../../logger.ts";
-import type { ByteSocket, SocketHandler, TlsUse } from "../../network.ts";
+import type { ByteSocket, Network, SocketHandler, TlsUse } from "../../network.ts";
 import type { TlsEndpoint, TlsEndpointOptions } from "../../tls.ts";
+import type { IoThreads } from "../io/io-threads.ts";
 import { NodeNetwork } from "../network.ts";
 import { NodeTls } from "../tls/endpoint.ts";
 
 /** A test, or anything else that runs clean-up functions when it ends. */
 export interface Scope {
   after(cleanup: () => unknown): void;
+  /** If present, the rig runs in these threads. */
+  readonly io?: IoThreads;
 }
 
 /** Timers fire only when the test says so, while real sockets make progress. */
@@ -42,6 +45,7 @@ export class TlsRig {
     attach(socket, { onData: (chunk) => void socket.write(chunk.slice()) });
   /** Emits "warning", and "connection" for each TCP connection. */
   readonly events = new EventEmitter();
+  #network!: Network;
   #endpoint!: TlsEndpoint;
 
   /** Everything is closed when the test ends. */
@@ -60,7 +64,10 @@ export class TlsRig {
         rig.events.emit("warning");
       },
     };
-    const endpoint = await new NodeTls({ clock: rig.clock, metrics: rig.metrics, logger }).open({
+    rig.#network = t.io?.network("peer") ?? new NodeNetwork();
+    const { clock, metrics } = rig;
+    const tls = new NodeTls({ clock, metrics, logger, newHandshaker: t.io?.newHandshaker });
+    const endpoint = await tls.open({
       role: "peer",
       minVersion: "TLS1.2",
       maxVersion: "TLS1.3",
@@ -78,7 +85,7 @@ export class TlsRig {
       rig.events.emit("connection");
     };
     await new Promise<void>((resolve) => {
-      new NodeNetwork().listen({ kind: "tcp", host: "127.0.0.1", port: 0 }, accept, (listener) => {
+      rig.#network.listen({ kind: "tcp", host: "127.0.0.1", port: 0 }, accept, (listener) => {
         if (listener instanceof Error) throw listener;
         if (listener.address.kind === "tcp") rig.port = listener.address.port;
         t.after(() => listener.close());
@@ -92,7 +99,7 @@ export class TlsRig {
   dial(port: number, serverName = "127.0.0.1"): Promise<ByteSocket | Error> {
     return new Promise((resolve) => {
       const secure = (raw: ByteSocket): void => this.#endpoint.connect(raw, serverName, resolve);
-      new NodeNetwork().connect({ kind: "tcp", host: "127.0.0.1", port }, secure, resolve);
+      this.#network.connect({ kind: "tcp", host: "127.0.0.1", port }, secure, resolve);
     });
   }
 

@@ -29,30 +29,43 @@ const DEFAULT_SUITES = /^TLS_ECDHE_(?!.*CBC_SHA256)/u;
 const SECURE_OPTIONS =
   secureOptions() + constants.SSL_OP_NO_TICKET + constants.SSL_OP_CIPHER_SERVER_PREFERENCE;
 
+/** The contents of TLS files in base64, by the flags that name them. */
+export type FileContents = Readonly<Record<string, string>>;
+
+type ReadFile = (name: FileName) => TlsFile;
+
+/** Reads from `contents` in place of the disk. */
+export function readerOf(contents: FileContents): ReadFile {
+  return ({ flag, path }) => ({ flag, path, bytes: Buffer.from(contents[flag]!, "base64") });
+}
+
 /** The last valid content of files that must change together. */
 class Reloadable<T> {
   value: T;
+  /** The content from which `value` was parsed. */
+  validFiles: readonly TlsFile[];
   readonly #parse: (...files: TlsFile[]) => T;
   /** The content that was last parsed, valid or not. */
   #files: readonly TlsFile[];
   #lastError = "";
 
-  constructor(names: readonly FileName[], parse: (...files: TlsFile[]) => T) {
+  constructor(files: readonly TlsFile[], parse: (...files: TlsFile[]) => T) {
     this.#parse = parse;
-    this.#files = names.map(readTlsFile);
+    this.#files = this.validFiles = files;
     this.value = parse(...this.#files);
   }
 
   /** Returns true if `value` changed. Compares content, because timestamps can miss a change. */
-  reload(logger: Logger, onFailure: () => void): boolean {
+  reload(logger: Logger, onFailure: () => void, read: ReadFile): boolean {
     try {
-      const files = this.#files.map(readTlsFile);
+      const files = this.#files.map(read);
       const isSame = files.every(({ bytes }, at) => bytes.equals(this.#files[at]!.bytes));
       this.#lastError = "";
       if (isSame) return false;
       this.#files = files;
       files.forEach(checkComplete);
       this.value = this.#parse(...files);
+      this.validFiles = files;
       logger.log("info", "reloaded TLS files", { files: files.map(({ path }) => path) });
       return true;
     } catch (error) {
@@ -84,11 +97,11 @@ export class Credentials {
   #clientContext: SecureContext | null = null;
 
   /** @throws TlsFileError */
-  constructor(options: TlsEndpointOptions) {
+  constructor(options: TlsEndpointOptions, read: ReadFile = readTlsFile) {
     const prefix = options.role === "peer" ? "--peer-" : "--";
     const name = (flag: string, path = ""): FileName => ({ flag: prefix + flag, path });
     const load = <T>(parse: (...files: TlsFile[]) => T, ...names: FileName[]) =>
-      names[0]!.path === "" ? undefined : new Reloadable(names, parse);
+      names[0]!.path === "" ? undefined : new Reloadable(names.map(read), parse);
     this.#options = options;
     this.#serverPair = load(
       parseKeyPair,
@@ -109,12 +122,23 @@ export class Credentials {
   }
 
   /** Reads the files again, and returns true if anything changed. Invalid files are logged. */
-  reload(logger: Logger, onFailure: () => void): boolean {
-    const parts = [this.#serverPair, this.#clientPair, this.#authorities, this.#revoked];
-    if (!parts.map((part) => part?.reload(logger, onFailure)).includes(true)) return false;
+  reload(logger: Logger, onFailure: () => void, read: ReadFile = readTlsFile): boolean {
+    if (!this.#parts.map((part) => part.reload(logger, onFailure, read)).includes(true))
+      return false;
     this.#serverContext = null;
     this.#clientContext = null;
     return true;
+  }
+
+  /** The contents that are in use, from which another thread can make the same credentials. */
+  validFiles(): FileContents {
+    const files = this.#parts.flatMap((part) => part.validFiles);
+    return Object.fromEntries(files.map(({ flag, bytes }) => [flag, bytes.toString("base64")]));
+  }
+
+  get #parts(): Reloadable<unknown>[] {
+    const parts = [this.#serverPair, this.#clientPair, this.#authorities, this.#revoked];
+    return parts.filter((part) => part !== undefined);
   }
 
   /** The context for accepted connections. */

@@ -14,8 +14,10 @@ import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
 import { TestAuthority } from "../testing/authority.ts";
+import { testOfBothNetworks } from "../testing/implementations.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
 
+const both = testOfBothNetworks();
 const DAY_MS = 86_400_000;
 const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
 after(() => rmSync(dir, { recursive: true }));
@@ -82,7 +84,7 @@ const REJECTED: readonly [string, Pair, TlsConfig, RegExp][] = [
 
 for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
   for (const [name, pair, config, reason] of REJECTED) {
-    test(`${maxVersion}: ${name} is rejected when accepting and when dialling`, async (t) => {
+    both(`${maxVersion}: ${name} is rejected when accepting and when dialling`, async (t) => {
       const rig = await TlsRig.open(
         t,
         { ...MUTUAL, ...config, maxVersion },
@@ -97,7 +99,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     });
   }
 
-  test(`${maxVersion}: a trusted CA alone requires a certificate for clients`, async (t) => {
+  both(`${maxVersion}: a trusted CA alone requires a certificate for clients`, async (t) => {
     const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
     assert.equal(await echoes(connect(rig, {})), false);
     assert.match(await rig.nextWarning(), /^rejected connection on peer endpoint.*didn't provide/);
@@ -106,7 +108,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     assert.match(await rig.nextWarning(), /incompatible key usage/);
   });
 
-  test(`${maxVersion}: a handshake's size is limited, but not the data behind it`, async (t) => {
+  both(`${maxVersion}: a handshake's size is limited, but not the data behind it`, async (t) => {
     const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
     const padded = (share: number): Pair => {
       const copies = (share * HANDSHAKE_BYTES_MAX.client) / leaf.certificate.rawData.byteLength;
@@ -119,7 +121,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     assert.ok(Buffer.concat(echoed).equals(data));
   });
 
-  test(`${maxVersion}: a saved session does not bypass a new CRL or CA`, async (t) => {
+  both(`${maxVersion}: a saved session does not bypass a new CRL or CA`, async (t) => {
     const files = { crlFile: file(await ca.revoke()), trustedCaFile: file(ca.own.cert) };
     const rig = await TlsRig.open(t, { ...MUTUAL, ...files, maxVersion });
     let session: Buffer | undefined;
@@ -138,7 +140,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     assert.ok(await echoes(first));
   });
 
-  test(`${maxVersion}: peers that reject each other learn the reason`, async (t) => {
+  both(`${maxVersion}: peers that reject each other learn the reason`, async (t) => {
     const strict = await TlsRig.open(t, { ...MUTUAL, maxVersion, allowedCommonNames: ["x"] });
     const other = await TlsRig.open(t, MUTUAL);
     await (maxVersion === "TLS1.3" ? strict.dial(other.port) : other.dial(strict.port));
@@ -146,7 +148,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
   });
 }
 
-test("certificates that etcd accepts are accepted", async (t) => {
+both("certificates that etcd accepts are accepted", async (t) => {
   const cases: [Pair, TlsConfig][] = [
     [chained, { crlFile: file(await ca.revoke(good)) }],
     [leaf, { trustedCaFile: intermediate.own.certFile }],
@@ -164,7 +166,7 @@ test("certificates that etcd accepts are accepted", async (t) => {
   }
 });
 
-test("a server names its CAs, but sends only the certificates of its own file", async (t) => {
+both("a server names its CAs, but sends only the certificates of its own file", async (t) => {
   const rig = await TlsRig.open(t, {
     ...MUTUAL,
     maxVersion: "TLS1.2",
@@ -198,7 +200,7 @@ test("on an older Node, chains are read without the call that leaks them", async
   assert.equal(leaking.mock.callCount(), 0);
 });
 
-test("a DNS SAN must match the remote address, and a wildcard one dialled label", async (t) => {
+both("a DNS SAN must match the remote address, and a wildcard one dialled label", async (t) => {
   const wildcard = await ca.issue("localhost", { hosts: ["*.test"] });
   const rig = await TlsRig.open(t, { ...MUTUAL, ...wildcard }, { checksRemoteAddress: true });
   assert.equal(await echoes(connect(rig, { ...wildcard, rejectUnauthorized: false })), false);
@@ -208,7 +210,7 @@ test("a DNS SAN must match the remote address, and a wildcard one dialled label"
   }
 });
 
-test("only a verified certificate under client-cert-auth is an identity", async (t) => {
+both("only a verified certificate under client-cert-auth is an identity", async (t) => {
   const odd = await ca.issue("ann, CN=root");
   const cases: [Pair, TlsConfig, string | null][] = [
     [odd, { clientCertAuth: true }, "ann, CN=root"],
@@ -223,7 +225,7 @@ test("only a verified certificate under client-cert-auth is an identity", async 
   }
 });
 
-test("dialling uses the separate client certificate", async (t) => {
+both("dialling uses the separate client certificate", async (t) => {
   const rig = await TlsRig.open(t, {
     ...MUTUAL,
     clientCertAuth: true,
@@ -236,10 +238,11 @@ test("dialling uses the separate client certificate", async (t) => {
   assert.deepEqual([dialled.tls?.commonName, (await accepted).tls?.commonName], ["server", "good"]);
 });
 
-test("plaintext to a TLS port and the reverse fail, with a rate-limited log", async (t) => {
+both("plaintext to a TLS port and the reverse fail, with a rate-limited log", async (t) => {
   const rig = await TlsRig.open(t, MUTUAL);
   for (let i = 0; i < 5; i++) assert.equal(await echoes(net.connect(rig.port, "127.0.0.1")), false);
   assert.match(await rig.nextWarning(), /does not look like a TLS handshake/);
+  await t.io?.flush();
   assert.match(rig.metrics.expose(), /rejected_connections_total\{endpoint="peer"\} 5/);
   const plain = net.createServer((socket) =>
     socket
@@ -253,7 +256,7 @@ test("plaintext to a TLS port and the reverse fail, with a rate-limited log", as
   assert.match(await rig.nextWarning(), /with peer.*does not look like.*"suppressed":4/);
 });
 
-test("versions, cipher suites and ALPN are enforced, and renegotiation is refused", async (t) => {
+both("versions, cipher suites and ALPN are enforced, and renegotiation is refused", async (t) => {
   for (const name of Object.values(CIPHER_SUITES)) {
     assert.ok(name === null || tls.getCiphers().includes(name.toLowerCase()), String(name));
   }
@@ -277,7 +280,7 @@ test("versions, cipher suites and ALPN are enforced, and renegotiation is refuse
   );
 });
 
-test("invalid files keep the previous ones, and do not delay a revocation", async (t) => {
+both("invalid files keep the previous ones, and do not delay a revocation", async (t) => {
   const files = {
     certFile: file(MUTUAL.cert),
     keyFile: file(MUTUAL.key),
@@ -302,12 +305,13 @@ test("invalid files keep the previous ones, and do not delay a revocation", asyn
   assert.match(rig.metrics.expose(), /reload_failures_total\{endpoint="peer"\} 3/);
 });
 
-test("a CA that is commented out is no longer trusted, even if it was the only one", async (t) => {
+both("a CA that is commented out is no longer trusted, even if it was the only one", async (t) => {
   const trustedCaFile = file(ca.own.cert);
   const rig = await TlsRig.open(t, { ...MUTUAL, trustedCaFile });
   assert.ok(await echoes(connect(rig, good)));
   writeFileSync(trustedCaFile, ca.own.cert.replace(/^/gmu, "# "));
   assert.equal(await echoes(connect(rig, good)), false);
+  await t.io?.flush();
   assert.match(rig.warnings.join(), /no certificate is trusted.*unknown authority/);
 });
 
@@ -359,7 +363,7 @@ test("expiry is a metric and a daily warning, and follows the file without traff
   assert.equal(expiryMs(), good.certificate.notAfter.getTime());
 });
 
-test("stalled handshakes are evicted or time out, and established connections stay", async (t) => {
+both("stalled handshakes are evicted or time out, and established connections stay", async (t) => {
   const rig = await TlsRig.open(t, { ...MUTUAL, pendingMax: 3 });
   const closed: Promise<unknown>[] = [];
   for (const start of ["", "\u0016", "", "\u0016\u0003\u0001"]) {
@@ -371,13 +375,52 @@ test("stalled handshakes are evicted or time out, and established connections st
   const client = connect(rig, good);
   assert.ok(await echoes(client));
   await Promise.all(closed.slice(0, 2));
+  assert.match(rig.warnings.join(), /too many handshakes/);
+  // An I/O thread has a real clock.
+  if (t.io !== undefined) return;
   rig.advance(HANDSHAKE_TIMEOUT_MS);
   await Promise.all(closed);
   assert.match(rig.warnings.join(), /too many handshakes.*timed out/);
   assert.ok(await echoes(client));
 });
 
-test("a forged record closes the connection", async (t) => {
+both(
+  "a change of a file is logged once, and holds everywhere after the file is lost",
+  async (t) => {
+    const crlFile = file(await ca.revoke());
+    const rig = await TlsRig.open(t, { ...MUTUAL, crlFile });
+    writeFileSync(crlFile, await ca.revoke(good));
+    assert.ok(await echoes(connect(rig, chained)));
+    rmSync(crlFile);
+    for (let i = 0; i < 2; i++) assert.equal(await echoes(connect(rig, good)), false);
+    await t.io?.flush();
+    assert.equal(rig.warnings.filter((line) => line.startsWith("failed to reload")).length, 1);
+  },
+);
+
+both("a port that allows plaintext serves both, and only TLS has a session", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL, { allowsPlaintext: true });
+  assert.ok(await echoes(net.connect(rig.port, "127.0.0.1")));
+  assert.ok(await echoes(connect(rig, good)));
+  assert.deepEqual(
+    rig.accepted.map((socket) => socket.tls),
+    [undefined, { commonName: null }],
+  );
+});
+
+both("output that no longer counts as queued survives destroy", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  const accepted = new Promise<ByteSocket>((resolve) => void (rig.serve = resolve));
+  const received = connect(rig, good).toArray();
+  const socket = await accepted;
+  attach(socket, {});
+  for (const text of ["a", "b", "c"]) socket.write(Buffer.from(text));
+  while (socket.queuedBytes() > 0) await new Promise(setImmediate);
+  socket.destroy();
+  assert.equal((await received).join(""), "abc");
+});
+
+both("a forged record closes the connection", async (t) => {
   const rig = await TlsRig.open(t, MUTUAL);
   const socket = net.connect(rig.port, "127.0.0.1");
   connect(rig, { ...good, socket }).on("error", () => {});
@@ -390,7 +433,7 @@ test("a forged record closes the connection", async (t) => {
   assert.match(String(error), /bad record mac/);
 });
 
-test("data survives backpressure and the reuse of written buffers", async (t) => {
+both("data survives backpressure and the reuse of written buffers", async (t) => {
   const rig = await TlsRig.open(t, MUTUAL);
   const accepted = new Promise<ByteSocket>((resolve) => void (rig.serve = resolve));
   const writer = (await rig.dial(rig.port)) as ByteSocket;
@@ -417,7 +460,7 @@ test("data survives backpressure and the reuse of written buffers", async (t) =>
   assert.ok(Buffer.concat(received).equals(Buffer.concat(sent)));
 });
 
-test("a rejected client that resets its connection does not crash the process", async (t) => {
+both("a rejected client that resets its connection does not crash the process", async (t) => {
   const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion: "TLS1.2" });
   for (let i = 0; i < 10; i++) {
     const raw = net.connect(rig.port, "127.0.0.1");

@@ -1,17 +1,21 @@
 import { existsSync } from "node:fs";
-import { assert } from "../../../base/assert.ts";
+import { hostOf } from "../../../base/address.ts";
 import type { TimerHandle } from "../../clock.ts";
 import type { LogFields } from "../../logger.ts";
 import type { Counter, Gauge, Labelled } from "../../metrics.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
 import type { Platform } from "../../platform.ts";
 import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
-import { NodeSocket } from "../network.ts";
 import { Credentials } from "./credentials.ts";
 import { EOF, FailureLog } from "./failures.ts";
 import { PEM_REMEDY } from "./files.ts";
-import { Handshake, type HandshakeContext, missingSocketMembers } from "./handshake.ts";
-import { HandshakeQueue, type Pending } from "./handshake-queue.ts";
+import { type HandshakeContext, missingSocketMembers } from "./handshake.ts";
+import {
+  type HandshakeFailure,
+  type Handshaker,
+  LocalHandshaker,
+  type NewHandshaker,
+} from "./handshaker.ts";
 
 const DAY_MS = 86_400_000;
 /** Every handshake reloads the files. Polling keeps metrics and warnings current without any. */
@@ -21,7 +25,10 @@ const EXPIRY_WARNING_MS = 30 * DAY_MS;
 /** A short-lived certificate warns only in this last part of its life, after renewal was due. */
 const EXPIRY_WARNING_SHARE = 0.2;
 
-type Services = Pick<Platform, "clock" | "logger" | "metrics">;
+interface Services extends Pick<Platform, "clock" | "logger" | "metrics"> {
+  /** By default, handshakes run in the current thread. */
+  readonly newHandshaker?: NewHandshaker | undefined;
+}
 
 interface TlsMetrics {
   readonly expiry: Labelled<Gauge>;
@@ -89,42 +96,33 @@ class Endpoint implements TlsEndpoint {
   readonly #rejections: Counter;
   readonly #reloadFailures: Counter;
   readonly #failures: FailureLog;
-  readonly #queue: HandshakeQueue;
-  readonly #inFlight = new Set<Handshake>();
+  readonly #handshaker: Handshaker;
   /** The wall time at which each warning about a file was last logged. */
   readonly #warnedMs = new Map<string, number>();
   #timer: TimerHandle;
   #isClosed = false;
 
-  constructor(options: TlsEndpointOptions, { clock, logger }: Services, metrics: TlsMetrics) {
+  constructor(options: TlsEndpointOptions, services: Services, metrics: TlsMetrics) {
+    const { clock, logger, newHandshaker } = services;
     this.#context = { clock, options, credentials: new Credentials(options) };
     this.#logger = logger;
     this.#expiry = metrics.expiry;
     this.#rejections = metrics.rejections.with(options.role);
     this.#reloadFailures = metrics.reloadFailures.with(options.role);
     this.#failures = new FailureLog(clock, logger);
-    this.#queue = new HandshakeQueue(clock, options.pendingMax);
+    const reload = (): void => this.#reload();
+    this.#handshaker =
+      newHandshaker?.(this.#context, reload) ?? new LocalHandshaker(this.#context, reload);
     this.#timer = clock.startTimer(POLL_MS, this.#poll);
     this.#reportExpiry();
   }
 
   accept(socket: ByteSocket, use: TlsUse, secured: (socket: ByteSocket) => void): void {
     if (this.#isClosed) return socket.destroy();
-    const handshake = this.#begin(socket, (result) => {
-      this.#queue.remove(pending);
-      if (typeof result === "string") this.#rejected(handshake, result);
+    this.#handshaker.accept(socket, use, (result) => {
+      if ("error" in result) this.#rejected(hostOf(socket.remoteAddress), result);
       else secured(result);
     });
-    const pending: Pending = {
-      host: handshake.host,
-      start: () => {
-        this.#reload();
-        handshake.serve(use, (work) => this.#queue.takeTurn(pending, work));
-      },
-      fail: (reason) => handshake.fail(reason),
-    };
-    handshake.awaitHello(use, () => this.#queue.markReady(pending));
-    this.#queue.add(pending);
   }
 
   connect(
@@ -132,40 +130,31 @@ class Endpoint implements TlsEndpoint {
     serverName: string,
     done: (result: ByteSocket | Error) => void,
   ): void {
-    const handshake = this.#begin(socket, (result) => {
-      if (typeof result !== "string") return done(result);
-      const fields = { ...handshake.logFields(), "server-name": serverName, error: result };
+    if (this.#isClosed) {
+      socket.destroy();
+      return done(new Error(EOF));
+    }
+    this.#handshaker.connect(socket, serverName, (result) => {
+      if (!("error" in result)) return done(result);
+      const fields = { ...result.fields, "server-name": serverName, error: result.error };
       if (!this.#isClosed)
         this.#failures.warn("failed TLS handshake with peer", socket.remoteAddress, fields);
-      done(new Error(result));
+      done(new Error(result.error));
     });
-    if (this.#isClosed) return handshake.fail(EOF);
-    this.#reload();
-    handshake.dial(serverName);
   }
 
   close(): void {
     this.#isClosed = true;
     this.#context.clock.cancelTimer(this.#timer);
-    for (const handshake of this.#inFlight) handshake.fail(EOF);
+    this.#handshaker.close();
   }
 
-  #begin(socket: ByteSocket, done: (result: ByteSocket | string) => void): Handshake {
-    assert(socket instanceof NodeSocket, "TLS needs a socket of the operating system");
-    const handshake = new Handshake(this.#context, socket, (result) => {
-      this.#inFlight.delete(handshake);
-      done(result);
-    });
-    this.#inFlight.add(handshake);
-    return handshake;
-  }
-
-  #rejected(handshake: Handshake, error: string): void {
+  #rejected(host: string, { error, fields: remote }: HandshakeFailure): void {
     const message = `rejected connection on ${this.#context.options.role} endpoint`;
-    const fields = { ...handshake.logFields(), error };
+    const fields = { ...remote, error };
     if (error === EOF) return this.#logger.log("debug", message, fields);
     this.#rejections.add(1);
-    this.#failures.warn(message, handshake.host, fields);
+    this.#failures.warn(message, host, fields);
   }
 
   readonly #poll = (): void => {
@@ -176,7 +165,9 @@ class Endpoint implements TlsEndpoint {
 
   #reload(): void {
     const onFailure = (): void => this.#reloadFailures.add(1);
-    if (this.#context.credentials.reload(this.#logger, onFailure)) this.#reportExpiry();
+    if (!this.#context.credentials.reload(this.#logger, onFailure)) return;
+    this.#handshaker.filesChanged?.();
+    this.#reportExpiry();
   }
 
   /** Updates the metric, and repeats each warning once a day. */

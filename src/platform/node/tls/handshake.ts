@@ -18,9 +18,9 @@ import { readSentChain } from "../../../x509/sent-chain.ts";
 import { chainError, type Trust } from "../../../x509/verify.ts";
 import type { Clock, TimerHandle } from "../../clock.ts";
 import type { LogFields } from "../../logger.ts";
-import type { ByteSocket, TlsUse } from "../../network.ts";
+import type { TlsUse } from "../../network.ts";
 import type { TlsEndpointOptions } from "../../tls.ts";
-import type { NodeSocket } from "../network.ts";
+import type { NodeSocket, SystemSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
 import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
 import { allowListError, remoteAddressError } from "./names.ts";
@@ -71,7 +71,7 @@ export class Handshake {
   readonly #context: HandshakeContext;
   readonly #raw: NodeSocket;
   readonly #timer: TimerHandle;
-  #done: ((result: ByteSocket | string) => void) | null;
+  #done: ((result: SystemSocket | string) => void) | null;
   #stream: TLSSocket | undefined;
   #hello: Buffer | undefined;
   #certificate: Certificate | undefined;
@@ -79,7 +79,7 @@ export class Handshake {
   constructor(
     context: HandshakeContext,
     raw: NodeSocket,
-    done: (result: ByteSocket | string) => void,
+    done: (result: SystemSocket | string) => void,
   ) {
     this.#context = context;
     this.#raw = raw;
@@ -227,7 +227,7 @@ export class Handshake {
     });
   }
 
-  #finish(result: ByteSocket | string): void {
+  #finish(result: SystemSocket | string): void {
     const done = this.#done;
     this.#done = null;
     this.#context.clock.cancelTimer(this.#timer);

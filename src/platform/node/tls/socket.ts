@@ -1,5 +1,6 @@
 import type { TLSSocket } from "node:tls";
-import type { ByteSocket, SocketHandler, TlsSession } from "../../network.ts";
+import type { SocketHandler, TlsSession } from "../../network.ts";
+import type { SystemSocket } from "../network.ts";
 import { WRITE_HIGH_WATER_BYTES } from "../shared-input.ts";
 import { errorText } from "./failures.ts";
 
@@ -18,10 +19,11 @@ const HALF_CLOSED_STALL_MS = 5000;
  * Node encrypts a write to an idle socket at once, but reports completion an event-loop iteration
  * later. `queuedBytes` leaves that write out. Otherwise callers could never reuse an output buffer.
  */
-export class SecureSocket implements ByteSocket {
+export class SecureSocket implements SystemSocket {
   readonly remoteAddress: string;
   readonly tls: TlsSession;
   readonly copiesOnWrite = true;
+  onWritten: (() => void) | null = null;
   readonly #stream: TLSSocket;
   #handler: SocketHandler | null = null;
   #error: string | null = null;
@@ -69,6 +71,7 @@ export class SecureSocket implements ByteSocket {
 
   readonly #written = (): void => {
     this.#uncountedBytes = 0;
+    if (!this.#stream.destroyed) this.onWritten?.();
     if (!this.#owesDrain || this.#stream.writableLength > 0 || this.#stream.destroyed) return;
     this.#owesDrain = false;
     this.#handler?.onDrain();

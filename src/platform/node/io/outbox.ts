@@ -1,0 +1,61 @@
+import { Queue } from "../../../base/queue.ts";
+import { Kind, type RecordSink } from "./protocol.ts";
+import type { RingWriter } from "./ring.ts";
+
+/** A connection with data that did not fit into the ring. */
+export interface WaitingWriter {
+  /** Tries to send one record, and returns whether it did. */
+  sendNext(): boolean;
+}
+
+/**
+ * The main thread's way into the ring of an I/O thread; it never blocks. While the ring is full,
+ * data stays with its connection, where it counts as queued. Connections then take turns.
+ */
+export class ThreadOutbox implements RecordSink {
+  readonly #ring: RingWriter;
+  readonly #written: () => void;
+  readonly #overflow = new Queue<Parameters<RingWriter["write"]>>();
+  readonly #writers = new Set<WaitingWriter>();
+  #isFull = false;
+
+  /** `written` is called after each record, and must wake the reader. */
+  constructor(ring: RingWriter, written: () => void) {
+    this.#ring = ring;
+    this.#written = written;
+  }
+
+  send(kind: number, id: number, amount = 0, payload?: Uint8Array): void {
+    if (!this.#write(kind, id, amount, payload)) this.#overflow.push([kind, id, amount, payload]);
+  }
+
+  /** Copies data into the ring, or returns false. */
+  trySendData(id: number, bytes: Uint8Array): boolean {
+    return this.#write(Kind.data, id, 0, bytes);
+  }
+
+  /** Gives `writer` turns in `retry`, until it has nothing that it may send. */
+  wait(writer: WaitingWriter): void {
+    this.#writers.add(writer);
+  }
+
+  /** Sends what waits. Call this whenever the reader may have made space. */
+  retry(): void {
+    this.#isFull = false;
+    while (this.#overflow.size > 0 && this.#write(...this.#overflow.peek()!))
+      this.#overflow.shift();
+    for (const writer of this.#writers) {
+      const hasSent = writer.sendNext();
+      // A writer whose record did not fit keeps its place.
+      if (!hasSent && this.#isFull) return;
+      this.#writers.delete(writer);
+      if (hasSent) this.#writers.add(writer);
+    }
+  }
+
+  #write(kind: number, id: number, amount: number, payload?: Uint8Array): boolean {
+    this.#isFull ||= !this.#ring.write(kind, id, amount, payload);
+    if (!this.#isFull) this.#written();
+    return !this.#isFull;
+  }
+}

@@ -1,0 +1,77 @@
+import { hostOf } from "../../../base/address.ts";
+import { assert } from "../../../base/assert.ts";
+import type { ByteSocket, TlsUse } from "../../network.ts";
+import { EOF } from "../tls/failures.ts";
+import type { HandshakeContext } from "../tls/handshake.ts";
+import { HandshakeQueue, type Pending } from "../tls/handshake-queue.ts";
+import type { Handshaker, HandshakeResult } from "../tls/handshaker.ts";
+import { type Command, type HandshakeSide, sendMessage } from "./protocol.ts";
+import { ThreadSocket } from "./thread-socket.ts";
+
+/**
+ * Has each handshake of an endpoint run by the I/O thread that has its socket. The limit of pending
+ * handshakes is kept here, so that the heaviest host over all threads is the one that loses.
+ */
+export class ThreadHandshaker implements Handshaker {
+  readonly #context: HandshakeContext;
+  readonly #endpoint: number;
+  readonly #broadcast: (command: Command) => void;
+  readonly #queue: HandshakeQueue;
+  readonly #inFlight = new Set<ThreadSocket>();
+
+  constructor(context: HandshakeContext, endpoint: number, broadcast: (command: Command) => void) {
+    const { clock, options, credentials } = context;
+    this.#context = context;
+    this.#endpoint = endpoint;
+    this.#broadcast = broadcast;
+    this.#queue = new HandshakeQueue(clock, options.pendingMax);
+    broadcast({ type: "openTls", endpoint, options, files: credentials.validFiles() });
+  }
+
+  accept(socket: ByteSocket, use: TlsUse, done: (result: HandshakeResult) => void): void {
+    assert(socket instanceof ThreadSocket, "TLS needs a socket of an I/O thread");
+    const pending: Pending = {
+      host: hostOf(socket.remoteAddress),
+      start: () => {},
+      fail: (reason) => abort(socket, reason),
+    };
+    this.#begin(socket, { use }, (result) => {
+      this.#queue.remove(pending);
+      done(result);
+    });
+    if (this.#inFlight.has(socket)) this.#queue.add(pending);
+  }
+
+  connect(socket: ByteSocket, serverName: string, done: (result: HandshakeResult) => void): void {
+    assert(socket instanceof ThreadSocket, "TLS needs a socket of an I/O thread");
+    this.#begin(socket, { serverName }, done);
+  }
+
+  /** A thread that had no handshake while a file was valid must still fall back to that content. */
+  filesChanged(): void {
+    const files = this.#context.credentials.validFiles();
+    this.#broadcast({ type: "useFiles", endpoint: this.#endpoint, files });
+  }
+
+  close(): void {
+    for (const socket of this.#inFlight) abort(socket, EOF);
+  }
+
+  #begin(socket: ThreadSocket, side: HandshakeSide, done: (result: HandshakeResult) => void): void {
+    this.#inFlight.add(socket);
+    socket.onHandshake = (failure) => {
+      if (failure === null && socket.isGone) return abort(socket, EOF);
+      socket.onHandshake = null;
+      this.#inFlight.delete(socket);
+      done(failure ?? socket);
+    };
+    if (socket.isGone) return abort(socket, EOF);
+    sendMessage(socket.outbox, { type: "secure", endpoint: this.#endpoint, id: socket.id, side });
+  }
+}
+
+function abort(socket: ThreadSocket, error: string): void {
+  const fields = { "remote-addr": socket.remoteAddress, "server-name": "" };
+  socket.destroy();
+  socket.onHandshake?.({ error, fields });
+}

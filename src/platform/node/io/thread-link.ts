@@ -1,0 +1,88 @@
+import type { Worker } from "node:worker_threads";
+import { startWorker } from "../assets.ts";
+import { ThreadOutbox } from "./outbox.ts";
+import {
+  type Command,
+  Kind,
+  messageReceiver,
+  type Report,
+  sendMessage,
+  type ThreadInput,
+} from "./protocol.ts";
+import { ringMemory, RingReader, type RingRecord, RingWriter } from "./ring.ts";
+import { ThreadSocket } from "./thread-socket.ts";
+import { WakeSignal } from "./wake-signal.ts";
+
+/** Each ring holds two full windows of a connection. */
+const TO_THREAD_BYTES = 2 * 1024 * 1024;
+const TO_MAIN_BYTES = 1024 * 1024;
+
+const IMMEDIATES = { defer: (callback: () => void): void => void setImmediate(callback) };
+
+/** Starts an I/O thread, and is the main thread's end of its rings. */
+export class ThreadLink {
+  readonly name: string;
+  readonly worker: Worker;
+  /** The open connections by id. */
+  readonly sockets = new Map<number, ThreadSocket>();
+  /** The watchdog's checks since the thread's last record. */
+  silentChecks = 0;
+  readonly #signal = new WakeSignal();
+  readonly #outbox: ThreadOutbox;
+  readonly #ring: RingReader;
+  readonly #receiveMessage: (record: RingRecord) => void;
+  #isWakeDue = false;
+
+  constructor(
+    name: string,
+    { mainSignal, networks }: Pick<ThreadInput, "mainSignal" | "networks">,
+    onReport: (link: ThreadLink, report: Report) => void,
+  ) {
+    const toThread = ringMemory(TO_THREAD_BYTES);
+    const toMain = ringMemory(TO_MAIN_BYTES);
+    const threadSignal = this.#signal.memory;
+    this.name = name;
+    this.#outbox = new ThreadOutbox(new RingWriter(toThread), this.#wakeSoon);
+    this.#ring = new RingReader(toMain);
+    this.#receiveMessage = messageReceiver((report: Report) => onReport(this, report));
+    this.worker = startWorker("src/platform/node/io/worker.ts", {
+      name,
+      workerData: { toThread, toMain, threadSignal, mainSignal, networks } satisfies ThreadInput,
+      transferList: [...networks.peer.ports, ...networks.client.ports],
+    });
+  }
+
+  send(command: Command): void {
+    sendMessage(this.#outbox, command);
+  }
+
+  /** Makes the socket for a connection that the thread has reported. */
+  addSocket({ id, remoteAddress }: { id: number; remoteAddress: string }): ThreadSocket {
+    const socket = new ThreadSocket(this.#outbox, IMMEDIATES, id, remoteAddress);
+    this.sockets.set(id, socket);
+    return socket;
+  }
+
+  /** Handles what the thread has sent, and sends what has waited for space. */
+  poll(): void {
+    this.#ring.read(this.#receive);
+    this.#outbox.retry();
+  }
+
+  readonly #receive = (record: RingRecord): void => {
+    this.silentChecks = 0;
+    if (record.kind === Kind.message) this.#receiveMessage(record);
+    else this.sockets.get(record.id)?.receive(record);
+  };
+
+  /** One wake-up serves all records that the current callback of the event loop writes. */
+  readonly #wakeSoon = (): void => {
+    if (!this.#isWakeDue) void Promise.resolve().then(this.#wake);
+    this.#isWakeDue = true;
+  };
+
+  readonly #wake = (): void => {
+    this.#isWakeDue = false;
+    this.#signal.raise();
+  };
+}

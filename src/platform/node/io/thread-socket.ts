@@ -1,0 +1,217 @@
+import { assert } from "../../../base/assert.ts";
+import { Queue } from "../../../base/queue.ts";
+import type { Clock } from "../../clock.ts";
+import type { ByteSocket, SocketHandler, TlsSession } from "../../network.ts";
+import { firstBytes, WRITE_HIGH_WATER_BYTES } from "../shared-input.ts";
+import type { HandshakeFailure } from "../tls/handshaker.ts";
+import type { ThreadOutbox, WaitingWriter } from "./outbox.ts";
+import { Kind, PAYLOAD_BYTES_MAX, READ_ACK_BYTES } from "./protocol.ts";
+import type { RingRecord } from "./ring.ts";
+
+/**
+ * Output is copied to the I/O thread until this much is unacknowledged. That is 100 MB/s on one
+ * connection even if an event-loop iteration takes 10 ms.
+ */
+export const WRITE_WINDOW_BYTES = 1024 * 1024;
+/** Up to this much unacknowledged output counts as sent, unless the thread reports a stall. */
+export const UNCOUNTED_BYTES_MAX = 64 * 1024;
+
+/**
+ * The main thread's end of a connection whose socket is in an I/O thread; `Relay` is the other end.
+ * Invariant: it takes every record at once, so a stalled connection never blocks a ring.
+ */
+export class ThreadSocket implements ByteSocket, WaitingWriter {
+  readonly id: number;
+  readonly outbox: ThreadOutbox;
+  readonly remoteAddress: string;
+  readonly copiesOnWrite = true;
+  tls?: TlsSession;
+  /** Set during a handshake. Gets null if the handshake has succeeded. */
+  onHandshake: ((failure: HandshakeFailure | null) => void) | null = null;
+  readonly #clock: Pick<Clock, "defer">;
+  #handler: SocketHandler | null = null;
+  /** `ending`: the end waits behind `#unsent`. `gone`: destroyed here, or closed in the thread. */
+  #state: "open" | "ending" | "ended" | "gone" = "open";
+
+  /** The caller's buffers that wait for the window or the ring. Null if there are none. */
+  #unsent: Queue<Uint8Array> | null = null;
+  #unsentBytes = 0;
+  #unackedBytes = 0;
+  #isStalled = false;
+  #owesDrain = false;
+
+  /** Input that has arrived during a pause. Null if there is none. */
+  #held: Queue<Uint8Array | "end"> | null = null;
+  /** Input that the handler has got, and that is not acknowledged yet. */
+  #deliveredBytes = 0;
+  #isPaused = false;
+  /** The argument of `onClose`, while that event waits behind `#held`. */
+  #closeError: string | null | undefined;
+
+  constructor(
+    outbox: ThreadOutbox,
+    clock: Pick<Clock, "defer">,
+    id: number,
+    remoteAddress: string,
+  ) {
+    this.outbox = outbox;
+    this.#clock = clock;
+    this.id = id;
+    this.remoteAddress = remoteAddress;
+  }
+
+  /** True after `destroy`, and once the thread has closed the socket. */
+  get isGone(): boolean {
+    return this.#state === "gone";
+  }
+
+  attach(handler: SocketHandler): void {
+    this.#handler = handler;
+    this.outbox.send(Kind.attach, this.id);
+    this.#deliverLater();
+  }
+
+  write(bytes: Uint8Array): boolean {
+    if (this.#state !== "open") return true;
+    for (let at = 0; at < bytes.length; at += PAYLOAD_BYTES_MAX) {
+      const isWhole = bytes.length <= PAYLOAD_BYTES_MAX;
+      const part = isWhole ? bytes : bytes.subarray(at, at + PAYLOAD_BYTES_MAX);
+      if (this.#unsent === null && this.#trySend(part)) continue;
+      (this.#unsent ??= new Queue()).push(part);
+      this.#unsentBytes += part.length;
+      this.outbox.wait(this);
+    }
+    this.#owesDrain ||= this.queuedBytes() > WRITE_HIGH_WATER_BYTES;
+    return !this.#owesDrain;
+  }
+
+  /** Includes the bytes in the I/O thread, so that the memory accounts see them. */
+  queuedBytes(): number {
+    const bytes = this.#unsentBytes + this.#unackedBytes;
+    return this.#isStalled || bytes > UNCOUNTED_BYTES_MAX ? bytes : this.#unsentBytes;
+  }
+
+  hasCopiedAll(): boolean {
+    return this.#unsent === null;
+  }
+
+  pause(): void {
+    if (!this.#isPaused) this.outbox.send(Kind.pause, this.id);
+    this.#isPaused = true;
+  }
+
+  resume(): void {
+    if (!this.#isPaused) return;
+    this.#isPaused = false;
+    this.outbox.send(Kind.resume, this.id);
+    this.#acknowledge();
+    this.#deliverLater();
+  }
+
+  end(): void {
+    if (this.#state !== "open") return;
+    this.#state = "ending";
+    this.#sendEnd();
+  }
+
+  destroy(): void {
+    if (!this.isGone) this.outbox.send(Kind.destroy, this.id);
+    this.#dropOutput();
+    this.#held = null;
+    this.#deliverLater();
+  }
+
+  sendNext(): boolean {
+    const unsent = this.#unsent;
+    if (unsent === null || !this.#trySend(unsent.peek()!)) return false;
+    this.#unsentBytes -= unsent.shift()!.length;
+    if (unsent.size === 0) this.#unsent = null;
+    this.#sendEnd();
+    this.#reportDrain();
+    return true;
+  }
+
+  /** Takes a record of the I/O thread. `ThreadOutbox.retry` must follow a batch of records. */
+  receive(record: RingRecord): void {
+    if (this.isGone) return;
+    const { kind, length } = record;
+    if (kind === Kind.ack || kind === Kind.stalled) {
+      this.#unackedBytes -= record.amount;
+      assert(this.#unackedBytes >= 0, "an I/O thread has acknowledged bytes that it never got");
+      this.#isStalled = kind === Kind.stalled;
+      if (this.#unsent !== null) this.outbox.wait(this);
+      this.#reportDrain();
+    } else if (this.#held === null && !this.#isPaused && this.#handler !== null) {
+      // The copy keeps shared memory, which V8 copies slowly, away from the parsers.
+      this.#deliver(kind === Kind.end ? "end" : record.copyTo(firstBytes(length)));
+    } else {
+      this.#held ??= new Queue();
+      this.#held.push(kind === Kind.end ? "end" : record.copyTo(new Uint8Array(length)));
+    }
+  }
+
+  /** The thread has closed the socket. After an error, a paused handler loses its unread input. */
+  closed(error: string | null): void {
+    this.#dropOutput();
+    this.#closeError = error;
+    this.#deliverHeld();
+  }
+
+  #trySend(part: Uint8Array): boolean {
+    if (this.#unackedBytes >= WRITE_WINDOW_BYTES) return false;
+    if (!this.outbox.trySendData(this.id, part)) return false;
+    this.#unackedBytes += part.length;
+    return true;
+  }
+
+  #sendEnd(): void {
+    if (this.#state !== "ending" || this.#unsent !== null) return;
+    this.#state = "ended";
+    this.outbox.send(Kind.end, this.id);
+  }
+
+  #reportDrain(): void {
+    if (!this.#owesDrain || this.queuedBytes() > 0) return;
+    this.#owesDrain = false;
+    this.#handler?.onDrain();
+  }
+
+  #dropOutput(): void {
+    this.#state = "gone";
+    this.#unsent = null;
+    this.#unsentBytes = this.#unackedBytes = 0;
+  }
+
+  #deliver(input: Uint8Array | "end"): void {
+    if (input === "end") return this.#handler!.onEnd();
+    this.#deliveredBytes += input.length;
+    this.#handler!.onData(input);
+    this.#acknowledge();
+  }
+
+  #acknowledge(): void {
+    if (this.#isPaused || this.#deliveredBytes < READ_ACK_BYTES) return;
+    this.outbox.send(Kind.ack, this.id, this.#deliveredBytes);
+    this.#deliveredBytes = 0;
+  }
+
+  /** A handler is never called from inside its own call on the socket. */
+  #deliverLater(): void {
+    if (this.#held !== null || this.#closeError !== undefined)
+      this.#clock.defer(() => this.#deliverHeld());
+  }
+
+  #deliverHeld(): void {
+    if (this.#handler === null) return;
+    while (this.#held !== null && !this.#isPaused) {
+      const input = this.#held.shift()!;
+      if (this.#held.size === 0) this.#held = null;
+      this.#deliver(input);
+    }
+    const error = this.#closeError;
+    if (error === undefined || (error === null && this.#held !== null)) return;
+    this.#held = null;
+    this.#closeError = undefined;
+    this.#handler.onClose(error);
+  }
+}
