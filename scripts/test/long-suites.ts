@@ -128,6 +128,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",
     inCi: false,
   },
+  "zookeeper-sim": {
+    module: "test/sim/zookeeper/suite.ts",
+    what: "skein zookeeper under kills, pauses, partitions and restores; --from --to, --mutants",
+    inCi: false,
+  },
   "shard-export": {
     module: "test/sim/shards/export/suite.ts",
     what: "skeinutl shard export on the disks of sharded clusters that crash under load",

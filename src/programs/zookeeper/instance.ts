@@ -108,7 +108,7 @@ export class ZkInstance {
     return isFull ? "the tree is full; delete nodes, or raise --max-tree-bytes" : null;
   }
 
-  /** Joins, and logs `commands`. Resolves when the instance can serve. @throws the link's reason */
+  /** Logs its first batch, and resolves when the instance can serve. @throws the link's reason */
   async start(commands: readonly Command[]): Promise<void> {
     const link = this.#link;
     const { sessionTimeoutMsMin, reapIntervalMs } = this.#options.settings;
@@ -116,7 +116,7 @@ export class ZkInstance {
     this.#follower.run((batch) => this.#apply(batch)).catch(link.end);
     this.#appender.run().catch(link.end);
     this.#repeat(RENEWAL_MS, () => this.#renew());
-    await this.#commit([{ type: "join" }, ...commands]);
+    await this.#commit(commands);
     this.#repeat(tickMs, () => this.#confirm());
     await link.until(() => this.#confirmation !== null);
     this.#repeat(tickMs, () => this.service.sessions.sweep(link.clock.monotonicMs()));

@@ -8,6 +8,7 @@ import { explain, LEASE_SECONDS, ZkInstance } from "./instance.ts";
 import { registerMetrics } from "./metrics.ts";
 import { ZkPort } from "./server/port.ts";
 import type { ZkPlatform, ZkSettings } from "./server/settings.ts";
+import type { Command } from "./state/machine.ts";
 import { Key, ZkDataError } from "./store/formats.ts";
 import { StoreLink } from "./store/link.ts";
 import { load } from "./store/load.ts";
@@ -39,6 +40,8 @@ export class ZooKeeperServer {
   #failure = "the tree is being loaded";
   /** The number of instances that have served. */
   #starts = 0;
+  /** The zxid at the end of the last of them. */
+  #servedZxid = 0;
   #running: Promise<void> = Promise.resolve();
 
   constructor(options: ZooKeeperOptions) {
@@ -104,7 +107,10 @@ export class ZooKeeperServer {
     for (let failures = 0; !signal.aborted; failures++) {
       const link = (this.#link = new StoreLink(client.namespace(prefix), platform.clock));
       link.signal.addEventListener("abort", () => {
-        if (this.#instance !== null) failures = 0;
+        if (this.#instance !== null) {
+          failures = 0;
+          this.#servedZxid = this.#instance.log.machine.zxid;
+        }
         this.#failure = `cannot follow the cluster: ${explain(link.signal.reason as Error)}`;
         this.#instance = null;
         this.port.serve(null);
@@ -125,8 +131,12 @@ export class ZooKeeperServer {
     const loaded = await load(link, isFirst);
     const { id: lease } = await client.lease.grant(LEASE_SECONDS, link.limits());
     const instance = new ZkInstance({ platform, settings, link, loaded, lease });
+    const isRestored = loaded.log.machine.zxid < this.#servedZxid;
+    const commands: Command[] = [{ type: "join", isRestored }];
+    if (isFirst && treeBytesMax) commands.push({ type: "settings", treeBytesMax });
+    if (isRestored) platform.logger.log("warn", "a restore has lost writes, so all sessions expire");
     try {
-      await instance.start(isFirst && treeBytesMax ? [{ type: "settings", treeBytesMax }] : []);
+      await instance.start(commands);
       link.signal.throwIfAborted();
       this.#starts++;
       this.#instance = instance;

@@ -5,6 +5,7 @@ import { Client, type ClientOptions, type ClientPlatform } from "../../../src/cl
 import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/member/member.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
+import type { Clock } from "../../../src/platform/clock.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import type { ByteSocket } from "../../../src/platform/network.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
@@ -133,7 +134,7 @@ export function nextIteration(): Promise<void> {
 
 /** What a client needs, on a simulated host. */
 export function virtualPlatform(
-  { clock, net, prng }: Pick<ClientWorld, "clock" | "net" | "prng">,
+  { clock, net, prng }: Pick<ClientWorld, "net" | "prng"> & { readonly clock: Clock },
   host: string,
 ): ClientPlatform {
   const network = net.host(host);

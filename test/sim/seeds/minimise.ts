@@ -13,26 +13,26 @@ function kindsOf({ counts }: Outcome, kinds: ReadonlySet<string>): readonly stri
 }
 
 /** Looks for a plan with fewer kinds of faults and a shorter time that fails in the same way. */
-export function minimise(
+export async function minimise(
   runPlan: RunPlan,
   { plan, outcome }: Done,
   kinds: ReadonlySet<string>,
-): Plan {
+): Promise<Plan> {
   let best = plan;
   let attempts = 0;
-  const attempt = (smaller: Plan): boolean => {
+  const attempt = async (smaller: Plan): Promise<boolean> => {
     attempts += 1;
-    if (attempts > ATTEMPTS_MAX || runPlan(smaller).wrong !== outcome.wrong) return false;
+    if (attempts > ATTEMPTS_MAX || (await runPlan(smaller)).wrong !== outcome.wrong) return false;
     best = smaller;
     return true;
   };
-  attempt({ ...best, troubleMsMax: Math.min(plan.troubleMsMax, Math.ceil(outcome.atMs)) });
+  await attempt({ ...best, troubleMsMax: Math.min(plan.troubleMsMax, Math.ceil(outcome.atMs)) });
   for (const kind of kindsOf(outcome, kinds)) {
-    attempt({ ...best, without: [...best.without, kind] });
+    await attempt({ ...best, without: [...best.without, kind] });
   }
   // Starts with the shortest time and takes the first that still fails.
   for (const part of [0.05, 0.1, 0.2, 0.35, 0.5, 0.75]) {
-    if (attempt({ ...best, troubleMsMax: Math.ceil(outcome.atMs * part) })) break;
+    if (await attempt({ ...best, troubleMsMax: Math.ceil(outcome.atMs * part) })) break;
   }
   return best;
 }

@@ -20,4 +20,4 @@ export interface Outcome {
 }
 
 /** Runs a plan to its end or to the first violation. */
-export type RunPlan = (plan: Plan) => Outcome;
+export type RunPlan = (plan: Plan) => Outcome | Promise<Outcome>;

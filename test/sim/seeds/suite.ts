@@ -90,7 +90,7 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
     const extra = { ...range, from: range.to, to: range.to + EXTRA_SEEDS_MAX };
     await workOff(suite.worker, extra, (done) => isDone(done) || isCovered());
   }
-  for (const failure of failures) tell(suite, failure);
+  for (const failure of failures) await tell(suite, failure);
   const total = passed + failures.length;
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
   console.log(`${suite.name}: ${total} seeds from ${range.from}, ${seconds} s: ${tally}`);
@@ -106,10 +106,11 @@ function missingIn({ faults, happenings }: SeedSuite, { counts }: Tally): readon
 }
 
 /** Prints a failure and a command that repeats it, reduced as far as possible. */
-function tell({ name, runPlan, faults }: SeedSuite, { plan, outcome }: Done): void {
+async function tell({ name, runPlan, faults }: SeedSuite, { plan, outcome }: Done): Promise<void> {
   const { wrong, message, atMs } = outcome;
   console.log(`FAILED seed ${plan.seed}: ${wrong} at ${(atMs / 1000).toFixed(1)} s: ${message}`);
-  console.log(`  again: ${commandOf(name, minimise(runPlan, { plan, outcome }, new Set(faults)))}`);
+  const smallest = await minimise(runPlan, { plan, outcome }, new Set(faults));
+  console.log(`  again: ${commandOf(name, smallest)}`);
 }
 
 /** Gives the seeds to the workers in order, until all have run or `isDone` returns true. */

@@ -30,13 +30,13 @@ export interface Done {
 
 /** Makes this process a worker, which runs each plan that it receives. */
 export function serve(runPlan: RunPlan): void {
-  const work = ({ plan, isTwice }: Job): Done => {
-    const outcome = runPlan(plan);
+  const work = async ({ plan, isTwice }: Job): Promise<Done> => {
+    const outcome = await runPlan(plan);
     if (!isTwice || outcome.wrong !== null) return { plan, outcome };
-    const again = runPlan(plan);
+    const again = await runPlan(plan);
     if (again.hash === outcome.hash) return { plan, outcome };
     const message = "the same seed gave another run: something besides the seed got in";
     return { plan, outcome: { ...outcome, wrong: "crash", message } };
   };
-  process.on("message", (job: Job) => process.send!(work(job)));
+  process.on("message", (job: Job) => void work(job).then((done) => process.send!(done)));
 }

@@ -30,6 +30,8 @@ export interface Summary extends Settings {
   readonly zxid: number;
   /** Pairs of zxids between which this history has none; see `ZkMachine.isForeign`. */
   readonly gaps: readonly (readonly [number, number])[];
+  /** The zxid of the last `join` that has reported a restore. Older sessions cannot be resumed. */
+  readonly restoredZxid: number;
 }
 
 /** A session, as it is stored. */
@@ -50,8 +52,8 @@ export type Command =
   /** Deletes a container or a TTL node, unless it has changed since `zxid`. */
   | { readonly type: "reap"; readonly path: string; readonly zxid: number }
   | ({ readonly type: "settings" } & Partial<Settings>)
-  /** The first entry of each instance. */
-  | { readonly type: "join" };
+  /** The first entry of each instance. `isRestored`: its process remembers writes that are lost. */
+  | { readonly type: "join"; readonly isRestored: boolean };
 
 /** A log entry with the request of a client. */
 export interface RequestEntry extends Author {
@@ -85,6 +87,7 @@ export class ZkMachine {
   #zxid: number;
   #settings: Settings;
   #gaps: Summary["gaps"];
+  #restoredZxid: number;
 
   /** The new machine has no node, not even the root. */
   constructor(summary: Partial<Summary> = {}) {
@@ -92,6 +95,7 @@ export class ZkMachine {
     this.#zxid = summary.zxid ?? 0;
     this.#settings = { rules, treeBytesMax };
     this.#gaps = summary.gaps ?? [];
+    this.#restoredZxid = summary.restoredZxid ?? 0;
   }
 
   get zxid(): number {
@@ -107,7 +111,7 @@ export class ZkMachine {
   }
 
   get summary(): Summary {
-    return { ...this.#settings, zxid: this.#zxid, gaps: this.#gaps };
+    return { ...this.#settings, zxid: this.#zxid, gaps: this.#gaps, restoredZxid: this.#restoredZxid };
   }
 
   /** A 32-bit checksum of the state, which costs constant time. */
@@ -168,10 +172,12 @@ export class ZkMachine {
         if (this.#sessions.size >= SESSIONS_MAX) return Code.quotaExceeded;
         this.#zxid = stamp.zxid;
         return this.#attach(entry, stamp, outcome);
-      case "move":
-        return this.#sessions.get(entry.id)?.passwordHash === entry.passwordHash
-          ? this.#attach(entry, stamp, outcome)
-          : Code.sessionExpired;
+      case "move": {
+        const session = this.#sessions.get(entry.id);
+        if (session?.passwordHash !== entry.passwordHash) return Code.sessionExpired;
+        if (session.fence < this.#restoredZxid) return Code.sessionExpired;
+        return this.#attach(entry, stamp, outcome);
+      }
       case "reap": {
         const node = this.tree.get(entry.path);
         if (node === undefined) return Code.noNode;
@@ -187,6 +193,7 @@ export class ZkMachine {
         };
         return Code.ok;
       case "join":
+        if (entry.isRestored) this.#restoredZxid = stamp.zxid;
         this.#gaps = [...this.#gaps, [this.#zxid, stamp.zxid] as const].slice(-GAPS_MAX);
         this.#zxid = stamp.zxid;
         return Code.ok;

@@ -1,0 +1,4 @@
+import { serve } from "../seeds/worker.ts";
+import { runPlan } from "./run.ts";
+
+serve(runPlan);
