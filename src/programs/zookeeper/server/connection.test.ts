@@ -1,0 +1,232 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryBudget } from "../../../platform/sched/memory-budget.ts";
+import { Code, Op, REQUEST_BYTES_MAX } from "../protocol/codes.ts";
+import { create, type Field, jute, multi } from "../testing/peer.ts";
+import { PortRig } from "../testing/port-rig.ts";
+
+const GET = [Op.getData, "/a", false];
+const LOGIN = [Op.auth, 0, "digest", "ann:secret"];
+const GUARDED = { requiresAuth: true, users: new Map([["ann", "secret"]]) };
+const set = (data: string) => [Op.setData, "/a", data, -1];
+const times = (count: number, request: Field[]) => Array.from({ length: count }, () => request);
+
+test("a pipelined read runs between its neighbours, and an event precedes its data", () => {
+  const rig = new PortRig();
+  const peer = rig.connect();
+  const replies = rig.ask(peer, create("/a", 0, "1"), [Op.getData, "/a", true], set("2"), GET);
+  assert.deepEqual(replies.map(({ xid, zxid }) => `${xid}@${zxid}`), ["1@20", "2@20", "-1@30", "3@30", "4@30"]);
+  assert.deepEqual([replies[1].body.data(), replies[4].body.data()], ["1", "2"]);
+});
+
+test("a login applies only to the requests behind it", () => {
+  const rig = new PortRig();
+  rig.ask(rig.connect(), LOGIN, create("/a", 0, "", [{ perms: 31, scheme: "auth", id: "" }]));
+  assert.deepEqual(rig.codes(rig.connect(), set(""), GET, LOGIN, set(""), GET), [-102, -102, 0, 0, 0]);
+});
+
+test("the timeout is brought within its limits", () => {
+  const granted = [-1, 5000, 1e9].map((timeoutMs) => new PortRig().connect({ timeoutMs }).granted!);
+  assert.deepEqual(granted.map(({ timeoutMs }) => timeoutMs), [3000, 5000, 30_000]);
+});
+
+test("the password moves a session, and a wrong one changes nothing", () => {
+  const rig = new PortRig();
+  const owner = rig.connect();
+  const stranger = rig.connect({ ...owner.granted!, password: "x".repeat(16) });
+  assert.deepEqual([stranger.granted!.session, stranger.isClosed], [0, true]);
+  assert.deepEqual([owner.isClosed, rig.entries], [false, 1]);
+  const moved = rig.connect(owner.granted);
+  assert.deepEqual([moved.granted, owner.isClosed], [owner.granted, true]);
+  moved.send([Op.closeSession]);
+  moved.send(create("/late"));
+  rig.clock.runFor(0);
+  const late = rig.connect(owner.granted);
+  assert.deepEqual([rig.codes(moved), moved.isClosed, late.granted!.session], [[0], true, 0]);
+});
+
+test("a client that is ahead is judged only after a new confirmation", () => {
+  const rig = new PortRig();
+  const writer = rig.connect();
+  const peers = [{ lastZxid: 20 }, { lastZxid: 21 }, { session: 5 }].map((each) => rig.connect(each));
+  const states = () => peers.map(({ granted, isClosed }) => `${granted?.timeoutMs} ${isClosed}`);
+  rig.confirm(0);
+  assert.deepEqual(new Set(states()), new Set(["undefined false"]));
+  rig.ask(writer, create("/a"));
+  rig.confirm(1);
+  assert.deepEqual(states(), ["30000 false", "undefined true", "0 true"]);
+});
+
+test("a session expires if its owner has seen a lost zxid", () => {
+  const rig = new PortRig();
+  const owner = rig.connect();
+  rig.service.propose({ entry: { type: "join", isRestored: false }, done: () => {} });
+  rig.settle();
+  rig.connect({ ...owner.granted!, password: "", lastZxid: 15 });
+  assert.equal(rig.machine.sessions.size, 1);
+  assert.equal(rig.connect({ ...owner.granted!, lastZxid: 15 }).granted!.session, 0);
+  assert.deepEqual([rig.machine.sessions.size, owner.isClosed], [0, true]);
+});
+
+test("pings keep a session, but an unconfirmed instance sends nothing", () => {
+  const rig = new PortRig();
+  const peer = rig.connect();
+  for (let round = 0; round < 5; round++) {
+    rig.confirm();
+    rig.clock.runFor(10_000);
+    rig.service.sessions.sweep(rig.clock.monotonicMs());
+    assert.deepEqual(rig.codes(peer, [Op.ping]), [0]);
+  }
+  rig.clock.runFor(1);
+  assert.deepEqual([rig.codes(peer, [Op.ping]), peer.isClosed], [[], true]);
+  assert.deepEqual([rig.connect().isClosed, rig.entries], [true, 1]);
+});
+
+test("with a required login, nothing is read or logged before it", () => {
+  const rig = new PortRig(GUARDED);
+  for (const request of [GET, create("/a"), [Op.addWatch, "/", 1], [Op.sync, "/"]]) {
+    const peer = rig.connect();
+    const codes = rig.codes(peer, [Op.ping], [Op.auth, 0, "digest", "ann:x"], request, LOGIN);
+    assert.deepEqual([codes, peer.isClosed], [[0, 0, Code.authRequired], true]);
+  }
+  assert.deepEqual(rig.codes(rig.connect(), [Op.ping, "x".repeat(8192)]), []);
+  assert.equal(rig.entries, 0);
+  const peer = rig.connect();
+  assert.deepEqual(rig.codes(peer, LOGIN, create("/a", 1, "x".repeat(9000)), GET), [0, 0, 0]);
+  assert.deepEqual(rig.codes(rig.connect(peer.granted), GET), [Code.authRequired]);
+});
+
+test("the handshake and the login have time limits", () => {
+  const rig = new PortRig(GUARDED);
+  const peers = [rig.dial(), rig.connect(), rig.connect()];
+  rig.ask(peers[1], [Op.sasl, ""]);
+  rig.ask(peers[2], LOGIN);
+  rig.clock.runFor(10_000);
+  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, false, false]);
+  rig.clock.runFor(50_000);
+  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, true, false]);
+});
+
+test("bad input closes its own connection, and does not reach the log", () => {
+  const rig = new PortRig();
+  const other = rig.connect();
+  const longest = "x".repeat(REQUEST_BYTES_MAX - jute(1, ...set("")).length);
+  const cases: [Field[], number[]][] = [
+    [[Op.create, "/a"], []],
+    [multi(Op.multi, [[Op.setAcl, "/", [], -1]]), []],
+    [set(`${longest}x`), []],
+    [[999], [Code.unimplemented]],
+    [[Op.auth, 0, "other", ""], [Code.authFailed]],
+    [[Op.sasl, ""], [Code.authFailed]],
+  ];
+  for (const [request, codes] of cases) {
+    const [peer, entries] = [rig.connect(), rig.entries];
+    assert.deepEqual(rig.codes(peer, request, create("/b")), codes);
+    assert.deepEqual([peer.isClosed, rig.entries], [true, entries]);
+  }
+  assert.deepEqual(rig.codes(other, set(longest)), [Code.noNode]);
+  assert.equal(rig.port.platform.memory.usedBytes, 0);
+});
+
+test("requests before the end of the input are answered; those of a lost client are dropped", () => {
+  const rig = new PortRig();
+  const [ended, lost] = [rig.dial().connect(), rig.connect()];
+  for (const byte of jute(8, 1, Op.ping)) {
+    ended.socket.write(Buffer.of(byte));
+    rig.settle();
+  }
+  lost.send(create("/a"));
+  rig.clock.runFor(0);
+  lost.close();
+  ended.send(create("/a"));
+  ended.socket.end();
+  assert.deepEqual([rig.codes(ended), ended.isClosed], [[0, 0], true]);
+});
+
+test("a client that does not read, or that outruns the log, is slowed and loses nothing", () => {
+  const data = "x".repeat(50_000);
+  for (const requests of [times(200, GET), times(200, set(data))]) {
+    const rig = new PortRig({}, new MemoryBudget(Infinity, { connections: 5e6 }));
+    const peer = rig.connect();
+    peer.socket.pause();
+    assert.deepEqual(rig.codes(peer, create("/a", 0, data), ...requests), []);
+    peer.socket.resume();
+    assert.equal(rig.codes(peer).filter((code) => code === 0).length, 201);
+  }
+});
+
+test("the client with too many watches or unread events loses its connection", () => {
+  const rig = new PortRig({}, new MemoryBudget(Infinity, { connections: 2e5, watchers: 1e5 }));
+  const [greedy, deaf, writer] = [rig.connect(), rig.connect(), rig.connect(null, "10.0.0.2")];
+  const path = "/".padEnd(10_000, "a");
+  rig.ask(greedy, ...[1, 2, 3, 4, 5].map((each) => [Op.exists, path + each, true]));
+  rig.ask(deaf, create(path), [Op.addWatch, "/", 1]);
+  deaf.socket.pause();
+  for (let left = 40; left > 0; left--) rig.ask(writer, [Op.getData, path, true], [Op.setData, path, "", -1]);
+  assert.deepEqual([greedy.isClosed, deaf.isClosed, writer.isClosed], [true, true, false]);
+  assert.deepEqual([rig.port.counts.evicted, rig.service.watches.count], [2, 0]);
+});
+
+test("a host has a limited number of connections, and of abandoned sessions", () => {
+  const rig = new PortRig({ connectionsPerHostMax: 1 });
+  const [first] = [1, 2, 3, 4].map(() => {
+    const peer = rig.connect();
+    assert.deepEqual([peer.isClosed, rig.connect().isClosed], [false, true]);
+    peer.close();
+    rig.settle();
+    return peer.granted;
+  });
+  const peers = [rig.connect(), rig.connect(first), rig.connect(null, "10.0.0.2")];
+  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, false, false]);
+});
+
+test("a session that the log refuses is not granted, and not reported as expired", () => {
+  const rig = new PortRig();
+  const peer = rig.dial().connect();
+  rig.clock.runFor(0);
+  rig.proposals.pop()!.done(Code.quotaExceeded);
+  rig.settle();
+  assert.deepEqual([peer.granted, peer.isClosed], [null, true]);
+});
+
+test("a shutdown answers the writes in flight, and keeps the sessions", async () => {
+  const rig = new PortRig();
+  const peer = rig.connect();
+  peer.send(create("/a"));
+  rig.clock.runFor(0);
+  const drained = rig.port.drain(1000);
+  assert.deepEqual([rig.codes(peer, create("/b")), peer.isClosed], [[0], true]);
+  assert.deepEqual([rig.connect().isClosed, rig.machine.sessions.size], [true, 1]);
+  rig.clock.runFor(10);
+  await drained;
+});
+
+test("four-letter words need to be allowed, and follow the health", () => {
+  const rig = new PortRig();
+  const say = (word: string, at = rig): string => {
+    const peer = at.dial();
+    peer.socket.write(Buffer.from(word));
+    at.settle();
+    assert.ok(peer.isClosed);
+    return peer.rest.toString();
+  };
+  rig.ask(rig.connect(), create("/a", 1), [Op.exists, "/a", true]);
+  const texts = {
+    srvr: /^Zookeeper version: 3\.9.*\nLatency[^]*Zxid: 0x14\nMode: standalone\nNode count: 5\n$/,
+    stat: /\nClients:\n \/10.0.0.1:1\[1\]\(queued=0,recved=3,sent=3\)\n/,
+    cons: /,sid=0x1\w{13},to=30000\)/,
+    mntr: /zk_watch_count\t1\nzk_ephemerals_count\t1\n/,
+    conf: /minSessionTimeout=3000\n/,
+    wchs: /^1 connections watching 1 paths/,
+    envi: /zookeeper.version=3\.9/,
+    isro: /^rw$/,
+    "GET ": /^$/,
+  };
+  for (const [word, text] of Object.entries(texts)) assert.match(say(word), text);
+  assert.match(say("cons", new PortRig({ words: ["ruok"] })), /^cons is not executed/);
+  rig.health.problem = () => "full";
+  assert.equal(say("isro"), "ro");
+  rig.health.unreadiness = () => "cut off";
+  assert.deepEqual([say("isro"), say("ruok")], ["null", "imok"]);
+  assert.match(say("srvr"), /not currently serving/);
+});

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Code } from "../protocol/codes.ts";
+import type { Proposal } from "../store/appender.ts";
+import { MachineRig } from "../testing/machine-rig.ts";
+import { ZkSessions } from "./sessions.ts";
+
+const EXPIRY = { type: "expire", session: 1, fence: 1 } as const;
+
+/** Session 1 belongs to the instance "a", and has a timeout of 3 s. */
+function setUp(own: string, instances: string[], zxidBound = 2) {
+  const rig = new MachineRig();
+  rig.apply({ type: "expire", session: 2, fence: 2 });
+  const proposals: Proposal[] = [];
+  const sessions = new ZkSessions(rig.machine, own, (each) => proposals.push(each));
+  const sweep = (nowMs: number, startMs = nowMs): number => {
+    sessions.presence = { startMs, zxidBound, instances };
+    sessions.sweep(nowMs);
+    return proposals.length;
+  };
+  const attach = () => {
+    const timer = sessions.track(rig.machine.sessions.get(1)!, "host", 0);
+    timer.disconnect = () => (timer.disconnect = null);
+    return timer;
+  };
+  return { rig, sessions, proposals, sweep, attach };
+}
+
+test("a silent session is disconnected after its timeout, and then expires once", () => {
+  const { sweep, attach, proposals } = setUp("a", ["b", "a"]);
+  const timer = attach();
+  assert.deepEqual([sweep(3000), timer.disconnect === null], [0, false]);
+  assert.deepEqual([sweep(3001), timer.disconnect === null], [0, true]);
+  assert.deepEqual([sweep(3500), sweep(3501), sweep(9000), proposals[0].entry], [0, 1, 1, EXPIRY]);
+  proposals[0].done(Code.quotaExceeded);
+  assert.deepEqual([sweep(12_500), sweep(12_501)], [1, 2], "a refused expiry waits again");
+});
+
+test("a client that has got events is given the time to notice the silence", () => {
+  const { sweep, attach } = setUp("a", ["a"]);
+  attach().sentMs = 3000;
+  assert.deepEqual([sweep(5500), sweep(5501)], [0, 1]);
+});
+
+test("an outage disconnects after a third of the timeout, and restarts the timer", () => {
+  const { sweep, attach } = setUp("a", ["a"]);
+  const timer = attach();
+  assert.deepEqual([sweep(1100, 100), timer.disconnect === null], [0, false]);
+  assert.deepEqual([sweep(1101, 100), timer.disconnect === null], [0, true]);
+  assert.deepEqual([sweep(9000, 100), sweep(12_500), sweep(12_501)], [0, 0, 1]);
+});
+
+test("only the janitor ends a vanished instance's session, a timeout after it has noticed", () => {
+  const cases = [[["b"], 2, 1], [["c", "b"], 2, 0], [["b", "a"], 2, 0], [["b"], 1, 0]] as const;
+  for (const [instances, zxidBound, expected] of cases) {
+    const { sweep } = setUp("b", [...instances], zxidBound);
+    assert.deepEqual([sweep(9000), sweep(12_500), sweep(12_501)], [0, 0, expected]);
+  }
+});
+
+test("a session that has ended loses its connection, and no longer counts for its host", () => {
+  const { rig, sessions, attach } = setUp("a", ["a"]);
+  const timer = attach();
+  sessions.onChanged(1);
+  assert.equal(sessions.countOf("host"), 1);
+  rig.apply(EXPIRY);
+  sessions.onChanged(1);
+  assert.deepEqual([sessions.countOf("host"), timer.disconnect], [0, null]);
+});

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Op } from "../protocol/codes.ts";
+import { AclTable } from "../state/acl.ts";
+import type { Command } from "../state/machine.ts";
+import { nodeRecord } from "../state/tree.ts";
+import { callerOf, newMachine } from "../testing/machine-rig.ts";
+import { create, type Field, jute, OPEN } from "../testing/peer.ts";
+import { BatchEncoder, decodeBatch, decodeCheckpoint, decodeDelta, decodeNode } from "./formats.ts";
+import { encodeDelta, type EncodedRequest, encodeNode, firstCheckpoint } from "./formats.ts";
+import { type Capture, LOG_MAX, ZkLog } from "./log.ts";
+
+const JOIN: Command = { type: "join", isRestored: false };
+
+function request(fields: Field[], caller = callerOf()): EncodedRequest {
+  return { type: "request", session: 26, fence: 4196, caller, frame: jute(0, ...fields) };
+}
+
+function batchOf(...entries: (Command | EncodedRequest)[]): Buffer {
+  const encoder = new BatchEncoder(1, 77);
+  for (const entry of entries) encoder.add(entry);
+  return encoder.finish();
+}
+
+function setUp() {
+  const machine = newMachine();
+  const log = new ZkLog(machine, { ...firstCheckpoint(machine), base: 100 });
+  const apply = (name: string, revision: number, ...entries: (Command | EncodedRequest)[]) =>
+    [...log.apply({ name, revision, value: batchOf(...entries) })];
+  const capture = () => new Promise<Capture>((resolve) => log.capture(resolve));
+  apply("a/1", 1, { type: "open", id: 26, timeoutMs: 1, passwordHash: "" }, request(create("/a")));
+  return { log, apply, capture };
+}
+
+const keysOf = ({ writes }: Capture) => [...writes].map(([key, value]) => (value ? key : `-${key}`));
+
+test("a zxid comes from base, revision and index, and a batch out of order is refused", () => {
+  const { log, apply } = setUp();
+  const { czxid, ctime } = log.machine.tree.get("/a")!.record;
+  assert.deepEqual([czxid, ctime], [100 + 4096 + 1, 77]);
+  for (const [name, revision] of [["a/1", 2], ["a/3", 2], ["a/2", 1]] as const) {
+    assert.throws(() => apply(name, revision), /out of order/);
+  }
+});
+
+test("a capture has exactly the changes since the checkpoint, as of the end of a batch", async () => {
+  const { log, apply, capture } = setUp();
+  const steps = log.apply({ name: "b/7", revision: 2, value: batchOf(JOIN, request(create("/b"))) });
+  steps.next();
+  const captured = capture();
+  Array.from(steps);
+  apply("a/2", 3, request([Op.delete, "/a", 0]));
+  const first = await captured;
+  assert.deepEqual(keysOf(first), ["sessions/1a", "tree/a", "tree/", "tree/b"]);
+  assert.deepEqual(first.covered, { a: 1, b: 7 });
+  log.cover(first.checkpoint);
+  const second = await capture();
+  assert.deepEqual([keysOf(second), second.covered], [["-tree/a", "tree/"], { a: 2 }]);
+  assert.equal(log.fullness, 1 / LOG_MAX.batches);
+  log.cover(second.checkpoint);
+  assert.deepEqual([log.fullness, log.includes(first.checkpoint)], [0, false]);
+  apply("a/3", 4, request(create("/c", 0, "x".repeat(LOG_MAX.bytes / 100))));
+  assert.equal(log.fullness.toFixed(3), "0.010");
+});
+
+test("a checkpoint of another state or history is refused", async () => {
+  const { log, capture } = setUp();
+  const { checkpoint } = await capture();
+  for (const change of [{ digest: 0 }, { head: "b/1" }, { revision: 2 }, { batches: 2 }]) {
+    assert.throws(() => log.cover({ ...checkpoint, ...change }), /differs/);
+  }
+});
+
+test("each request of a batch keeps its own caller", () => {
+  const callers = ["a", "b", "a", "c", "b"].map((name) => callerOf(`sasl:${name}`));
+  const { entries } = decodeBatch("", batchOf(...callers.map((each) => request(create("/"), each))));
+  assert.deepEqual(entries.map((each) => "caller" in each && each.caller), callers);
+});
+
+test("batches and deltas are split at their limits, and a large item goes alone", () => {
+  const fitting = (bytes: number): number => {
+    const [encoder, entry] = [new BatchEncoder(1, 0), request(["x".repeat(bytes)])];
+    for (let count = 0; ; count++) if (!encoder.add(entry)) return count;
+  };
+  assert.deepEqual([0, 500_000, 1_100_000].map(fitting), [4096, 2, 1]);
+  const writes = [11, 5, 5, 1, 0].map((size): [string, string] => ["k", "x".repeat(size * 1e5)]);
+  assert.deepEqual([...encodeDelta(writes)].map((chunk) => decodeDelta(chunk).length), [1, 2, 2]);
+  assert.deepEqual([...encodeDelta([])], []);
+});
+
+test("a stored node keeps all fields, and shows its data unchanged after the first line", () => {
+  const acls = new AclTable();
+  const plain = nodeRecord({ path: "/a", data: "x", acl: acls.of(OPEN), czxid: 1, ctime: 2 });
+  assert.equal(encodeNode(plain), '{"czxid":1,"ctime":2,"acl":[["world","anyone",31]]}\nx');
+  const numbers = Object.entries(plain).filter(([, value]) => typeof value === "number");
+  const changes = [{ data: null }, { data: "" }, { data: "\n\xff" }];
+  for (const change of [...changes, ...numbers.map(([name]) => ({ [name]: 2 ** 52 }))]) {
+    const record = { ...plain, ...change };
+    assert.deepEqual(decodeNode("/a", Buffer.from(encodeNode(record), "latin1"), acls), record);
+  }
+});
+
+test("data that is malformed or follows newer rules is refused with a remedy", () => {
+  for (const value of [jute(2, 0n), batchOf({ type: "settings", rules: 2 })]) {
+    assert.throws(() => decodeBatch("a/1", value), /^ZkDataError: the data .* upgrade/);
+  }
+  for (const value of [jute(1), jute(1, 0n, -1, "{}"), batchOf(request([Op.ping]))]) {
+    assert.throws(() => decodeBatch("a/1", value), /"log\/a\/1" is not understood.*undo/);
+  }
+  assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":2}')), /upgrade/);
+  assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":1,"gaps":[]}')), /not understood/);
+});

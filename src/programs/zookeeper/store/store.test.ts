@@ -1,0 +1,200 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { PREFIX, ZkWorld } from "../../../../test/sim/zookeeper/world.ts";
+import { EtcdError, GrpcCode, withContext } from "../../../client/errors.ts";
+import type { TxnResult } from "../../../client/types.ts";
+import { Code } from "../protocol/codes.ts";
+import type { Answer } from "../protocol/replies.ts";
+import { ZkAppender } from "./appender.ts";
+import { advanceCheckpoint, CheckpointConflict } from "./checkpoint.ts";
+import { ZkFollower } from "./follower.ts";
+import { StoreLink } from "./link.ts";
+import { load } from "./load.ts";
+
+type Fault = (send: () => Promise<TxnResult>) => Promise<TxnResult>;
+
+const LOST = withContext(new EtcdError(GrpcCode.unavailable, "lost"), { mayHaveApplied: true });
+const FULL = new EtcdError(GrpcCode.resourceExhausted, "etcdserver: mvcc: database space exceeded");
+const pass: Fault = (send) => send();
+const before = (error: Error): Fault => () => Promise.reject(error);
+const after = (error: Error): Fault => (send) => send().then(() => Promise.reject(error));
+/** One member in virtual time. Each writer has a prefix of its own, unless it is given one. */
+const world = new ZkWorld(1, 1);
+const links: StoreLink[] = [];
+
+function scenario(name: string, body: () => Promise<void>): void {
+  test(name, () => world.run(body).finally(() => links.forEach((link) => link.end("done"))));
+}
+
+function linkTo(prefix: string): StoreLink {
+  return links[links.push(new StoreLink(world.admin.namespace(prefix), world.clock)) - 1];
+}
+
+/** An appender and a follower. `faults` replace its next transactions. */
+async function writer(prefix = `${PREFIX}${links.length}/`, id = "a") {
+  const link = linkTo(prefix);
+  const { kv } = link.store;
+  const faults: Fault[] = [];
+  const runTxn = kv.runTxn.bind(kv);
+  kv.runTxn = (txn, options) => (faults.shift() ?? pass)(() => runTxn(txn, options));
+  const loaded = await load(link, true);
+  const { log } = loaded;
+  const lease = await world.admin.lease.grant(600);
+  const appender = new ZkAppender(link, log, id, lease.id);
+  const follower = new ZkFollower(link, loaded);
+  const watch = { lagMs: 0 };
+  appender.run().catch(link.end);
+  follower
+    .run(async (batch) => {
+      await world.sleep(watch.lagMs);
+      const proposals = appender.take(batch);
+      [...log.apply(batch)].forEach(({ answer }, at) => proposals[at]?.done(answer));
+    })
+    .catch(link.end);
+  const open = (session: number, host = "") =>
+    new Promise<Answer>((done) => {
+      appender.propose({ entry: { type: "open", id: session, timeoutMs: 1, passwordHash: "" }, done }, host);
+    });
+  const checkpoint = async (...planned: Fault[]): Promise<void> => {
+    const { stored } = await follower.confirm();
+    faults.push(...planned);
+    await advanceCheckpoint(link, log, stored);
+  };
+  const count = async (start: string) => (await kv.range(start, { prefix: true })).count;
+  const reload = async () => (await load(linkTo(prefix), false)).log;
+  await open(1);
+  return { prefix, link, kv, log, lease, appender, follower, faults, watch, open, checkpoint, count, reload };
+}
+
+scenario("a batch enters the log once, and fails only if it can never get there", async () => {
+  const cases: [Fault[], number][] = [
+    [[before(LOST)], Code.ok],
+    [[after(LOST)], Code.ok],
+    [[after(FULL)], Code.ok],
+    [[before(LOST), before(FULL)], Code.ok],
+    [[before(FULL)], Code.quotaExceeded],
+  ];
+  for (const [faults, code] of cases) {
+    const a = await writer();
+    a.watch.lagMs = 150;
+    a.faults.push(...faults);
+    assert.deepEqual([await a.open(2), a.appender.refusal], [code, code ? FULL : null]);
+    assert.deepEqual([await a.open(3), a.appender.refusal], [Code.ok, null]);
+    assert.deepEqual([...(await a.reload()).machine.sessions.keys()], code ? [1, 3] : [1, 2, 3]);
+  }
+});
+
+scenario("hosts take turns in a batch, and writes wait while the log is full", async () => {
+  const a = await writer();
+  let fullness = 1;
+  Object.defineProperty(a.log, "fullness", { get: () => fullness });
+  a.appender.propose({ entry: null, done: () => assert.fail("it was withdrawn") });
+  const answers = [a.open(2, "x"), a.open(3, "x"), a.open(4, "y")];
+  await world.sleep(100);
+  assert.equal(await a.count("log/"), 1);
+  fullness = 0.99;
+  a.link.wake();
+  await Promise.all(answers);
+  assert.deepEqual([[...a.log.machine.sessions.keys()], await a.count("log/")], [[1, 2, 4, 3], 2]);
+});
+
+scenario("an instance cannot write without its lease, or into a shorter history", async () => {
+  for (const losesLease of [true, false]) {
+    const a = await writer();
+    await (losesLease ? world.admin.lease.revoke(a.lease) : a.kv.delete("head"));
+    void a.open(2);
+    await assert.rejects(a.link.sleep(1000), /lease has ended/);
+    assert.equal(await a.count("log/"), 1);
+  }
+});
+
+scenario("a confirmation waits for all batches, also those of a vanished instance", async () => {
+  const z = await writer(undefined, "z");
+  const [b] = [await writer(z.prefix, "b"), await writer(z.prefix, "c")];
+  await z.kv.put("instances/copied", "{}");
+  z.watch.lagMs = 2000;
+  await b.open(2);
+  await world.admin.lease.revoke(b.lease);
+  const askedMs = world.clock.monotonicMs();
+  const { instances, zxidBound, startMs, rules } = await z.follower.confirm();
+  assert.deepEqual([instances, startMs, rules], [["z", "c"], askedMs, 1]);
+  assert.equal(zxidBound, z.log.machine.sessions.get(2)!.fence + 4096);
+  z.watch.lagMs = 0;
+  assert.equal(await z.open(3), Code.ok, "the watch was opened again at the right revision");
+});
+
+scenario("a confirmation fails in another history", async () => {
+  for (const key of ["head", "checkpoint"]) {
+    const a = await writer();
+    await a.kv.delete(key);
+    await assert.rejects(a.follower.confirm(), /restored/);
+  }
+  const a = await writer();
+  await a.kv.put("head", "a batch that the watch has missed");
+  await a.open(2);
+  await assert.rejects(a.follower.confirm(), /restored/);
+});
+
+scenario("after each step of a checkpoint the keys are complete, and a successor ends it", async () => {
+  for (let steps = 0; steps < 7; steps++) {
+    const a = await writer();
+    await a.checkpoint();
+    const { fence } = a.log.machine.sessions.get(1)!;
+    a.appender.propose({ entry: { type: "expire", session: 1, fence }, done: () => {} });
+    await Promise.all(Array.from({ length: 130 }, (_, at) => a.open(10 + at)));
+    await assert.rejects(a.checkpoint(...Array<Fault>(steps).fill(pass), before(LOST)), /lost/);
+    await a.open(2);
+    for (let round = 0; round < 3; round++) {
+      assert.equal((await a.reload()).machine.digest, a.log.machine.digest);
+      if (round < 2) await a.checkpoint();
+    }
+    assert.deepEqual(await Promise.all(["log/", "delta/", "sessions/"].map(a.count)), [0, 0, 131]);
+  }
+});
+
+scenario("a janitor that was paused at any step changes nothing when it goes on", async () => {
+  for (let steps = 0; steps < 6; steps++) {
+    const a = await writer();
+    const overtaken: Fault = async (send) => {
+      await a.open(2);
+      await a.checkpoint();
+      return send();
+    };
+    await assert.rejects(a.checkpoint(...Array<Fault>(steps).fill(pass), overtaken), CheckpointConflict);
+    assert.deepEqual([(await a.reload()).machine.sessions.size, await a.count("delta/")], [2, 0]);
+  }
+});
+
+scenario("a prefix that another program has changed is refused", async () => {
+  const cases = [
+    ["tree/zookeeper/quota", null, /digest/],
+    ["tree/zookeeper", null, /needs its parent/],
+    ["tree/a", "text", /not understood/],
+    ["other", "", /no such key/],
+    ["log/a/000000000001", null, /does not have the batches/],
+    ["head", null, /does not have the batches/],
+    ["checkpoint", null, /no checkpoint/],
+  ] as const;
+  for (const [key, value, message] of cases) {
+    const a = await writer();
+    await (value === null ? a.kv.delete(key) : a.kv.put(key, value));
+    await assert.rejects(load(linkTo(a.prefix), true), { name: "ZkDataError", message });
+  }
+});
+
+scenario("an emptied prefix is not a new tree, and is served when its keys are back", async () => {
+  const a = await writer();
+  await a.open(2);
+  await a.checkpoint();
+  const { prevKvs } = await a.kv.delete("", { prefix: true, prevKv: true });
+  await assert.rejects(a.reload(), /is empty now/);
+  for (const kv of prevKvs) {
+    // The copy claims to come from a cluster with higher revisions.
+    await a.kv.put(kv.key, kv.text().replace(/"revision":\d+/, '"revision":1000000'));
+  }
+  const b = await writer(a.prefix, "b");
+  await b.open(3);
+  await b.checkpoint();
+  const { sessions, zxid } = (await b.reload()).machine;
+  assert.deepEqual([sessions.size, zxid > 4096e6], [3, true]);
+});

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SimZkClient } from "../../../test/sim/zookeeper/client.ts";
+import { PREFIX, ZkWorld } from "../../../test/sim/zookeeper/world.ts";
+import { Code, Op } from "./protocol/codes.ts";
+import { create, type Field, OPEN } from "./testing/peer.ts";
+
+/** Starts an instance, and connects a client to it. */
+async function serve(world: ZkWorld, at = 0, timeoutMs = 30_000) {
+  const machine = world.instances[at];
+  machine.start();
+  const client = new SimZkClient(world, `c${at}`, timeoutMs, [machine.name]);
+  await world.until(() => client.isConnected);
+  const code = async (request: Field[]) => (await client.call(request))?.code;
+  const has = async (path: string) => (await code([Op.exists, path, false])) === Code.ok;
+  return { server: machine.running!, client, code, has };
+}
+
+async function keysOf(world: ZkWorld, start: string): Promise<number> {
+  return (await world.admin.kv.range(PREFIX + start, { prefix: true })).count;
+}
+
+test("a successor ends a dead janitor's sessions, and leaves complete keys when it stops", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const [a, b] = [await serve(world, 0, 3000), await serve(world, 1)];
+    await a.code([Op.createContainer, "/c", "", OPEN, 4]);
+    await a.code(create("/c/lock", 1));
+    assert.deepEqual([a, b].map(({ server }) => server.instance!.isJanitor), [true, false]);
+    world.instances[0].crash("kill");
+    await world.sleep(7000);
+    assert.deepEqual([await b.has("/c/lock"), b.server.reloads], [true, 0]);
+    await world.until(async () => !(await b.has("/c")), 4000);
+    await world.until(async () => (await keysOf(world, "log/")) === 0, 3000);
+    await b.code(create("/last"));
+    await b.server.stop();
+    const starts = ["tree/last", "sessions/", "log/", "instances/"];
+    assert.deepEqual(await Promise.all(starts.map((each) => keysOf(world, each))), [1, 1, 0, 0]);
+    assert.match(b.server.problem()!, /shutting down/);
+  });
+});
+
+test("under NOSPACE reads go on, writes fail, and the health says so until it is over", () => {
+  const world = new ZkWorld(1, 1, { quotaBackendBytes: 500_000 });
+  return world.run(async () => {
+    const { server, code, has } = await serve(world);
+    await assert.rejects(world.admin.kv.put("big", "x".repeat(600_000)), /space/);
+    await world.until(() => /cannot write.*alarm disarm/.test(`${server.problem()}`), 3000);
+    assert.equal(await code(create("/a")), Code.quotaExceeded);
+    await world.sleep(6000);
+    assert.deepEqual([await has("/"), server.unreadiness()], [true, null]);
+    await world.admin.maintenance.alarmDisarm((await world.admin.maintenance.alarmList()).alarms[0]);
+    await world.until(() => server.problem() === null, 3000);
+    assert.equal(await code(create("/a")), Code.ok);
+  });
+});
+
+test("the health names a full tree, a hung write and a cluster that does not answer", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const { server, code } = await serve(world);
+    world.treeBytesMax = 4000;
+    await serve(world, 1);
+    assert.equal(server.problem(), null);
+    await code(create("/a", 0, "x".repeat(1800)));
+    assert.equal(await code(create("/b")), Code.quotaExceeded);
+    assert.match(server.problem()!, /--max-tree-bytes/);
+    assert.match(server.port.platform.metrics.expose(), /healthy 0\n[^]*_nodes 5\n/);
+    world.onTxn = (send, { compare }) => (compare ? new Promise(() => {}) : send());
+    void code(create("/b"));
+    await world.until(() => /has been waiting/.test(server.problem()!), 3100);
+    world.members[0].stall();
+    await world.until(() => server.unreadiness() !== null, 1100);
+  });
+});
+
+test("a session survives the loss of its instance's lease, but not a restore", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const { server, client, code, has } = await serve(world);
+    const { session } = client;
+    await world.admin.lease.revoke((await world.admin.kv.range(`${PREFIX}i`, { prefix: true })).kvs[0].lease);
+    await world.until(() => server.reloads === 1 && client.isConnected, 2000);
+    assert.equal(client.session, session);
+    const snapshot = await world.snapshot();
+    await code(create("/lock", 1));
+    client.hosts = ["z2"];
+    world.members[0].crash("kill");
+    await world.until(() => !client.isConnected, 100);
+    world.restore(snapshot, null);
+    // The new history uses the client's zxid again, before the client returns.
+    await world.until(() => server.reloads === 2);
+    client.hosts = ["z0"];
+    await world.until(() => client.isConnected);
+    assert.deepEqual([client.session === session, await has("/lock")], [false, false]);
+  });
+});
+
+test("a prefix with the keys of another program fails the start", async () => {
+  const world = new ZkWorld(1, 1);
+  await world.run(async () => void (await world.admin.kv.put(`${PREFIX}x`, "")));
+  await assert.rejects(world.run(async () => void (await serve(world))), /another --prefix/);
+});
