@@ -34,7 +34,10 @@ test("each user has one line and a password, and errors do not show it", (t) => 
     return parse(`--users-file=${dir}/users`, "--require-auth", "--super-user=sasl:a");
   };
   const { users, superUser, requiresAuth } = read("#b:c\n\na:p:q\r\n");
-  assert.deepEqual([[...users], superUser, requiresAuth], [[["a", "p:q"]], { scheme: "sasl", id: "a" }, true]);
+  assert.deepEqual(
+    [[...users], superUser, requiresAuth],
+    [[["a", "p:q"]], { scheme: "sasl", id: "a" }, true],
+  );
   assert.throws(() => read("a:"), /: line 1 of --users-file must be name:password$/);
   assert.throws(() => read("a:p\na:q"), /: line 2 of --users-file repeats a name$/);
 });

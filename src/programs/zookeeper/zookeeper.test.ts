@@ -26,7 +26,10 @@ test("a successor ends a dead janitor's sessions, and leaves complete keys when 
     const [a, b] = [await serve(world, 0, 3000), await serve(world, 1)];
     await a.code([Op.createContainer, "/c", "", OPEN, 4]);
     await a.code(create("/c/lock", 1));
-    assert.deepEqual([a, b].map(({ server }) => server.instance!.isJanitor), [true, false]);
+    assert.deepEqual(
+      [a, b].map(({ server }) => server.instance!.isJanitor),
+      [true, false],
+    );
     world.instances[0].crash("kill");
     await world.sleep(7000);
     assert.deepEqual([await b.has("/c/lock"), b.server.reloads], [true, 0]);
@@ -49,7 +52,9 @@ test("under NOSPACE reads go on, writes fail, and the health says so until it is
     assert.equal(await code(create("/a")), Code.quotaExceeded);
     await world.sleep(6000);
     assert.deepEqual([await has("/"), server.unreadiness()], [true, null]);
-    await world.admin.maintenance.alarmDisarm((await world.admin.maintenance.alarmList()).alarms[0]);
+    await world.admin.maintenance.alarmDisarm(
+      (await world.admin.maintenance.alarmList()).alarms[0],
+    );
     await world.until(() => server.problem() === null, 3000);
     assert.equal(await code(create("/a")), Code.ok);
   });
@@ -79,7 +84,9 @@ test("a session survives the loss of its instance's lease, but not a restore", (
   return world.run(async () => {
     const { server, client, code, has } = await serve(world);
     const { session } = client;
-    await world.admin.lease.revoke((await world.admin.kv.range(`${PREFIX}i`, { prefix: true })).kvs[0].lease);
+    await world.admin.lease.revoke(
+      (await world.admin.kv.range(`${PREFIX}i`, { prefix: true })).kvs[0].lease,
+    );
     await world.until(() => server.reloads === 1 && client.isConnected, 2000);
     assert.equal(client.session, session);
     const snapshot = await world.snapshot();
@@ -99,5 +106,8 @@ test("a session survives the loss of its instance's lease, but not a restore", (
 test("a prefix with the keys of another program fails the start", async () => {
   const world = new ZkWorld(1, 1);
   await world.run(async () => void (await world.admin.kv.put(`${PREFIX}x`, "")));
-  await assert.rejects(world.run(async () => void (await serve(world))), /another --prefix/);
+  await assert.rejects(
+    world.run(async () => void (await serve(world))),
+    /another --prefix/,
+  );
 });

@@ -134,7 +134,8 @@ export class ZooKeeperServer {
     const isRestored = loaded.log.machine.zxid < this.#servedZxid;
     const commands: Command[] = [{ type: "join", isRestored }];
     if (isFirst && treeBytesMax) commands.push({ type: "settings", treeBytesMax });
-    if (isRestored) platform.logger.log("warn", "a restore has lost writes, so all sessions expire");
+    if (isRestored)
+      platform.logger.log("warn", "a restore has lost writes, so all sessions expire");
     try {
       await instance.start(commands);
       link.signal.throwIfAborted();

@@ -8,7 +8,7 @@ const RECONNECT_MS = 500;
 
 /**
  * A client with the documented timing of Java's: it pings after a third of its timeout, and
- * gives up a connection after two thirds. It checks the order of replies, and that zxids never fall.
+ * gives up a connection after two thirds. It checks the order of replies and of their zxids.
  */
 export class SimZkClient {
   readonly name: string;
@@ -41,7 +41,9 @@ export class SimZkClient {
   /** Resolves with null if there is no connection, or if it is lost. */
   call(request: readonly Field[]): Promise<Reply | null> {
     if (!this.isConnected) return Promise.resolve(null);
-    return new Promise((resolve) => void this.#calls.push({ xid: this.#peer!.send(request), resolve }));
+    return new Promise(
+      (resolve) => void this.#calls.push({ xid: this.#peer!.send(request), resolve }),
+    );
   }
 
   disconnect(): void {

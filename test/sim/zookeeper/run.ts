@@ -91,7 +91,9 @@ class ZkRun {
     const { prng } = world;
     client.onConnected = () => this.#locks.forEach((lock) => lock.verify());
     // A client that waits for a write gives up a stuck instance, so clients also have idle phases.
-    for (let isWriting = true; this.#isWorking; isWriting = isWriting !== prng.chance(0.07)) {
+    let isWriting = true;
+    while (this.#isWorking) {
+      if (prng.chance(0.07)) isWriting = !isWriting;
       await world.sleep(prng.between(50, 700));
       const lock = prng.pick(this.#locks);
       await (isWriting && prng.chance(0.3) ? lock.release(client) : lock.tryToTake(client));

@@ -10,7 +10,10 @@ export function run(options: LongOptions): Promise<LongResult> {
   if (options.args.includes("--mutants")) {
     const mutantsDir = path.join(import.meta.dirname, "mutants");
     const worker = "test/sim/zookeeper/worker.ts";
-    return runMutants({ mutantsDir, worker, troubleMsMax, seedsMax: { ci: 30, full: 200 } }, options);
+    return runMutants(
+      { mutantsDir, worker, troubleMsMax, seedsMax: { ci: 30, full: 200 } },
+      options,
+    );
   }
   const suite = {
     name: "zookeeper-sim",

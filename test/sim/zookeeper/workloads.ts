@@ -57,7 +57,10 @@ export class AppendList {
     const present = new Set(names);
     for (const name of this.acknowledged) check(present.has(name), `lost: ${name}`);
     const rows = names.map((name) => name.split("-")).sort((a, b) => Number(a[2]) - Number(b[2]));
-    check(new Set(rows.map((row) => row[1])).size === rows.length, "doubled: a write has two nodes");
+    check(
+      new Set(rows.map((row) => row[1])).size === rows.length,
+      "doubled: a write has two nodes",
+    );
     const lastOf = new Map<string, number>();
     for (const [at, [client, number, suffix]] of rows.entries()) {
       check(Number(suffix) === at, `lost: the suffix ${at}`);

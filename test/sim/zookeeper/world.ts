@@ -59,7 +59,10 @@ export class ZkWorld {
       machine(name, (outside) => this.#startInstance(name, outside)),
     );
     for (const member of this.members) member.start();
-    this.admin = new Client({ endpoints: this.#endpoints, platform: virtualPlatform(this, "admin") });
+    this.admin = new Client({
+      endpoints: this.#endpoints,
+      platform: virtualPlatform(this, "admin"),
+    });
   }
 
   /** Makes `run` throw this error. */
@@ -82,7 +85,7 @@ export class ZkWorld {
   }
 
   async until(condition: () => boolean | Promise<boolean>, limitMs = 60_000): Promise<void> {
-    for (const endMs = this.clock.monotonicMs() + limitMs; !(await condition()); ) {
+    for (const endMs = this.clock.monotonicMs() + limitMs; !(await condition());) {
       if (this.clock.monotonicMs() > endMs) throw new Violation("liveness", String(condition));
       await this.sleep(50);
     }
@@ -170,7 +173,9 @@ export class ZkWorld {
     view.kv.runTxn = (txn, options) => this.onTxn(() => runTxn(txn, options), txn, host);
     client.namespace = () => view;
     const server = new ZooKeeperServer({
-      platform: withResources(platformOf(outside, (_, text, fields = {}) => this.onLog(text, fields))),
+      platform: withResources(
+        platformOf(outside, (_, text, fields = {}) => this.onLog(text, fields)),
+      ),
       client,
       prefix: PREFIX,
       settings: SETTINGS,

@@ -12,7 +12,10 @@ test("fields are big-endian, and null differs from empty", () => {
   const input = new JuteReader(new Uint8Array(bytes));
   const numbers = [input.bool(), input.int(), input.long(), input.long()];
   assert.deepEqual(numbers, [true, -2, -1, 0x1_8000_0001]);
-  assert.deepEqual([input.string(), input.data(), input.data(), input.data()], ["é", "é", null, ""]);
+  assert.deepEqual(
+    [input.string(), input.data(), input.data(), input.data()],
+    ["é", "é", null, ""],
+  );
   assert.deepEqual([input.buffer(), input.isAtEnd, input.string()], [null, false, ""]);
   assert.deepEqual([input.isAtEnd, out.length], [true, 0]);
   const long = "€".repeat(1000);
@@ -29,8 +32,14 @@ test("a length that is negative or beyond the input is malformed", () => {
 
 test("replies have the layout of the protocol", () => {
   const out = new JuteWriter();
-  writeAnswer(out, 7, 9, [{ op: 1, path: "/a" }, { op: -1, code: -101 }]);
-  assert.deepEqual(out.take(), jute(53, 7, 9n, 0, 1, false, 0, "/a", -1, false, -101, -101, -1, true, -1));
+  writeAnswer(out, 7, 9, [
+    { op: 1, path: "/a" },
+    { op: -1, code: -101 },
+  ]);
+  assert.deepEqual(
+    out.take(),
+    jute(53, 7, 9n, 0, 1, false, 0, "/a", -1, false, -101, -101, -1, true, -1),
+  );
   writeAnswer(out, 7, 9, -101);
   writeEvent(out, 2, "/a", 9);
   assert.deepEqual(out.take(), jute(16, 7, 9n, -101, 30, -1, 9n, 0, 2, 3, "/a"));

@@ -15,19 +15,28 @@ test("a pipelined read runs between its neighbours, and an event precedes its da
   const rig = new PortRig();
   const peer = rig.connect();
   const replies = rig.ask(peer, create("/a", 0, "1"), [Op.getData, "/a", true], set("2"), GET);
-  assert.deepEqual(replies.map(({ xid, zxid }) => `${xid}@${zxid}`), ["1@20", "2@20", "-1@30", "3@30", "4@30"]);
+  assert.deepEqual(
+    replies.map(({ xid, zxid }) => `${xid}@${zxid}`),
+    ["1@20", "2@20", "-1@30", "3@30", "4@30"],
+  );
   assert.deepEqual([replies[1].body.data(), replies[4].body.data()], ["1", "2"]);
 });
 
 test("a login applies only to the requests behind it", () => {
   const rig = new PortRig();
   rig.ask(rig.connect(), LOGIN, create("/a", 0, "", [{ perms: 31, scheme: "auth", id: "" }]));
-  assert.deepEqual(rig.codes(rig.connect(), set(""), GET, LOGIN, set(""), GET), [-102, -102, 0, 0, 0]);
+  assert.deepEqual(
+    rig.codes(rig.connect(), set(""), GET, LOGIN, set(""), GET),
+    [-102, -102, 0, 0, 0],
+  );
 });
 
 test("the timeout is brought within its limits", () => {
   const granted = [-1, 5000, 1e9].map((timeoutMs) => new PortRig().connect({ timeoutMs }).granted!);
-  assert.deepEqual(granted.map(({ timeoutMs }) => timeoutMs), [3000, 5000, 30_000]);
+  assert.deepEqual(
+    granted.map(({ timeoutMs }) => timeoutMs),
+    [3000, 5000, 30_000],
+  );
 });
 
 test("the password moves a session, and a wrong one changes nothing", () => {
@@ -48,7 +57,9 @@ test("the password moves a session, and a wrong one changes nothing", () => {
 test("a client that is ahead is judged only after a new confirmation", () => {
   const rig = new PortRig();
   const writer = rig.connect();
-  const peers = [{ lastZxid: 20 }, { lastZxid: 21 }, { session: 5 }].map((each) => rig.connect(each));
+  const peers = [{ lastZxid: 20 }, { lastZxid: 21 }, { session: 5 }].map((each) =>
+    rig.connect(each),
+  );
   const states = () => peers.map(({ granted, isClosed }) => `${granted?.timeoutMs} ${isClosed}`);
   rig.confirm(0);
   assert.deepEqual(new Set(states()), new Set(["undefined false"]));
@@ -102,9 +113,15 @@ test("the handshake and the login have time limits", () => {
   rig.ask(peers[1], [Op.sasl, ""]);
   rig.ask(peers[2], LOGIN);
   rig.clock.runFor(10_000);
-  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, false, false]);
+  assert.deepEqual(
+    peers.map(({ isClosed }) => isClosed),
+    [true, false, false],
+  );
   rig.clock.runFor(50_000);
-  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, true, false]);
+  assert.deepEqual(
+    peers.map(({ isClosed }) => isClosed),
+    [true, true, false],
+  );
 });
 
 test("bad input closes its own connection, and does not reach the log", () => {
@@ -128,7 +145,7 @@ test("bad input closes its own connection, and does not reach the log", () => {
   assert.equal(rig.port.platform.memory.usedBytes, 0);
 });
 
-test("requests before the end of the input are answered; those of a lost client are dropped", () => {
+test("requests before the end of the input are answered; a lost client's are dropped", () => {
   const rig = new PortRig();
   const [ended, lost] = [rig.dial().connect(), rig.connect()];
   for (const byte of jute(8, 1, Op.ping)) {
@@ -162,7 +179,8 @@ test("the client with too many watches or unread events loses its connection", (
   rig.ask(greedy, ...[1, 2, 3, 4, 5].map((each) => [Op.exists, path + each, true]));
   rig.ask(deaf, create(path), [Op.addWatch, "/", 1]);
   deaf.socket.pause();
-  for (let left = 40; left > 0; left--) rig.ask(writer, [Op.getData, path, true], [Op.setData, path, "", -1]);
+  for (let left = 40; left > 0; left--)
+    rig.ask(writer, [Op.getData, path, true], [Op.setData, path, "", -1]);
   assert.deepEqual([greedy.isClosed, deaf.isClosed, writer.isClosed], [true, true, false]);
   assert.deepEqual([rig.port.counts.evicted, rig.service.watches.count], [2, 0]);
 });
@@ -177,7 +195,10 @@ test("a host has a limited number of connections, and of abandoned sessions", ()
     return peer.granted;
   });
   const peers = [rig.connect(), rig.connect(first), rig.connect(null, "10.0.0.2")];
-  assert.deepEqual(peers.map(({ isClosed }) => isClosed), [true, false, false]);
+  assert.deepEqual(
+    peers.map(({ isClosed }) => isClosed),
+    [true, false, false],
+  );
 });
 
 test("a session that the log refuses is not granted, and not reported as expired", () => {
@@ -229,4 +250,15 @@ test("four-letter words need to be allowed, and follow the health", () => {
   rig.health.unreadiness = () => "cut off";
   assert.deepEqual([say("isro"), say("ruok")], ["null", "imok"]);
   assert.match(say("srvr"), /not currently serving/);
+});
+
+test("waiting reads whose replies have grown far beyond the window close their connection", () => {
+  const rig = new PortRig();
+  const [writer, reader] = [rig.connect(), rig.connect()];
+  writer.send(create("/a", 0, "x".repeat(500_000)));
+  rig.clock.runFor(0);
+  assert.deepEqual(
+    [rig.codes(reader, create("/b"), ...times(40, GET)), reader.isClosed],
+    [[], true],
+  );
 });

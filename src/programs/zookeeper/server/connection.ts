@@ -15,7 +15,7 @@ import { type ConnectRequest, type ControlRequest, decodeConnect } from "../prot
 import { decodeControl, decodeRead, decodeWrite, type ReadRequest } from "../protocol/requests.ts";
 import type { ZkCaller } from "../state/acl.ts";
 import type { Proposal } from "../store/appender.ts";
-import { type ChannelContext, type FrameHandler, ZkChannel } from "./channel.ts";
+import { type ChannelContext, type FrameHandler, WINDOW_BYTES, ZkChannel } from "./channel.ts";
 import { ZkLogin } from "./login.ts";
 import { ZkReads } from "./reads.ts";
 import type { ZkService } from "./service.ts";
@@ -31,6 +31,11 @@ const EARLY_FRAME_BYTES_MAX = 8192;
 const PENDING_BYTES = 512;
 /** A host may have this many sessions for each allowed connection, as sessions outlive them. */
 const SESSIONS_PER_CONNECTION = 4;
+/**
+ * The reads behind a write are answered in one piece. Their replies fit the channel's window,
+ * unless other clients have enlarged the nodes meanwhile. Then this limit applies.
+ */
+const BURST_BYTES_MAX = 8 * WINDOW_BYTES;
 const BEFORE_LOGIN: ReadonlySet<number> = new Set([Op.auth, Op.sasl, Op.ping]);
 
 /** What all connections of a port share. */
@@ -126,6 +131,10 @@ export class ZkConnection implements FrameHandler, Watcher {
 
   chargeWatch(bytes: number): boolean {
     return this.channel.chargeWatch(bytes);
+  }
+
+  evict(): void {
+    this.channel.evict();
   }
 
   onClosed(): void {
@@ -318,8 +327,10 @@ export class ZkConnection implements FrameHandler, Watcher {
   }
 
   #replyUpToNextEntry(): void {
+    const endBytes = this.channel.out.length + BURST_BYTES_MAX;
     for (let next = this.#pending.peek(); next !== undefined; next = this.#pending.peek()) {
       if ("entry" in next) return;
+      if (this.channel.out.length > endBytes) return this.evict();
       this.#pending.shift();
       this.pendingBytes -= next.bytes;
       try {

@@ -15,7 +15,8 @@ function loginOf(superName = SUPER, subject = "", remoteAddress = "@"): ZkLogin 
   return new ZkLogin(settings, new SeededRandom(1), { remoteAddress, tls });
 }
 
-const namesOf = ({ caller }: ZkLogin) => caller.identities.map((each) => `${each.scheme}:${each.id}`);
+const namesOf = ({ caller }: ZkLogin) =>
+  caller.identities.map((each) => `${each.scheme}:${each.id}`);
 
 /** A client's response to a challenge, and the reply that it expects. */
 function respond(challenge: string, name: string, password: string, authzid = ""): string[] {
@@ -37,8 +38,14 @@ test("the address and the certificate are identities, and only the certificate i
   const other = loginOf("sasl:CN=a", "CN=a");
   assert.deepEqual([namesOf(other), other.user], [["x509:CN=a"], "x509:CN=a"]);
   const schemes = ["ip", "x509", "sasl", "super", "world"];
-  assert.deepEqual(schemes.filter((each) => plain.addAuth(each, "a")), ["ip"]);
-  assert.deepEqual(schemes.filter((each) => secure.addAuth(each, "a")), ["x509"]);
+  assert.deepEqual(
+    schemes.filter((each) => plain.addAuth(each, "a")),
+    ["ip"],
+  );
+  assert.deepEqual(
+    schemes.filter((each) => secure.addAuth(each, "a")),
+    ["x509"],
+  );
 });
 
 test("any digest is an identity, but only a listed one is a login", () => {

@@ -18,14 +18,29 @@ function setUp(...writes: Field[][]) {
 
 test("each read needs READ, and a refused one sets no watch", () => {
   const { rig, peer } = setUp(create("/r", 0, "", world(1)), create("/w", 0, "", world(30)));
-  for (const op of [Op.exists, Op.getData, Op.getChildren, Op.getChildren2, Op.getAllChildrenNumber]) {
-    const codes = rig.codes(peer, [op, "/r", false], [op, "/w", true], [op, "/x", op !== Op.exists]);
+  for (const op of [
+    Op.exists,
+    Op.getData,
+    Op.getChildren,
+    Op.getChildren2,
+    Op.getAllChildrenNumber,
+  ]) {
+    const codes = rig.codes(
+      peer,
+      [op, "/r", false],
+      [op, "/w", true],
+      [op, "/x", op !== Op.exists],
+    );
     assert.deepEqual([codes, rig.service.watches.count], [[0, Code.noAuth, Code.noNode], 0]);
   }
 });
 
 test("an ACL needs READ or ADMIN, and its digests need ADMIN", () => {
-  for (const [perms, shown] of [[Perm.read, "u:x"], [Perm.admin, "u:hash"], [14, ""]] as const) {
+  for (const [perms, shown] of [
+    [Perm.read, "u:x"],
+    [Perm.admin, "u:hash"],
+    [14, ""],
+  ] as const) {
     const acl = [...world(perms), { perms: 1, scheme: "digest", id: "u:hash" }];
     const { rig, peer } = setUp(create("/a", 0, "", acl));
     const [{ code, body }] = rig.ask(peer, [Op.getAcl, "/a"]);
@@ -46,18 +61,32 @@ test("reads return data, names, counts and identities", () => {
   assert.deepEqual(list([Op.getChildren, "/d", false]), ["", true]);
   assert.deepEqual(list([Op.getEphemerals, "/a"]), ["/a/c", true]);
   assert.deepEqual(list([Op.getEphemerals, " "]), ["/a/c /d", true]);
-  assert.deepEqual(["/", "/d"].map((path) => body([Op.getAllChildrenNumber, path]).int()), [7, 0]);
+  assert.deepEqual(
+    ["/", "/d"].map((path) => body([Op.getAllChildrenNumber, path]).int()),
+    [7, 0],
+  );
   const who = body([Op.whoAmI]);
   assert.deepEqual(who.vector(() => who.string() + who.string()).sort(), ["digestu", "ip10.0.0.1"]);
-  const both = body(multi(Op.multiRead, [[Op.getData, "/x", false], [Op.getData, "/a", false]]));
+  const both = body(
+    multi(Op.multiRead, [
+      [Op.getData, "/x", false],
+      [Op.getData, "/a", false],
+    ]),
+  );
   const header = () => [both.int(), both.bool(), both.int()];
   assert.deepEqual([header(), both.int(), header()], [[-1, false, -101], -101, [4, false, 0]]);
-  assert.deepEqual([both.data(), readStat(both).numChildren, header()], ["\xff", 2, [-1, true, -1]]);
+  assert.deepEqual(
+    [both.data(), readStat(both).numChildren, header()],
+    ["\xff", 2, [-1, true, -1]],
+  );
   assert.deepEqual(rig.codes(peer, [Op.reconfig], [Op.ping]), [Code.reconfigDisabled, 0]);
 });
 
 test("a multiRead with a huge reply is refused", () => {
-  const { rig, peer } = setUp(create("/a", 0, "x".repeat(16_000)), create("/a/".padEnd(16_000, "b")));
+  const { rig, peer } = setUp(
+    create("/a", 0, "x".repeat(16_000)),
+    create("/a/".padEnd(16_000, "b")),
+  );
   for (const op of [Op.getData, Op.getChildren]) {
     const reads = Array.from({ length: 1100 }, () => [op, "/a", false]);
     assert.deepEqual(rig.codes(peer, multi(Op.multiRead, reads)), [Code.marshallingError]);
@@ -65,8 +94,14 @@ test("a multiRead with a huge reply is refused", () => {
 });
 
 test("each kind of watch gets its events, and several watches get each event once", () => {
-  const [data, children] = [[Op.getData, "/a", true], [Op.getChildren, "/a", true]];
-  const [persistent, recursive] = [[Op.addWatch, "/a", 0], [Op.addWatch, "/a", 1]];
+  const [data, children] = [
+    [Op.getData, "/a", true],
+    [Op.getChildren, "/a", true],
+  ];
+  const [persistent, recursive] = [
+    [Op.addWatch, "/a", 0],
+    [Op.addWatch, "/a", 1],
+  ];
   const cases: [Field[][], string][] = [
     [[data], "3 /a"],
     [[children], "4 /a"],

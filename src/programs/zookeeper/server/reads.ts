@@ -4,7 +4,7 @@ import { Code, EventType, Op, Perm } from "../protocol/codes.ts";
 import type { JuteWriter } from "../protocol/jute.ts";
 import { beginReply, endParts, writeAnswer, writePart, writeStat } from "../protocol/replies.ts";
 import type { NodeRead, ReadRequest, SetWatches } from "../protocol/requests.ts";
-import type { ZkCaller } from "../state/acl.ts";
+import { entriesOf, type ZkCaller } from "../state/acl.ts";
 import type { ZkMachine } from "../state/machine.ts";
 import { statOf, type TreeNode } from "../state/tree.ts";
 import { Watch, type Watcher, type ZkWatches } from "./watches.ts";
@@ -182,7 +182,7 @@ function writeContent(out: JuteWriter, op: number, node: TreeNode, caller: ZkCal
   else if (op === Op.getAcl) {
     // A digest can be attacked offline, so only an administrator of the node sees it.
     const masks = !caller.may(Perm.admin, record.acl);
-    out.vector(record.acl.entries, ({ perms, scheme, id }) => {
+    out.vector(entriesOf(record.acl), ({ perms, scheme, id }) => {
       const shown = masks && scheme === "digest" ? `${id.split(":")[0]}:x` : id;
       out.int(perms).string(scheme).string(shown);
     });

@@ -22,7 +22,7 @@ export class ZkService {
   /** Call it after each entry, with its proposal if this instance has made it. */
   onApplied({ answer, changes, session }: Outcome, proposal: Proposal | undefined): void {
     // Invariant: a client gets the event of a change before any reply that shows the change.
-    for (const change of changes) this.watches.fire(change, this.machine.zxid);
+    this.watches.fire(changes, this.machine.zxid);
     proposal?.done(answer);
     if (session !== 0) this.sessions.onChanged(session);
   }

@@ -51,7 +51,12 @@ test("an outage disconnects after a third of the timeout, and restarts the timer
 });
 
 test("only the janitor ends a vanished instance's session, a timeout after it has noticed", () => {
-  const cases = [[["b"], 2, 1], [["c", "b"], 2, 0], [["b", "a"], 2, 0], [["b"], 1, 0]] as const;
+  const cases = [
+    [["b"], 2, 1],
+    [["c", "b"], 2, 0],
+    [["b", "a"], 2, 0],
+    [["b"], 1, 0],
+  ] as const;
   for (const [instances, zxidBound, expected] of cases) {
     const { sweep } = setUp("b", [...instances], zxidBound);
     assert.deepEqual([sweep(9000), sweep(12_500), sweep(12_501)], [0, 0, expected]);

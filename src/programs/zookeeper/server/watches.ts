@@ -9,6 +9,12 @@ import { ACL_CHANGED, type Change } from "../state/transaction.ts";
 export const Watch = { data: 1, children: 2, persistent: 4, recursive: 8, any: 15 } as const;
 /** The memory of a watched path in both tables, without its characters. */
 const WATCH_BYTES = 320;
+/**
+ * The events of one write are sent in one piece, because they must precede all reads. When a write
+ * has visited `perWrite` watches, each further change may visit `perChange`. The connections of
+ * other watches are closed, so that their clients know that they have missed events.
+ */
+export const VISITS_MAX = { perWrite: 500_000, perChange: 8 } as const;
 const ONE_SHOT = Watch.data | Watch.children;
 /** The watches on a node's own path that each type of event fires. */
 const FIRED_BY: Readonly<Record<number, number>> = {
@@ -24,6 +30,8 @@ export interface Watcher {
   notify(type: number, path: string, zxid: number): void;
   /** Takes or returns memory. If it returns false, the connection has been closed. */
   chargeWatch(bytes: number): boolean;
+  /** Closes the connection, which must remove all its watches. */
+  evict(): void;
 }
 
 /** Invariant: a connection gets one event for a change, however many of its watches match. */
@@ -33,6 +41,7 @@ export class ZkWatches {
   readonly #byPath = new Map<string, Map<Watcher, number>>();
   readonly #byWatcher = new Map<Watcher, Set<string>>();
   #recursiveCount = 0;
+  #visitsLeft = 0;
 
   get pathCount(): number {
     return this.#byPath.size;
@@ -79,9 +88,15 @@ export class ZkWatches {
     for (const path of this.#byWatcher.get(watcher) ?? []) this.remove(watcher, path, Watch.any);
   }
 
-  /** Sends the events of a change. A connection that may not read the node only loses its watch. */
-  fire({ type, node, before: { path, acl } }: Change, zxid: number): void {
-    if (this.count === 0 || type === ACL_CHANGED) return;
+  /** Sends the events of a write. A connection that may not read a node only loses its watch. */
+  fire(changes: readonly Change[], zxid: number): void {
+    if (this.count === 0) return;
+    this.#visitsLeft = VISITS_MAX.perWrite;
+    for (const change of changes) if (change.type !== ACL_CHANGED) this.#fireOne(change, zxid);
+  }
+
+  #fireOne({ type, node, before: { path, acl } }: Change, zxid: number): void {
+    this.#visitsLeft = Math.max(this.#visitsLeft, VISITS_MAX.perChange);
     const fired = new Set<Watcher>();
     this.#collect(path, FIRED_BY[type], fired);
     if (this.#recursiveCount > 0 && type !== EventType.childrenChanged) {
@@ -96,7 +111,8 @@ export class ZkWatches {
 
   #collect(path: string, wanted: number, fired: Set<Watcher>): void {
     for (const [watcher, kinds] of this.#byPath.get(path) ?? []) {
-      if (kinds & wanted) fired.add(watcher);
+      if (--this.#visitsLeft < 0) watcher.evict();
+      else if (kinds & wanted) fired.add(watcher);
       if (kinds & wanted & ONE_SHOT) this.remove(watcher, path, wanted & ONE_SHOT);
     }
   }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type AclEntry, Perm } from "../protocol/codes.ts";
 import { callerOf } from "../testing/machine-rig.ts";
-import { ACL_CHARACTERS_MAX, AclTable } from "./acl.ts";
+import { ACL_CHARACTERS_MAX, AclTable, entriesOf } from "./acl.ts";
 
 const entry = (name: string, perms = 1): AclEntry => ({ perms, ...callerOf(name).identities[0] });
 const resolve = (entries: AclEntry[], ...names: string[]) =>
@@ -20,6 +20,7 @@ test("an entry matches only the callers that it names", () => {
     ["ip:0.0.0.0/0", "ip:255.1.1.1", "ip:::1"],
     ["ip:fd00::/8", "ip:fdff::1", "ip:fc00::1 ip:253.0.0.0 ip:fd::"],
     ["ip:1:0::2/127", "ip:1::2 ip:1::3", "ip:1::4 ip:1:2:: ip:1::2:0"],
+    ["ip:1:2:3:4::/64", "ip:1:2:3:4:5:6:7:8", "ip:1:2:3:104:5:6:7:8 ip:::1:2:3:4"],
     ["ip:bad", "", "ip:1.1.1.1"],
   ];
   for (const [name, ...lists] of cases) {
@@ -33,13 +34,28 @@ test("an entry matches only the callers that it names", () => {
 });
 
 test("a caller has the permissions of all its entries, and no others", () => {
-  const acl = resolve([entry("sasl:a", 1), entry("sasl:b", 2), entry("world:anyone", 4)])!;
+  const acl = resolve([
+    entry("sasl:a", 1),
+    entry("sasl:b", 2),
+    entry("world:anyone", 4),
+    entry("sasl:a", 16),
+  ])!;
   const caller = callerOf("sasl:a");
-  assert.deepEqual([1, 2, 3, 4, 8, 16].filter((perms) => caller.may(perms, acl)), [1, 3, 4]);
+  assert.deepEqual(
+    [1, 2, 3, 4, 8, 16].filter((perms) => caller.may(perms, acl)),
+    [1, 3, 4, 16],
+  );
 });
 
 test("an ACL needs at least one entry, and only valid ones", () => {
-  const valid = ["digest:ab:hh", "ip:1.2.3.4/32", "ip:::1/128", "x509: CN =a", "x509:CN=a", "sasl:a"];
+  const valid = [
+    "digest:ab:hh",
+    "ip:1.2.3.4/32",
+    "ip:::1/128",
+    "x509: CN =a",
+    "x509:CN=a",
+    "sasl:a",
+  ];
   const invalid = [
     "world:a digest:a digest:a: digest:a:b:c x509:a x509:,a=b super: other:a auth:",
     "ip:1.2.3 ip:1.2.3.4/33 ip:::1/129 ip:1.2.3.4/ ip:/1.2.3.4 ip:1.2.3.4/8x",
@@ -54,7 +70,10 @@ test("an ACL needs at least one entry, and only valid ones", () => {
 test("auth stands for the caller's logins, and repeated entries are dropped", () => {
   const logins = ["digest:a:h", "sasl:b", "x509:CN=c"];
   const acl = resolve([entry("auth:", 3), entry("auth:", 3)], "ip:1.1.1.1", "super:", ...logins);
-  assert.deepEqual(acl!.entries, logins.map((name) => entry(name, 3)));
+  assert.deepEqual(
+    entriesOf(acl!),
+    logins.map((name) => entry(name, 3)),
+  );
 });
 
 test("the stored form of an ACL is ASCII, and has a limit", () => {

@@ -3,7 +3,7 @@
 import { crc32 } from "node:zlib";
 import { canonicalIp } from "../../../base/ip.ts";
 import { unicodeEscape } from "../../common/pieces.ts";
-import { type AclEntry, type Identity, Perm } from "../protocol/codes.ts";
+import type { AclEntry, Identity } from "../protocol/codes.ts";
 
 /** The longest `Acl.text`. With 1 MiB of data, a node then still fits one request of etcd. */
 export const ACL_CHARACTERS_MAX = 128 * 1024;
@@ -14,7 +14,9 @@ const LOGIN_SCHEMES: ReadonlySet<string> = new Set(["digest", "sasl", "x509"]);
 
 /** An immutable ACL, which many nodes may share. */
 export interface Acl {
-  readonly entries: readonly AclEntry[];
+  /** The permissions by `keyOf` an identity, so that a check never searches a long list. */
+  readonly grants: ReadonlyMap<string, number>;
+  readonly hasNetworks: boolean;
   /** The stored form, in ASCII: JSON such as `[["world","anyone",31]]`. */
   readonly text: string;
   readonly hash: number;
@@ -29,7 +31,13 @@ export class AclTable {
     const known = this.#byJson.get(json);
     if (known !== undefined) return known;
     const text = json.replace(/[^ -~]/g, unicodeEscape);
-    const acl = { entries, text, hash: crc32(text) };
+    const grants = new Map<string, number>();
+    for (const entry of entries) {
+      const key = keyOf(entry);
+      grants.set(key, (grants.get(key) ?? 0) | entry.perms);
+    }
+    const hasNetworks = entries.some(({ scheme }) => scheme === "ip");
+    const acl = { grants, hasNetworks, text, hash: crc32(text) };
     if (this.#byJson.size === SHARED.countMax) this.#byJson.clear();
     if (json.length <= SHARED.charactersMax) this.#byJson.set(json, acl);
     return acl;
@@ -61,32 +69,32 @@ export class ZkCaller {
   readonly logins: readonly Identity[];
   /** The identities as JSON, for the log. */
   readonly text: string;
-  /** Without this cache, a `multi` could have a long ACL searched for each of its operations. */
-  readonly #granted = new WeakMap<Acl, number>();
+  readonly #isSuper: boolean;
+  readonly #keys: readonly string[];
+  /** Those keys, and the keys of all networks that contain the caller's address. */
+  #keysWithNetworks: readonly string[] | undefined;
 
   constructor(identities: readonly Identity[]) {
     this.identities = identities;
     this.logins = identities.filter(({ scheme }) => LOGIN_SCHEMES.has(scheme));
     this.text = JSON.stringify(identities);
+    this.#isSuper = identities.some(({ scheme }) => scheme === "super");
+    this.#keys = ["world:anyone", ...this.logins.map(keyOf)];
   }
 
   /** True if `acl` grants the caller at least one of the `Perm` bits in `perms`. */
   may(perms: number, acl: Acl): boolean {
-    let granted = this.#granted.get(acl);
-    if (granted === undefined) {
-      granted = this.identities.some(({ scheme }) => scheme === "super") ? Perm.all : 0;
-      for (const entry of acl.entries) if (this.#matches(entry)) granted |= entry.perms;
-      this.#granted.set(acl, granted);
-    }
-    return (granted & perms) !== 0;
+    const keys = acl.hasNetworks
+      ? (this.#keysWithNetworks ??= [...this.#keys, ...this.identities.flatMap(networksAround)])
+      : this.#keys;
+    return this.#isSuper || keys.some((key) => ((acl.grants.get(key) ?? 0) & perms) !== 0);
   }
+}
 
-  #matches({ scheme, id }: Identity): boolean {
-    if (scheme === "world") return id === "anyone";
-    return this.identities.some(
-      (own) => own.scheme === scheme && (scheme === "ip" ? isInNetwork(own.id, id) : own.id === id),
-    );
-  }
+/** The entries of an ACL, in their order. Few requests need them, so they are not kept. */
+export function entriesOf({ text }: Acl): AclEntry[] {
+  const rows = JSON.parse(text) as [string, string, number][];
+  return rows.map(([scheme, id, perms]) => ({ perms, scheme, id }));
 }
 
 /** True if an ACL may name this identity. */
@@ -97,7 +105,7 @@ export function isValidIdentity({ scheme, id }: Identity): boolean {
     case "digest":
       return /^[^:]*:[^:]+$/.test(id);
     case "ip":
-      return networkBits(id) !== null;
+      return parseNetwork(id) !== null;
     case "x509":
       return /^\s*[\w.]+\s*=/.test(id);
     default:
@@ -110,23 +118,47 @@ function withoutRepeats(entries: readonly AclEntry[]): Iterable<AclEntry> {
   return new Map(entries.map((entry) => [JSON.stringify(entry), entry])).values();
 }
 
-function isInNetwork(address: string, network: string): boolean {
-  const [own, wanted] = [networkBits(address), networkBits(network)];
-  return own !== null && wanted !== null && own.startsWith(wanted);
+function keyOf({ scheme, id }: Identity): string {
+  const network = scheme === "ip" ? parseNetwork(id) : null;
+  return network === null ? `${scheme}:${id}` : networkKey(...network);
 }
 
-/** The family and the significant bits of an address: "10.0.0.0/6" is "32:000010". */
-function networkBits(text: string): string | null {
+function networksAround({ scheme, id }: Identity): string[] {
+  const network = scheme === "ip" ? parseNetwork(id) : null;
+  if (network === null) return [];
+  const [bytes, bits] = network;
+  return Array.from({ length: bits + 1 }, (_, kept) => networkKey(bytes, kept));
+}
+
+/** Has one character for the length of the prefix, and one for each masked byte. */
+function networkKey(bytes: readonly number[], bits: number): string {
+  const masked = bytes.map(
+    (byte, at) => byte & (0xff00 >> Math.min(Math.max(bits - 8 * at, 0), 8)),
+  );
+  return String.fromCharCode(0, bits, ...masked);
+}
+
+/** The 4 or 16 bytes of an address such as "10.0.0.0/8", and the length of its prefix. */
+function parseNetwork(text: string): [bytes: number[], bits: number] | null {
   const [, address = "", length] = /^([^/]{1,45})(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const ip = canonicalIp(address);
   if (ip === null) return null;
-  const [radix, width, total] = ip.includes(":") ? [16, 16, 128] : [10, 8, 32];
-  const bitsOf = (part: string): string =>
-    part.replace(/(\w+)\W?/g, (_, group: string) =>
-      parseInt(group, radix).toString(2).padStart(width, "0"),
-    );
-  const [left, right = ""] = ip.split("::").map(bitsOf);
-  const bits = left + right.padStart(total - left.length, "0");
-  const count = Number(length ?? total);
-  return count > total ? null : `${total}:${bits.slice(0, count)}`;
+  const bytes = ip.includes(":") ? ipv6Bytes(ip) : ip.split(".").map(Number);
+  const bits = Number(length ?? 8 * bytes.length);
+  return bits > 8 * bytes.length ? null : [bytes, bits];
+}
+
+function ipv6Bytes(ip: string): number[] {
+  const groups = ip.split(":");
+  const bytes = new Array<number>(16).fill(0);
+  const gap = groups.indexOf("");
+  for (const [index, group] of groups.entries()) {
+    if (group === "") continue;
+    // The groups after "::" are counted from the end.
+    const at = 2 * (index < gap ? index : index + 8 - groups.length);
+    const value = parseInt(group, 16);
+    bytes[at] = value >> 8;
+    bytes[at + 1] = value & 0xff;
+  }
+  return bytes;
 }

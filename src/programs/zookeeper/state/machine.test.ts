@@ -27,7 +27,10 @@ test("a move needs the password, and makes all entries with the old fence void",
   assert.equal(rig.apply({ ...MOVE, passwordHash: "x" }), Code.sessionExpired);
   assert.deepEqual([machine.digest, rig.last.session], [before, 0]);
   assert.deepEqual([rig.apply(MOVE, "b"), rig.last.session, machine.zxid], [Code.ok, 1, 2]);
-  assert.deepEqual({ type: "move", ...machine.sessions.get(1) }, { ...MOVE, instance: "b", fence: 4 });
+  assert.deepEqual(
+    { type: "move", ...machine.sessions.get(1) },
+    { ...MOVE, instance: "b", fence: 4 },
+  );
   const moved = machine.digest;
   assert.notEqual(moved, before);
   assert.equal(rig.code(create("/a")), Code.sessionMoved);
@@ -61,7 +64,10 @@ test("a container is deleted only if it has had children, has none, and is uncha
     assert.equal(rig.apply(stale), Code.badVersion);
   }
   const [entry] = due();
-  assert.deepEqual([rig.apply(entry), rig.changes, rig.machine.zxid], [0, ["2 /c", "4 /"], rig.zxid]);
+  assert.deepEqual(
+    [rig.apply(entry), rig.changes, rig.machine.zxid],
+    [0, ["2 /c", "4 /"], rig.zxid],
+  );
   assert.equal(rig.apply(entry), Code.noNode);
 });
 
@@ -94,7 +100,10 @@ test("a zxid is foreign if it is in the future, or in the gap before a recent jo
   assert.deepEqual(rig.machine.summary.gaps, []);
   rig.zxid = 4;
   for (let count = 0; count < 32; count++) join();
-  assert.deepEqual([0, 2, 3, 4, 5, 36, 37].filter((zxid) => rig.machine.isForeign(zxid)), [3, 4, 37]);
+  assert.deepEqual(
+    [0, 2, 3, 4, 5, 36, 37].filter((zxid) => rig.machine.isForeign(zxid)),
+    [3, 4, 37],
+  );
   assert.deepEqual([join(), rig.machine.isForeign(3), rig.apply(MOVE)], [0, false, 0]);
 });
 
@@ -114,7 +123,13 @@ test("settings change one by one, the rules never fall, and a summary restores a
   rig.apply(MOVE);
   rig.write([Op.closeSession]);
   const copy = new ZkMachine(rig.machine.summary);
-  assert.deepEqual(copy.summary, { rules: 2, treeBytesMax: 9, zxid: 8, gaps: [[2, 3]], restoredZxid: 3 });
+  assert.deepEqual(copy.summary, {
+    rules: 2,
+    treeBytesMax: 9,
+    zxid: 8,
+    gaps: [[2, 3]],
+    restoredZxid: 3,
+  });
   copy.tree.digest = rig.tree.digest;
   copy.setSession(2, rig.machine.sessions.get(2));
   assert.equal(copy.digest, rig.machine.digest);

@@ -111,7 +111,12 @@ export class ZkMachine {
   }
 
   get summary(): Summary {
-    return { ...this.#settings, zxid: this.#zxid, gaps: this.#gaps, restoredZxid: this.#restoredZxid };
+    return {
+      ...this.#settings,
+      zxid: this.#zxid,
+      gaps: this.#gaps,
+      restoredZxid: this.#restoredZxid,
+    };
   }
 
   /** A 32-bit checksum of the state, which costs constant time. */

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Code, CreateMode, Op, Perm } from "../protocol/codes.ts";
 import { callerOf, MachineRig } from "../testing/machine-rig.ts";
 import { create, type Field, jute, multi, OPEN } from "../testing/peer.ts";
+import { EPHEMERALS_MAX } from "./transaction.ts";
 import { CONTAINER, statOf } from "./tree.ts";
 
 const ann = (perms: number) => [{ perms, scheme: "sasl", id: "ann" }];
@@ -33,7 +34,12 @@ test("a refused write gets its code, changes nothing, and takes a zxid", () => {
     nodeExists: [create("/a"), create("/")],
     noChildrenForEphemerals: [create("/a/e/n")],
     notEmpty: [[Op.delete, "/a", 0]],
-    badVersion: [[Op.delete, "/a/e", 1], [Op.setData, "/a", "", -2], [Op.setAcl, "/a", OPEN, 1], check("/a", 1)],
+    badVersion: [
+      [Op.delete, "/a/e", 1],
+      [Op.setData, "/a", "", -2],
+      [Op.setAcl, "/a", OPEN, 1],
+      check("/a", 1),
+    ],
   };
   const { digest } = rig.tree;
   for (const [name, requests] of Object.entries(cases)) {
@@ -65,14 +71,33 @@ test("each write needs exactly its permission, on the node or on its parent", ()
 test("each write changes its own fields of the Stat, and reports its changes", () => {
   const rig = new MachineRig();
   const stat = {
-    czxid: 3, mzxid: 3, pzxid: 3, ctime: 30, mtime: 30, version: 0, cversion: 0, aversion: 0,
-    ephemeralOwner: 0, dataLength: 0, numChildren: 0,
+    czxid: 3,
+    mzxid: 3,
+    pzxid: 3,
+    ctime: 30,
+    mtime: 30,
+    version: 0,
+    cversion: 0,
+    aversion: 0,
+    ephemeralOwner: 0,
+    dataLength: 0,
+    numChildren: 0,
   };
   const steps: [Field[], object, Partial<typeof stat>, string[]][] = [
     [[Op.create2, "/a", -1, OPEN, 0], { path: "/a", stat }, {}, ["1 /a", "4 /"]],
-    [[Op.setData, "/a", "xy", 0], { stat }, { mzxid: 4, mtime: 40, version: 1, dataLength: 2 }, ["3 /a"]],
+    [
+      [Op.setData, "/a", "xy", 0],
+      { stat },
+      { mzxid: 4, mtime: 40, version: 1, dataLength: 2 },
+      ["3 /a"],
+    ],
     [[Op.setAcl, "/a", OPEN, 0], { stat }, { aversion: 1 }, ["0 /a"]],
-    [create("/a/b"), { path: "/a/b" }, { pzxid: 6, cversion: 1, numChildren: 1 }, ["1 /a/b", "4 /a"]],
+    [
+      create("/a/b"),
+      { path: "/a/b" },
+      { pzxid: 6, cversion: 1, numChildren: 1 },
+      ["1 /a/b", "4 /a"],
+    ],
     [[Op.delete, "/a/b", -1], {}, { pzxid: 7, cversion: 2, numChildren: 0 }, ["2 /a/b", "4 /a"]],
   ];
   for (const [request, result, changed, changes] of steps) {
@@ -124,10 +149,16 @@ test("a multi sees its own changes, and takes effect as a whole or not at all", 
   const state = () => [rig.tree.digest, rig.tree.bytes, rig.tree.ownedBy(1), rig.tree.size];
   const before = state();
   const failed = rig.write(multi(Op.multi, [...parts, create("/a"), create("/b")]));
-  assert.deepEqual(failed, [0, 0, 0, 0, 0, 0, -110, -2].map((code) => ({ op: -1, code })));
+  assert.deepEqual(
+    failed,
+    [0, 0, 0, 0, 0, 0, -110, -2].map((code) => ({ op: -1, code })),
+  );
   assert.deepEqual([state(), rig.changes], [before, []]);
   const results = rig.write(multi(Op.multi, parts)) as { op: number }[];
-  assert.deepEqual(results.map(({ op }) => op), parts.map(([op]) => op));
+  assert.deepEqual(
+    results.map(({ op }) => op),
+    parts.map(([op]) => op),
+  );
   assert.equal(rig.tree.get("/a/s0000000000")!.record.czxid, rig.zxid);
 });
 
@@ -143,4 +174,18 @@ test("the limit of the tree refuses growth, and nothing else", () => {
   for (const request of [set("ab"), set(""), [Op.setAcl, "/a", OPEN, -1], [Op.delete, "/a", -1]]) {
     assert.equal(rig.code(request), Code.ok);
   }
+});
+
+test("the ephemeral nodes of a session, and the expanded ACLs of a multi, are limited", () => {
+  const rig = new MachineRig();
+  const count = rig.tree.countOwnedBy.bind(rig.tree);
+  rig.tree.countOwnedBy = (session) => count(session) * (EPHEMERALS_MAX / 2);
+  assert.deepEqual(
+    [3, 3, 3, 2].map((mode) => rig.code(create("/", mode))),
+    [0, 0, -125, 0],
+  );
+  const caller = callerOf(`sasl:${"a".repeat(2 ** 16 - 15)}`);
+  const part = create("/", 2, "", [{ perms: 1, scheme: "auth", id: "" }]);
+  const codeOf = (parts: number) => rig.code(multi(Op.multi, Array(parts).fill(part)), caller);
+  assert.deepEqual([64, 65].map(codeOf), [Code.ok, Code.quotaExceeded]);
 });

@@ -10,6 +10,10 @@ import type { TreeNode, ZkTree } from "./tree.ts";
 
 /** ZooKeeper keeps a TTL in 40 bits. */
 const TTL_MS_MAX = 2 ** 40 - 1;
+/** The end of a session deletes its nodes in one piece, which takes about 0.2 s for this many. */
+export const EPHEMERALS_MAX = 100_000;
+/** The ACLs of one `multi`. Only `auth` entries can make them this much longer than a request. */
+const MULTI_ACL_CHARACTERS_MAX = 4 * 1024 * 1024;
 const SUFFIX_DIGITS = 10;
 const { ephemeral, sequential, ephemeralSequential, ttl, ttlSequential } = CreateMode;
 const SEQUENTIAL_MODES: ReadonlySet<number> = new Set([
@@ -42,6 +46,7 @@ export class ZkTransaction {
   readonly #zxid: number;
   readonly #timeMs: number;
   readonly #treeBytesMax: number;
+  #aclCharacters = 0;
 
   constructor(tree: ZkTree, zxid: number, timeMs: number, treeBytesMax: number) {
     this.#tree = tree;
@@ -126,6 +131,9 @@ export class ZkTransaction {
       owner: isEphemeral ? session : 0,
       ttlMs,
     });
+    this.#aclCharacters += acl.text.length;
+    if (this.#aclCharacters > MULTI_ACL_CHARACTERS_MAX) return Code.quotaExceeded;
+    if (this.#tree.countOwnedBy(record.owner) >= EPHEMERALS_MAX) return Code.quotaExceeded;
     if (!this.#fits(bytesOf(record))) return Code.quotaExceeded;
     const node = this.#tree.add(record);
     this.changes.push({ type: EventType.created, node, before: record });

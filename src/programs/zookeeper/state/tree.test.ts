@@ -49,10 +49,16 @@ test("the counts and indexes follow additions, replacements and removals", () =>
   const first = tree.add({ ...RECORD, path: "/zookeeper/a", owner: 7 });
   const second = tree.add({ ...RECORD, path: "/zookeeper/b", owner: 7, ttlMs: 1 });
   tree.replace(first, { ...first.record, data: "xyz" });
-  assert.deepEqual(counts(), [[6, 851, 2, 1], [2, 5, 17]]);
+  assert.deepEqual(counts(), [
+    [6, 851, 2, 1],
+    [2, 5, 17],
+  ]);
   assert.deepEqual(tree.ownedBy(0), []);
   tree.remove(second);
-  assert.deepEqual(counts(), [[5, bytesOf(first.record), 1, 0], [1, 4, 15]]);
+  assert.deepEqual(counts(), [
+    [5, bytesOf(first.record), 1, 0],
+    [1, 4, 15],
+  ]);
   const loaded = newMachine().tree;
   loaded.add(first.record);
   assert.equal(loaded.digest, tree.digest);

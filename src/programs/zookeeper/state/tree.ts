@@ -77,6 +77,10 @@ export class ZkTree {
     return [...(this.#byOwner.get(session) ?? [])];
   }
 
+  countOwnedBy(session: number): number {
+    return this.#byOwner.get(session)?.size ?? 0;
+  }
+
   /** Adds a node whose parent exists. The parent's record stays as it is. */
   add(record: NodeRecord): TreeNode {
     const parent = record.path === "/" ? null : this.#nodes.get(parentPath(record.path)!);

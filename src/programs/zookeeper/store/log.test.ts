@@ -25,27 +25,37 @@ function batchOf(...entries: (Command | EncodedRequest)[]): Buffer {
 function setUp() {
   const machine = newMachine();
   const log = new ZkLog(machine, { ...firstCheckpoint(machine), base: 100 });
-  const apply = (name: string, revision: number, ...entries: (Command | EncodedRequest)[]) =>
-    [...log.apply({ name, revision, value: batchOf(...entries) })];
+  const apply = (name: string, revision: number, ...entries: (Command | EncodedRequest)[]) => [
+    ...log.apply({ name, revision, value: batchOf(...entries) }),
+  ];
   const capture = () => new Promise<Capture>((resolve) => log.capture(resolve));
   apply("a/1", 1, { type: "open", id: 26, timeoutMs: 1, passwordHash: "" }, request(create("/a")));
   return { log, apply, capture };
 }
 
-const keysOf = ({ writes }: Capture) => [...writes].map(([key, value]) => (value ? key : `-${key}`));
+const keysOf = ({ writes }: Capture) =>
+  [...writes].map(([key, value]) => (value ? key : `-${key}`));
 
 test("a zxid comes from base, revision and index, and a batch out of order is refused", () => {
   const { log, apply } = setUp();
   const { czxid, ctime } = log.machine.tree.get("/a")!.record;
   assert.deepEqual([czxid, ctime], [100 + 4096 + 1, 77]);
-  for (const [name, revision] of [["a/1", 2], ["a/3", 2], ["a/2", 1]] as const) {
+  for (const [name, revision] of [
+    ["a/1", 2],
+    ["a/3", 2],
+    ["a/2", 1],
+  ] as const) {
     assert.throws(() => apply(name, revision), /out of order/);
   }
 });
 
-test("a capture has exactly the changes since the checkpoint, as of the end of a batch", async () => {
+test("a capture has the changes since the checkpoint, as of the end of a batch", async () => {
   const { log, apply, capture } = setUp();
-  const steps = log.apply({ name: "b/7", revision: 2, value: batchOf(JOIN, request(create("/b"))) });
+  const steps = log.apply({
+    name: "b/7",
+    revision: 2,
+    value: batchOf(JOIN, request(create("/b"))),
+  });
   steps.next();
   const captured = capture();
   Array.from(steps);
@@ -73,8 +83,14 @@ test("a checkpoint of another state or history is refused", async () => {
 
 test("each request of a batch keeps its own caller", () => {
   const callers = ["a", "b", "a", "c", "b"].map((name) => callerOf(`sasl:${name}`));
-  const { entries } = decodeBatch("", batchOf(...callers.map((each) => request(create("/"), each))));
-  assert.deepEqual(entries.map((each) => "caller" in each && each.caller), callers);
+  const { entries } = decodeBatch(
+    "",
+    batchOf(...callers.map((each) => request(create("/"), each))),
+  );
+  assert.deepEqual(
+    entries.map((each) => "caller" in each && each.caller),
+    callers,
+  );
 });
 
 test("batches and deltas are split at their limits, and a large item goes alone", () => {
@@ -84,7 +100,10 @@ test("batches and deltas are split at their limits, and a large item goes alone"
   };
   assert.deepEqual([0, 500_000, 1_100_000].map(fitting), [4096, 2, 1]);
   const writes = [11, 5, 5, 1, 0].map((size): [string, string] => ["k", "x".repeat(size * 1e5)]);
-  assert.deepEqual([...encodeDelta(writes)].map((chunk) => decodeDelta(chunk).length), [1, 2, 2]);
+  assert.deepEqual(
+    [...encodeDelta(writes)].map((chunk) => decodeDelta(chunk).length),
+    [1, 2, 2],
+  );
   assert.deepEqual([...encodeDelta([])], []);
 });
 

@@ -16,8 +16,14 @@ type Fault = (send: () => Promise<TxnResult>) => Promise<TxnResult>;
 const LOST = withContext(new EtcdError(GrpcCode.unavailable, "lost"), { mayHaveApplied: true });
 const FULL = new EtcdError(GrpcCode.resourceExhausted, "etcdserver: mvcc: database space exceeded");
 const pass: Fault = (send) => send();
-const before = (error: Error): Fault => () => Promise.reject(error);
-const after = (error: Error): Fault => (send) => send().then(() => Promise.reject(error));
+const before =
+  (error: Error): Fault =>
+  () =>
+    Promise.reject(error);
+const after =
+  (error: Error): Fault =>
+  (send) =>
+    send().then(() => Promise.reject(error));
 /** One member in virtual time. Each writer has a prefix of its own, unless it is given one. */
 const world = new ZkWorld(1, 1);
 const links: StoreLink[] = [];
@@ -53,7 +59,10 @@ async function writer(prefix = `${PREFIX}${links.length}/`, id = "a") {
     .catch(link.end);
   const open = (session: number, host = "") =>
     new Promise<Answer>((done) => {
-      appender.propose({ entry: { type: "open", id: session, timeoutMs: 1, passwordHash: "" }, done }, host);
+      appender.propose(
+        { entry: { type: "open", id: session, timeoutMs: 1, passwordHash: "" }, done },
+        host,
+      );
     });
   const checkpoint = async (...planned: Fault[]): Promise<void> => {
     const { stored } = await follower.confirm();
@@ -63,7 +72,21 @@ async function writer(prefix = `${PREFIX}${links.length}/`, id = "a") {
   const count = async (start: string) => (await kv.range(start, { prefix: true })).count;
   const reload = async () => (await load(linkTo(prefix), false)).log;
   await open(1);
-  return { prefix, link, kv, log, lease, appender, follower, faults, watch, open, checkpoint, count, reload };
+  return {
+    prefix,
+    link,
+    kv,
+    log,
+    lease,
+    appender,
+    follower,
+    faults,
+    watch,
+    open,
+    checkpoint,
+    count,
+    reload,
+  };
 }
 
 scenario("a batch enters the log once, and fails only if it can never get there", async () => {
@@ -135,22 +158,28 @@ scenario("a confirmation fails in another history", async () => {
   await assert.rejects(a.follower.confirm(), /restored/);
 });
 
-scenario("after each step of a checkpoint the keys are complete, and a successor ends it", async () => {
-  for (let steps = 0; steps < 7; steps++) {
-    const a = await writer();
-    await a.checkpoint();
-    const { fence } = a.log.machine.sessions.get(1)!;
-    a.appender.propose({ entry: { type: "expire", session: 1, fence }, done: () => {} });
-    await Promise.all(Array.from({ length: 130 }, (_, at) => a.open(10 + at)));
-    await assert.rejects(a.checkpoint(...Array<Fault>(steps).fill(pass), before(LOST)), /lost/);
-    await a.open(2);
-    for (let round = 0; round < 3; round++) {
-      assert.equal((await a.reload()).machine.digest, a.log.machine.digest);
-      if (round < 2) await a.checkpoint();
+scenario(
+  "after each step of a checkpoint the keys are complete, and a successor ends it",
+  async () => {
+    for (let steps = 0; steps < 7; steps++) {
+      const a = await writer();
+      await a.checkpoint();
+      const { fence } = a.log.machine.sessions.get(1)!;
+      a.appender.propose({ entry: { type: "expire", session: 1, fence }, done: () => {} });
+      await Promise.all(Array.from({ length: 130 }, (_, at) => a.open(10 + at)));
+      await assert.rejects(a.checkpoint(...Array<Fault>(steps).fill(pass), before(LOST)), /lost/);
+      await a.open(2);
+      for (let round = 0; round < 3; round++) {
+        assert.equal((await a.reload()).machine.digest, a.log.machine.digest);
+        if (round < 2) await a.checkpoint();
+      }
+      assert.deepEqual(
+        await Promise.all(["log/", "delta/", "sessions/"].map(a.count)),
+        [0, 0, 131],
+      );
     }
-    assert.deepEqual(await Promise.all(["log/", "delta/", "sessions/"].map(a.count)), [0, 0, 131]);
-  }
-});
+  },
+);
 
 scenario("a janitor that was paused at any step changes nothing when it goes on", async () => {
   for (let steps = 0; steps < 6; steps++) {
@@ -160,7 +189,10 @@ scenario("a janitor that was paused at any step changes nothing when it goes on"
       await a.checkpoint();
       return send();
     };
-    await assert.rejects(a.checkpoint(...Array<Fault>(steps).fill(pass), overtaken), CheckpointConflict);
+    await assert.rejects(
+      a.checkpoint(...Array<Fault>(steps).fill(pass), overtaken),
+      CheckpointConflict,
+    );
     assert.deepEqual([(await a.reload()).machine.sessions.size, await a.count("delta/")], [2, 0]);
   }
 });

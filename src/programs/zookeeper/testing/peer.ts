@@ -122,7 +122,8 @@ export class ZkPeer {
       const body = new JuteReader(this.rest.subarray(4, end));
       this.rest = this.rest.subarray(end);
       const xid = body.int();
-      if (this.granted !== null) this.replies.push({ xid, zxid: body.long(), code: body.int(), body });
+      if (this.granted !== null)
+        this.replies.push({ xid, zxid: body.long(), code: body.int(), body });
       else this.granted = { timeoutMs: body.int(), session: body.long(), password: body.data()! };
       this.onInput();
     }
