@@ -80,6 +80,8 @@ npm run bench -- shards [options]: the capacity of sharded clusters of several s
 
 npm run bench -- consul [--record]: memory and DNS of skein consul, beside Consul; needs micromamba
 
+npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, and its cost to etcd
+
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
 npm run bench -- large [options]: restarts and a cold list; 2,300,000 keys are about 10 GiB
@@ -174,6 +176,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
   if (argv[0] === "consul") return (await import("./consul.ts")).runConsul(argv.slice(1));
+  if (argv[0] === "doctor") return (await import("./doctor.ts")).runDoctor(argv.slice(1));
   if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
   if (argv[0] === "shards") return runShards(argv.slice(1));
   if (argv[0] === "security") return runSecurity(argv);

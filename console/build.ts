@@ -11,6 +11,7 @@ const STYLES = [
   "./src/styles/base.css",
   "./src/styles/views.css",
   "./src/styles/keys.css",
+  "./src/styles/doctor.css",
   "./src/styles/phone.css",
 ];
 

@@ -62,6 +62,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "Kubernetes' own storage tests; --only REGEX, --shards N, --members N",
     inCi: false,
   },
+  doctor: {
+    module: "test/integration/doctor/suite.ts",
+    what: "each finding of skeinctl doctor is caused, and cured by its commands; --only PATTERN",
+    inCi: false,
+  },
   readers: {
     module: "test/compat/readers/suite.ts",
     what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",

@@ -33,10 +33,12 @@ export type Deployment = (
   isFull: boolean,
 ) => Promise<void>;
 
-/** Every view loads without an error, or says that it needs Skein. */
-async function everyView(world: World, isEtcd: boolean, isFull: boolean): Promise<Page> {
+/** Every view loads without an error. */
+async function everyView(world: World, isFull: boolean): Promise<Page> {
   const page = await world.open("overview");
-  await see(page, "Healthy");
+  // The disk of a busy test machine can be slow.
+  await see(page, /^(Healthy|Slow)$/);
+  await see(page, /^Measured at/);
   await see(page, "WAL sync");
   for (const view of VIEWS) {
     await go(page, view);
@@ -44,7 +46,7 @@ async function everyView(world: World, isEtcd: boolean, isFull: boolean): Promis
     await eventually(async () => assert.equal(await page.locator(".loading").count(), 0, view));
     if (isFull) await world.look(page, `view-${view}`);
     const errors = await page.locator(".unavailable strong, .notice.bad").allTextContents();
-    assert.deepEqual(errors, isEtcd && view === "insight" ? ["This view needs Skein"] : [], view);
+    assert.deepEqual(errors, [], view);
   }
   return page;
 }
@@ -75,10 +77,10 @@ async function createCertificates(file: (name: string) => string): Promise<strin
     ["", "server", "root", "app"],
     ["peer-", "peer-server"],
   ]) {
-    const ca = await issueCertificate({ commonName: `${prefix}ca`, days: 1, isAuthority: true });
+    const ca = await issueCertificate({ commonName: `${prefix}ca`, days: 90, isAuthority: true });
     saveCertificate(ca, file(`${prefix}ca.crt`), file(`${prefix}ca.key`));
     for (const commonName of names) {
-      const issued = await issueCertificate({ commonName, days: 1, hosts: ["127.0.0.1"] }, ca);
+      const issued = await issueCertificate({ commonName, days: 90, hosts: ["127.0.0.1"] }, ca);
       saveCertificate(issued, file(`${commonName}.crt`), file(`${commonName}.key`));
     }
   }
@@ -125,7 +127,7 @@ const secureSkein: Deployment = (world, run, isFull) =>
       await enableAuth(client, null);
       await world.through(as("root"), () =>
         run([
-          { name: "every view", isInCi: true, run: () => everyView(world, false, isFull) },
+          { name: "every view", isInCi: true, run: () => everyView(world, isFull) },
           {
             name: "one prefix, read-only",
             run: () => world.through(as("app"), readOnly, "--read-only"),
@@ -151,9 +153,9 @@ const kubernetes: Deployment = async (world, run) => {
   try {
     await startApiServer(harness);
     const { members } = await harness.client.cluster.memberList();
-    await world.through({ endpoints: members.flatMap(({ clientURLs }) => clientURLs), tls }, () =>
+    await world.through({ endpoints: members[0]!.clientURLs, tls }, () =>
       run([
-        { name: "every view", run: () => everyView(world, true, true) },
+        { name: "every view", run: () => everyView(world, true) },
         {
           name: "objects as kubectl shows them",
           run: async () => compareWithKubectl(await world.open("keys"), kubectl),
@@ -176,7 +178,7 @@ async function olderEtcd(world: World, maker: Maker): Promise<void> {
     await world.through({ endpoints: endpoints.slice(0, 1) }, async () => {
       const page = await world.open("overview");
       await logIn(page, "app", PASSWORD);
-      await see(page, "≥ 1 / 3");
+      await see(page, /^3 \/ 3$/);
       await world.look(page, `${maker}-one-endpoint`);
       // Some releases of etcd answer like this.
       const json = { code: 7, message: "etcdserver: permission denied" };
@@ -185,7 +187,7 @@ async function olderEtcd(world: World, maker: Maker): Promise<void> {
       await seeOnlyOwnKeys(page);
     });
     await world.through({ endpoints, auth: { username: "root", password: PASSWORD } }, async () => {
-      const page = await everyView(world, true, false);
+      const page = await everyView(world, false);
       // This makes skeinctl's token invalid.
       await world.call("auth/user/changepw", { name: "root", password: PASSWORD });
       const row = (text: string) => page.getByRole("row").filter({ hasText: text }).first();

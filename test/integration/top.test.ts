@@ -27,7 +27,13 @@ test("top in a pipe prints one screen, with alarms, and says when root is needed
   await (await fetch(url, { method: "POST", body: JSON.stringify(alarm) })).text();
   const top = (...flags: string[]): Promise<string> =>
     run(process.execPath, MAIN, "top", `--endpoints=${endpoints[0]}`, "--interval=100ms", ...flags);
-  const screen = await top();
+  // The alarm makes the exit code 1.
+  const { code, stdout: screen } = await top().then(
+    (stdout) => ({ code: 0, stdout }),
+    (error: { code: number; stdout: string }) => error,
+  );
+  assert.equal(code, 1);
+  await client.maintenance.alarmDisarm({ memberID: 0n, alarm: 0 });
   assert.match(screen, /NOSPACE on default: writes are refused/);
   assert.match(screen, /LARGEST PREFIXES.*\n\/app\/big\/ +1 +5.0 kB\n\/app\/small\//);
   for (const user of ["root", "ann"]) await client.auth.userAdd(user, "secret");

@@ -31,8 +31,8 @@ export interface MemberStatus {
   readonly reachable?: boolean;
   /** Absent if the member is not reachable, or runs etcd. */
   readonly status?: Status | undefined;
-  /** With etcd: the index of the member in skeinctl's endpoints; -1 if it could not be asked. */
-  readonly endpoint?: number;
+  /** With etcd: the endpoint at which skeinctl reaches the member; empty if there is none. */
+  readonly endpoint?: string;
 }
 
 /**
@@ -103,19 +103,20 @@ export async function skeinCall<T>(path: string, request: object = {}): Promise<
   }
 }
 
-/** An etcd member does not report on the others, so this asks each of skeinctl's endpoints. */
+/** An etcd member does not report on the others, so skeinctl connects to each of them. */
 async function endpointStatuses(): Promise<MemberStatus[]> {
-  const hosts = server.peek()?.endpoints ?? [];
   const { members } = await call<{ members: Member[] }>("cluster/member/list");
-  const statuses = await mapCalls([...hosts.keys()], (at) =>
-    call<Status>("maintenance/status", {}, ENDPOINT_TIMEOUT_MS, at).catch(() => undefined),
+  const hosts = await consoleRoute<string[]>("endpoints");
+  const statuses = await mapCalls(hosts, (host) =>
+    call<Status>("maintenance/status", {}, ENDPOINT_TIMEOUT_MS, host).catch(() => undefined),
   );
   return members.map((member) => {
-    const endpoint = statuses.findIndex((each) => each?.header.member_id === member.ID);
-    if (endpoint >= 0) return { member, endpoint, reachable: true, status: statuses[endpoint] };
+    const found = statuses.findIndex((each) => each?.header.member_id === member.ID);
+    if (found >= 0)
+      return { member, endpoint: hosts[found]!, reachable: true, status: statuses[found] };
     const isSilent = (host: string, at: number) =>
       statuses[at] === undefined && member.clientURLs?.some((url) => url.endsWith(`//${host}`));
-    return { member, endpoint: hosts.findIndex(isSilent) };
+    return { member, endpoint: hosts.find(isSilent) ?? "" };
   });
 }
 

@@ -88,7 +88,14 @@ export async function consoleRoute<T>(
   method = "GET",
   body: string | null = null,
 ): Promise<T> {
-  const response = await fetchOk(name, { method, body, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const token = login.peek()?.token;
+  const headers: RequestHeaders = token === undefined ? {} : { Authorization: token };
+  const response = await fetchOk(name, {
+    method,
+    body,
+    headers,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
   return (await response.json().catch(networkError)) as T;
 }
 
@@ -137,16 +144,16 @@ async function withLogin<T>(
 }
 
 /**
- * A call with one response. A `timeoutMs` of 0 means none. `endpoint` is an index in
- * `server.endpoints`, for a status or a transfer of leadership. @throws ApiError
+ * A call with one response. A `timeoutMs` of 0 means none. `endpoint` is one of the route
+ * `endpoints`, for a status or a transfer of leadership. @throws ApiError
  */
 export function call<T>(
   path: string,
   request: object = {},
   timeoutMs = TIMEOUT_MS,
-  endpoint?: number,
+  endpoint?: string,
 ) {
-  const choice = endpoint === undefined ? {} : { "Grpc-Metadata-Endpoint": String(endpoint) };
+  const choice = endpoint === undefined ? {} : { "Grpc-Metadata-Endpoint": endpoint };
   return withLogin(async (headers) => {
     const signal = timeoutMs === 0 ? null : AbortSignal.timeout(timeoutMs);
     const response = await post(path, request, signal, { ...headers, ...choice });

@@ -26,10 +26,13 @@ effect(() => {
   document.documentElement.dataset["theme"] = theme.value;
 });
 
+export function translated(text: Text): string {
+  return language.value === "zh" ? chinese[text] : text;
+}
+
 /** Translates a text and fills in `{name}`. `{count|key|keys}` adds the singular or plural. */
 export function t(text: Text, values: Record<string, string | number> = {}): string {
-  const template = language.value === "zh" ? chinese[text] : text;
-  return template.replace(
+  return translated(text).replace(
     /\{(\w+)(?:\|(.*?)\|(.*?))?\}/g,
     (_, name: string, one?: string, many?: string) => {
       const value = values[name] ?? "";

@@ -15,6 +15,8 @@ type Parent = { children?: ComponentChildren };
 
 /** A key can have a megabyte. Lists show only its start. */
 const SHOWN_KEY_BYTES_MAX = 512;
+/** With this many rows in each list, four lists fit on a laptop's screen. */
+const FIRST_ROWS = 5;
 const TYPING_PAUSE_MS = 200;
 
 export function shortened(bytes: Bytes, bytesMax = SHOWN_KEY_BYTES_MAX): string {
@@ -84,6 +86,32 @@ export function Table({ head, children }: Parent & { head: readonly string[] }) 
         <tbody>{children}</tbody>
       </table>
     </div>
+  );
+}
+
+/** A table of the first few `items`, with a button for the rest. */
+export function List<T>(props: {
+  items: readonly T[] | undefined;
+  head: readonly string[];
+  empty: string;
+  children: (item: T) => ComponentChildren;
+}) {
+  const { items = [] } = props;
+  const [showsAll, setShowsAll] = useState(false);
+  if (items.length === 0) return <p class="none muted">{props.empty}</p>;
+  return (
+    <>
+      <Table head={props.head}>
+        {items.slice(0, showsAll ? Infinity : FIRST_ROWS).map((item) => (
+          <tr>{props.children(item)}</tr>
+        ))}
+      </Table>
+      {items.length > FIRST_ROWS && (
+        <button class="quiet more" onClick={() => setShowsAll(!showsAll)}>
+          {showsAll ? t("Show less") : t("Show more")}
+        </button>
+      )}
+    </>
   );
 }
 

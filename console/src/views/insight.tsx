@@ -1,17 +1,19 @@
 /** What the member that served the page is busy with, from the service skeinpb.Insight. */
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
-import { call } from "../api/gateway.ts";
+import { useEffect, useState } from "preact/hooks";
+import { LiveWrites } from "../../../src/programs/doctor/space/live-writes.ts";
+import { ALL_KEYS } from "../../../src/programs/doctor/space/source.ts";
+import { SOURCE } from "../api/doctor.ts";
+import { call, needsSkein } from "../api/gateway.ts";
 import { type Bytes, escaped, unescaped } from "../lib/bytes.ts";
 import { duration, number, size, t, timeOfDay } from "../lib/i18n.ts";
 import { link, param } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
-import { Card, KeyLink, Loaded, Meter, Page, shortened, Table } from "../ui/parts.tsx";
+import { Card, KeyLink, List, Loaded, Meter, Page, shortened } from "../ui/parts.tsx";
 import { scopeOf } from "./access.tsx";
+import { BusiestWriters } from "./space.tsx";
 
 const REFRESH_MS = 2000;
-/** With this many rows in each list, four lists fit on a laptop's screen. */
-const FIRST_ROWS = 5;
 /** The member reads about a million keys a second, and less under load. */
 const SIZES_TIMEOUT_MS = 120_000;
 
@@ -38,32 +40,6 @@ interface Sizes extends Wire<"keys" | "bytes"> {
 /** At least a second, because rates over the first milliseconds of sampling mean nothing. */
 function secondsOf({ window_ms = "0" }: Activity): number {
   return Math.max(1, Number(window_ms) / 1000);
-}
-
-/** A table of the first few `items`, with a button for the rest. */
-function List<T>(props: {
-  items: readonly T[] | undefined;
-  head: readonly string[];
-  empty: string;
-  children: (item: T) => ComponentChildren;
-}) {
-  const { items = [] } = props;
-  const [showsAll, setShowsAll] = useState(false);
-  if (items.length === 0) return <p class="none muted">{props.empty}</p>;
-  return (
-    <>
-      <Table head={props.head}>
-        {items.slice(0, showsAll ? Infinity : FIRST_ROWS).map((item) => (
-          <tr>{props.children(item)}</tr>
-        ))}
-      </Table>
-      {items.length > FIRST_ROWS && (
-        <button class="quiet more" onClick={() => setShowsAll(!showsAll)}>
-          {showsAll ? t("Show less") : t("Show more")}
-        </button>
-      )}
-    </>
-  );
 }
 
 function Busiest(props: {
@@ -246,10 +222,28 @@ function Report({ activity }: { activity: Activity }) {
   );
 }
 
+/** etcd has no Insight service, but a watch shows the writes of the whole cluster. */
+function WatchedWrites() {
+  const [live] = useState(() => new LiveWrites());
+  useEffect(() => () => live.stop(), []);
+  const query = useQuery(async () => live.report(SOURCE, ALL_KEYS), [], { everyMs: REFRESH_MS });
+  const hint = t("The writes of the whole cluster. etcd does not report reads and clients.");
+  return (
+    <Page title={t("Insight")} hint={hint}>
+      <Loaded query={query}>
+        {({ writers, writes, windowMs }) => (
+          <BusiestWriters writers={writers} writes={writes} seconds={windowMs / 1000} />
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
 export function Insight() {
   const query = useQuery(() => call<Activity>("skein/insight/activity"), [], {
     everyMs: REFRESH_MS,
   });
+  if (needsSkein(query.error)) return <WatchedWrites />;
   const { data } = query;
   const hint =
     data &&

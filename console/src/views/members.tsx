@@ -6,9 +6,9 @@ import { Badge, Meter, Table } from "../ui/parts.tsx";
 /** Above this part of the quota, there is little time left to compact and defragment. */
 const QUOTA_WARNING_FRACTION = 0.8;
 
-/** True for an etcd member that is none of skeinctl's endpoints, so that its state is unknown. */
+/** True for an etcd member whose URL skeinctl cannot use, so that its state is unknown. */
 export function isUnasked({ endpoint }: MemberStatus): boolean {
-  return endpoint === -1;
+  return endpoint === "";
 }
 
 function Role(each: MemberStatus) {

@@ -1,4 +1,7 @@
 import type { Activity } from "../../../src/base/metrics/activity.ts";
+import { diagnose } from "../../../src/programs/doctor/diagnosis.ts";
+import { type Facts, failuresTolerated, isHeard } from "../../../src/programs/doctor/facts.ts";
+import type { Finding } from "../../../src/programs/doctor/texts.ts";
 import { backupStatus } from "../api/backup.ts";
 import {
   alarmsOf,
@@ -9,6 +12,7 @@ import {
   refusalsOf,
   status,
 } from "../api/cluster.ts";
+import { examine } from "../api/doctor.ts";
 import { type FederationStatus, federationStatus } from "../api/federation.ts";
 import { call, consoleRoute } from "../api/gateway.ts";
 import { isReadOnly } from "../api/server.ts";
@@ -17,12 +21,16 @@ import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
 import { link } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
-import { Badge, Card, Loaded, Notice, Page } from "../ui/parts.tsx";
+import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx";
 import { Charts } from "./activity.tsx";
+import { Findings, NotChecked } from "./findings.tsx";
 import { isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
+import { SpacePicture, useSpace } from "./space.tsx";
 
 const REFRESH_MS = 3000;
+/** An examination reads the metrics of each member twice. */
+const EXAMINE_MS = 5000;
 const BACKUP_REFRESH_MS = 10_000;
 
 const REMEDIES: Readonly<Record<string, Text>> = {
@@ -71,18 +79,28 @@ function Refusals({ members }: { members: readonly MemberStatus[] }) {
   });
 }
 
-function Health(props: { members: readonly MemberStatus[]; shards: ShardStatus | null }) {
-  const { members, shards } = props;
+function Health(props: {
+  members: readonly MemberStatus[];
+  shards: ShardStatus | null;
+  findings: readonly Finding[] | undefined;
+}) {
+  const { members, shards, findings } = props;
   const own = status.value!;
   const lacksLeader = own.leader === undefined || (shards && leaderless(shards).length > 0);
   if (lacksLeader) return <Badge tone="bad">{t("No leader")}</Badge>;
   if (alarmsOf(own).length > 0) return <Badge tone="bad">{t("Alarm")}</Badge>;
   if (refusalsOf(own).length > 0) return <Badge tone="bad">{t("Refusing requests")}</Badge>;
   const isWell = (each: MemberStatus) => each.reachable && (each.status?.errors ?? []).length === 0;
+  const isDegraded = !members.every((each) => isWell(each) || isUnasked(each));
+  const tone = findings?.[0]?.severity === "critical" ? "bad" : "warn";
+  if (isDegraded) return <Badge tone={tone}>{t("Degraded")}</Badge>;
+  if (findings === undefined) return null;
+  if (findings.length > 0) {
+    const isSlow = findings.every(({ id }) => id.startsWith("slow-"));
+    return <Badge tone={tone}>{isSlow ? t("Slow") : t("Needs attention")}</Badge>;
+  }
   if (members.every(isWell)) return <Badge tone="good">{t("Healthy")}</Badge>;
-  if (members.every((each) => isWell(each) || isUnasked(each)))
-    return <Badge>{t("Has a leader")}</Badge>;
-  return <Badge tone="warn">{t("Degraded")}</Badge>;
+  return <Badge>{t("Has a leader")}</Badge>;
 }
 
 function Tile({ label, value }: { label: string; value: string }) {
@@ -117,6 +135,23 @@ function FederationTiles({ federation }: { federation: FederationStatus }) {
   );
 }
 
+function FederationNotice({ federation: { serving, problem } }: { federation: FederationStatus }) {
+  if (serving && !problem) return null;
+  const title = serving ? t("The federation has a problem") : t("This cluster cannot serve writes");
+  return (
+    <Notice tone={serving ? "warn" : "bad"} title={title}>
+      {problem}
+    </Notice>
+  );
+}
+
+/** A member that skeinctl cannot reach is not down if the other members hear it. */
+function withHearsay(each: MemberStatus, facts: Facts | undefined): MemberStatus {
+  const member = facts?.members.find(({ id }) => id === hexId(each.member.ID));
+  const isHidden = !each.reachable && member?.contact === "unreachable" && isHeard(facts!, member);
+  return isHidden ? { ...each, endpoint: "" } : each;
+}
+
 function ago(timeMs: number): string {
   return t("{time} ago", { time: duration(Math.max(0, Math.round((Date.now() - timeMs) / 1000))) });
 }
@@ -141,7 +176,14 @@ export function Overview() {
   const activity = useQuery(() => consoleRoute<Activity>("activity"), [], { everyMs: REFRESH_MS });
   // A user that may not read the status key sees nothing about backups.
   const backup = useQuery(backupStatus, [], { everyMs: BACKUP_REFRESH_MS }).data;
-  const { members = [], federation, shards = null } = cluster.data ?? {};
+  const examined = useQuery(examine, [], { everyMs: EXAMINE_MS });
+  const known = examined.error ? undefined : examined.data;
+  const space = useSpace(known?.facts);
+  const doctor = known && { ...known, diagnosis: diagnose(known.facts, space.result) };
+  const spare = (known && failuresTolerated(known.facts)) ?? null;
+  const tolerance = spare === null ? "" : ` · ${t("can take {spare|failure|failures}", { spare })}`;
+  const { federation, shards = null } = cluster.data ?? {};
+  const members = (cluster.data?.members ?? []).map((each) => withHearsay(each, known?.facts));
   const own = status.value!;
   const nameOf = (id: string) =>
     memberName(members.find(({ member }) => member.ID === id)?.member ?? { ID: id });
@@ -155,9 +197,11 @@ export function Overview() {
   // The metric counts only the keys in this member's shards.
   const keys = groups?.reduce((sum, each) => sum + Number(each.group_keys ?? 0), 0) ?? ownKeys;
   const isKnown = isConnected.value && !cluster.error && members.length > 0;
-  const health = isKnown && <Health members={members} shards={shards} />;
+  const health = isKnown && (
+    <Health members={members} shards={shards} findings={doctor?.diagnosis.findings} />
+  );
   return (
-    <Page title={t("Overview")} hint={hint} tools={health}>
+    <Page title={t("Overview")} hint={hint + tolerance} tools={health}>
       {shards && <ShardNotice status={shards} />}
       {alarmsOf(own).map((alarm) => (
         <Alarm {...alarm} member={nameOf(alarm.memberID)} />
@@ -168,18 +212,9 @@ export function Overview() {
           {t("Check that skein backup runs, and read its log.")}
         </Notice>
       )}
-      {federation && (!federation.serving || federation.problem) && (
-        <Notice
-          tone={federation.serving ? "warn" : "bad"}
-          title={
-            federation.serving
-              ? t("The federation has a problem")
-              : t("This cluster cannot serve writes")
-          }
-        >
-          {federation.problem}
-        </Notice>
-      )}
+      {federation && <FederationNotice federation={federation} />}
+      {doctor && <Findings diagnosis={doctor.diagnosis} connection={doctor.connection} />}
+      {isKnown && examined.error && <Unavailable error={examined.error} />}
       <dl class="tiles">
         <Tile label={t("Leader")} value={own.leader && isKnown ? nameOf(own.leader) : "–"} />
         <Tile label={t("Members reachable")} value={isKnown ? reachableOf(members) : "–"} />
@@ -194,6 +229,10 @@ export function Overview() {
         <Loaded query={cluster}>{() => <MemberTable members={members} />}</Loaded>
       </Card>
       {shards && <ShardMap status={shards} />}
+      {doctor && (
+        <SpacePicture facts={doctor.facts} result={space.result} measure={space.measure} />
+      )}
+      {doctor && <NotChecked diagnosis={doctor.diagnosis} />}
       <h2 class="muted">{t("Activity of {member}", { member: nameOf(own.header.member_id) })}</h2>
       <Loaded query={activity}>{(data) => <Charts activity={data} />}</Loaded>
     </Page>

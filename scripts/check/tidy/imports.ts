@@ -83,6 +83,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
       "cli/common",
       "cli/utl",
       "programs/keyspace",
+      "programs/doctor",
       "embed/store-server.ts",
       "cli/programs",
     ],

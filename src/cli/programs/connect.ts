@@ -32,6 +32,13 @@ export function commonNameOf(tls: TlsOptions): string | undefined {
   return /^CN=(.+)$/m.exec(`${new X509Certificate(cert).subject}`)?.[1];
 }
 
+/** The user of a client, only for display and for the choice of key ranges. It is not verified. */
+export function userOf({ token, auth, tls = {} }: ClientOptions): string | undefined {
+  if (token === undefined) return auth?.username ?? commonNameOf(tls);
+  const claims = Buffer.from(token.split(".")[1] ?? "", "base64url").toString();
+  return /"username": *"([^"\\]+)"/.exec(claims)?.[1];
+}
+
 /** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */
 export function clientOptions(flags: FlagSet): ClientOptions {
   const endpoints = flags.list("endpoints").map((each) => each.trim());

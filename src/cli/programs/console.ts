@@ -12,7 +12,7 @@ import { ConsoleRoutes, type ConsoleRoutesOptions } from "../../programs/console
 import { behindSecretPath } from "../../programs/console/secret-path.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { FlagSet } from "../common/flags.ts";
-import { commonNameOf } from "./connect.ts";
+import { userOf } from "./connect.ts";
 import { parseAddress, serveStreamingHttp } from "./listen.ts";
 import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
 
@@ -21,7 +21,7 @@ const SEND_BYTES_MAX = 2 * 1024 * 1024;
 const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
 
 /** What skeinctl has read from its flags and its environment. */
-export interface ConsoleSettings {
+export interface ConsoleSettings extends Pick<ConsoleRoutesOptions, "examiner" | "connection"> {
   /** skeinctl's endpoints, certificates and user. `keepalive` and `connectTimeoutMs` are set. */
   readonly client: ClientOptions;
   readonly listenAddress: string;
@@ -68,8 +68,10 @@ async function start(context: ProgramContext, settings: ConsoleSettings): Promis
     platform,
     exchanges,
     cluster,
+    examiner: settings.examiner,
+    connection: settings.connection,
     endpoints: endpoints.map(({ authority }) => authority),
-    user: token === undefined ? (auth?.username ?? commonNameOf(tls)) : userOfJwt(token),
+    user: userOf(client),
     token,
     isReadOnly,
     findTime: settings.findTime,
@@ -116,10 +118,4 @@ function checkedAddress({ platform }: ProgramContext, given: string): string {
     );
   }
   return text;
-}
-
-/** Only for display and for the choice of key ranges. The members verify the token. */
-function userOfJwt(token: string): string | undefined {
-  const claims = Buffer.from(token.split(".")[1] ?? "", "base64url").toString();
-  return /"username": *"([^"\\]+)"/.exec(claims)?.[1];
 }

@@ -1,5 +1,6 @@
 // The console's way to the cluster: the gRPC proxy's forwarding, to one member at a time.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { ActivityRecorder } from "../../base/metrics/activity.ts";
 import type { Connection } from "../../client/transport/connection.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
@@ -13,6 +14,7 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { methodIdOf, type MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import { jsonReply } from "../../wire/http1/reply.ts";
+import { dialable } from "../doctor/node/examiner.ts";
 import { unaryHandler } from "../grpc-proxy/handlers.ts";
 import { memberMetrics } from "../grpc-proxy/member-metrics.ts";
 import type { Login } from "../grpc-proxy/own-calls.ts";
@@ -21,12 +23,21 @@ import { Upstream } from "../grpc-proxy/upstream.ts";
 
 /**
  * An etcd member does not pass these on to other members. So the page may choose the endpoint, by
- * its index in the metadata `endpoint`.
+ * its `host:port` in the metadata `endpoint`.
  */
 const PER_MEMBER: readonly MethodPath[] = [
   "etcdserverpb.Maintenance/Status",
   "etcdserverpb.Maintenance/MoveLeader",
 ];
+
+/** A member that is down delays the first list of members by this long. */
+const CONNECT_WAIT_MS = 2000;
+
+/** A connection to one endpoint, and the handlers of `PER_MEMBER` that use it. */
+interface Choice {
+  readonly pool: Pool;
+  readonly handlers: ReadonlyMap<MethodPath, Handler>;
+}
 
 /** Keeps to one connection while it lasts, because the page describes one member. */
 class StickyPool extends Pool {
@@ -50,8 +61,8 @@ export class ClusterAccess {
   readonly proxy: GrpcProxy;
   readonly #platform: ProcessPlatform;
   readonly #options: ClusterAccessOptions;
-  /** One for each endpoint. */
-  readonly #singlePools: readonly Pool[];
+  /** By the names of `nameOf`. */
+  readonly #choices = new Map<string, Choice>();
   readonly #recorders: ReadonlyMap<Endpoint, ActivityRecorder>;
 
   constructor(platform: ProcessPlatform, options: ClusterAccessOptions) {
@@ -59,7 +70,6 @@ export class ClusterAccess {
     this.#platform = platform;
     this.#options = options;
     this.pool = new StickyPool(options);
-    this.#singlePools = endpoints.map((each) => new Pool({ ...options, endpoints: [each] }));
     this.#recorders = new Map(endpoints.map((each) => [each, new ActivityRecorder()]));
     this.dispatcher = new Dispatcher(platform);
     this.proxy = new GrpcProxy(platform, this.dispatcher, {
@@ -74,6 +84,7 @@ export class ClusterAccess {
       advertised: null,
       resolverPrefix: "",
     });
+    for (const endpoint of endpoints) this.#addChoice(endpoint);
     const handlers = [...this.proxy.handlers];
     for (const path of PER_MEMBER) handlers[methodIdOf(path)] = this.#perMemberHandler(path);
     this.dispatcher.attach({
@@ -103,32 +114,67 @@ export class ClusterAccess {
 
   /** Closes all connections. */
   close(): void {
-    for (const pool of [this.pool, ...this.#singlePools]) pool.close();
+    this.pool.close();
+    for (const { pool } of this.#choices.values()) pool.close();
   }
 
-  #endpointIndex(callId: CallId): number {
-    return Number(this.dispatcher.calls.metadata(callId, "endpoint"));
+  /** The endpoints that the page may choose. */
+  get choices(): string[] {
+    return [...this.#choices.keys()];
+  }
+
+  /** Makes the members' client URLs the further choices, and gives new ones time to connect. */
+  async setMemberUrls(urls: readonly string[]): Promise<void> {
+    const { endpoints, connectTimeoutMs } = this.#options;
+    const wanted = [...endpoints, ...dialable(urls, endpoints)];
+    for (const [name, { pool }] of this.#choices) {
+      if (wanted.some((endpoint) => nameOf(endpoint) === name)) continue;
+      pool.close();
+      this.#choices.delete(name);
+    }
+    const added = wanted.flatMap((endpoint) => this.#addChoice(endpoint) ?? []);
+    const ready = added.map((pool) => new Promise((resolve) => pool.whenReady(resolve)));
+    await Promise.race([Promise.all(ready), sleep(Math.min(connectTimeoutMs, CONNECT_WAIT_MS))]);
+  }
+
+  /** Returns the new pool; null if the endpoint is known. */
+  #addChoice(endpoint: Endpoint): Pool | null {
+    if (this.#choices.has(nameOf(endpoint))) return null;
+    const { options } = this.proxy.upstream;
+    const pool = new Pool({ ...this.#options, endpoints: [endpoint] });
+    const handlers = PER_MEMBER.map((path) => {
+      const respond = new Upstream({ ...options, pool }).responder(path);
+      return [path, unaryHandler(this.dispatcher.calls, options.responses, respond)] as const;
+    });
+    this.#choices.set(nameOf(endpoint), { pool, handlers: new Map(handlers) });
+    return pool;
+  }
+
+  #choiceOf(callId: CallId): Choice | undefined {
+    return this.#choices.get(this.dispatcher.calls.metadata(callId, "endpoint") ?? "");
   }
 
   /** The proxy would wait for a connection. A person wants to know the cause at once. */
   #connectionError(callId: CallId): WireError | null {
-    const pool = this.#singlePools[this.#endpointIndex(callId)] ?? this.pool;
+    const pool = this.#choiceOf(callId)?.pool ?? this.pool;
     if (pool.isConnected) return null;
     const message = `skeinctl console cannot reach ${pool.connectionErrors() || pool.names}`;
     return { code: Code.unavailable, message };
   }
 
   #perMemberHandler(path: MethodPath): Handler {
-    const { options } = this.proxy.upstream;
     const usual = this.proxy.handlers[methodIdOf(path)]!;
-    const chosen = this.#singlePools.map((pool) => {
-      const respond = new Upstream({ ...options, pool }).responder(path);
-      return unaryHandler(this.dispatcher.calls, options.responses, respond);
-    });
     return {
       request: (callId, bytes, start, end) =>
-        (chosen[this.#endpointIndex(callId)] ?? usual).request!(callId, bytes, start, end),
-      cancel: (callId) => [usual, ...chosen].forEach((handler) => handler.cancel!(callId)),
+        (this.#choiceOf(callId)?.handlers.get(path) ?? usual).request!(callId, bytes, start, end),
+      cancel: (callId) => {
+        usual.cancel!(callId);
+        for (const { handlers } of this.#choices.values()) handlers.get(path)!.cancel!(callId);
+      },
     };
   }
+}
+
+function nameOf({ target, authority }: Endpoint): string {
+  return target.kind === "unix" ? encodeURI(target.path) : authority;
 }

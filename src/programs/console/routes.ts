@@ -14,16 +14,33 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Code } from "../../rpc/rpc.ts";
 import { jsonReply, notFound } from "../../wire/http1/reply.ts";
 import { type FindTime, TIME_PATH, timeReply } from "./time-route.ts";
+import type { ConnectionFlags } from "../doctor/commands.ts";
+import type { Facts } from "../doctor/facts.ts";
+import type { Examiner } from "../doctor/node/examiner.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
 import { READ_ONLY } from "./read-only.ts";
 
 /** The page posts here when the cluster has refused the token. */
 const LOGIN_PATH = `${CONSOLE_PATH}login`;
+/** What `skeinctl doctor` knows about the members. */
+const FACTS_PATH = `${CONSOLE_PATH}facts`;
+/** The endpoints that the page may choose: the given ones, and those of the other members. */
+const ENDPOINTS_PATH = `${CONSOLE_PATH}endpoints`;
+/** Without a member list in this time, the page gets the endpoints that are already known. */
+const LIST_TIMEOUT_MS = 2000;
+
+function nullIfFailed(error: unknown): null {
+  if (error instanceof EtcdError) return null;
+  throw error;
+}
 
 export interface ConsoleRoutesOptions {
   readonly platform: ProcessPlatform;
   readonly exchanges: Exchanges;
   readonly cluster: ClusterAccess;
+  readonly examiner: Examiner;
+  /** For the commands that the page prints. */
+  readonly connection: ConnectionFlags;
   /** `host:port` of each endpoint. */
   readonly endpoints: readonly string[];
   /** The name in the login, the token or the certificate. */
@@ -46,6 +63,8 @@ export class ConsoleRoutes {
   readonly #options: ConsoleRoutesOptions;
   readonly #gateway: Gateway;
   #token: string | undefined;
+  /** All tabs share the examination that is running. */
+  #examining: Promise<Facts | null> | null = null;
 
   constructor(options: ConsoleRoutesOptions) {
     const { dispatcher, proxy } = options.cluster;
@@ -83,6 +102,9 @@ export class ConsoleRoutes {
     if (target === LOGIN_PATH && method === "POST") return this.#loginReply();
     if (target === ACTIVITY_PATH && snapshot === undefined) return cluster.activity();
     if (target === TIME_PATH && findTime) return timeReply(exchange, findTime);
+    if (target === FACTS_PATH && snapshot === undefined) return this.#factsReply();
+    if (target === ENDPOINTS_PATH)
+      return this.#endpointsReply(request.headers.get("authorization"));
     if (target === SERVER_PATH) {
       const hasTimes = findTime && true;
       return jsonReply(200, JSON.stringify({ endpoints, hasTimes, user, isReadOnly, snapshot }));
@@ -90,6 +112,26 @@ export class ConsoleRoutes {
     if (!target.startsWith(CONSOLE_PATH)) return notFound();
     return consoleFile({ readAsset, gzip: new NodeGzip() }, request);
   };
+
+  async #factsReply(): Promise<HttpReply> {
+    const { examiner, connection } = this.#options;
+    this.#examining ??= examiner
+      .examine()
+      .catch(nullIfFailed)
+      .finally(() => (this.#examining = null));
+    return jsonReply(200, JSON.stringify({ facts: await this.#examining, connection }));
+  }
+
+  /** The URLs come from the cluster. A page that could name one could steal the token. */
+  async #endpointsReply(token: string | undefined): Promise<HttpReply> {
+    const { cluster, examiner } = this.#options;
+    const endpoint = cluster.pool.pick()?.endpoint;
+    const request = { serializable: true, timeoutMs: LIST_TIMEOUT_MS, token };
+    const client = endpoint && examiner.client(endpoint.text);
+    const list = await client?.cluster.memberList(request).catch(nullIfFailed);
+    if (list) await cluster.setMemberUrls(list.members.flatMap(({ clientURLs }) => clientURLs));
+    return jsonReply(200, JSON.stringify(cluster.choices));
+  }
 
   async #loginReply(): Promise<HttpReply> {
     try {

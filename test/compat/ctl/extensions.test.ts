@@ -91,11 +91,11 @@ function exploreTests(rig: Rig): void {
     const rows = [
       "     KEYS     SIZE  PATH",
       "     1501    18 kB  t/",
-      '        1      9 B  ├── "\\x1b\\xff"',
-      "     1500    18 kB  └── many/",
-      "        1     12 B      ├── 0000",
-      "        1     12 B      ├── 0001",
-      "     1498    18 kB      └── (other keys)",
+      "     1500    18 kB  ├── many/",
+      "        1     12 B  │   ├── 0000",
+      "        1     12 B  │   ├── 0001",
+      "     1498    18 kB  │   └── (other keys)",
+      '        1      9 B  └── "\\x1b\\xff"',
     ];
     assert.equal(await rig.out(`tree t/ --limit 2 --rev ${revision}`), `${rows.join("\n")}\n`);
     assert.deepEqual(jsonLines(await rig.out("tree t/m --depth 0 --keys-only -w json")), [

@@ -23,10 +23,7 @@ export const CLUSTER_FLAG: FlagSpec = {
 const HEALTH_KEY = "health";
 
 /** The endpoints to ask: the given ones, or with `--cluster` those of all members. */
-export async function endpointsOf(
-  invocation: Invocation,
-  session: Session,
-): Promise<readonly string[]> {
+async function endpointsOf(invocation: Invocation, session: Session): Promise<readonly string[]> {
   if (!invocation.flags.flag("cluster")) return session.endpoints;
   try {
     const client = await session.client();

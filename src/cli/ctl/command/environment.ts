@@ -8,7 +8,7 @@ import { GLOBAL_FLAGS } from "./global-flags.ts";
 const PREFIX = "ETCDCTL_";
 
 /** The name of a flag's variable: `ETCDCTL_` and the flag in upper case, with `-` as `_`. */
-function environmentName(flag: string): string {
+export function environmentName(flag: string): string {
   return PREFIX + flag.toUpperCase().replaceAll("-", "_");
 }
 

@@ -26,6 +26,7 @@ const COMMANDS: readonly Command[] = [
   lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
   extension("console", async () => (await import("../explore/console.ts")).CONSOLE),
   lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
+  extension("doctor", async () => (await import("../doctor/doctor.ts")).DOCTOR),
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
   lazy("endpoint", async () => (await import("./endpoint.ts")).ENDPOINT),
   extension("feature", async () => (await import("../maintenance/feature.ts")).FEATURE),

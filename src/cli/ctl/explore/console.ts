@@ -2,8 +2,12 @@ import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { FROM_FLAGS } from "../changes/from-backup.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
+import { connectionFlags, METRICS_FLAG, newExaminer } from "../doctor/connection.ts";
 import type { Command, Invocation } from "../io.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
+
+/** An examination can wait for three requests in a row, and the page waits 20 s for it. */
+const EXAMINE_TIMEOUT_MS = 5000;
 
 async function runConsole(invocation: Invocation): Promise<number> {
   const { flags, io } = invocation;
@@ -14,7 +18,11 @@ async function runConsole(invocation: Invocation): Promise<number> {
     if (snapshot === undefined) await checkConnection(session);
     // `skeinctl help` loads this file, and should not load a server.
     const { serveConsole } = await import("../../programs/console.ts");
-    return serveConsole({
+    const timeoutMs = Math.min(session.timeoutMs, EXAMINE_TIMEOUT_MS);
+    using examiner = newExaminer(invocation, { ...session, timeoutMs });
+    return await serveConsole({
+      examiner,
+      connection: connectionFlags(invocation, "another"),
       client: session.clientOptions,
       listenAddress: fromByteString(flags.text("listen-addr")),
       isReadOnly: flags.flag("read-only"),
@@ -67,6 +75,7 @@ export const CONSOLE: Command = {
       fallback: "0",
       usage: "memory to stay within, as 512MiB; 0: what the system allows",
     },
+    METRICS_FLAG,
     { name: "read-only", type: "bool", fallback: "false", usage: "refuse every change" },
     {
       name: "from",

@@ -2,11 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyTree, type TreeNode } from "./key-tree.ts";
 
-function treeOf(keys: Iterable<string>, separator = "/"): TreeNode {
+function treeOf(keys: Iterable<string>, separator = "/", childrenMax = Infinity): TreeNode {
   const shape = { prefix: Buffer.of(), separator: Buffer.from(separator), depth: 9 };
-  const tree = new KeyTree({ ...shape, childrenMax: Infinity });
-  for (const key of keys) tree.add(Buffer.from(key), 0);
-  return tree.root;
+  const tree = new KeyTree({ ...shape, childrenMax });
+  for (const key of keys) {
+    // Only marked keys have a size: "+" live bytes, and "!" more bytes of history.
+    const [bytes, historyBytes] = [key.endsWith("+") ? 5 : 0, key.endsWith("!") ? 9 : 0];
+    tree.add(Buffer.from(key), { keys: 1, bytes, historyBytes });
+  }
+  return tree.finish();
 }
 
 const outline = ({ name, keys, children }: TreeNode): string =>
@@ -16,6 +20,18 @@ test("a key may also be a prefix, and separators may lead or repeat", () => {
   const keys = ["/x/y", "a", "a-b", "a/", "a//c", "a/b", "a0"];
   assert.equal(outline(treeOf(keys)), "7(/x/1(y1) a1 a-b1 a/3(/c1 b1) a01)");
   assert.equal(outline(treeOf(["a::b", "a::c:d"], "::")), "2(a::2(b1 c:d1))");
+});
+
+test("the largest children are kept and come first, history included", () => {
+  const keys = ["a", "b/1", "b/2", "b/3+", "c", "d", "e", "f", "g/1", "g/2+", "g/3!"];
+  const tree = treeOf(keys, "/", 2);
+  assert.equal(outline(tree), "11(g/3(3!1 2+1) b/3(3+1 11))");
+  assert.deepEqual([tree.omitted.keys, tree.bytes, tree.historyBytes], [5, 10, 9]);
+});
+
+test("a child that is left out gives its memory back", () => {
+  const keys = Array.from({ length: 40 }, (_, at) => `${100 + at}/`.padEnd(2 ** 20, "x"));
+  assert.equal(outline(treeOf([...keys, "z!"], "/", 1)), "41(z!1)");
 });
 
 test("beyond its memory limit the tree only counts", () => {

@@ -9,6 +9,8 @@ const TREE_BYTES_MAX = 32 * 2 ** 20;
 export interface Totals {
   keys: number;
   bytes: number;
+  /** The bytes of their old versions, and of deleted keys. */
+  historyBytes: number;
 }
 
 /** A key, or a prefix that ends with the separator. */
@@ -30,51 +32,77 @@ export interface TreeShape {
 }
 
 function newNode(name: string): TreeNode {
-  return { name, keys: 0, bytes: 0, children: [], omitted: { keys: 0, bytes: 0 } };
+  const omitted = { keys: 0, bytes: 0, historyBytes: 0 };
+  return { name, keys: 0, bytes: 0, historyBytes: 0, children: [], omitted };
 }
 
-function count(totals: Totals, bytes: number): void {
-  totals.keys += 1;
-  totals.bytes += bytes;
+function count(sum: Totals, { keys, bytes, historyBytes }: Totals): void {
+  sum.keys += keys;
+  sum.bytes += bytes;
+  sum.historyBytes += historyBytes;
+}
+
+function memoryOf({ name, children }: TreeNode): number {
+  return children.reduce((sum, child) => sum + memoryOf(child), NODE_BYTES + name.length);
 }
 
 /**
- * Sums up keys by their path segments.
+ * Sums up keys by their path segments, and keeps the largest children of each node.
  *
  * Invariant: keys are added in ascending order, so a key belongs to the last child or to a new one.
  */
 export class KeyTree {
-  readonly root: TreeNode;
+  readonly #root: TreeNode;
   readonly #shape: TreeShape;
   #freeBytes = TREE_BYTES_MAX;
 
   constructor(shape: TreeShape) {
     this.#shape = shape;
-    this.root = newNode(byteText(shape.prefix));
+    this.#root = newNode(byteText(shape.prefix));
   }
 
   /** `key` begins with the prefix. */
-  add(key: Uint8Array, valueBytes: number): void {
+  add(key: Uint8Array, totals: Totals): void {
     const { prefix, separator, depth, childrenMax } = this.#shape;
     const text = Buffer.from(key.buffer, key.byteOffset, key.length);
-    const bytes = key.length + valueBytes;
-    let node = this.root;
-    count(node, bytes);
+    let node = this.#root;
+    count(node, totals);
     for (let level = 0, start = prefix.length; level < depth && start < key.length; level++) {
       // A leading separator is part of the segment: `/a/b` has the segments `/a/` and `b`.
       const found = text.indexOf(separator, start + 1);
       const end = found < 0 ? key.length : found + separator.length;
       const name = text.toString("latin1", start, end);
       if (node.children.at(-1)?.name !== name) {
-        if (node.children.length >= childrenMax || this.#freeBytes <= 0) {
-          return count(node.omitted, bytes);
-        }
+        if (this.#freeBytes <= 0) return count(node.omitted, totals);
+        this.#complete(node.children.at(-1));
+        if (node.children.length >= 2 * childrenMax) this.#keepLargest(node);
         this.#freeBytes -= NODE_BYTES + name.length;
         node.children.push(newNode(name));
       }
       node = node.children.at(-1)!;
-      count(node, bytes);
+      count(node, totals);
       start = end;
+    }
+  }
+
+  /** The tree, with the largest children first. No key may be added afterwards. */
+  finish(): TreeNode {
+    this.#complete(this.#root);
+    return this.#root;
+  }
+
+  /** Only the last child of a node can still be incomplete. */
+  #complete(node: TreeNode | undefined): void {
+    if (node === undefined) return;
+    this.#complete(node.children.at(-1));
+    this.#keepLargest(node);
+  }
+
+  #keepLargest({ children, omitted }: TreeNode): void {
+    children.sort((a, b) => b.bytes + b.historyBytes - a.bytes - a.historyBytes);
+    for (const child of children.splice(this.#shape.childrenMax)) {
+      count(omitted, child);
+      this.#freeBytes += memoryOf(child);
     }
   }
 }

@@ -1,4 +1,7 @@
 import { humanBytes } from "../../../base/units.ts";
+import { clientSource } from "../../../programs/doctor/node/client-source.ts";
+import { endOfPrefix } from "../../../programs/doctor/space/source.ts";
+import { surveyKeys } from "../../../programs/doctor/space/survey.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
@@ -14,52 +17,93 @@ import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 const DEPTH_MAX = 100;
 const [BRANCH, LAST_BRANCH, TRUNK] = ["├── ", "└── ", "│   "].map(toByteString);
 
-function row({ keys, bytes }: Totals, path: string): string {
-  return `${String(keys).padStart(9)} ${humanBytes(bytes).padStart(8)}  ${path}\n`;
+/** The revision of the keys. `history` is absent if the history was not measured. */
+interface Reading {
+  readonly revision: number;
+  readonly history?: "exact" | "estimated";
 }
 
-function* rowsBelow(node: TreeNode, indent: string, isHex: boolean): Generator<string> {
-  const hasOmitted = node.omitted.keys > 0;
+function row({ keys, bytes, historyBytes }: Totals, path: string, { history }: Reading): string {
+  const figures = [String(keys), humanBytes(bytes), ...(history ? [humanBytes(historyBytes)] : [])];
+  return `${figures.map((figure) => figure.padStart(9)).join("")}  ${path}\n`;
+}
+
+function hasOmitted({ omitted }: TreeNode): boolean {
+  return omitted.keys > 0 || omitted.historyBytes > 0;
+}
+
+function* rowsBelow(node: TreeNode, indent: string, isHex: boolean): Generator<[Totals, string]> {
   for (const child of node.children) {
-    const isLast = child === node.children.at(-1) && !hasOmitted;
-    yield row(child, `${indent}${isLast ? LAST_BRANCH : BRANCH}${word(child.name, isHex)}`);
+    const isLast = child === node.children.at(-1) && !hasOmitted(node);
+    yield [child, `${indent}${isLast ? LAST_BRANCH : BRANCH}${word(child.name, isHex)}`];
     yield* rowsBelow(child, indent + (isLast ? "    " : TRUNK), isHex);
   }
-  if (hasOmitted) yield row(node.omitted, `${indent}${LAST_BRANCH}(other keys)`);
+  if (hasOmitted(node)) yield [node.omitted, `${indent}${LAST_BRANCH}(other keys)`];
 }
 
-function jsonOf({ name, keys, bytes, children, omitted }: TreeNode): object {
+function jsonOf(node: TreeNode, reading: Reading): object {
+  const figures = ({ keys, bytes, historyBytes }: Totals): object =>
+    reading.history ? { keys, bytes, historyBytes } : { keys, bytes };
+  const children = node.children.map((child) => jsonOf(child, reading));
   return {
-    name: btoa(name),
-    keys,
-    bytes,
-    ...(children.length > 0 ? { children: children.map(jsonOf) } : {}),
-    ...(omitted.keys > 0 ? { omitted } : {}),
+    name: btoa(node.name),
+    ...figures(node),
+    ...(children.length > 0 ? { children } : {}),
+    ...(hasOmitted(node) ? { omitted: figures(node.omitted) } : {}),
   };
+}
+
+/** Only the present keys with their values have a history to show. */
+async function readKeys(
+  { args, flags }: Invocation,
+  session: Session,
+  tree: KeyTree,
+  onProgress: (done: number, total: number) => void,
+): Promise<Reading> {
+  const [prefix, revision] = [args[0] ?? "", boundedFlag(flags, "rev", 0)];
+  const [client, { timeoutMs }] = [await session.client(), session];
+  if (revision > 0 || flags.flag("keys-only")) {
+    const keys = await pinKeys({ kv: client.kv, prefix: rawBytes(prefix), revision, timeoutMs });
+    let done = 0;
+    for await (const { key, value } of scan(keys, flags.flag("keys-only"))) {
+      tree.add(key, { keys: 1, bytes: key.length + value.length, historyBytes: 0 });
+      onProgress(++done, keys.count);
+    }
+    return { revision: keys.revision };
+  }
+  const inUseBytes = await client.maintenance.status({ timeoutMs }).then(
+    ({ dbSizeInUse }) => dbSizeInUse,
+    () => Infinity,
+  );
+  const { coverage } = await surveyKeys(
+    clientSource(client, { timeoutMs, serializable: false }),
+    {
+      ranges: [{ start: prefix, end: endOfPrefix(prefix) }],
+      inUseBytes,
+      isPinned: true,
+      onProgress,
+    },
+    (key, { keys, liveBytes: bytes, historyBytes }) =>
+      tree.add(rawBytes(key), { keys, bytes, historyBytes }),
+  );
+  return { revision: coverage.revision, history: coverage.isExact ? "exact" : "estimated" };
 }
 
 async function printTree(invocation: Invocation, session: Session, shape: TreeShape) {
   const { flags, io } = invocation;
   const isJson = wantsJson(flags);
-  const revision = boundedFlag(flags, "rev", 0);
-  const { kv } = await session.client();
-  const keys = await pinKeys({ kv, prefix: shape.prefix, revision, timeoutMs: session.timeoutMs });
   const tree = new KeyTree(shape);
   const progress = new ProgressBar(io);
-  try {
-    for await (const { key, value } of scan(keys, flags.flag("keys-only"))) {
-      tree.add(key, value.length);
-      progress.show("reading keys", tree.root.keys, keys.count);
-    }
-  } finally {
-    progress.end();
-  }
-  const [{ root }, isHex] = [tree, flags.flag("hex")];
-  if (isJson) io.out(`${JSON.stringify({ revision: keys.revision, ...jsonOf(root) })}\n`);
+  const reading = await readKeys(invocation, session, tree, (done, total) =>
+    progress.show("reading keys", done, total),
+  ).finally(() => progress.end());
+  const [root, isHex] = [tree.finish(), flags.flag("hex")];
+  if (isJson) io.out(`${JSON.stringify({ ...reading, ...jsonOf(root, reading) })}\n`);
   else {
-    io.out("     KEYS     SIZE  PATH\n");
-    io.out(row(root, root.name === "" ? "(all keys)" : word(root.name, isHex)));
-    for (const line of rowsBelow(root, "", isHex)) io.out(line);
+    io.out(`     KEYS     SIZE${reading.history ? "  HISTORY" : ""}  PATH\n`);
+    io.out(row(root, root.name === "" ? "(all keys)" : word(root.name, isHex), reading));
+    for (const [totals, path] of rowsBelow(root, "", isHex)) io.out(row(totals, path, reading));
+    if (reading.history === "estimated") io.out("The history is estimated from samples.\n");
   }
   return Exit.ok;
 }
@@ -85,7 +129,7 @@ function runTree(invocation: Invocation): Promise<number> {
 export const TREE: Command = {
   name: "tree",
   args: "[prefix]",
-  summary: "Shows keys as a tree, with counts and sizes",
+  summary: "Shows keys as a tree, with counts, sizes and history, largest first",
   group: "Key-value commands",
   flags: [
     { name: "depth", type: "int", fallback: "3", usage: "levels to show" },

@@ -70,7 +70,7 @@ export interface Line {
 
 /** Fills `height` lines with panels. Short panels leave their space to long ones. */
 export function panelLines(panels: readonly Panel[], width: number, height: number): Line[] {
-  const perBand = width >= TWO_COLUMNS_MIN ? 2 : 1;
+  const perBand = width >= TWO_COLUMNS_MIN && panels.length > 1 ? 2 : 1;
   const bands = [...Map.groupBy(panels, (_, at) => Math.floor(at / perBand)).values()];
   const wanted = bands.map((band) => Math.max(1, ...band.map(({ rows }) => rows.length)));
   const total = (rowsMax: number): number =>

@@ -1,6 +1,9 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
 import * as insight from "../../../client/insight.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { clientSource } from "../../../programs/doctor/node/client-source.ts";
+import { LiveWrites, type WritesReport } from "../../../programs/doctor/space/live-writes.ts";
+import { ALL_KEYS } from "../../../programs/doctor/space/source.ts";
 import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
 
 /** The time limit of one request. A member that is down must not freeze the screen for long. */
@@ -9,6 +12,8 @@ const TIMEOUT_MS = 2000;
 const SIZES_EVERY_MS = 60_000;
 /** Levels to descend while one prefix holds nearly everything, as /registry/ does in Kubernetes. */
 const DESCENTS_MAX = 3;
+
+const RUNS_ETCD = "etcd members do not provide it";
 
 /** One member at one moment. */
 export interface MemberView {
@@ -25,6 +30,8 @@ export interface ClusterView {
   readonly members: readonly MemberView[];
   /** The last measurement, or why there is none. */
   readonly sizes: insight.SizesResponse | string;
+  /** The cluster's writes, or why they cannot be watched. Null if no member runs etcd. */
+  readonly writes: WritesReport | string | null;
 }
 
 /** Asks every member for its state. It keeps working while the cluster has no quorum. */
@@ -33,6 +40,7 @@ export class Poller {
   readonly #clients = new Map<string, Client>();
   /** The given endpoints by member id. They may work where the advertised URLs do not. */
   readonly #given = new Map<bigint, string>();
+  readonly #writes = new LiveWrites();
   #members: readonly { id: bigint; name: string; clientURLs: readonly string[] }[] = [];
   #sizes: ClusterView["sizes"] = "measuring";
   #measuring: Promise<void> = Promise.resolve();
@@ -47,7 +55,7 @@ export class Poller {
     await this.#listMembers();
     const members = await Promise.all(
       this.#members.map(({ id, name, clientURLs }) =>
-        this.#ask(name || id.toString(16), this.#given.get(id) ?? clientURLs[0] ?? ""),
+        this.#ask(id, name || id.toString(16), this.#given.get(id) ?? clientURLs[0] ?? ""),
       ),
     );
     const source = members.find(({ activity }) => typeof activity !== "string");
@@ -55,7 +63,25 @@ export class Poller {
       this.#measuredMs = nowMs;
       this.#measuring = this.#measure(this.#clients.get(source.endpoint)!);
     }
-    return { members: members.sort((a, b) => a.name.localeCompare(b.name)), sizes: this.#sizes };
+    members.sort((a, b) => a.name.localeCompare(b.name));
+    return { members, sizes: this.#sizes, writes: this.#watchWrites(members) };
+  }
+
+  #watchWrites(members: readonly MemberView[]): ClusterView["writes"] {
+    const member = members.find(
+      ({ activity, status }) =>
+        activity === RUNS_ETCD && typeof status !== "string" && !status.isLearner && status.leader,
+    );
+    if (member === undefined) return null;
+    const options = { timeoutMs: TIMEOUT_MS, serializable: true };
+    try {
+      return this.#writes.report(
+        clientSource(this.#clients.get(member.endpoint)!, options),
+        ALL_KEYS,
+      );
+    } catch (error) {
+      return reason(error);
+    }
   }
 
   /** Resolves when no measurement of sizes is in flight. */
@@ -88,13 +114,17 @@ export class Poller {
     return client;
   }
 
-  async #ask(name: string, endpoint: string): Promise<MemberView> {
+  async #ask(id: bigint, name: string, endpoint: string): Promise<MemberView> {
     if (endpoint === "") return { name, endpoint, status: "not started", activity: "" };
     const client = await this.#client(endpoint);
     const [status, activity] = await Promise.all([
       client.maintenance.status({ timeoutMs: TIMEOUT_MS }).catch(reason),
       insight.activity(client, { timeoutMs: TIMEOUT_MS }).catch(reason),
     ]);
+    // A URL such as `localhost` can lead to another member.
+    if (typeof status !== "string" && status.header.memberId !== id) {
+      return { name, endpoint, status: "another member answers", activity: "" };
+    }
     return { name, endpoint, status, activity };
   }
 
@@ -120,7 +150,7 @@ export class Poller {
 /** A short text for a failed call. Rethrows anything else. */
 function reason(error: unknown): string {
   if (!(error instanceof EtcdError)) throw error;
-  if (isUnknownMethod(error)) return "etcd members do not provide it";
+  if (isUnknownMethod(error)) return RUNS_ETCD;
   if (error.grpcCode === GrpcCode.unimplemented) return "a sharded cluster does not provide it";
   if (error.code === "PermissionDenied") return "it needs the root role; use --user";
   if (error.grpcCode === GrpcCode.deadlineExceeded) return "no answer";

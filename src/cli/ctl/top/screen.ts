@@ -5,6 +5,8 @@ import { bytesToKeyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
 import type { ActivityResponse } from "../../../client/insight.ts";
+import { fromByteString } from "../../../base/go/go-text.ts";
+import type { WritesReport } from "../../../programs/doctor/space/live-writes.ts";
 import { fit, type Line, type Panel, panelLines, printable, tableLines } from "./layout.ts";
 import type { ClusterView, MemberView } from "./poller.ts";
 
@@ -47,14 +49,38 @@ export function screenLines(view: ClusterView, columns: number, rows: number): L
   const reports = view.members.flatMap(({ activity }) =>
     typeof activity === "string" ? [] : activity,
   );
-  if (reports.length > 0) {
-    lines.push(...panelLines(insightPanels(view, reports), columns, rows - lines.length));
+  const panels = [
+    ...(view.writes === null ? [] : [writesPanel(view.writes)]),
+    ...(reports.length === 0 ? [] : insightPanels(view, reports)),
+  ];
+  if (panels.length > 0) {
+    lines.push(...panelLines(panels, columns, rows - lines.length));
   } else {
     const answering = view.members.find(({ status }) => typeof status !== "string");
     const why = typeof answering?.activity === "string" ? answering.activity : "no member answers";
     lines.push({ text: "" }, { text: fit(printable(`No insight: ${why}.`), columns) });
   }
   return lines.slice(0, rows);
+}
+
+/** True if every member answers, knows a leader, and has neither an alarm nor a refusal. */
+export function isWell({ members }: Pick<ClusterView, "members">): boolean {
+  return members.every(
+    ({ status }) =>
+      typeof status !== "string" && status.leader !== 0n && status.errors.length === 0,
+  );
+}
+
+function writesPanel(report: WritesReport | string): Panel {
+  const headings = ["BUSIEST WRITERS", "WRITES/S", "BYTES/S", "FIELD MANAGER"];
+  if (typeof report === "string") return { headings, rows: [], whenEmpty: report };
+  const rows = report.writers.map(({ name, isPrefix, manager, writes, bytes }) => [
+    fromByteString(name) + (isPrefix ? "*" : ""),
+    rateText((1000 * writes) / report.windowMs),
+    humanBytes(Math.round((1000 * bytes) / report.windowMs)),
+    manager,
+  ]);
+  return { headings, rows, whenEmpty: "no writes" };
 }
 
 /** An alarm appears in a status as `memberID:123 alarm:NOSPACE`. */

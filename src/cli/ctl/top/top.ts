@@ -5,7 +5,7 @@ import { withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { Line } from "./layout.ts";
 import { type ClusterView, Poller } from "./poller.ts";
-import { screenLines } from "./screen.ts";
+import { isWell, screenLines } from "./screen.ts";
 
 /** Faster refreshes would load the members, and nobody could read them. */
 const INTERVAL_MS_MIN = 100;
@@ -28,13 +28,15 @@ function frame(lines: readonly Line[]): string {
   return `\u001b[H${texts.map((text) => `\u001b[2K${text}\r\n`).join("")}\u001b[Jq quits`;
 }
 
-async function printOnce(io: Io, poller: Poller, intervalMs: number): Promise<void> {
+async function printOnce(io: Io, poller: Poller, intervalMs: number): Promise<Exit> {
   // The first poll starts the members' sampling, and the second one reads it.
   await Promise.all([io.sleep(intervalMs), poller.measured()]);
-  const lines = screenLines(await poller.poll(io.nowMs()), PRINTED.columns, PRINTED.rows);
+  const view = await poller.poll(io.nowMs());
+  const lines = screenLines(view, PRINTED.columns, PRINTED.rows);
   for (const { text, style } of lines) {
     io.out(toByteString(`${style === "heading" ? "\n" : ""}${text.trimEnd()}\n`));
   }
+  return isWell(view) ? Exit.ok : Exit.error;
 }
 
 async function refresh(io: Io, poller: Poller, first: ClusterView, intervalMs: number) {
@@ -87,8 +89,8 @@ function runTop(invocation: Invocation): Promise<number> {
       const poller = new Poller(session);
       const first = await poller.poll(io.nowMs());
       isShowing = true;
-      if (flags.flag("once") || !process.stdout.isTTY) await printOnce(io, poller, intervalMs);
-      else await refresh(io, poller, first, intervalMs);
+      if (flags.flag("once") || !process.stdout.isTTY) return printOnce(io, poller, intervalMs);
+      await refresh(io, poller, first, intervalMs);
       return Exit.ok;
     }),
   );
@@ -101,7 +103,12 @@ export const TOP: Command = {
   group: "Cluster maintenance commands",
   flags: [
     { name: "interval", type: "duration", fallback: "2s", usage: "time between refreshes" },
-    { name: "once", type: "bool", fallback: "false", usage: "print one screen, as in a pipe" },
+    {
+      name: "once",
+      type: "bool",
+      fallback: "false",
+      usage: "print one screen, as in a pipe; exit with 1 if a member is down or has an error",
+    },
   ],
   run: runTop,
 };

@@ -1,0 +1,129 @@
+/** The facts and the keys for `src/programs/doctor`, which the console shares with skeinctl. */
+import { type Metrics, parseMetrics } from "../../../src/base/metrics/scrape.ts";
+import type { ConnectionFlags } from "../../../src/programs/doctor/commands.ts";
+import { type ExaminedMember, type Facts, spareOf } from "../../../src/programs/doctor/facts.ts";
+import type { Source, Version } from "../../../src/programs/doctor/space/source.ts";
+import { memberIdOf, type Vitals, vitalsOf } from "../../../src/programs/doctor/vitals.ts";
+import { hexId, t } from "../lib/i18n.ts";
+import { memberName, type MemberStatus, memberStatuses, status } from "./cluster.ts";
+import { call, consoleRoute } from "./gateway.ts";
+import { type WireKv, wireRange } from "./kv.ts";
+import { isSkeinctl } from "./server.ts";
+import { shardStatus } from "./shards.ts";
+import { watch } from "./watch.ts";
+
+/** The time between the two looks at the members, as in skeinctl. */
+const SAMPLE_MS = 1000;
+const METRICS_TIMEOUT_MS = 5000;
+
+export interface Examined {
+  readonly facts: Facts;
+  readonly connection: ConnectionFlags;
+}
+
+function versionOf(wire: WireKv): Version {
+  const key = atob(wire.key);
+  return {
+    key,
+    bytes: key.length + atob(wire.value ?? "").length,
+    createRevision: Number(wire.create_revision ?? 0),
+    modRevision: Number(wire.mod_revision ?? 0),
+    version: Number(wire.version ?? 0),
+  };
+}
+
+export const SOURCE: Source = {
+  async range(keys, revision, limit) {
+    const request = { revision, limit, count_only: limit === 0, serializable: true };
+    type Result = { kvs?: WireKv[]; count?: string };
+    const result = await call<Result>("kv/range", { ...wireRange(keys), ...request });
+    const versions = (result.kvs ?? []).map(versionOf);
+    return { versions, count: Number(result.count ?? 0), revision: Number(result.header.revision) };
+  },
+  watch: (keys, revision, signal, onChanges) =>
+    watch([keys], new Map([[keys.start, revision]]), signal, (events) => {
+      const changes = events.map(({ kv }) => ({
+        ...versionOf(kv),
+        value: () => atob(kv.value ?? ""),
+      }));
+      onChanges(changes, changes.at(-1)?.modRevision ?? 0);
+    }),
+  nowMs: () => performance.now(),
+  sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
+};
+
+/** skeinctl examines the cluster as its doctor does, unless only the page has a login. */
+export async function examine(): Promise<Examined> {
+  const { facts, connection } = isSkeinctl.peek()
+    ? await consoleRoute<{ facts: Facts | null; connection: ConnectionFlags }>("facts")
+    : { facts: null, connection: { flags: { endpoints: location.origin }, inEnvironment: [] } };
+  return { facts: facts ?? (await gatewayFacts()), connection };
+}
+
+/** Those of the member that served the page; empty if there are none. */
+async function ownMetrics(): Promise<Metrics> {
+  if (isSkeinctl.peek()) return new Map();
+  const response = fetch("../metrics", { signal: AbortSignal.timeout(METRICS_TIMEOUT_MS) });
+  return parseMetrics(await response.then((each) => each.text()).catch(() => ""));
+}
+
+/** A browser can read neither certificates nor the metrics of other members. */
+async function gatewayFacts(): Promise<Facts> {
+  const [committed, before] = [Number(status.peek()?.raftIndex ?? 0), await ownMetrics()];
+  await SOURCE.sleep(SAMPLE_MS);
+  const [statuses, after, shards] = await Promise.all([
+    memberStatuses(),
+    ownMetrics(),
+    shardStatus(),
+  ]);
+  const members = statuses.map((each) => {
+    const isOwn = hexId(each.member.ID) === memberIdOf(after);
+    return memberOf(each, committed, isOwn ? vitalsOf(before, after) : null);
+  });
+  const spares = shards?.shards.map((each) =>
+    spareOf(each.available?.length ?? 0, each.members.length),
+  );
+  const secure = members.filter(({ endpoint, peerUrls }) =>
+    [endpoint, ...peerUrls].some((url) => url.startsWith("https:")),
+  );
+  return {
+    nowMs: Date.now(),
+    clusterId: hexId(status.peek()?.header.cluster_id ?? "0"),
+    members,
+    listError: "",
+    foreignEndpoints: [],
+    certificates: [],
+    unreadCertificates: secure.map(({ name }) => name),
+    spareReplicas: spares === undefined ? null : Math.min(...spares),
+    // The overview has its own notice for this.
+    federation: null,
+  };
+}
+
+function memberOf(each: MemberStatus, committed: number, vitals: Vitals | null): ExaminedMember {
+  const { member, reachable, status: own } = each;
+  const state = own && {
+    version: own.version,
+    leader: own.leader === undefined ? "" : hexId(own.leader),
+    revision: Number(own.header.revision ?? 0),
+    lagEntries: Math.max(0, committed - Number(own.raftAppliedIndex ?? 0)),
+    errors: own.errors ?? [],
+    fileBytes: Number(own.dbSize ?? 0),
+    inUseBytes: Number(own.dbSizeInUse ?? 0),
+    quotaBytes: Number(own.dbSizeQuota ?? 0),
+  };
+  return {
+    id: hexId(member.ID),
+    name: memberName(member),
+    endpoint: member.clientURLs?.[0] ?? "",
+    peerUrls: member.peerURLs ?? [],
+    isLearner: member.isLearner ?? false,
+    // The page cannot tell a dead member from a frozen one.
+    contact: reachable ? "answers" : "silent",
+    state: state ?? null,
+    error: t("no status"),
+    readError: "",
+    readMs: null,
+    vitals,
+  };
+}

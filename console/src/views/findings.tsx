@@ -1,0 +1,44 @@
+/** The findings of `skeinctl doctor`. */
+import { commandLines, type ConnectionFlags } from "../../../src/programs/doctor/commands.ts";
+import type { Diagnosis } from "../../../src/programs/doctor/diagnosis.ts";
+import { filled, FINDINGS, UNCHECKED, type Values } from "../../../src/programs/doctor/texts.ts";
+import { login } from "../api/gateway.ts";
+import { size, t, type Text, translated } from "../lib/i18n.ts";
+import { Notice } from "../ui/parts.tsx";
+
+/** The overview has notices of its own for these, which appear sooner. */
+const SHOWN_ELSEWHERE = ["refusing", "federation"];
+
+function say(text: Text, values: Values): string {
+  return filled(translated(text), values, size);
+}
+
+export function Findings(props: { diagnosis: Diagnosis; connection: ConnectionFlags }) {
+  const { flags, inEnvironment } = props.connection;
+  const connection = {
+    flags: { ...flags, ...(login.value && { user: login.value.user }) },
+    inEnvironment,
+  };
+  const findings = props.diagnosis.findings.filter(({ id }) => !SHOWN_ELSEWHERE.includes(id));
+  const commands = findings.map(({ steps }) => commandLines(steps, connection).join("\n"));
+  return findings.map(({ id, severity, values }, at) => {
+    const isRepeated = commands.slice(0, at).some((earlier) => earlier.includes(commands[at]!));
+    return (
+      <Notice tone={severity === "critical" ? "bad" : "warn"} title={say(FINDINGS[id][0], values)}>
+        <p>
+          {say(FINDINGS[id][1], values)} {isRepeated && t("Use the commands above.")}
+        </p>
+        {!isRepeated && (
+          <pre class="mono commands" tabIndex={0}>
+            {commands[at]}
+          </pre>
+        )}
+      </Notice>
+    );
+  });
+}
+
+export function NotChecked({ diagnosis }: { diagnosis: Diagnosis }) {
+  const what = diagnosis.unchecked.map(({ id, values }) => say(UNCHECKED[id], values)).join("; ");
+  return what === "" ? null : <small class="muted">{t("Not checked: {what}.", { what })}</small>;
+}

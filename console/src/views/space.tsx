@@ -1,0 +1,216 @@
+/** The picture of the space: what fills the database, and who writes to it. */
+import { signal } from "@preact/signals";
+import { useEffect, useState } from "preact/hooks";
+import {
+  databasesOf,
+  type Facts,
+  quotaShare,
+  storedBytesMax,
+} from "../../../src/programs/doctor/facts.ts";
+import { partsOf } from "../../../src/programs/doctor/space/parts.ts";
+import { ALL_KEYS } from "../../../src/programs/doctor/space/source.ts";
+import { surveySpace } from "../../../src/programs/doctor/space/survey.ts";
+import type { Row, Space } from "../../../src/programs/doctor/space/tally.ts";
+import { totalBytes } from "../../../src/programs/doctor/space/usage.ts";
+import type { Writer } from "../../../src/programs/doctor/space/writers.ts";
+import { readableParts, readableRanges } from "../api/auth.ts";
+import { SOURCE } from "../api/doctor.ts";
+import { escaped } from "../lib/bytes.ts";
+import { number, size, t, timeOfDay } from "../lib/i18n.ts";
+import { link } from "../lib/route.ts";
+import { Card, KeyLink, List, Meter, shortened } from "../ui/parts.tsx";
+
+/** A larger database is read only on request. */
+const AUTOMATIC_BYTES_MAX = 256 * 2 ** 20;
+/** A measurement is out of date once the database has changed by this share and these bytes. */
+const CHANGE = { share: 0.25, bytes: 2 ** 20 } as const;
+/** A visit of the overview measures again if the last measurement is older. */
+const FRESH_MS = 60_000;
+const LABELS = { live: "Live keys", history: "History", other: "Other", free: "Free" } as const;
+
+type Parts = ReturnType<typeof partsOf>;
+
+/** It outlives the view, so that moving between views does not read all keys again. */
+const last = signal<{ result: Space | string; inUseBytes: number; timeMs: number } | null>(null);
+/** The share of the keys that are read; null unless a survey runs. */
+const progress = signal<number | null>(null);
+
+async function survey(inUseBytes: number, stop: AbortSignal): Promise<void> {
+  progress.value = 0;
+  const onProgress = (keys: number, total: number): void => {
+    stop.throwIfAborted();
+    progress.value = keys / Math.max(keys, total);
+  };
+  const result = await readableRanges()
+    .then((allowed) => readableParts(ALL_KEYS, allowed))
+    .then((ranges) => surveySpace(SOURCE, { ranges, inUseBytes, onProgress }))
+    .catch((error: Error) => error.message);
+  if (!stop.aborted) last.value = { result, inUseBytes, timeMs: Date.now() };
+  progress.value = null;
+}
+
+export interface Measurement {
+  /** The space, or why it is unknown. */
+  readonly result: Space | string;
+  readonly measure: () => void;
+}
+
+/** Measures a small database by itself. Leaving the view ends a survey. */
+export function useSpace(facts: Facts | undefined): Measurement {
+  const [visit] = useState(() => ({ stop: new AbortController(), timeMs: Date.now() }));
+  useEffect(() => () => visit.stop.abort(), []);
+  const inUseBytes = facts === undefined ? Infinity : storedBytesMax(facts);
+  const known = last.value;
+  const isCurrent =
+    known !== null &&
+    Math.abs(inUseBytes - known.inUseBytes) <
+      Math.max(CHANGE.bytes, CHANGE.share * known.inUseBytes);
+  const measure = (): void => {
+    if (progress.peek() === null) void survey(inUseBytes, visit.stop.signal);
+  };
+  useEffect(() => {
+    const isDue = !isCurrent || known.timeMs < visit.timeMs - FRESH_MS;
+    if (isDue && inUseBytes <= AUTOMATIC_BYTES_MAX) measure();
+  }, [facts]);
+  return { result: isCurrent ? known.result : t("not measured yet"), measure };
+}
+
+/** The figures always stand beside it, so screen readers skip it. */
+function Bar({ parts, whole }: { parts: Parts; whole: number }) {
+  return (
+    <span class="parts" aria-hidden="true">
+      {Object.entries(parts).map(([part, bytes]) => (
+        <span class={`part-${part}`} style={{ width: `${(100 * bytes) / whole}%` }} />
+      ))}
+    </span>
+  );
+}
+
+function Name({ name, isPrefix }: Pick<Writer, "name" | "isPrefix">) {
+  if (!isPrefix) return <KeyLink name={name} />;
+  return (
+    <a class="mono" href={link("keys", { prefix: escaped(name) })}>
+      {shortened(name)}*
+    </a>
+  );
+}
+
+function Largest(props: { title: string; rows: readonly Row[]; of?: "keys" | "prefixes" }) {
+  const { rows, of } = props;
+  if (rows.length === 0) return null;
+  const figures = [of === "keys" ? t("Versions") : t("Keys"), t("Live keys"), t("History")];
+  return (
+    <Card title={props.title}>
+      <List items={rows} head={[t("Name"), ...figures.map((text) => `>${text}`)]} empty="">
+        {({ name, keys, oldVersions, liveBytes: live, historyBytes: history }) => (
+          <>
+            <td class="ranked" title={shortened(name)}>
+              {of ? <Name name={name} isPrefix={of === "prefixes"} /> : shortened(name)}
+              <Bar parts={{ live, history }} whole={totalBytes(rows[0]!)} />
+            </td>
+            <td class="right">{number(of === "keys" ? keys + oldVersions : keys)}</td>
+            <td class="right nowrap">{size(live)}</td>
+            <td class="right nowrap">{size(history)}</td>
+          </>
+        )}
+      </List>
+    </Card>
+  );
+}
+
+/** Shows rates if the writes are those of `seconds`, and otherwise counts. */
+export function BusiestWriters(props: {
+  writers: readonly Writer[];
+  writes: number;
+  seconds?: number;
+}) {
+  const { writes: all, seconds } = props;
+  const figures = seconds ? [t("Writes/s"), t("Bytes/s")] : [t("Writes"), t("Size")];
+  const scope = <small class="muted">{t("last {all|write|writes}", { all })}</small>;
+  return (
+    <Card title={t("Busiest writers")} tools={scope}>
+      <List
+        items={props.writers}
+        head={[t("Key"), ...figures.map((text) => `>${text}`)]}
+        empty={t("No writes")}
+      >
+        {({ name, isPrefix, manager, writes, bytes }) => (
+          <>
+            <td class="ranked" title={shortened(name)}>
+              {manager && <strong class="line">{manager}</strong>}
+              <Name name={name} isPrefix={isPrefix} />
+              <Meter fraction={writes / all} />
+            </td>
+            <td class="right">{number(writes / (seconds ?? 1))}</td>
+            <td class="right nowrap">{size(bytes / (seconds ?? 1))}</td>
+          </>
+        )}
+      </List>
+    </Card>
+  );
+}
+
+function MeasureButton({ measure }: Pick<Measurement, "measure">) {
+  const share = progress.value;
+  return (
+    <button disabled={share !== null} onClick={measure}>
+      {share === null
+        ? t("Measure")
+        : t("Reading keys: {percent}%", { percent: Math.floor(100 * share) })}
+    </button>
+  );
+}
+
+function coverageText({ coverage }: Space): string {
+  const kept = coverage.revision - coverage.oldestRevision;
+  const values = { time: timeOfDay(last.value!.timeMs), kept, read: coverage.readRevisions };
+  return coverage.isExact
+    ? t("Measured at {time}, from all {kept} revisions.", values)
+    : t(
+        "Measured at {time}. History before the last {read} of {kept} revisions is estimated.",
+        values,
+      );
+}
+
+export function SpacePicture({ facts, result, measure }: Measurement & { facts: Facts }) {
+  const [database] = databasesOf(facts);
+  if (database === undefined) return null;
+  const space = typeof result === "string" ? null : result;
+  const parts = partsOf(database, space, facts.spareReplicas !== null);
+  const { name, fileBytes, quotaBytes } = database;
+  const quota = { percent: Math.round(100 * quotaShare(database)), quota: size(quotaBytes) };
+  const tools = (
+    <>
+      {quotaBytes > 0 && (
+        <span class="muted">{t("{percent}% of the quota of {quota}", quota)}</span>
+      )}
+      <MeasureButton measure={measure} />
+    </>
+  );
+  return (
+    <div class="space insight stack">
+      <Card title={t("Space: {size} on {name}", { size: size(fileBytes), name })} tools={tools}>
+        <Bar parts={parts} whole={Object.values(parts).reduce((a, b) => a + b)} />
+        <div class="legend">
+          {(Object.entries(parts) as [keyof Parts, number][]).map(([part, bytes]) => (
+            <span>
+              <i class={`part-${part}`} />
+              {t(part === "other" && !space ? "In use" : LABELS[part])}{" "}
+              <strong>{size(bytes)}</strong>
+            </span>
+          ))}
+          <small class="muted">{space && coverageText(space)}</small>
+        </div>
+      </Card>
+      {space && space.keys.length > 0 && (
+        <div class="grid">
+          <Largest title={t("Largest keys")} rows={space.keys} of="keys" />
+          <BusiestWriters writers={space.writers} writes={space.writes} />
+          <Largest title={t("Largest resources")} rows={space.resources} />
+          <Largest title={t("Largest namespaces")} rows={space.namespaces} />
+          <Largest title={t("Largest prefixes")} rows={space.prefixes} of="prefixes" />
+        </div>
+      )}
+    </div>
+  );
+}

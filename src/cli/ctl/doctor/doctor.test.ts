@@ -1,0 +1,116 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { diagnose } from "../../../programs/doctor/diagnosis.ts";
+import { databasesOf, type Facts } from "../../../programs/doctor/facts.ts";
+import { factsOf, MB, spaceOf } from "../../../programs/doctor/testing/facts.ts";
+import { FlagSet } from "../../common/flags.ts";
+import { applyEnvironment } from "../command/environment.ts";
+import { GLOBAL_FLAGS } from "../command/global-flags.ts";
+import type { Io } from "../io.ts";
+import { ctl } from "../testing/ctl.ts";
+import { snapshotFile } from "../testing/snapshot-file.ts";
+import { connectionFlags } from "./connection.ts";
+import { EXIT_CODES, type Report, reportOf } from "./report.ts";
+import { screenText } from "./screen.ts";
+
+function report(facts: Facts, space = spaceOf()): Report {
+  const examination = {
+    diagnosis: diagnose(facts, space),
+    facts,
+    database: databasesOf(facts)[0],
+    space,
+  };
+  return reportOf(examination, { flags: {}, inEnvironment: [] });
+}
+
+test("commands repeat the connection, without secrets and what the shell already has", () => {
+  const cases: [string, object, Io["env"]?][] = [
+    ["--endpoints=a,b --cacert=c -w json", { endpoints: "a,b", cacert: "c" }],
+    ["--user=ann:se:cret", { user: "ann" }],
+    ["--user=a:n --password=secret", { user: "a:n" }],
+    ["--auth-jwt-token=secret --insecure-transport=false", { "insecure-transport": "false" }],
+    ["--key=k", { key: "k" }, { ETCDCTL_USER: "ann:secret" }],
+  ];
+  for (const [line, expected, env = {}] of cases) {
+    const [flags, io] = [new FlagSet(GLOBAL_FLAGS), { env } as Io];
+    flags.parse(line.split(" "));
+    applyEnvironment(flags, io);
+    assert.deepEqual(connectionFlags({ args: [], flags, io }, "same").flags, expected);
+    const all = { ...expected, ...("ETCDCTL_USER" in env && { user: "ann" }) };
+    assert.deepEqual(connectionFlags({ args: [], flags, io }, "another").flags, all);
+  }
+});
+
+test("the exit code is that of the worst finding, and not 0 if the members are unknown", () => {
+  const clusters = [[{}], [{}, {}], [{}, { readError: "x" }], [{ state: null }]].map((each) =>
+    factsOf(each),
+  );
+  clusters.push(factsOf([{}], { listError: "x" }));
+  assert.deepEqual(
+    clusters.map((each) => EXIT_CODES[report(each).status]),
+    [0, 1, 2, 3, 3],
+  );
+});
+
+test("the screen has each command once, and keys cannot control the terminal", () => {
+  const facts = factsOf([
+    { state: { fileBytes: 920 * MB, inUseBytes: 800 * MB } },
+    {},
+    { vitals: null },
+  ]);
+  const usage = { liveBytes: 100 * MB, oldVersions: 6, historyBytes: 600 * MB };
+  const space = spaceOf(usage, { isExact: false }, "/registry/pods/shop/\x1b[2J");
+  const text = screenText(report(facts, space), { columns: 80, rows: 4, hasColour: false });
+  assert.equal(
+    text,
+    `Cluster c1 · 3.6.1 · revision 900
+3 of 3 members answer · a leads · it can take 1 failure
+
+CRITICAL  The database of a has 92% of its quota: 920 MB of 1.0 GB
+          Writes stop at the quota. Discard the history, and shrink the files.
+          skeinctl compaction 900 --physical --command-timeout=10m
+          skeinctl defrag --cluster --command-timeout=10m
+WARNING   No recent compaction: 899 revisions keep 600 MB of history
+          Discard the history. Unless Kubernetes compacts, set
+          --auto-compaction-retention=1h. Use the commands above.
+
+SPACE     920 MB on a, 92% of the quota of 1.0 GB
+          ████████▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▒▒▒▒▒▒▒▒░░░░░░░░░
+          █ live 100 MB   ▓ history 600 MB   ▒ other 100 MB   ░ free 120 MB
+
+LARGEST RESOURCES                           KEYS     LIVE  HISTORY
+pods                                           1   100 MB   600 MB  ██▓▓▓▓▓▓▓▓▓▓
+
+LARGEST NAMESPACES                          KEYS     LIVE  HISTORY
+shop                                           1   100 MB   600 MB  ██▓▓▓▓▓▓▓▓▓▓
+
+LARGEST KEYS                            VERSIONS     LIVE  HISTORY
+/registry/pods/shop/\\x1b[2J                    7   100 MB   600 MB  ██▓▓▓▓▓▓▓▓▓▓
+
+BUSIEST WRITERS (last 1 write)            WRITES    BYTES
+/registry/pods/shop/\\x1b[2J                    1     10 B
+
+Read 1 live key and 10 B of history: the last 64 of 899 revisions, and samples.
+Older history is estimated from the keys' version numbers.
+Not checked: disk and peer latency of c: no metrics (see skeinctl doctor
+--metrics-urls).
+`,
+  );
+});
+
+test("a file is measured exactly, with its deleted keys", async (t) => {
+  const file = snapshotFile(t, ["a", "1"], ["b", "123456789"], ["a", "123"], ["b", null]);
+  const { code, out } = await ctl(["--snapshot", file, "doctor", "-w", "json"]);
+  const { keys, writes } = (JSON.parse(out) as Report).space!;
+  assert.deepEqual(keys, [
+    { name: "b", keys: 0, liveBytes: 0, oldVersions: 2, historyBytes: 11 },
+    { name: "a", keys: 1, liveBytes: 4, oldVersions: 1, historyBytes: 2 },
+  ]);
+  assert.deepEqual([code, writes], [0, 4]);
+  assert.match(
+    (await ctl(["doctor", "--snapshot", file])).out,
+    /HEALTHY[^]*\nb \(deleted\)[^]*all 4 rev/,
+  );
+  assert.match((await ctl(["tree", "--snapshot", file])).out, / 1 +4 B +2 B .* a\n/);
+  assert.equal((await ctl(["doctor", "--snapshot", `${file}.missing`])).code, 3);
+});

@@ -1,0 +1,260 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { commandLines } from "./commands.ts";
+import { diagnose, diagnoseFile, type Diagnosis } from "./diagnosis.ts";
+import {
+  type CertificateFacts,
+  type Facts,
+  failuresTolerated,
+  memberToSurvey,
+  storedBytesMax,
+} from "./facts.ts";
+import type { Space } from "./space/tally.ts";
+import { factsOf, latency, MB, NOW_MS, type Patch, spaceOf } from "./testing/facts.ts";
+import { filled, FINDINGS } from "./texts.ts";
+
+const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000];
+const GONE: Patch = { contact: "unreachable", state: null, vitals: null };
+const FROZEN: Patch = { ...GONE, contact: "silent" };
+const MISSES_C: Patch = { vitals: { peers: { b: latency() } } };
+const NO_METRICS: Patch = { vitals: null };
+const LEADERLESS: Patch = { state: { leader: "" }, vitals: { peers: {} }, readError: "timeout" };
+const SLOW: Patch = { vitals: { walSync: latency([9, 99, 120]) } };
+const errors = (...texts: string[]): Patch => ({ state: { errors: texts }, readError: "refused" });
+const CORRUPT_C = errors("memberID:12 alarm:CORRUPT ");
+const third = (patch: Patch): Facts => factsOf([{}, {}, patch]);
+
+function sized(fileMb: number, inUseMb = fileMb, quotaMb = 1000, alarms: string[] = []): Facts {
+  const [fileBytes, inUseBytes, quotaBytes] = [fileMb * MB, inUseMb * MB, quotaMb * MB];
+  return factsOf([{ state: { fileBytes, inUseBytes, quotaBytes, errors: alarms } }]);
+}
+
+function expiring(leftMs: number, more: Partial<CertificateFacts> = {}): Facts {
+  const one = { subject: "s", place: "a:1", isFile: false, expiresAtMs: NOW_MS + leftMs };
+  return factsOf([{}], { certificates: [{ use: "server", ...one, ...more }] });
+}
+
+/** `!` marks a critical finding, and `?` what was not checked. */
+function summary({ findings, unchecked }: Diagnosis): string {
+  const found = findings.map(({ id, severity }) => (severity === "critical" ? `!${id}` : id));
+  return [...found, ...unchecked.map(({ id }) => `?${id}`)].join(" ");
+}
+
+function table(rule: string, rows: [string, Facts, (Space | string)?][], show = summary): void {
+  test(rule, () => {
+    const results = rows.map(([, facts, space]) => show(diagnose(facts, space ?? spaceOf())));
+    assert.deepEqual(
+      results,
+      rows.map(([expected]) => expected),
+    );
+  });
+}
+
+table("a member is down only if the cluster misses it too", [
+  ["", factsOf()],
+  ["", factsOf([{}])],
+  ["?status", third(GONE)],
+  ["?status", factsOf([GONE, {}, {}])],
+  ["?status", third({ state: null })],
+  ["!member-down", factsOf([MISSES_C, {}, GONE])],
+  ["member-down", factsOf([MISSES_C, {}, GONE, {}, {}])],
+  ["member-down two-voters", factsOf([MISSES_C, {}, { ...GONE, isLearner: true }])],
+  ["!member-silent", third(FROZEN)],
+  ["!member-silent", factsOf([MISSES_C, {}, FROZEN])],
+  ["!member-silent ?metrics", factsOf([NO_METRICS, NO_METRICS, GONE])],
+  ["!member-silent ?members", factsOf([MISSES_C, {}, GONE], { listError: "x" })],
+  ["!member-unstarted", factsOf([MISSES_C, {}, { ...GONE, endpoint: "" }])],
+  ["!no-answer ?space", factsOf([GONE, FROZEN]), "none"],
+  ["!no-quorum !member-silent !member-silent", factsOf([LEADERLESS, GONE, GONE])],
+  ["!no-quorum ?status", factsOf([{ state: null, vitals: { hasLeader: false } }])],
+]);
+
+table("a running member must serve, keep up, and match the others", [
+  ["!member-stuck", third({ state: { leader: "" } })],
+  ["!member-stuck", third({ readError: "timeout" })],
+  ["", third({ state: { lagEntries: 99 } })],
+  ["member-lagging", third({ state: { lagEntries: 100 } })],
+  ["!refusing", factsOf([errors("DISK_HUNG: x"), errors("DISK_HUNG: x"), {}])],
+  ["!corrupt", third(CORRUPT_C)],
+  ["!corrupt", third(errors("alarm:CORRUPT"))],
+  ["mixed-versions", third({ state: { version: "3.6.2" } })],
+  ["mixed-versions", third({ vitals: { isSkein: true } })],
+  ["?metrics", third(NO_METRICS)],
+  ["two-voters", factsOf([{}, {}])],
+  ["?members", factsOf([{}, {}], { listError: "x" })],
+  ["!other-cluster", factsOf([{}], { foreignEndpoints: ["x:1"] })],
+  ["", factsOf([{}], { federation: { isServing: true, problem: "" } })],
+  ["federation", factsOf([{}], { federation: { isServing: true, problem: "x" } })],
+  ["!federation", factsOf([{}], { federation: { isServing: false, problem: "" } })],
+]);
+
+const link = (readMs: number, peerMs: number) =>
+  factsOf([{ readMs, vitals: { peers: { b: latency([4, 99]) } } }, { readMs: peerMs }, {}]);
+const syncs = (...lists: number[][]) => third({ vitals: { walSync: latency(...lists) } });
+table("latency needs enough observations, and the present outweighs the past", [
+  ["", syncs([4, 20])],
+  ["", syncs([3, 999])],
+  ["slow-disk", syncs([4, 21], [9999, 1])],
+  ["", syncs([], [500, 1, 200])],
+  ["", syncs([], [499, 1, 999])],
+  ["slow-disk", syncs([19, 1], [500, 1, 201])],
+  ["", syncs([20, 1], [500, 99, 999])],
+  ["", third({ vitals: { commit: latency([4, 100]) } })],
+  ["slow-disk", third({ vitals: { commit: latency([4, 101]) } })],
+  ["", third({ vitals: { peers: { a: latency([4, 50]) } } })],
+  ["", link(50, 50)],
+  ["slow-peer", link(50, 51)],
+  ["slow-peer", link(51, 50)],
+  ["slow-peer", third({ vitals: { peers: { a: latency([4, 51]), b: latency([4, 51]) } } })],
+]);
+
+table("a certificate is a warning for a month, and critical for a week", [
+  ["", expiring(30 * DAY_MS + 1)],
+  ["certificate-expiring", expiring(30 * DAY_MS)],
+  ["certificate-expiring", expiring(7 * DAY_MS + 1)],
+  ["!certificate-expiring", expiring(7 * DAY_MS)],
+  ["!certificate-expiring", expiring(0)],
+  ["!certificate-expired two-voters", { ...expiring(-1), members: factsOf([{}, {}]).members }],
+  ["?certificates", factsOf([{}], { unreadCertificates: ["a:2"] })],
+]);
+
+table("the fullest member decides about the quota, and any member about free space", [
+  ["", sized(799)],
+  ["quota", sized(800)],
+  ["quota", sized(899)],
+  ["!quota", sized(900)],
+  ["", sized(900, 900, -1)],
+  ["?quota", sized(900, 900, 0)],
+  ["!quota", third({ state: { quotaBytes: 0 }, vitals: { quotaBytes: MB } })],
+  ["!no-space", sized(1, 1, 1000, ["memberID:10 alarm:NOSPACE "])],
+  ["quota-live quota", sized(800), spaceOf({ liveBytes: 600 * MB })],
+  ["quota", sized(800), spaceOf({ liveBytes: 600 * MB, historyBytes: MB })],
+  ["quota ?some-keys", sized(800), spaceOf({ liveBytes: MB }, { hasAllKeys: false })],
+  ["fragmentation", sized(100, 50)],
+  ["fragmentation", third({ state: { fileBytes: 51 * MB } })],
+  ["", sized(101, 51)],
+  ["", sized(50, 1)],
+  ["", sized(50, 1, -1)],
+  ["fragmentation", sized(11, 1, 40)],
+  ["", sized(11, 1, 41)],
+]);
+
+const compacted = (agoMs: number) => third({ vitals: { compactedAtMs: NOW_MS - agoMs } });
+const HISTORY = { liveBytes: 50 * MB, historyBytes: 50 * MB };
+const SAMPLED = spaceOf({ liveBytes: 30 * MB - 100, oldVersions: 1 }, { isExact: false });
+table("history counts if it outweighs the live keys, also if no key explains it", [
+  ["no-compaction", factsOf(), spaceOf(HISTORY)],
+  ["", factsOf(), spaceOf({ ...HISTORY, liveBytes: 51 * MB })],
+  ["", factsOf(), spaceOf({ historyBytes: 49 * MB })],
+  ["no-compaction", factsOf(), spaceOf({ oldVersions: 100_000 })],
+  ["", factsOf(), spaceOf({ oldVersions: 99_999 })],
+  ["", compacted(0), spaceOf({ oldVersions: 100_000 }, { oldestRevision: 2 })],
+  ["fast-history", factsOf(), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["fast-history", compacted(2 * HOUR_MS), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["no-compaction", compacted(2 * HOUR_MS + 1), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["", sized(90), SAMPLED],
+  ["no-compaction ?deleted-keys", sized(91), SAMPLED],
+  ["", { ...sized(91), spareReplicas: 0 }, SAMPLED],
+  ["?some-keys", sized(91), spaceOf({}, { isExact: false, hasAllKeys: false })],
+]);
+
+/** The commands of the worst finding, with `@` for `--endpoints=`. */
+function commands({ findings }: Diagnosis): string {
+  const lines = commandLines(findings[0]!.steps, { flags: {}, inEnvironment: [] }).join("; ");
+  return lines.replace(/skeinctl | --command-timeout=10m|:1/g, "").replaceAll("--endpoints=", "@");
+}
+
+const KUBEADM = { use: "client", isFile: true, place: "/etc/kubernetes/pki/c" } as const;
+const ADD_C = "member remove c @a; member add c --peer-urls=http://c:2";
+table(
+  "commands go to members that can take them, and remove only what a majority rejects",
+  [
+    [`${ADD_C} @a`, factsOf([MISSES_C, {}, GONE])],
+    [`${ADD_C} --learner @a`, factsOf([MISSES_C, {}, { ...GONE, isLearner: true }])],
+    ["endpoint health @c", third(FROZEN)],
+    ["endpoint health @a,b,c", factsOf([LEADERLESS, GONE, GONE])],
+    ["endpoint status @a,b", factsOf([{}, { state: { lagEntries: 100 } }, GONE])],
+    ["endpoint hashkv @a,b,c; member remove c @a,b && alarm disarm @a,b", third(CORRUPT_C)],
+    ["endpoint hashkv @a,b,c", factsOf([{}, { isLearner: true }, CORRUPT_C])],
+    ["endpoint hashkv @a,b,c", factsOf([errors("alarm:CORRUPT"), {}, CORRUPT_C])],
+    ["shard status @c", third(errors("SHARD_NO_LEADER: x"))],
+    ["member promote c @a,b", third({ isLearner: true })],
+    ["member list @a,b", factsOf([{}, {}])],
+    ["move-leader c @a", factsOf([SLOW, SLOW, {}])],
+    ["vmstat 1 5", factsOf([SLOW, SLOW, NO_METRICS])],
+    ["vmstat 1 5", third(SLOW)],
+    [
+      "compaction 900 --physical; defrag --cluster; alarm disarm",
+      sized(1, 1, 9, ["alarm:NOSPACE"]),
+      "x",
+    ],
+    ["compaction 950 --physical; defrag --cluster", sized(900), spaceOf({}, { revision: 950 })],
+    ["defrag --cluster", sized(900), spaceOf({}, { oldestRevision: 900 })],
+    ["openssl s_client -showcerts -connect a", expiring(0)],
+    [`openssl x509 -noout -subject -issuer -enddate -in ${KUBEADM.place}`, expiring(0, KUBEADM)],
+    [
+      "kubeadm certs renew apiserver-etcd-client",
+      expiring(0, { ...KUBEADM, subject: "kube-apiserver-etcd-client" }),
+    ],
+  ],
+  commands,
+);
+
+table(
+  "a title has the figures that decided",
+  [
+    ["The database of a has 92% of its quota: 920 of 1000", sized(920)],
+    ["75% of the database of a is free space: 150", sized(200, 50)],
+    ["No recent compaction: 899 revisions keep 61 of history", sized(91), SAMPLED],
+    [
+      "A round trip from c to b takes 70 ms, and 1% take over 80 ms",
+      third({ vitals: { peers: { a: latency([4, 60]), b: latency([4, 70, 80]) } } }),
+    ],
+    ["The server certificate s of a:1 expires on 2030-01-02", expiring(DAY_MS)],
+    ["Alarm CORRUPT: the data of c differs from that of the others", third(CORRUPT_C)],
+  ],
+  ({ findings: [first] }) =>
+    filled(FINDINGS[first!.id][0], first!.values, (bytes) => `${bytes / MB}`),
+);
+
+test("only working voters count towards the failures that a cluster can take", () => {
+  const healthy = [1, 2, 3, 4, 5].map((length) => factsOf(Array.from({ length }, () => ({}))));
+  assert.deepEqual(healthy.map(failuresTolerated), [0, 0, 1, 1, 2]);
+  const others = [GONE, FROZEN, LEADERLESS, { isLearner: true }].map(third);
+  others.push(
+    factsOf([LEADERLESS]),
+    factsOf(undefined, { spareReplicas: 0 }),
+    factsOf([{}], { listError: "x" }),
+  );
+  assert.deepEqual(others.map(failuresTolerated), [1, 0, 0, 0, 0, 0, null]);
+});
+
+test("keys are read from a follower that is well, and else from the leader", () => {
+  const patches = [{}, FROZEN, LEADERLESS, { isLearner: true }, { state: { lagEntries: 1 } }];
+  assert.equal(patches.map((each) => memberToSurvey(factsOf([{}, each]))!.id).join(""), "baaaa");
+  const clusters = [
+    third({ state: { inUseBytes: 5 } }),
+    factsOf([{}, {}], { spareReplicas: 0 }),
+    factsOf([GONE]),
+  ];
+  assert.deepEqual(clusters.map(storedBytesMax), [MB, 2 * MB, Infinity]);
+});
+
+test("a file's findings lead to no command that changes a cluster", () => {
+  const database = { name: "f", fileBytes: 200 * MB, inUseBytes: 100 * MB, quotaBytes: 0 };
+  const diagnosis = diagnoseFile(database, ["NOSPACE", "CORRUPT"], spaceOf(HISTORY));
+  assert.equal(summary(diagnosis), "!corrupt !no-space no-compaction fragmentation ?file");
+  for (const { steps } of diagnosis.findings) assert.deepEqual(steps, [{ words: ["doctor"] }]);
+  assert.equal(summary(diagnoseFile(database, [], spaceOf())), "fragmentation ?file");
+});
+
+test("a command is quoted, and overrides a variable with a variable", () => {
+  const step = { words: ["it's $(x)\n"], flags: { endpoints: "b", "command-timeout": "1m" } };
+  const connection = {
+    flags: { endpoints: "a", key: "my key" },
+    inEnvironment: ["command-timeout"],
+  };
+  assert.deepEqual(commandLines([step], connection), [
+    "ETCDCTL_COMMAND_TIMEOUT=1m skeinctl 'it'\\''s $(x)?' --endpoints=b --key='my key'",
+  ]);
+});

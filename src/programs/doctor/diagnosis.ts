@@ -1,0 +1,89 @@
+// From facts to findings. skeinctl and the console both call this, and it does no I/O.
+
+import { alarmed, type Database, databasesOf, type Facts, isRunning } from "./facts.ts";
+import { memberFindings } from "./member-rules.ts";
+import { spaceFindings, type Storage, unexplainedBytes } from "./space-rules.ts";
+import type { Space } from "./space/tally.ts";
+import { critical, type Finding, FINDINGS, type Unchecked } from "./texts.ts";
+
+/** The result of an examination. */
+export interface Diagnosis {
+  /** The worst first. */
+  readonly findings: readonly Finding[];
+  readonly unchecked: readonly Unchecked[];
+}
+
+/** By severity, and then in the order of the table of texts. */
+function worstFirst(findings: readonly Finding[]): Finding[] {
+  const ids = Object.keys(FINDINGS);
+  return findings.toSorted(
+    (a, b) => a.severity.localeCompare(b.severity) || ids.indexOf(a.id) - ids.indexOf(b.id),
+  );
+}
+
+/** Judges a cluster. A string in the place of the space says why it was not measured. */
+export function diagnose(facts: Facts, measured: Space | string): Diagnosis {
+  const { members } = facts;
+  const space = typeof measured === "string" ? null : measured;
+  const compactedAtMs = Math.max(...members.map(({ vitals }) => vitals?.compactedAtMs ?? 0));
+  const storage: Storage = {
+    databases: databasesOf(facts),
+    isSharded: facts.spareReplicas !== null,
+    hasAlarm: alarmed(facts, "NOSPACE").length > 0,
+    revision: Math.max(...members.map(({ state }) => state?.revision ?? 0)),
+    compactionAgeMs: compactedAtMs > 0 ? facts.nowMs - compactedAtMs : null,
+    space,
+  };
+  const [findings, unchecked] = [memberFindings(facts), uncheckedOfMembers(facts)];
+  if (typeof measured === "string") unchecked.push({ id: "space", values: { error: measured } });
+  else if (!measured.coverage.hasAllKeys) unchecked.push({ id: "some-keys", values: {} });
+  if (storage.databases.length > 0) {
+    findings.push(...spaceFindings(storage));
+    const bytes = unexplainedBytes(storage);
+    if (bytes > 0) unchecked.push({ id: "deleted-keys", values: { size: { bytes } } });
+  }
+  return { findings: worstFirst(findings), unchecked };
+}
+
+function uncheckedOfMembers(facts: Facts): Unchecked[] {
+  const unchecked: Unchecked[] = [];
+  const note = (id: Unchecked["id"], subjects: readonly { name: string }[], error = ""): void => {
+    const names = subjects.map(({ name }) => name).join(", ");
+    if (names !== "") unchecked.push({ id, values: { names, error } });
+  };
+  const { members, listError } = facts;
+  const stateless = members.filter((each) => each.state === null && isRunning(facts, each));
+  const unmeasured = members.filter(({ contact, vitals }) => contact === "answers" && !vitals);
+  const unlimited = databasesOf(facts).filter(({ quotaBytes }) => quotaBytes === 0);
+  const unread = facts.unreadCertificates.map((name) => ({ name }));
+  if (listError !== "") note("members", members, listError);
+  note("status", stateless, stateless[0]?.error);
+  note("metrics", unmeasured);
+  note("quota", unlimited);
+  note("certificates", unread);
+  return unchecked;
+}
+
+/**
+ * Judges a snapshot file with these alarms. The cluster has moved on since, and the flags may not
+ * lead to it. So the next command is to examine the cluster, and never one that changes it.
+ */
+export function diagnoseFile(
+  database: Database & { readonly name: string },
+  alarms: readonly string[],
+  space: Space,
+): Diagnosis {
+  const findings = spaceFindings({
+    databases: [database],
+    isSharded: false,
+    hasAlarm: alarms.includes("NOSPACE"),
+    revision: space.coverage.revision,
+    compactionAgeMs: null,
+    space,
+  });
+  if (alarms.includes("CORRUPT")) findings.push(critical("corrupt", { name: "a member" }));
+  return {
+    findings: worstFirst(findings).map((each) => ({ ...each, steps: [{ words: ["doctor"] }] })),
+    unchecked: [{ id: "file", values: {} }],
+  };
+}

@@ -1,0 +1,238 @@
+// The findings about members, their disks, their network and their certificates.
+
+import {
+  alarmed,
+  type CertificateFacts,
+  type ExaminedMember,
+  type Facts,
+  failuresTolerated,
+  hasLeader,
+  isHeard,
+  isRunning,
+} from "./facts.ts";
+import { critical, type Finding, type Step, warning } from "./texts.ts";
+import type { Durations, Latency } from "./vitals.ts";
+
+/** A member that pauses for a moment under a light load stays below this. */
+const LAG_ENTRIES_MIN = 100;
+/**
+ * The highest good medians. Those of the disk are a multiple of what etcd recommends, which many
+ * cloud disks miss without harm. That of a round trip is half of the default heartbeat interval.
+ */
+const MEDIAN_MS_MAX = { walSync: 20, commit: 100, peer: 50 } as const;
+/** The 99th percentile may be this many times the highest good median. */
+const P99_FACTOR = 10;
+/** The observations that a median and a 99th percentile need, and those that prove a recovery. */
+const COUNT_MIN = { median: 4, p99: 500, recovery: 20 } as const;
+const DAY_MS = 86_400_000;
+/** A month leaves time for a planned change, and a week does not. */
+const EXPIRY_MS = { warning: 30 * DAY_MS, critical: 7 * DAY_MS } as const;
+/** kubeadm's names for certificates, by their use or, for a client, by their subject. */
+const KUBEADM_NAMES: ReadonlyMap<string, string> = new Map([
+  ["server", "etcd-server"],
+  ["peer", "etcd-peer"],
+  ["kube-etcd-healthcheck-client", "etcd-healthcheck-client"],
+  ["kube-apiserver-etcd-client", "apiserver-etcd-client"],
+]);
+
+/** A command for these members. Unlike `--cluster`, it needs no quorum to find them. */
+function at(members: readonly ExaminedMember[], ...words: string[]): Step {
+  const endpoints = members.map(({ endpoint }) => endpoint).filter(Boolean);
+  return endpoints.length === 0 ? { words } : { words, flags: { endpoints: endpoints.join(",") } };
+}
+
+function statusTable({ members }: Facts): Step {
+  const answering = members.filter(({ contact }) => contact === "answers");
+  return at(answering, "endpoint", "status");
+}
+
+/** The voters that can take a command about `member`. */
+function othersThan(member: ExaminedMember, { members }: Facts): ExaminedMember[] {
+  return members.filter((each) => each !== member && !each.isLearner && each.state?.leader);
+}
+
+function refusalsOf({ state }: ExaminedMember): string[] {
+  return (state?.errors ?? []).filter((text) => /^[A-Z_]+: /u.test(text));
+}
+
+/** All findings that are not about space, in no order. */
+export function memberFindings(facts: Facts): Finding[] {
+  const { members } = facts;
+  const certificates = facts.certificates.flatMap((each) => expiry(each, facts));
+  const health = at(members, "endpoint", "health");
+  const opinions = members.map(hasLeader);
+  const lacksQuorum = opinions.includes(false) && !opinions.includes(true);
+  if (!lacksQuorum && members.every(({ contact }) => contact !== "answers")) {
+    return [critical("no-answer", { error: members[0]!.error }, health), ...certificates];
+  }
+  return [
+    ...(lacksQuorum ? [critical("no-quorum", {}, health)] : []),
+    ...members.flatMap((member) =>
+      isRunning(facts, member) ? service(member, facts, lacksQuorum) : absence(member, facts),
+    ),
+    ...corruption(facts),
+    ...refusals(facts),
+    ...composition(facts),
+    ...members.flatMap((member) => slowDisk(member, facts)),
+    ...slowPeers(facts),
+    ...certificates,
+  ];
+}
+
+function absence(member: ExaminedMember, facts: Facts): Finding[] {
+  const { id, name, error, isLearner } = member;
+  const spare = failuresTolerated(facts) ?? 0;
+  const finding = spare === 0 && !isLearner ? critical : warning;
+  const others = othersThan(member, facts).slice(0, 1);
+  const remove = at(others, "member", "remove", id);
+  if (member.endpoint === "") return [finding("member-unstarted", { name }, remove)];
+  // Only the cluster's own word justifies a removal, and a removal needs a quorum.
+  const isDown = member.contact === "unreachable" && isHeard(facts, member) === false;
+  if (!isDown || others.length === 0 || facts.listError !== "") {
+    return [finding("member-silent", { name, error }, at([member], "endpoint", "health"))];
+  }
+  const flags = [`--peer-urls=${member.peerUrls.join(",")}`, ...(isLearner ? ["--learner"] : [])];
+  const add = at(others, "member", "add", name, ...flags);
+  return [finding("member-down", { name, spare }, remove, add)];
+}
+
+function service(member: ExaminedMember, facts: Facts, lacksQuorum: boolean): Finding[] {
+  const { name, state } = member;
+  const error = hasLeader(member) === false ? "it has no leader" : member.readError;
+  const isExplained =
+    lacksQuorum || refusalsOf(member).length > 0 || alarmed(facts, "CORRUPT").length > 0;
+  const entries = state?.lagEntries ?? 0;
+  return [
+    ...(error === "" || isExplained
+      ? []
+      : [critical("member-stuck", { name, error }, at([member], "endpoint", "health"))]),
+    ...(entries < LAG_ENTRIES_MIN
+      ? []
+      : [warning("member-lagging", { name, entries }, statusTable(facts))]),
+  ];
+}
+
+function corruption(facts: Facts): Finding[] {
+  const ids = alarmed(facts, "CORRUPT");
+  if (ids.length === 0) return [];
+  const named = facts.members.filter(({ id }) => ids.includes(id));
+  const name = named.map((each) => each.name).join(", ") || "a member";
+  const steps = [at(facts.members, "endpoint", "hashkv")];
+  const others = ids.length === 1 && named.length === 1 ? othersThan(named[0]!, facts) : [];
+  // Of two members that differ, either may have the right data.
+  if (others.length >= 2) {
+    steps.push(at(others, "member", "remove", ids[0]!));
+    steps.push({ ...at(others, "alarm", "disarm"), needsPrevious: true });
+  }
+  return [critical("corrupt", { name }, ...steps)];
+}
+
+function refusals({ members, federation }: Facts): Finding[] {
+  const findings = [...new Set(members.flatMap(refusalsOf))].map((reason) => {
+    const refusing = members.filter((each) => refusalsOf(each).includes(reason));
+    const name = refusing.map((each) => each.name).join(", ");
+    const words = reason.startsWith("SHARD_") ? ["shard", "status"] : ["endpoint", "health"];
+    return critical("refusing", { name, reason }, at(refusing, ...words));
+  });
+  if (federation !== null && (!federation.isServing || federation.problem !== "")) {
+    const reason = federation.problem || "This cluster cannot serve writes.";
+    const finding = federation.isServing ? warning : critical;
+    findings.push(finding("federation", { reason }, { words: ["federation", "status"] }));
+  }
+  return findings;
+}
+
+/** The distinct programs and versions of the members, such as `etcd 3.6.4`. */
+export function versionsOf({ members }: Facts): string[] {
+  const known = members.filter(({ state }) => state !== null);
+  // Only the metrics tell the two programs apart.
+  const hasPrograms = known.every(({ vitals }) => vitals !== null);
+  const versions = known.map(({ state, vitals }) => {
+    if (!hasPrograms) return state!.version;
+    return `${vitals!.isSkein ? "Skein for etcd API" : "etcd"} ${state!.version}`;
+  });
+  return [...new Set(versions)].sort();
+}
+
+function composition(facts: Facts): Finding[] {
+  const { members, foreignEndpoints } = facts;
+  const findings: Finding[] = [];
+  for (const endpoints of foreignEndpoints) {
+    const step = { words: ["member", "list"], flags: { endpoints } };
+    findings.push(critical("other-cluster", { endpoints }, step));
+  }
+  const versions = versionsOf(facts);
+  if (versions.length > 1) {
+    findings.push(warning("mixed-versions", { versions: versions.join(", ") }, statusTable(facts)));
+  }
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  if (facts.listError === "" && voters.length === 2) {
+    const learner = members.find(({ isLearner, state }) => isLearner && state !== null);
+    const words = learner === undefined ? ["list"] : ["promote", learner.id];
+    findings.push(warning("two-voters", {}, at(voters, "member", ...words)));
+  }
+  return findings;
+}
+
+/** The durations that are too long, or null. What happens now outweighs the past. */
+function slowness({ recent, overall }: Latency, medianMsMax: number): Durations | null {
+  const isSlow = ({ count, medianMs, p99Ms }: Durations): boolean =>
+    (count >= COUNT_MIN.median && medianMs > medianMsMax) ||
+    (count >= COUNT_MIN.p99 && p99Ms > P99_FACTOR * medianMsMax);
+  if (isSlow(recent)) return recent;
+  return recent.count < COUNT_MIN.recovery && isSlow(overall) ? overall : null;
+}
+
+function diskSlowness({ vitals }: ExaminedMember): Durations | null {
+  if (vitals === null) return null;
+  const { walSync, commit } = MEDIAN_MS_MAX;
+  return slowness(vitals.walSync, walSync) ?? slowness(vitals.commit, commit);
+}
+
+function slowDisk(member: ExaminedMember, facts: Facts): Finding[] {
+  const slow = diskSlowness(member);
+  if (slow === null) return [];
+  const faster = othersThan(member, facts).find((each) => each.vitals && !diskSlowness(each));
+  const step =
+    member.state?.leader === member.id && faster !== undefined
+      ? at([member], "move-leader", faster.id)
+      : { program: "vmstat", words: ["1", "5"] };
+  const values = { name: member.name, median: slow.medianMs, p99: slow.p99Ms };
+  return [warning("slow-disk", values, step)];
+}
+
+/** Only the slowest link is reported, because one slow member makes many links slow. */
+function slowPeers({ members }: Facts): Finding[] {
+  const links = members.flatMap(({ name, vitals, readMs }) =>
+    members.flatMap((peer) => {
+      // The metric remembers one slow probe for minutes. Fast reads at both ends disprove it.
+      if (Math.max(readMs ?? Infinity, peer.readMs ?? Infinity) <= MEDIAN_MS_MAX.peer) return [];
+      const latency = vitals?.peers[peer.id];
+      const slow = latency && slowness(latency, MEDIAN_MS_MAX.peer);
+      return slow ? { name, peer, slow } : [];
+    }),
+  );
+  links.sort((a, b) => b.slow.medianMs - a.slow.medianMs);
+  return links.slice(0, 1).map(({ name, peer, slow }) => {
+    const values = { name, peer: peer.name, median: slow.medianMs, p99: slow.p99Ms };
+    // It prints the time of a read at each member, which needs a round trip to a majority.
+    return warning("slow-peer", values, at(members, "endpoint", "health"));
+  });
+}
+
+function expiry(certificate: CertificateFacts, { nowMs, certificates }: Facts): Finding[] {
+  const { use, subject, place, expiresAtMs } = certificate;
+  const leftMs = expiresAtMs - nowMs;
+  if (leftMs > EXPIRY_MS.warning) return [];
+  const isKubeadm = certificates.some((each) => /\/kubernetes\/pki\//.test(each.place));
+  const kubeadmName = isKubeadm && KUBEADM_NAMES.get(use === "client" ? subject : use);
+  const inspect = certificate.isFile
+    ? ["x509", "-noout", "-subject", "-issuer", "-enddate", "-in", place]
+    : ["s_client", "-showcerts", "-connect", place];
+  const step = kubeadmName
+    ? { program: "kubeadm", words: ["certs", "renew", kubeadmName] }
+    : { program: "openssl", words: inspect };
+  const finding = leftMs > EXPIRY_MS.critical ? warning : critical;
+  const values = { use, subject, place, date: new Date(expiresAtMs).toISOString().slice(0, 10) };
+  return [finding(leftMs < 0 ? "certificate-expired" : "certificate-expiring", values, step)];
+}

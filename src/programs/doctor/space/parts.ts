@@ -1,0 +1,20 @@
+// The parts of a database file, for the bar that skeinctl and the console draw.
+
+import type { Database } from "../facts.ts";
+import type { Space } from "./tally.ts";
+
+/**
+ * `other` is what is in use but belongs to no key that was found: mostly partly filled pages.
+ * With shards, the keys are those of all members, so their share of this file is unknown.
+ */
+export function partsOf(
+  { fileBytes, inUseBytes }: Database,
+  space: Pick<Space, "total"> | null,
+  isSharded: boolean,
+): Partial<Record<"live" | "history" | "other" | "free", number>> {
+  const free = fileBytes - inUseBytes;
+  if (space === null) return { other: inUseBytes, free };
+  const { liveBytes: live, historyBytes: history } = space.total;
+  if (isSharded) return { live, history, free };
+  return { live, history, other: Math.max(0, inUseBytes - live - history), free };
+}

@@ -1,0 +1,151 @@
+// Everything that the doctor says. The console translates these templates.
+
+/** The title and the advice of each finding. */
+export const FINDINGS = {
+  "no-answer": [
+    "No member answers: {error}",
+    "Check that the members run, and that the endpoints and certificates are right.",
+  ],
+  "no-quorum": [
+    "The cluster has no leader, and takes no writes",
+    "A majority of the members must run and reach each other. Start them with their data.",
+  ],
+  "other-cluster": [
+    "{endpoints} belongs to another cluster",
+    "Clients with these endpoints see two different stores. Correct their endpoints.",
+  ],
+  corrupt: [
+    "Alarm CORRUPT: the data of {name} differs from that of the others",
+    "Compare the hashes. Remove the member that differs, keep its directory, and disarm the alarm.",
+  ],
+  "no-space": [
+    "Alarm NOSPACE: the cluster refuses writes",
+    "Discard the history, shrink the files, and then disarm the alarm.",
+  ],
+  refusing: ["{name} refuses requests", "{reason}"],
+  federation: ["The federation has a problem", "{reason}"],
+  "member-down": [
+    "{name} is down. Further failures that the cluster can take: {spare}",
+    "Start it again. Only if its data is lost, replace it with these commands.",
+  ],
+  "member-silent": [
+    "{name} does not answer: {error}",
+    "Check its process, its disk and the network, and start it if it has stopped.",
+  ],
+  "member-unstarted": [
+    "Member {name} was added, but has never started",
+    "Start it with --initial-cluster-state=existing, or remove it.",
+  ],
+  "member-stuck": [
+    "{name} runs, but serves no current reads: {error}",
+    "Check its disk, and its connections to the peer URLs of the other members.",
+  ],
+  "member-lagging": [
+    "{name} is {entries} entries behind",
+    "If it does not catch up, check its disk, its CPU and its network.",
+  ],
+  "two-voters": [
+    "The cluster has two voters, and stops if either fails",
+    "Add a third member with member add, or promote a learner.",
+  ],
+  "mixed-versions": [
+    "The members run different versions: {versions}",
+    "Finish the upgrade or the migration, one member at a time.",
+  ],
+  "quota-live": [
+    "Live keys need about {size} of the quota of {quota}",
+    "A compaction cannot free enough. First delete keys, or raise --quota-backend-bytes.",
+  ],
+  quota: [
+    "The database of {name} has {percent}% of its quota: {size} of {quota}",
+    "Writes stop at the quota. Discard the history, and shrink the files.",
+  ],
+  "no-compaction": [
+    "No recent compaction: {revisions} revisions keep {size} of history",
+    "Discard the history. Unless Kubernetes compacts, set --auto-compaction-retention=1h.",
+  ],
+  "fast-history": [
+    "{size} of history has built up since the last compaction",
+    "Slow down the busiest writer, or compact more often. These commands discard the history.",
+  ],
+  fragmentation: [
+    "{percent}% of the database of {name} is free space: {size}",
+    "Shrink the files. An etcd member pauses while it is defragmented.",
+  ],
+  "slow-disk": [
+    "The disk of {name} is slow: a sync takes {median} ms, and 1% take over {p99} ms",
+    "Give the data directory an SSD that nothing else writes to. A slow member should not lead.",
+  ],
+  "slow-peer": [
+    "A round trip from {name} to {peer} takes {median} ms, and 1% take over {p99} ms",
+    "Check the network between the two hosts, and the load of their CPUs.",
+  ],
+  "certificate-expired": [
+    "The {use} certificate {subject} of {place} expired on {date}",
+    "Renew it on its host. etcd needs a restart only for a new CA.",
+  ],
+  "certificate-expiring": [
+    "The {use} certificate {subject} of {place} expires on {date}",
+    "Renew it on its host. etcd needs a restart only for a new CA.",
+  ],
+} as const;
+
+/** What the doctor could not check. */
+export const UNCHECKED = {
+  members: "the other members, because there is no member list: {error}",
+  status: "the state of {names}: {error}",
+  metrics: "disk and peer latency of {names}: no metrics (see skeinctl doctor --metrics-urls)",
+  quota: "the quota of {names}, which this etcd has only in its metrics",
+  certificates: "the certificates of {names}",
+  space: "space, writers and compaction: {error}",
+  "some-keys": "the keys that this user may not read",
+  "deleted-keys":
+    "about {size} that no key explains, probably deleted keys (see skeinctl doctor --snapshot)",
+  file: "members, latency, certificates and the quota, which are not in a file",
+} as const;
+
+/** What fills the `{names}` of a template. Each front end formats sizes in its own way. */
+export type Values = Readonly<Record<string, string | number | { readonly bytes: number }>>;
+
+/** A command of skeinctl, or of `program`. */
+export interface Step {
+  readonly program?: string;
+  readonly words: readonly string[];
+  /** Global flags of skeinctl that replace those of the user. */
+  readonly flags?: Readonly<Record<string, string>>;
+  /** It is safe only if the step before it has succeeded. */
+  readonly needsPrevious?: boolean;
+}
+
+/** Something that an operator should act on. */
+export interface Finding {
+  readonly id: keyof typeof FINDINGS;
+  readonly severity: "critical" | "warning";
+  readonly values: Values;
+  readonly steps: readonly Step[];
+}
+
+/** A check that was left out. */
+export interface Unchecked {
+  readonly id: keyof typeof UNCHECKED;
+  readonly values: Values;
+}
+
+/** A finding that stops the cluster, or soon will. */
+export function critical(id: Finding["id"], values: Values, ...steps: Step[]): Finding {
+  return { id, severity: "critical", values, steps };
+}
+
+/** A finding that leaves time to act. */
+export function warning(id: Finding["id"], values: Values, ...steps: Step[]): Finding {
+  return { id, severity: "warning", values, steps };
+}
+
+/** Fills in a template. */
+export function filled(template: string, values: Values, size: (bytes: number) => string): string {
+  return template.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = values[name]!;
+    if (typeof value === "object") return size(value.bytes);
+    return typeof value === "number" ? Math.round(value).toLocaleString("en") : value;
+  });
+}

@@ -1,0 +1,131 @@
+import assert from "node:assert/strict";
+import type { Maker } from "../../compat/cluster/processes.ts";
+import { freePort } from "../server-process.ts";
+import { Clinic, doctor, PASSWORD, shell } from "./clinic.ts";
+
+const VALUE = new Uint8Array(278_000);
+const QUOTA = "--quota-backend-bytes=24000000";
+const KEY = "/app/reports/big";
+
+async function rewrite({ client }: Clinic, times: number): Promise<void> {
+  for (let count = 0; count < times; count++) await client.kv.put(KEY, VALUE);
+}
+
+/** One key's history fills the quota of three members. */
+export async function fullOfHistory(maker: Maker): Promise<void> {
+  await using clinic = await Clinic.start([maker, maker, maker], { flags: [QUOTA] });
+  const fresh = await clinic.expect();
+  assert.deepEqual([fresh.cluster!.failuresTolerated, fresh.unchecked], [1, []]);
+  await assert.rejects(rewrite(clinic, 1000), { code: "NoSpace" });
+  const logIndex = async () => (await clinic.client.maintenance.status()).raftIndex;
+  const report = await clinic.expect("no-space", "quota", "no-compaction");
+  const before = await logIndex();
+  const { version } = (await clinic.client.kv.range(KEY)).kvs[0]!;
+  const file = `${clinic.member(0).dataDir}.db`;
+  await clinic.paste(`skeinctl snapshot save ${file} ${clinic.flags}`);
+  for (const { space, findings } of [
+    await doctor(clinic.flags),
+    await doctor(`--snapshot ${file}`),
+  ]) {
+    const [liveBytes, oldVersions] = [KEY.length + VALUE.length, version - 1];
+    const historyBytes = oldVersions * liveBytes;
+    assert.deepEqual(space!.keys, [{ name: KEY, keys: 1, liveBytes, oldVersions, historyBytes }]);
+    assert.deepEqual([space!.writers[0]!.name, findings[0]!.id], [KEY, "no-space"]);
+  }
+  assert.equal(await logIndex(), before, "the doctor has written to the log");
+  assert.match(await clinic.paste(`skeinctl tree ${clinic.flags}`), /278 kB +\d\d MB .* big/);
+  const defragmented = (await clinic.follow(report)).match(/(?<=member\[http:..).*(?=\])/g)!;
+  const leader = report.cluster!.members.find(({ id, state }) => state!.leader === id)!;
+  assert.ok(defragmented.length === 3 && leader.endpoint.endsWith(defragmented[2]!));
+  await clinic.expect();
+  await rewrite(clinic, 1);
+}
+
+/** The operator's connection is in the environment. */
+export async function waste(maker: Maker): Promise<void> {
+  await using clinic = await Clinic.start([maker], { flags: [QUOTA] });
+  const { kv } = clinic.client;
+  clinic.env = { ETCDCTL_ENDPOINTS: clinic.member(0).endpoint, ETCDCTL_COMMAND_TIMEOUT: "9s" };
+  clinic.flags = "";
+  for (const id of ["no-compaction", "fast-history"] as const) {
+    await rewrite(clinic, 30);
+    await clinic.follow(await clinic.expect(id));
+    await clinic.expect();
+  }
+  await rewrite(clinic, 30);
+  await kv.compact((await kv.put("a", "")).header.revision, { physical: true });
+  // etcd counts pages as free only after the next commit.
+  await kv.put("a", "");
+  await clinic.follow(await clinic.expect("fragmentation"));
+  await clinic.expect();
+  for (let at = 0; at < 70; at++) await kv.put(`/live/${at}`, VALUE);
+  const full = await clinic.expect("quota-live", "quota");
+  assert.match(await clinic.follow(full), /\(all keys\)\n.*\/live\//);
+  await clinic.restart(0, "--quota-backend-bytes=100000000");
+  await clinic.expect();
+}
+
+/** Users with all, some and no permissions, and metrics on a port of their own. */
+export async function users(maker: Maker): Promise<void> {
+  const [http, metrics] = [await freePort(), await freePort()].map(
+    (port) => `http://127.0.0.1:${port}`,
+  );
+  const flags = [QUOTA, `--listen-client-http-urls=${http}`, `--listen-metrics-urls=${metrics}`];
+  await using clinic = await Clinic.start([maker], { flags });
+  const { auth, kv } = clinic.client;
+  assert.equal((await clinic.expect()).unchecked[0]!.id, "metrics");
+  await kv.put("own/a", "1");
+  await rewrite(clinic, 30);
+  for (const name of ["root", "app", "nobody"]) {
+    await auth.userAdd(name, PASSWORD);
+    await auth.roleAdd(name);
+    await auth.userGrantRole(name, name);
+  }
+  await auth.roleGrantPermission("app", { type: "read", key: "own/", prefix: true });
+  await auth.roleGrantPermission("app", { type: "read", key: "single" });
+  await auth.enable();
+  const as = (user: string) =>
+    `${clinic.flags} --metrics-urls=${metrics} --user=${user}:${PASSWORD}`;
+  const [app, nobody] = [await doctor(as("app")), await doctor(as("nobody"))];
+  assert.deepEqual(
+    app.space?.keys.map(({ name }) => name),
+    ["own/a"],
+  );
+  assert.deepEqual(
+    [...app.unchecked, ...nobody.unchecked].map(({ id }) => id),
+    ["some-keys", "space"],
+  );
+  assert.equal((await shell(`skeinctl doctor ${as("stranger")}`)).code, 3);
+  clinic.flags = as("root");
+  await clinic.follow(await clinic.expect("no-compaction"));
+  await clinic.expect();
+}
+
+export async function shards(maker: Maker): Promise<void> {
+  await using clinic = await Clinic.start([maker, maker, maker], { flags: [QUOTA, "--shards=6"] });
+  assert.equal((await clinic.expect()).cluster!.spareReplicas, 1);
+  await rewrite(clinic, 30);
+  const report = await clinic.expect("no-compaction");
+  assert.equal(report.space!.keys[0]!.oldVersions, 29);
+  await clinic.follow(report);
+  await clinic.expect();
+}
+
+export async function standby(maker: Maker): Promise<void> {
+  await using primary = await Clinic.start([maker], { flags: [QUOTA] });
+  const flags = [
+    QUOTA,
+    "--federation-name=west",
+    `--standby-of=http://${primary.member(0).endpoint}`,
+  ];
+  await using clinic = await Clinic.start([maker], { flags });
+  await rewrite(primary, 30);
+  await clinic.follow(await clinic.expect("no-compaction"));
+  await clinic.expect();
+  await primary.cluster.end(primary.member(0), "SIGKILL");
+  const { findings, space } = await clinic.expect("refusing", "federation");
+  assert.equal(space!.total.keys, 1);
+  await primary.restart(0);
+  for (const finding of findings) await clinic.follow({ findings: [finding] });
+  await clinic.expect();
+}
