@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
+import { Client } from "../../src/client/index.ts";
+import { Rig } from "../integration/backup/rig.ts";
 import { base64, go, press, type Scenario, see, type World } from "./world.ts";
 
 /** Looks at the page as it is and, for screenshots, also on a phone in Chinese. */
@@ -84,7 +86,34 @@ async function restoreDeleted(world: World): Promise<void> {
   await see(page, "This revision was compacted");
 }
 
+async function timesFromBackup(world: World, endpoints: string[]): Promise<void> {
+  let cleanUp = async (): Promise<void> => {};
+  const rig = new Rig({ after: (step) => (cleanUp = step) });
+  await using _ = { [Symbol.asyncDispose]: () => cleanUp() };
+  using client = new Client({ endpoints });
+  await client.kv.put("motd", "before the backup");
+  await rig.start(endpoints);
+  await rig.put(client, "other");
+  await rig.stop();
+  await client.kv.put("motd", "while the backup was stopped");
+  await rig.start(endpoints);
+  await rig.reached(4);
+  await rig.put(client, "motd", "while the backup ran");
+  const look = async (): Promise<void> => {
+    const page = await world.open("keys?key=motd");
+    await press(page, "History");
+    await see(page, "Not recorded");
+    await see(page, /Between .*\d:\d\d.* and /);
+    await lookTwice(world, page, "history-times");
+  };
+  await world.through({ endpoints }, look, `--from=${rig.location}`);
+}
+
 export const UNDO_SCENARIOS: readonly Scenario[] = [
   { name: "undo of a prefix, with a concurrent writer", isPortable: true, run: undoPrefix },
   { name: "restore versions of a deleted key", isPortable: true, run: restoreDeleted },
+  {
+    name: "times from a backup",
+    run: (world) => world.withOwnMember(({ members }) => timesFromBackup(world, [members[0]!.endpoint])),
+  },
 ];

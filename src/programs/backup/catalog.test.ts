@@ -76,3 +76,14 @@ test("the names of a backup's files stay as stored targets have them", () => {
     ],
   );
 });
+
+test("a watch meets a backup of the log by revision, and not by index", () => {
+  const log = (revision: number, index: number) => {
+    const point = { ...backupOf(revision, revision).end, index };
+    return backupOf(0, 0, { start: point, end: point });
+  };
+  const watch = backupOf(5, 9, { isWatched: true });
+  assert.deepEqual([hasGap(watch, log(9, 99)), hasGap(watch, log(10, 1))], [false, true]);
+  assert.deepEqual([hasGap(log(5, 1), watch), hasGap(log(4, 99), watch)], [false, true]);
+  assert.ok(hasGap(log(5, 1), log(5, 2)));
+});

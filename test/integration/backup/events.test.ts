@@ -5,6 +5,7 @@ import { Changes } from "../../../src/client/changes.ts";
 import { GrpcCode } from "../../../src/client/errors.ts";
 import { EtcdError, ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
+import { type Encoded, WatchEncoder } from "../../../src/programs/backup/watch/encoder.ts";
 import { TargetError } from "../../../src/programs/backup/target.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { stateOf } from "./checks.ts";
@@ -133,4 +134,23 @@ test("without a change stream, a hash shows that the history is another one", as
   const backups = await rig.backups();
   assert.equal(new Set(backups.map(({ clusterId }) => clusterId)).size, 1);
   assert.equal(new Set(backups.map(({ history }) => history)).size, 2);
+});
+
+test("a watch that has lost an event is replaced at the next hash", async (t) => {
+  const rig = new Rig(t);
+  const refusal = new EtcdError(GrpcCode.unimplemented, "unknown service, as in etcd");
+  t.mock.method(Changes.prototype, "snapshot", () => Promise.reject(refusal));
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints, { hashIntervalMs: 50 });
+  function lose(this: WatchEncoder, ...[message, ttls]: Parameters<WatchEncoder["encode"]>): Encoded {
+    encode.mock.restore();
+    return this.encode({ ...message, events: message.events.slice(1) }, ttls);
+  }
+  const encode = t.mock.method(WatchEncoder.prototype, "encode", lose);
+  await client.kv.runTxn({ success: [ops.put("lost", ""), ops.put("kept", "")] });
+  await rig.reached(2, ({ followsGap }) => followsGap);
+  assert.match(rig.log, /differs from the backup at revision 2/);
+  await rig.restored(["--no-bump"], async (restored) =>
+    assert.deepEqual(await stateOf(restored), await stateOf(client)),
+  );
 });

@@ -36,21 +36,21 @@ export type Response = Partial<pb.WatchResponse> & { readonly revision?: number 
 export class FakeEtcd {
   clusterId = 0xc1n;
   compacted = 0;
+  revision: number;
   /** If set, a watch sends these instead of the history. */
   responses: readonly Response[] | null = null;
   readonly seen = { progress: 0, isPinned: false, lookups: [] as bigint[] };
   readonly session: Session;
   readonly #events: Event[];
-  readonly #revision: number;
   readonly #ending = new AbortController();
 
   /** `history` has the text of each revision from 2 on. The TTL of a lease is its id. */
   constructor(history: readonly string[]) {
     this.#events = history.flatMap((text, at) => eventsOf(at + 2, text));
-    this.#revision = history.length + 1;
+    this.revision = history.length + 1;
     const range = async (_: unknown, { revision = Infinity }) => {
       this.#require(revision);
-      return { header: { clusterId: this.clusterId, revision: this.#revision } };
+      return { header: { clusterId: this.clusterId, revision: this.revision } };
     };
     const timeToLive = async (id: bigint) => {
       this.seen.lookups.push(id);
@@ -88,7 +88,7 @@ export class FakeEtcd {
     for (const response of this.responses ?? [{ created: true }, ...fragments]) {
       const header = {
         ...pb.createResponseHeader(),
-        revision: response.revision ?? this.#revision,
+        revision: response.revision ?? this.revision,
       };
       yield pb.encodeWatchResponseToBytes({ ...pb.createWatchResponse(), header, ...response });
     }
