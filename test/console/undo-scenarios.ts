@@ -114,6 +114,7 @@ export const UNDO_SCENARIOS: readonly Scenario[] = [
   { name: "restore versions of a deleted key", isPortable: true, run: restoreDeleted },
   {
     name: "times from a backup",
-    run: (world) => world.withOwnMember(({ members }) => timesFromBackup(world, [members[0]!.endpoint])),
+    run: (world) =>
+      world.withOwnMember(({ members }) => timesFromBackup(world, [members[0]!.endpoint])),
   },
 ];

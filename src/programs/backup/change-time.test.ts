@@ -38,6 +38,20 @@ test("a change has an exact time only if a single live batch can have it", async
   assert.deepEqual(await find(7, "j="), [59, 60, true]);
 });
 
+test("a change in an early fragment of its revision is found", async () => {
+  const batches = ["k=a", "j=b"].map((text, part) => {
+    const effects = [{ index: 2, part, revision: 2, data: Buffer.from(text) }];
+    const times = { completeMs: 1, timeMs: 5 + part, isLive: true };
+    return encodeBatch({ entries: [], effects, revision: 1 + part, ...times });
+  });
+  const files = {
+    read: async () => Buffer.concat(batches),
+    readCatalog: async () => ({ writer: "", backups: [BACKUP] }),
+  };
+  const change = { revision: 2, key: Buffer.from("k"), value: Buffer.from("a") };
+  assert.equal((await findChangeTime(files, change))?.latestMs, 5);
+});
+
 test("a change that the newest history has not recorded has no time", async () => {
   for (const [revision, text] of [
     [1, "k=a"],

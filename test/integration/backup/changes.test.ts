@@ -84,6 +84,7 @@ for (const kind of ["log", "watch"]) {
       during.map(({ type }) => type),
       ["DELETE"],
     );
+    assert.match((await ctl(DOWN, ["changes", `--from=${file}`])).text, /is a file.*--snapshot/);
     await client.kv.compact(5);
     const { text } = await ctl(endpoint, ["changes"]);
     assert.match(text, /^Changes before revision 5 were compacted.*\n5 PUT \S+other\/db v\n$/);

@@ -142,7 +142,10 @@ test("a watch that has lost an event is replaced at the next hash", async (t) =>
   t.mock.method(Changes.prototype, "snapshot", () => Promise.reject(refusal));
   const { client, endpoints } = await testMember(t);
   await rig.start(endpoints, { hashIntervalMs: 50 });
-  function lose(this: WatchEncoder, ...[message, ttls]: Parameters<WatchEncoder["encode"]>): Encoded {
+  function lose(
+    this: WatchEncoder,
+    ...[message, ttls]: Parameters<WatchEncoder["encode"]>
+  ): Encoded {
     encode.mock.restore();
     return this.encode({ ...message, events: message.events.slice(1) }, ttls);
   }

@@ -7,6 +7,7 @@ import type { RecordedChange } from "../../utl/backup/read-changes.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
 import type { Span } from "../../utl/backup/span.ts";
 import type { Invocation } from "../io.ts";
+import { localTime } from "./times.ts";
 
 /** A change in a cluster, a file or a backup. Only a backup has times. */
 export interface Change extends Pick<RecordedChange, "type"> {
@@ -52,7 +53,7 @@ export async function changesInBackup(
     hasBounds ||= !time.isLive;
     print({ type, time, kv: new KeyValue(kv), prevKv: prevKv && new KeyValue(prevKv) });
   };
-  await asUtl(invocation, (utl) => listChanges(utl, span, { wants, onChange }));
+  await asUtl(invocation, (utl) => listChanges(utl, span, { wants, onChange }, localTime));
   if (hasBounds)
     invocation.io.err(
       "The backup received some changes late. It knows only the bounds of their times.\n",

@@ -14,6 +14,7 @@ export async function listChanges(
   invocation: Invocation,
   span: Span,
   { wants, onChange }: Pick<ChangeQuery, "wants" | "onChange">,
+  timeText: (timeMs: number) => string,
 ): Promise<void> {
   const { world, flags } = invocation;
   const { repository, backups } = await openSource(invocation);
@@ -41,7 +42,7 @@ export async function listChanges(
       world.err(`Before revision ${compactRevision}, ${backup.id} has ${rest}.\n`);
     }
   }
-  for (const sentence of uncoveredParts(backups, span)) world.err(`${sentence}\n`);
+  for (const sentence of uncoveredParts(backups, span, timeText)) world.err(`${sentence}\n`);
 }
 
 /** Returns `findChangeTime` for `--from`. @throws BackupError if that cannot be read. */

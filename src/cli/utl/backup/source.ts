@@ -1,5 +1,6 @@
 // What the `backup` commands share: the flags that name a target, and its catalog.
 
+import { stat } from "node:fs/promises";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import {
   BACKUP_KEY_FLAGS,
@@ -31,6 +32,10 @@ export async function openSource(
   id = textFlag(flags, "backup"),
 ): Promise<Source> {
   const flag = (name: string): string => textFlag(flags, name);
+  if ((await stat(flag("from")).catch(() => null))?.isFile()) {
+    const remedy = "For a snapshot, use skeinctl --snapshot FILE or skeinutl snapshot restore";
+    throw new BackupError(`${flag("from")} is a file, not the --to of a skein backup. ${remedy}`);
+  }
   const repository = await openRepository(flag("from"), flag, world.env);
   const all = (await repository.readCatalog())?.backups ?? [];
   const backups = all.filter((backup) => id === "" || backup.id === id);

@@ -42,7 +42,9 @@ test("each revision is read once, and each uncovered part of a span is named", (
       found.map((r) => `${r.fromRevision}-${r.toRevision}@${r.earliestMs}`).join(" "),
       readings,
     );
-    const words = uncoveredParts(BACKUPS, span).map((text) => /before|missing|ends/.exec(text));
+    const words = uncoveredParts(BACKUPS, span, String).map((text) =>
+      /before|missing|ends/.exec(text),
+    );
     assert.equal(words.join(" "), notes);
   }
 });
@@ -50,5 +52,5 @@ test("each revision is read once, and each uncovered part of a span is named", (
 test("the revisions and times of one history say nothing about the next", () => {
   const backups = [BACKUPS[0]!, backupOf(15, 18, { history: "new" })];
   assert.partialDeepStrictEqual(readingsOf(backups, ALWAYS)[1], { fromRevision: 0, earliestMs: 0 });
-  assert.match(uncoveredParts(backups, ALWAYS)[0]!, /restored or replaced/);
+  assert.match(uncoveredParts(backups, ALWAYS, String)[0]!, /restored or replaced/);
 });

@@ -2,7 +2,6 @@
 
 import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
 import type { ChangeTime } from "../../../programs/backup/change-time.ts";
-import { timeText } from "./source.ts";
 
 /** All four bounds are included. An open bound is 0 or Infinity. */
 export interface Span {
@@ -56,7 +55,11 @@ export function readingsOf(backups: readonly Backup[], span: Span): Reading[] {
 }
 
 /** A sentence for each part of the span in which the backups may lack changes. */
-export function uncoveredParts(backups: readonly Backup[], span: Span): string[] {
+export function uncoveredParts(
+  backups: readonly Backup[],
+  span: Span,
+  timeText: (timeMs: number) => string,
+): string[] {
   const { fromRevision, toRevision, sinceMs, untilMs } = span;
   const parts: string[] = [];
   const [{ start }, { end }] = [backups[0]!, backups.at(-1)!];

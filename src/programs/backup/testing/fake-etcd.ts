@@ -38,7 +38,7 @@ export class FakeEtcd {
   compacted = 0;
   revision: number;
   /** If set, a watch sends these instead of the history. */
-  responses: readonly Response[] | null = null;
+  responses: Iterable<Response> | AsyncIterable<Response> | null = null;
   readonly seen = { progress: 0, isPinned: false, lookups: [] as bigint[] };
   readonly session: Session;
   readonly #events: Event[];
@@ -85,7 +85,7 @@ export class FakeEtcd {
     const fragments = this.#events
       .filter(({ kv }) => kv!.modRevision >= startRevision)
       .map((event): Response => ({ events: [event], fragment: event !== this.#events.at(-1) }));
-    for (const response of this.responses ?? [{ created: true }, ...fragments]) {
+    for await (const response of this.responses ?? [{ created: true }, ...fragments]) {
       const header = {
         ...pb.createResponseHeader(),
         revision: response.revision ?? this.revision,

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { decodeEffectData } from "../../../proto/gen/skeinpb.ts";
 import { eventsOf, FakeEtcd, pointAfter } from "../testing/fake-etcd.ts";
@@ -60,4 +61,20 @@ test("the changes before a missed compaction are kept", async () => {
   using etcd = new FakeEtcd(["a=1", "a=2", "a=3"]);
   etcd.responses = [{ events: eventsOf(2, "a=1") }, { canceled: true, compactRevision: 4 }];
   await assert.rejects(follow(etcd, []), { code: "OutOfRange", message: /beyond revision 2,/ });
+});
+
+test("after a confirmation, a change is live and its lease is looked up again", async (t) => {
+  t.mock.method(Date, "now", () => 5000);
+  using etcd = new FakeEtcd(["a=1@7"]);
+  const responses = new PassThrough({ objectMode: true });
+  etcd.responses = responses;
+  responses.write({ events: eventsOf(2, "a=1@7") });
+  for await (const step of watchAfter(etcd.session, "c1", pointAfter([]), new KeysDigest())) {
+    if (step.entries.length === 0) {
+      etcd.revision = 3;
+      responses.write({ events: eventsOf(3, "b=1@7") });
+    } else assert.equal(step.isLive, step.revision === 3);
+    if (step.revision === 3) break;
+  }
+  assert.deepEqual(etcd.seen.lookups, [7n, 7n]);
 });
