@@ -44,7 +44,8 @@ export const OVERLAPPING: Faults = {
   "crash in a checkpoint": async (scene) => {
     const { world } = scene;
     const { promise, resolve } = Promise.withResolvers<string>();
-    let left = world.prng.between(1, 6);
+    // The third transaction commits the checkpoint.
+    let left = world.prng.pick([1, 2, 3, 3, 3, 4, 5, 6]);
     world.onTxn = (send, { compare: [first] = [] }, host) => {
       if (first && utf8Text(first.key) === "checkpoint" && --left === 0) resolve(host);
       return send();
@@ -52,7 +53,9 @@ export const OVERLAPPING: Faults = {
     const host = await Promise.race([promise, world.sleep(6000)]);
     const janitor = world.instances.find(({ name }) => name === host);
     await world.sleep(1);
-    if (janitor) await (world.prng.chance(0.7) ? kill : pause)(scene, janitor);
+    if (janitor === undefined) return;
+    // After a quick restart, the process has to load the unfinished checkpoint.
+    await (world.prng.chance(0.7) ? kill({ ...scene, durationMs: 50 }, janitor) : pause(scene, janitor));
   },
   compaction: async ({ world, durationMs }) => {
     await world.sleep(durationMs);

@@ -91,6 +91,9 @@ export interface AclEntry extends Identity {
   readonly perms: number;
 }
 
+/** The ACL that allows everything. Most nodes have it, so it is decoded and checked only once. */
+export const OPEN_ACL: readonly AclEntry[] = [{ perms: Perm.all, scheme: "world", id: "anyone" }];
+
 /** The metadata of a node, as clients see it. Times are Unix ms. */
 export interface Stat {
   readonly czxid: number;

@@ -3,6 +3,8 @@
 const TWO_32 = 2 ** 32;
 /** Most replies fit, and Node takes a buffer of this size from its pool. */
 const CAPACITY_MIN_BYTES = 256;
+/** Below this size, an allocation costs more than the unused space of a larger one. */
+const FAST_GROWTH_BYTES = 4096;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /** The input is not the record that was expected. */
@@ -52,6 +54,15 @@ export class JuteReader {
   string(): string {
     const length = this.int();
     return length === -1 ? "" : this.#bytes.toString("utf8", this.#advance(length), this.#at);
+  }
+
+  /** Consumes `expected` if the input goes on with exactly these bytes. */
+  skipIf(expected: Uint8Array): boolean {
+    for (let at = 0; at < expected.length; at++) {
+      if (this.#bytes[this.#at + at] !== expected[at]) return false;
+    }
+    this.#at += expected.length;
+    return true;
   }
 
   /** A list, which is empty if it was null. `read` must consume at least one byte. */
@@ -148,7 +159,8 @@ export class JuteWriter {
   #reserve(count: number): Buffer {
     const needed = this.length + count;
     if (needed <= this.#bytes.length) return this.#bytes;
-    const grown = Buffer.allocUnsafe(Math.max(needed + CAPACITY_MIN_BYTES, 2 * this.length));
+    const growth = needed < FAST_GROWTH_BYTES ? 8 : 2;
+    const grown = Buffer.allocUnsafe(Math.max(needed + CAPACITY_MIN_BYTES, growth * this.length));
     this.#bytes.copy(grown, 0, 0, this.length);
     return (this.#bytes = grown);
   }

@@ -1,7 +1,7 @@
 // Decodes requests. The layouts are those of ZooKeeper's protocol definition, zookeeper.jute.
 
-import { type AclEntry, Op } from "./codes.ts";
-import { JuteError, JuteReader } from "./jute.ts";
+import { type AclEntry, Op, OPEN_ACL, Perm } from "./codes.ts";
+import { JuteError, JuteReader, JuteWriter } from "./jute.ts";
 
 /** The first frame of a connection. `session` is 0 for a new session. */
 export interface ConnectRequest {
@@ -80,6 +80,7 @@ export type ControlRequest =
   | { readonly type: "sasl"; readonly token: string }
   | { readonly type: "unknown" };
 
+const OPEN_BYTES = new JuteWriter().int(1).int(Perm.all).string("world").string("anyone").take();
 const CREATES: readonly number[] = [Op.create, Op.create2, Op.createContainer, Op.createTtl];
 const IN_MULTI: readonly number[] = [...CREATES, Op.delete, Op.setData, Op.check];
 const IN_MULTI_READ: readonly number[] = [Op.getData, Op.getChildren];
@@ -179,7 +180,7 @@ function decodeOperation(op: number, input: JuteReader): Operation | null {
         op,
         path: input.string(),
         data: input.data(),
-        acl: decodeAcl(input),
+        acl: input.skipIf(OPEN_BYTES) ? OPEN_ACL : decodeAcl(input),
         mode: input.int(),
         ttlMs: op === Op.createTtl ? input.long() : -1,
       };

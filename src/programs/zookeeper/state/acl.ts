@@ -3,7 +3,7 @@
 import { crc32 } from "node:zlib";
 import { canonicalIp } from "../../../base/ip.ts";
 import { unicodeEscape } from "../../common/pieces.ts";
-import type { AclEntry, Identity } from "../protocol/codes.ts";
+import { type AclEntry, type Identity, OPEN_ACL } from "../protocol/codes.ts";
 
 /** The longest `Acl.text`. With 1 MiB of data, a node then still fits one request of etcd. */
 export const ACL_CHARACTERS_MAX = 128 * 1024;
@@ -25,6 +25,7 @@ export interface Acl {
 /** Creates ACLs, so that equal ones usually share their memory. */
 export class AclTable {
   readonly #byJson = new Map<string, Acl>();
+  readonly #open = this.of(OPEN_ACL);
 
   of(entries: readonly AclEntry[]): Acl {
     const json = JSON.stringify(entries.map(({ scheme, id, perms }) => [scheme, id, perms]));
@@ -45,6 +46,7 @@ export class AclTable {
 
   /** The ACL to store for a request, with `auth` replaced by the caller. Null if it is invalid. */
   resolve(requested: readonly AclEntry[], caller: ZkCaller): Acl | null {
+    if (requested === OPEN_ACL) return this.#open;
     const entries: AclEntry[] = [];
     let characters = 0;
     for (const entry of withoutRepeats(requested)) {

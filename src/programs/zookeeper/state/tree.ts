@@ -93,8 +93,8 @@ export class ZkTree {
   /** Puts a childless node into the tree; this reverses `remove`. */
   link(node: TreeNode): void {
     const { path, owner, ttlMs } = node.record;
-    assert(!this.#nodes.has(path), "a path has one node");
-    this.#nodes.set(path, node);
+    const { size } = this.#nodes;
+    assert(this.#nodes.set(path, node).size > size, "a path has one node");
     if (node.parent !== null) {
       node.parent.children ??= { nodes: new Set(), descendants: 0, nameCharacters: 0 };
       node.parent.children.nodes.add(node);

@@ -1,13 +1,13 @@
 // The client's side of the protocol, for tests in virtual time.
 
 import type { ByteSocket } from "../../../platform/network.ts";
-import { type AclEntry, Op, Perm, type Stat } from "../protocol/codes.ts";
+import { type AclEntry, Op, OPEN_ACL, type Stat } from "../protocol/codes.ts";
 import { JuteReader, JuteWriter } from "../protocol/jute.ts";
 import type { ConnectRequest } from "../protocol/requests.ts";
 import type { ZkSettings } from "../server/settings.ts";
 import { WORDS } from "../server/words.ts";
 
-export const OPEN: readonly AclEntry[] = [{ perms: Perm.all, scheme: "world", id: "anyone" }];
+export const OPEN = OPEN_ACL;
 
 export const SETTINGS: ZkSettings = {
   sessionTimeoutMsMin: 3000,
