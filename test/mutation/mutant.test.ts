@@ -12,6 +12,7 @@ for (const [dir, least] of [
   ["sim/multiraft/mutants", 6],
   ["sim/shards/mutants", 6],
   ["sim/shards/policy/mutants", 5],
+  ["sim/zookeeper/mutants", 5],
 ] as const) {
   test(`every mutant of ${dir} quotes an existing file and text`, () => {
     const mutants = readMutants(path.join(import.meta.dirname, "..", dir));

@@ -22,6 +22,8 @@ export class SimZkClient {
   lastZxid = 0;
   /** What the client believes. */
   isConnected = false;
+  /** Tells its workload to pause. */
+  isIdle = false;
   onConnected = (): void => {};
   readonly #world: ZkWorld;
   readonly #timeoutMs: number;

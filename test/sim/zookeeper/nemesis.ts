@@ -32,6 +32,13 @@ export const OVERLAPPING: Faults = {
   "instance cut off": (scene) => cut(scene, scene.instance, scene.world.members),
   "member cut off": (scene) => cut(scene, scene.member, scene.world.members),
   "client cut off": (scene) => cut(scene, scene.client, scene.world.instances),
+  "idle holder stranded": async (scene) => {
+    // A client that only pings does not notice that its instance is cut off.
+    scene.client.isIdle = true;
+    await scene.world.sleep(100);
+    await cut({ ...scene, durationMs: 13_000 }, scene.instance, scene.world.members);
+    scene.client.isIdle = false;
+  },
   "client moved": async (scene) => {
     const { world, client, list, instance } = scene;
     // The client's last write is still on its way when the session moves.
@@ -55,7 +62,9 @@ export const OVERLAPPING: Faults = {
     await world.sleep(1);
     if (janitor === undefined) return;
     // After a quick restart, the process has to load the unfinished checkpoint.
-    await (world.prng.chance(0.7) ? kill({ ...scene, durationMs: 50 }, janitor) : pause(scene, janitor));
+    await (world.prng.chance(0.7)
+      ? kill({ ...scene, durationMs: 50 }, janitor)
+      : pause(scene, janitor));
   },
   compaction: async ({ world, durationMs }) => {
     await world.sleep(durationMs);

@@ -90,11 +90,12 @@ class ZkRun {
     const { world, list } = this;
     const { prng } = world;
     client.onConnected = () => this.#locks.forEach((lock) => lock.verify());
-    // A client that waits for a write gives up a stuck instance, so clients also have idle phases.
+    // In the phases without writes, a client keeps its locks.
     let isWriting = true;
     while (this.#isWorking) {
       if (prng.chance(0.07)) isWriting = !isWriting;
       await world.sleep(prng.between(50, 700));
+      if (client.isIdle) continue;
       const lock = prng.pick(this.#locks);
       await (isWriting && prng.chance(0.3) ? lock.release(client) : lock.tryToTake(client));
       if (!isWriting) continue;

@@ -201,6 +201,15 @@ test("a host has a limited number of connections, and of abandoned sessions", ()
   );
 });
 
+test("a host cannot collect any number of sessions by resuming them", () => {
+  const rig = new PortRig({ connectionsPerHostMax: 1 });
+  for (let count = 1; count <= 9; count++) {
+    const peer = rig.connect(rig.connect(null, `10.1.0.${count}`).granted);
+    assert.equal(peer.isClosed, count === 9);
+    peer.close();
+  }
+});
+
 test("a session that the log refuses is not granted, and not reported as expired", () => {
   const rig = new PortRig();
   const peer = rig.dial().connect();

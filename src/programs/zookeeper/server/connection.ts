@@ -29,8 +29,13 @@ const LIMIT_MS = { handshake: 10_000, login: 60_000 } as const;
 const EARLY_FRAME_BYTES_MAX = 8192;
 /** The memory of an unanswered request, besides its frame. */
 const PENDING_BYTES = 512;
-/** A host may have this many sessions for each allowed connection, as sessions outlive them. */
-const SESSIONS_PER_CONNECTION = 4;
+/** A decoded list of short paths takes up to this many times the memory of its frame. */
+const DECODED_FACTOR = 6;
+/**
+ * A host may have this many sessions for each allowed connection, as sessions outlive them. A host
+ * that may open no more can still resume the ones that it has.
+ */
+const SESSIONS_PER_CONNECTION = { open: 4, move: 8 } as const;
 /**
  * The reads behind a write are answered in one piece. Their replies fit the channel's window,
  * unless other clients have enlarged the nodes meanwhile. Then this limit applies.
@@ -209,10 +214,8 @@ export class ZkConnection implements FrameHandler, Watcher {
     const { service, id, timeoutMs, password } = this.#grant!;
     const { settings, platform } = this.#context;
     const { channel } = this;
-    const sessionsMax = SESSIONS_PER_CONNECTION * settings.connectionsPerHostMax || Infinity;
-    if (type === "open" && service.sessions.countOf(channel.host) >= sessionsMax) {
-      return channel.evict();
-    }
+    const sessionsMax = SESSIONS_PER_CONNECTION[type] * settings.connectionsPerHostMax || Infinity;
+    if (service.sessions.countOf(channel.host) >= sessionsMax) return channel.evict();
     const done = (answer: Answer): void => {
       this.#pending.shift();
       this.pendingBytes -= PENDING_BYTES;
@@ -241,7 +244,8 @@ export class ZkConnection implements FrameHandler, Watcher {
     const { caller } = this;
     if (this.#pending.size === 0) return this.#answerRead(xid, request, caller);
     const replyBytes = this.#grant!.reads.replyBytes(request, caller) + this.#writeBytesMax;
-    this.#inOrder(frameBytes + replyBytes, () => this.#answerRead(xid, request, caller));
+    const bytes = DECODED_FACTOR * frameBytes + replyBytes;
+    this.#inOrder(bytes, () => this.#answerRead(xid, request, caller));
   }
 
   #answerRead(xid: number, request: ReadRequest, caller: ZkCaller): void {
