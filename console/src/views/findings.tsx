@@ -1,5 +1,9 @@
 /** The findings of `skeinctl doctor`. */
-import { commandLines, type ConnectionFlags } from "../../../src/programs/doctor/commands.ts";
+import {
+  commandLines,
+  type ConnectionFlags,
+  displayed,
+} from "../../../src/programs/doctor/commands.ts";
 import type { Diagnosis } from "../../../src/programs/doctor/diagnosis.ts";
 import { filled, FINDINGS, UNCHECKED, type Values } from "../../../src/programs/doctor/texts.ts";
 import { login } from "../api/gateway.ts";
@@ -20,7 +24,9 @@ export function Findings(props: { diagnosis: Diagnosis; connection: ConnectionFl
     inEnvironment,
   };
   const findings = props.diagnosis.findings.filter(({ id }) => !SHOWN_ELSEWHERE.includes(id));
-  const commands = findings.map(({ steps }) => commandLines(steps, connection).join("\n"));
+  const commands = findings.map(({ steps }) =>
+    commandLines(steps, connection).flatMap(displayed).join("\n"),
+  );
   return findings.map(({ id, severity, values }, at) => {
     const isRepeated = commands.slice(0, at).some((earlier) => earlier.includes(commands[at]!));
     return (

@@ -39,6 +39,9 @@ const REMEDIES: Readonly<Record<string, Text>> = {
 };
 
 function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; member: string }) {
+  // CORRUPT without a member has another remedy, which a refusal or a finding gives.
+  const isOfCluster = ["0", status.value?.header.cluster_id].includes(memberID);
+  if (alarm === "CORRUPT" && isOfCluster) return null;
   const disarm = (): void =>
     openDialog({
       title: t("Disarm alarm"),

@@ -57,6 +57,7 @@ async function start(context: ProgramContext, settings: ConsoleSettings): Promis
     endpoints,
     tls,
     login: auth,
+    examiner: settings.examiner,
     keepalive: client.keepalive as PoolOptions["keepalive"],
     connectTimeoutMs: client.connectTimeoutMs!,
     maxSendBytes: client.maxSendBytes ?? SEND_BYTES_MAX,

@@ -14,7 +14,7 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { methodIdOf, type MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import { jsonReply } from "../../wire/http1/reply.ts";
-import { dialable } from "../doctor/node/examiner.ts";
+import { dialable, type Examiner } from "../doctor/node/examiner.ts";
 import { unaryHandler } from "../grpc-proxy/handlers.ts";
 import { memberMetrics } from "../grpc-proxy/member-metrics.ts";
 import type { Login } from "../grpc-proxy/own-calls.ts";
@@ -51,6 +51,7 @@ class StickyPool extends Pool {
 
 export interface ClusterAccessOptions extends PoolOptions {
   readonly maxSendBytes: number;
+  readonly examiner: Pick<Examiner, "metricsEndpoint">;
   readonly login: Login | undefined;
 }
 
@@ -102,9 +103,10 @@ export class ClusterAccess {
   /** The member's `Activity` as JSON. etcd records none, so each call adds a point for it here. */
   async activity(): Promise<HttpReply> {
     const endpoint = this.pool.pick()?.endpoint;
-    const recorded = await memberMetrics(endpoint, this.#options.tls, ACTIVITY_PATH);
+    const server = endpoint && (this.#options.examiner.metricsEndpoint(endpoint.text) ?? endpoint);
+    const recorded = await memberMetrics(server, this.#options.tls, ACTIVITY_PATH);
     if (recorded.status !== 404) return recorded;
-    const metrics = await memberMetrics(endpoint, this.#options.tls);
+    const metrics = await memberMetrics(server, this.#options.tls);
     if (metrics.status !== 200) return metrics;
     const recorder = this.#recorders.get(endpoint!)!;
     const nowMs = this.#platform.clock.monotonicMs();

@@ -20,6 +20,8 @@ function lineOf({ program, words, flags }: Step, connection: ConnectionFlags): s
   if (program !== undefined) return [program, ...words].map(quoted).join(" ");
   const line = ["skeinctl", ...words.map(quoted)];
   for (const [name, value] of Object.entries({ ...connection.flags, ...flags })) {
+    // Endpoints from DNS would replace those of the step.
+    if (flags?.["endpoints"] !== undefined && name.startsWith("discovery-srv")) continue;
     const variable = `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
     if (connection.inEnvironment.includes(name)) line.unshift(`${variable}=${quoted(value)}`);
     else line.push(`--${name}=${quoted(value)}`);
@@ -31,8 +33,13 @@ function lineOf({ program, words, flags }: Step, connection: ConnectionFlags): s
 export function commandLines(steps: readonly Step[], connection: ConnectionFlags): string[] {
   const lines: string[] = [];
   for (const step of steps) {
-    const line = lineOf(step, connection);
+    const line = (step.needsDecision ? "# " : "") + lineOf(step, connection);
     lines.push(step.needsPrevious ? `${lines.pop()} && ${line}` : line);
   }
   return lines;
+}
+
+/** Breaks a line after each `&&`, so that no command hides at its end. A comment stays whole. */
+export function displayed(line: string): string[] {
+  return line.startsWith("#") ? [line] : line.split(/(?<= &&) (?=skeinctl |ETCDCTL_)/);
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { commandLines } from "./commands.ts";
+import { commandLines, displayed } from "./commands.ts";
 import { diagnose, diagnoseFile, type Diagnosis } from "./diagnosis.ts";
 import {
   type CertificateFacts,
@@ -19,7 +19,7 @@ const FROZEN: Patch = { ...GONE, contact: "silent" };
 const MISSES_C: Patch = { vitals: { peers: { b: latency() } } };
 const NO_METRICS: Patch = { vitals: null };
 const LEADERLESS: Patch = { state: { leader: "" }, vitals: { peers: {} }, readError: "timeout" };
-const SLOW: Patch = { vitals: { walSync: latency([9, 99, 120]) } };
+const SLOW: Patch = { vitals: { walSync: latency([9, 99, 120], [30]) } };
 const errors = (...texts: string[]): Patch => ({ state: { errors: texts }, readError: "refused" });
 const CORRUPT_C = errors("memberID:12 alarm:CORRUPT ");
 const third = (patch: Patch): Facts => factsOf([{}, {}, patch]);
@@ -76,7 +76,10 @@ table("a running member must serve, keep up, and match the others", [
   ["member-lagging", third({ state: { lagEntries: 100 } })],
   ["!refusing", factsOf([errors("DISK_HUNG: x"), errors("DISK_HUNG: x"), {}])],
   ["!corrupt", third(CORRUPT_C)],
-  ["!corrupt", third(errors("alarm:CORRUPT"))],
+  ["!corrupt-cluster", third(errors("alarm:CORRUPT"))],
+  ["!corrupt-cluster", third(errors("memberID:193 alarm:CORRUPT"))],
+  ["!refusing", third(errors("memberID:193 alarm:CORRUPT", "MAY_LACK_WRITES: x"))],
+  ["!corrupt !refusing", factsOf([{}, errors("DISK_FULL: x"), CORRUPT_C])],
   ["mixed-versions", third({ state: { version: "3.6.2" } })],
   ["mixed-versions", third({ vitals: { isSkein: true } })],
   ["?metrics", third(NO_METRICS)],
@@ -92,8 +95,10 @@ const link = (readMs: number, peerMs: number) =>
   factsOf([{ readMs, vitals: { peers: { b: latency([4, 99]) } } }, { readMs: peerMs }, {}]);
 const syncs = (...lists: number[][]) => third({ vitals: { walSync: latency(...lists) } });
 table("latency needs enough observations, and the present outweighs the past", [
-  ["", syncs([4, 20])],
-  ["", syncs([3, 999])],
+  ["", syncs([4, 20], [30])],
+  ["", syncs([3, 999], [30])],
+  ["", syncs([], [29, 999])],
+  ["slow-disk", syncs([], [30, 21])],
   ["slow-disk", syncs([4, 21], [9999, 1])],
   ["", syncs([], [500, 1, 200])],
   ["", syncs([], [499, 1, 999])],
@@ -149,8 +154,10 @@ table("history counts if it outweighs the live keys, also if no key explains it"
   ["no-compaction", factsOf(), spaceOf({ oldVersions: 100_000 })],
   ["", factsOf(), spaceOf({ oldVersions: 99_999 })],
   ["", compacted(0), spaceOf({ oldVersions: 100_000 }, { oldestRevision: 2 })],
-  ["fast-history", factsOf(), spaceOf(HISTORY, { oldestRevision: 2 })],
-  ["fast-history", compacted(2 * HOUR_MS), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["fast-history", sized(100, 100, 200), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["", sized(100, 100, 201), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["", sized(100, 100, -1), spaceOf(HISTORY, { oldestRevision: 2 })],
+  ["", compacted(2 * HOUR_MS), spaceOf(HISTORY, { oldestRevision: 2 })],
   ["no-compaction", compacted(2 * HOUR_MS + 1), spaceOf(HISTORY, { oldestRevision: 2 })],
   ["", sized(90), SAMPLED],
   ["no-compaction ?deleted-keys", sized(91), SAMPLED],
@@ -165,7 +172,7 @@ function commands({ findings }: Diagnosis): string {
 }
 
 const KUBEADM = { use: "client", isFile: true, place: "/etc/kubernetes/pki/c" } as const;
-const ADD_C = "member remove c @a; member add c --peer-urls=http://c:2";
+const ADD_C = "endpoint health @c; # member remove c @a && member add c --peer-urls=http://c:2";
 table(
   "commands go to members that can take them, and remove only what a majority rejects",
   [
@@ -174,7 +181,7 @@ table(
     ["endpoint health @c", third(FROZEN)],
     ["endpoint health @a,b,c", factsOf([LEADERLESS, GONE, GONE])],
     ["endpoint status @a,b", factsOf([{}, { state: { lagEntries: 100 } }, GONE])],
-    ["endpoint hashkv @a,b,c; member remove c @a,b && alarm disarm @a,b", third(CORRUPT_C)],
+    ["endpoint hashkv @a,b,c; # member remove c @a,b && alarm disarm @a,b", third(CORRUPT_C)],
     ["endpoint hashkv @a,b,c", factsOf([{}, { isLearner: true }, CORRUPT_C])],
     ["endpoint hashkv @a,b,c", factsOf([errors("alarm:CORRUPT"), {}, CORRUPT_C])],
     ["shard status @c", third(errors("SHARD_NO_LEADER: x"))],
@@ -189,6 +196,10 @@ table(
       "x",
     ],
     ["compaction 950 --physical; defrag --cluster", sized(900), spaceOf({}, { revision: 950 })],
+    [
+      "snapshot save before-compaction-900.db @a && compaction 900 --physical; defrag --cluster",
+      sized(899),
+    ],
     ["defrag --cluster", sized(900), spaceOf({}, { oldestRevision: 900 })],
     ["openssl s_client -showcerts -connect a", expiring(0)],
     [`openssl x509 -noout -subject -issuer -enddate -in ${KUBEADM.place}`, expiring(0, KUBEADM)],
@@ -243,15 +254,20 @@ test("keys are read from a follower that is well, and else from the leader", () 
 test("a file's findings lead to no command that changes a cluster", () => {
   const database = { name: "f", fileBytes: 200 * MB, inUseBytes: 100 * MB, quotaBytes: 0 };
   const diagnosis = diagnoseFile(database, ["NOSPACE", "CORRUPT"], spaceOf(HISTORY));
-  assert.equal(summary(diagnosis), "!corrupt !no-space no-compaction fragmentation ?file");
+  assert.equal(summary(diagnosis), "!corrupt-cluster !no-space no-compaction fragmentation ?file");
   for (const { steps } of diagnosis.findings) assert.deepEqual(steps, [{ words: ["doctor"] }]);
   assert.equal(summary(diagnoseFile(database, [], spaceOf())), "fragmentation ?file");
+});
+
+test("no part of a comment gets a line of its own", () => {
+  const lines = ["a && skeinctl b", "# a && skeinctl b"].map(displayed);
+  assert.deepEqual(lines, [["a &&", "skeinctl b"], ["# a && skeinctl b"]]);
 });
 
 test("a command is quoted, and overrides a variable with a variable", () => {
   const step = { words: ["it's $(x)\n"], flags: { endpoints: "b", "command-timeout": "1m" } };
   const connection = {
-    flags: { endpoints: "a", key: "my key" },
+    flags: { endpoints: "a", key: "my key", "discovery-srv": "d" },
     inEnvironment: ["command-timeout"],
   };
   assert.deepEqual(commandLines([step], connection), [

@@ -1,6 +1,13 @@
 // From facts to findings. skeinctl and the console both call this, and it does no I/O.
 
-import { alarmed, type Database, databasesOf, type Facts, isRunning } from "./facts.ts";
+import {
+  alarmed,
+  type Database,
+  databasesOf,
+  type Facts,
+  isRunning,
+  memberToSurvey,
+} from "./facts.ts";
 import { memberFindings } from "./member-rules.ts";
 import { spaceFindings, type Storage, unexplainedBytes } from "./space-rules.ts";
 import type { Space } from "./space/tally.ts";
@@ -28,6 +35,7 @@ export function diagnose(facts: Facts, measured: Space | string): Diagnosis {
   const compactedAtMs = Math.max(...members.map(({ vitals }) => vitals?.compactedAtMs ?? 0));
   const storage: Storage = {
     databases: databasesOf(facts),
+    endpoint: memberToSurvey(facts)?.endpoint ?? "",
     isSharded: facts.spareReplicas !== null,
     hasAlarm: alarmed(facts, "NOSPACE").length > 0,
     revision: Math.max(...members.map(({ state }) => state?.revision ?? 0)),
@@ -75,13 +83,14 @@ export function diagnoseFile(
 ): Diagnosis {
   const findings = spaceFindings({
     databases: [database],
+    endpoint: "",
     isSharded: false,
     hasAlarm: alarms.includes("NOSPACE"),
     revision: space.coverage.revision,
     compactionAgeMs: null,
     space,
   });
-  if (alarms.includes("CORRUPT")) findings.push(critical("corrupt", { name: "a member" }));
+  if (alarms.includes("CORRUPT")) findings.push(critical("corrupt-cluster", {}));
   return {
     findings: worstFirst(findings).map((each) => ({ ...each, steps: [{ words: ["doctor"] }] })),
     unchecked: [{ id: "file", values: {} }],

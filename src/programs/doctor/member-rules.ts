@@ -24,6 +24,8 @@ const MEDIAN_MS_MAX = { walSync: 20, commit: 100, peer: 50 } as const;
 const P99_FACTOR = 10;
 /** The observations that a median and a 99th percentile need, and those that prove a recovery. */
 const COUNT_MIN = { median: 4, p99: 500, recovery: 20 } as const;
+/** The first syncs of a member create its files, and say little about its disk. */
+const START_SYNCS = 30;
 const DAY_MS = 86_400_000;
 /** A month leaves time for a planned change, and a week does not. */
 const EXPIRY_MS = { warning: 30 * DAY_MS, critical: 7 * DAY_MS } as const;
@@ -85,15 +87,16 @@ function absence(member: ExaminedMember, facts: Facts): Finding[] {
   const finding = spare === 0 && !isLearner ? critical : warning;
   const others = othersThan(member, facts).slice(0, 1);
   const remove = at(others, "member", "remove", id);
+  const health = at([member], "endpoint", "health");
   if (member.endpoint === "") return [finding("member-unstarted", { name }, remove)];
   // Only the cluster's own word justifies a removal, and a removal needs a quorum.
   const isDown = member.contact === "unreachable" && isHeard(facts, member) === false;
   if (!isDown || others.length === 0 || facts.listError !== "") {
-    return [finding("member-silent", { name, error }, at([member], "endpoint", "health"))];
+    return [finding("member-silent", { name, error }, health)];
   }
   const flags = [`--peer-urls=${member.peerUrls.join(",")}`, ...(isLearner ? ["--learner"] : [])];
-  const add = at(others, "member", "add", name, ...flags);
-  return [finding("member-down", { name, spare }, remove, add)];
+  const add = { ...at(others, "member", "add", name, ...flags), needsPrevious: true };
+  return [finding("member-down", { name, spare }, health, { ...remove, needsDecision: true }, add)];
 }
 
 function service(member: ExaminedMember, facts: Facts, lacksQuorum: boolean): Finding[] {
@@ -115,16 +118,18 @@ function service(member: ExaminedMember, facts: Facts, lacksQuorum: boolean): Fi
 function corruption(facts: Facts): Finding[] {
   const ids = alarmed(facts, "CORRUPT");
   if (ids.length === 0) return [];
-  const named = facts.members.filter(({ id }) => ids.includes(id));
-  const name = named.map((each) => each.name).join(", ") || "a member";
-  const steps = [at(facts.members, "endpoint", "hashkv")];
-  const others = ids.length === 1 && named.length === 1 ? othersThan(named[0]!, facts) : [];
+  // Skein raises it for the cluster if the member that differs may have the only copy of writes.
+  // The refusal then has the remedy.
+  const isRefusing = facts.members.flatMap(refusalsOf).length > 0;
+  if (ids.includes(facts.clusterId) && isRefusing) return [];
+  const named = facts.members.find(({ id }) => ids.length === 1 && id === ids[0]);
+  const others = named === undefined ? [] : othersThan(named, facts);
+  const hashes = at(facts.members, "endpoint", "hashkv");
   // Of two members that differ, either may have the right data.
-  if (others.length >= 2) {
-    steps.push(at(others, "member", "remove", ids[0]!));
-    steps.push({ ...at(others, "alarm", "disarm"), needsPrevious: true });
-  }
-  return [critical("corrupt", { name }, ...steps)];
+  if (named === undefined || others.length < 2) return [critical("corrupt-cluster", {}, hashes)];
+  const remove = { ...at(others, "member", "remove", named.id), needsDecision: true };
+  const disarm = { ...at(others, "alarm", "disarm"), needsPrevious: true };
+  return [critical("corrupt", { name: named.name }, hashes, remove, disarm)];
 }
 
 function refusals({ members, federation }: Facts): Finding[] {
@@ -184,7 +189,7 @@ function slowness({ recent, overall }: Latency, medianMsMax: number): Durations 
 }
 
 function diskSlowness({ vitals }: ExaminedMember): Durations | null {
-  if (vitals === null) return null;
+  if (vitals === null || vitals.walSync.overall.count < START_SYNCS) return null;
   const { walSync, commit } = MEDIAN_MS_MAX;
   return slowness(vitals.walSync, walSync) ?? slowness(vitals.commit, commit);
 }

@@ -10,6 +10,8 @@ const QUOTA_SHARE = { warning: 0.8, critical: 0.9 } as const;
 /** Less waste is not worth a pause of each member, unless it is this share of a small quota. */
 const WASTE_BYTES_MIN = 50_000_000;
 const WASTE_QUOTA_SHARE = 0.25;
+/** etcd's default, for a database whose quota is unknown or turned off. */
+const DEFAULT_QUOTA_BYTES = 2 ** 31;
 /** A store with this many old versions and no compaction at all has none configured. */
 const OLD_VERSIONS_MIN = 100_000;
 /** etcd's periodic compaction runs at least once an hour, and that of Kubernetes more often. */
@@ -25,6 +27,8 @@ const PATIENT = { "command-timeout": "10m" } as const;
 export interface Storage {
   /** At least one, the fullest first. */
   readonly databases: readonly (Database & { readonly name: string })[];
+  /** Where to take a snapshot. */
+  readonly endpoint: string;
   /** Each database has only a part of the keys. */
   readonly isSharded: boolean;
   readonly hasAlarm: boolean;
@@ -53,8 +57,15 @@ export function spaceFindings(storage: Storage): Finding[] {
   const revision = Math.max(space?.coverage.revision ?? 0, storage.revision);
   const defrag = { words: ["defrag", "--cluster"], flags: PATIENT };
   const compact = { words: ["compaction", String(revision), "--physical"], flags: PATIENT };
+  const save = {
+    words: ["snapshot", "save", `before-compaction-${revision}.db`],
+    flags: { endpoints: storage.endpoint },
+  };
+  // While there is time, the history is saved for `undo --from`.
+  const isUrgent = storage.hasAlarm || quotaShare(databases[0]!) >= QUOTA_SHARE.critical;
+  const discard = isUrgent ? [compact] : [save, { ...compact, needsPrevious: true }];
   // A second compaction at the same revision would fail.
-  const shrink = space?.coverage.oldestRevision === revision ? [defrag] : [compact, defrag];
+  const shrink = space?.coverage.oldestRevision === revision ? [defrag] : [...discard, defrag];
   const findings = [...quota(storage, shrink), ...history(storage, shrink)];
   const freeOf = ({ fileBytes, inUseBytes }: Database): number => fileBytes - inUseBytes;
   const loose = databases.find(
@@ -101,5 +112,9 @@ function history(storage: Storage, shrink: readonly Step[]): Finding[] {
     const isLong = total.oldVersions >= OLD_VERSIONS_MIN;
     return isLarge || isLong ? [warning("no-compaction", values, ...shrink)] : [];
   }
-  return isLarge ? [warning("fast-history", values, ...shrink)] : [];
+  // A busy cluster always has some minutes of history. It matters only beside the quota.
+  const quotaBytes = Math.max(0, databases[0]!.quotaBytes) || DEFAULT_QUOTA_BYTES;
+  return isLarge && bytes >= WASTE_QUOTA_SHARE * quotaBytes
+    ? [warning("fast-history", values, ...shrink)]
+    : [];
 }

@@ -18,6 +18,10 @@ export const FINDINGS = {
     "Alarm CORRUPT: the data of {name} differs from that of the others",
     "Compare the hashes. Remove the member that differs, keep its directory, and disarm the alarm.",
   ],
+  "corrupt-cluster": [
+    "Alarm CORRUPT: the members disagree, and it is not known which is right",
+    "Keep every data directory, and read the members' logs before you disarm the alarm.",
+  ],
   "no-space": [
     "Alarm NOSPACE: the cluster refuses writes",
     "Discard the history, shrink the files, and then disarm the alarm.",
@@ -26,7 +30,7 @@ export const FINDINGS = {
   federation: ["The federation has a problem", "{reason}"],
   "member-down": [
     "{name} is down. Further failures that the cluster can take: {spare}",
-    "Start it again. Only if its data is lost, replace it with these commands.",
+    "Start it again. Only if its data is lost, replace it: run the last line without the #.",
   ],
   "member-silent": [
     "{name} does not answer: {error}",
@@ -115,6 +119,8 @@ export interface Step {
   readonly flags?: Readonly<Record<string, string>>;
   /** It is safe only if the step before it has succeeded. */
   readonly needsPrevious?: boolean;
+  /** A person must decide on it, so its line is a comment, which does nothing when it is pasted. */
+  readonly needsDecision?: boolean;
 }
 
 /** Something that an operator should act on. */

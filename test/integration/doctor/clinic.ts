@@ -16,8 +16,8 @@ import { cleanEnv, Program, ROOT } from "../program.ts";
 /** etcd probes its peers only every 30 s. */
 const WAIT_MS = 120_000;
 export const MAIN = path.join(ROOT, "src/cli/ctl/main.ts");
-const SKEINCTL = `skeinctl() { "${process.execPath}" "${MAIN}" "$@"; }`;
 export const PASSWORD = "s3cret";
+const SKEINCTL = `skeinctl() { "${process.execPath}" "${MAIN}" "$@" <<<${PASSWORD}; }`;
 
 /** Repeats `attempt` until it succeeds. */
 export async function eventually<T>(attempt: () => Promise<T>): Promise<T> {
@@ -34,7 +34,7 @@ export async function eventually<T>(attempt: () => Promise<T>): Promise<T> {
 /** Runs a line in a shell, and types the password if it is asked for. */
 export async function shell(line: string, env: Record<string, string> = {}) {
   const program = new Program(["bash", "-c", `${SKEINCTL}\n${line}`], cleanEnv(env), ROOT);
-  program.child.stdin!.on("error", () => {}).end(`${PASSWORD}\n`);
+  program.child.stdin!.end();
   const { code } = await program.exited;
   return { code, out: program.stdout, err: program.stderr };
 }
@@ -47,6 +47,11 @@ export async function doctor(flags: string, env: Record<string, string> = {}): P
   assert.equal(code, EXIT_CODES[report.status]);
   for (const { commands } of report.findings) assert.ok(commands.length > 0);
   return report;
+}
+
+/** The findings without `slow-disk`, which other programs on a test machine can make true. */
+export function ownFindings({ findings }: Report): Report["findings"] {
+  return findings.filter(({ id }) => id !== "slow-disk");
 }
 
 export class Clinic implements AsyncDisposable {
@@ -87,10 +92,11 @@ export class Clinic implements AsyncDisposable {
     return this.paste(`skeinctl move-leader m${at} --endpoints=${endpoints}`);
   }
 
-  /** Waits until the doctor has exactly these findings, in this order. */
+  /** Waits until the doctor has exactly these findings, in this order, apart from `slow-disk`. */
   expect(...ids: Finding["id"][]): Promise<Report> {
     return eventually(async () => {
-      const report = await doctor(this.flags, this.env);
+      const whole = await doctor(this.flags, this.env);
+      const report = { ...whole, findings: ownFindings(whole) };
       const found = report.findings.map(({ id }) => id);
       assert.deepEqual(found, ids, `expected [${ids.join()}]: ${JSON.stringify(report.findings)}`);
       return report;
@@ -100,16 +106,19 @@ export class Clinic implements AsyncDisposable {
   /** Repeats a line until it succeeds: etcd refuses quick changes of members. */
   paste(line: string): Promise<string> {
     return eventually(async () => {
-      const { code, out, err } = await shell(line, this.env);
+      const { code, out, err } = await shell(
+        `cd ${path.dirname(this.member(0).dataDir)}\n${line}`,
+        this.env,
+      );
       assert.equal(code, 0, `${line}\n${out}${err}`);
       return out;
     });
   }
 
-  /** Pastes the commands of the first finding, and returns their output. */
+  /** Pastes the first finding's commands, also those in comments, and returns their output. */
   async follow({ findings }: Pick<Report, "findings">): Promise<string> {
     let output = "";
-    for (const line of findings[0]!.commands) output += await this.paste(line);
+    for (const line of findings[0]!.commands) output += await this.paste(line.replace(/^# /, ""));
     return output;
   }
 

@@ -26,9 +26,11 @@ export async function failures(maker: Maker): Promise<void> {
   await cluster.end(victim, "SIGKILL");
   const dead = await clinic.expect("member-down");
   assert.deepEqual([dead.status, dead.cluster!.failuresTolerated, await top()], ["critical", 0, 1]);
-  await clinic.follow(dead);
+  const replacement = dead.findings[0]!.commands[1]!;
+  assert.equal(await clinic.paste(replacement), "");
+  await clinic.paste(replacement.slice("# ".length));
   await clinic.follow(await clinic.expect("member-unstarted"));
-  await clinic.paste(`${dead.findings[0]!.commands[1]} --learner`);
+  await clinic.paste(`${replacement.split(" && ")[1]} --learner`);
   rmSync(victim.dataDir, { recursive: true });
   cluster.join(victim, cluster.members.slice(0, 2));
   await clinic.follow(await clinic.expect("two-voters"));
@@ -114,7 +116,7 @@ export async function slowDisk(maker: Maker): Promise<void> {
     using _slow = slowSyncs(clinic, 2, "80ms");
     assert.match(await clinic.follow(await among(clinic, "slow-disk")), /Leadership transferred/);
   }
-  await clinic.expect();
+  await eventually(async () => assert.deepEqual((await doctor(clinic.flags)).findings, []));
 }
 
 /** Moves a member's peer listener behind a relay. `delayOf` gets the HTTP request. */

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import type { Maker } from "../../compat/cluster/processes.ts";
+import { startConsole } from "../../console/skeinctl.ts";
 import { freePort } from "../server-process.ts";
 import { Clinic, doctor, PASSWORD, shell } from "./clinic.ts";
 
@@ -97,6 +98,10 @@ export async function users(maker: Maker): Promise<void> {
   );
   assert.equal((await shell(`skeinctl doctor ${as("stranger")}`)).code, 3);
   clinic.flags = as("root");
+  await using served = await startConsole(...clinic.flags.split(" "));
+  const route = async (name: string) => (await fetch(`${served.base}/console/${name}`)).text();
+  assert.ok(!(await route("facts")).includes(PASSWORD));
+  assert.match(await route("activity"), /"keys":2/);
   await clinic.follow(await clinic.expect("no-compaction"));
   await clinic.expect();
 }

@@ -1,6 +1,7 @@
 // What `skeinctl doctor` prints. All text from the cluster passes through `printable`.
 
 import { humanBytes } from "../../../base/units.ts";
+import { displayed } from "../../../programs/doctor/commands.ts";
 import { leaderOf, quotaShare } from "../../../programs/doctor/facts.ts";
 import { versionsOf } from "../../../programs/doctor/member-rules.ts";
 import { partsOf } from "../../../programs/doctor/space/parts.ts";
@@ -100,7 +101,7 @@ function findingLines({ findings, status }: Report, layout: Layout): string[] {
     const lines = [
       ...wrapped(title, width).map((line) => paint(layout, "bold", line)),
       ...wrapped(isRepeated ? `${advice} Use the commands above.` : advice, width),
-      ...(isRepeated ? [] : commands.map((command) => paint(layout, "command", command))),
+      ...(isRepeated ? [] : commands).flatMap(displayed).map((line) => paint(layout, "command", line)),
     ];
     return lines.map((line, row) => (row === 0 ? label(severity) : INDENT) + line);
   });

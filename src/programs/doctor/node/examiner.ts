@@ -82,6 +82,7 @@ export class Examiner implements Disposable {
   readonly #options: ExaminerOptions;
   readonly #given: readonly Endpoint[];
   readonly #clients = new Map<string, Client>();
+  readonly #metricsEndpoints = new Map<string, Endpoint>();
   #lastCertificates: { timeMs: number; read: ReturnType<typeof readCertificates> } | null = null;
 
   /** @throws RangeError for a malformed endpoint or metrics URL. */
@@ -98,6 +99,11 @@ export class Examiner implements Disposable {
       new Client({ ...this.#options.client, endpoints: [endpoint], shardRouting: false });
     this.#clients.set(endpoint, client);
     return client;
+  }
+
+  /** Where an examination has found the metrics of the member at `endpoint`, if elsewhere. */
+  metricsEndpoint(endpoint: string): Endpoint | undefined {
+    return this.#metricsEndpoints.get(endpoint);
   }
 
   [Symbol.dispose](): void {
@@ -181,7 +187,9 @@ export class Examiner implements Disposable {
     const host = this.#parse(endpoint).authority.replace(/:\d+$/, "");
     const urls = metricsUrls.length > 0 ? metricsUrls : [`http://${host}:${USUAL_METRICS_PORT}`];
     const others = await Promise.all(urls.map((url) => this.#scrape(url)));
-    return { endpoint, status, metrics: others.find(isOwn) ?? null };
+    const at = others.findIndex(isOwn);
+    if (at >= 0) this.#metricsEndpoints.set(endpoint, this.#parse(urls[at]!));
+    return { endpoint, status, metrics: others[at] ?? null };
   }
 
   async #scrape(url: string): Promise<Metrics | null> {

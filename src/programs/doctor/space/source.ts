@@ -53,10 +53,12 @@ const REST_MS_MIN = 10;
 
 /** Rests between the reads of `source`. The slower the member answers, the longer are the rests. */
 export function paced(source: Source): Source {
-  let owedMs = 0;
+  let [owedMs, answeredMs] = [0, 0];
   return {
     ...source,
     async range(keys, revision, limit) {
+      // The member has already rested while the caller worked on the last answer.
+      owedMs = Math.max(0, owedMs - (source.nowMs() - answeredMs));
       if (owedMs >= REST_MS_MIN) {
         await source.sleep(owedMs);
         owedMs = 0;
@@ -65,7 +67,8 @@ export function paced(source: Source): Source {
       try {
         return await source.range(keys, revision, limit);
       } finally {
-        owedMs += REST_SHARE * (source.nowMs() - startMs);
+        answeredMs = source.nowMs();
+        owedMs += REST_SHARE * (answeredMs - startMs);
       }
     },
   };

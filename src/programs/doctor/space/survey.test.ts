@@ -172,9 +172,13 @@ test("the member rests half as long as it has worked", async () => {
   const rests: number[] = [];
   let nowMs = 0;
   const sleep = async (delayMs: number) => void rests.push(delayMs);
-  const source = paced({ ...new ModelStore().source, nowMs: () => (nowMs += 10), sleep });
-  for (let count = 0; count < 5; count++) await source.range(ALL_KEYS, 0, 0);
-  assert.deepEqual(rests, [10, 10]);
+  const range = async () => ({ versions: [], count: 0, revision: (nowMs += 10) });
+  const source = paced({ ...new ModelStore().source, range, nowMs: () => nowMs, sleep });
+  for (const ownWorkMs of [0, 0, 0, 99, 0, 1, 0]) {
+    nowMs += ownWorkMs;
+    await source.range(ALL_KEYS, 0, 0);
+  }
+  assert.deepEqual(rests, [10, 14]);
 });
 
 test("permissions that overlap or touch count no key twice", () => {

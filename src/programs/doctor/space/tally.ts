@@ -61,7 +61,8 @@ class UsageTable {
     if (this.#rows.size >= 2 * KEPT_ROWS) {
       this.#rows = new Map(this.largest(KEPT_ROWS).map((each) => [each.name, each]));
     }
-    this.#rows.set(name, { name, ...usage });
+    const { keys, liveBytes, oldVersions, historyBytes } = usage;
+    this.#rows.set(name, { name, keys, liveBytes, oldVersions, historyBytes });
   }
 
   largest(count = ROWS_MAX, prefix = ""): Row[] {
@@ -77,10 +78,25 @@ export class SpaceTally {
   readonly #keys = new UsageTable();
   readonly #resources = new UsageTable();
   readonly #namespaces = new UsageTable();
+  /** The keys of a directory belong to the same rows, so they are added up first. */
+  readonly #pending = new Map<Bytes, Usage>();
 
   add(key: Bytes, usage: Usage): void {
     addUsage(this.#total, usage);
     this.#keys.add(key, usage);
+    const directory = key.slice(0, key.lastIndexOf("/") + 1);
+    const sum = this.#pending.get(directory);
+    if (sum !== undefined) return addUsage(sum, usage);
+    if (this.#pending.size >= KEPT_ROWS) this.#flush();
+    this.#pending.set(directory, { ...usage });
+  }
+
+  #flush(): void {
+    for (const [directory, usage] of this.#pending) this.#addToGroups(`${directory}name`, usage);
+    this.#pending.clear();
+  }
+
+  #addToGroups(key: Bytes, usage: Usage): void {
     const directories = directoriesOf(key, PREFIX_LEVELS);
     directories.forEach((directory, level) => this.#levels[level]!.add(directory, usage));
     // The empty prefix stands for the keys without a directory.
@@ -91,6 +107,7 @@ export class SpaceTally {
   }
 
   report(coverage: Coverage, writers: Writers): Space {
+    this.#flush();
     const prefixes = this.#levels[0]!.largest().flatMap((row) => this.#opened(row, 1));
     return {
       coverage,

@@ -25,7 +25,11 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
   const [fast, sizes] = [latency(), { fileBytes: MB, inUseBytes: MB, quotaBytes: 1000 * MB }];
   const goodState = { version: "3.6.1", leader: "a", revision: 900, lagEntries: 0, errors: [] };
   const goodVitals = { isSkein: false, hasLeader: true, quotaBytes: 0, compactedAtMs: 0 };
-  const latencies = { walSync: fast, commit: fast, peers: { a: fast, b: fast, c: fast } };
+  const latencies = {
+    walSync: latency([], [30]),
+    commit: fast,
+    peers: { a: fast, b: fast, c: fast },
+  };
   return {
     id,
     name: id,
