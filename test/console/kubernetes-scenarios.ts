@@ -6,6 +6,8 @@ import { withTempDir } from "../integration/program.ts";
 import { pod, secret } from "../../src/programs/keyspace/testing/objects.ts";
 import { lookTwice } from "./undo-scenarios.ts";
 import { eventually, go, press, type Scenario, see, type World } from "./world.ts";
+import { appendFile } from "node:fs/promises";
+import { withTempDir } from "../integration/program.ts";
 
 const METADATA = { name: "compared", namespace: "default", labels: { app: "web", canary: "yes" } };
 const POD_SPEC = {
@@ -118,6 +120,31 @@ async function objects(world: World): Promise<void> {
   await assertHidden("00 ff");
 }
 
+async function snapshotFile(world: World, file: string): Promise<void> {
+  const key = "/saved/pods/shop/web";
+  for (const image of ["web:1", "web:2"]) await world.put(key, pod("web", image));
+  await world.put("/saved/gone", "v");
+  using client = world.connect();
+  await client.kv.delete("/saved/gone");
+  for await (const { blob } of client.maintenance.snapshot()) await appendFile(file, blob);
+  await client.kv.delete(key);
+  const browse = async (): Promise<void> => {
+    const page = await world.open("overview");
+    await page.waitForURL(/#\/keys/);
+    await see(page, file);
+    await go(page, `keys?key=${key}&tab=history`);
+    await page.locator("del").getByText("image: web:1").waitFor();
+    assert.ok(await page.getByRole("button", { name: "Delete", exact: true }).isDisabled());
+    assert.equal(await page.locator(".notice.bad").count(), 0);
+    await world.look(page, "snapshot");
+    await go(page, "keys?key=/saved/gone");
+    await see(page, "Deleted at");
+    await assert.rejects(world.put("a", "b"), /never changed/);
+  };
+  await world.through({ endpoints: "127.0.0.1:1" }, browse, `--snapshot=${file}`);
+}
+
 export const KUBERNETES_SCENARIOS: readonly Scenario[] = [
   { name: "Kubernetes objects as YAML, with hidden Secrets", isPortable: true, run: objects },
+  { name: "a snapshot file", isPortable: true, run: (world) => withTempDir((dir) => snapshotFile(world, `${dir}/snap.db`)) },
 ];

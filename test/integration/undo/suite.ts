@@ -15,6 +15,7 @@ import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
 import { oraclePath } from "../../compat/oracles/oracles.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl } from "./ctl.ts";
+import { compareFiles, FILE_TARGETS } from "./files.ts";
 
 /** Low limits, so that a few keys need several transactions. */
 const FLAGS = ["--max-txn-ops=7", "--max-request-bytes=4000", "--unsafe-no-fsync"];
@@ -217,13 +218,14 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
   const targets = ["skein", "skein-backup", "etcd-3.7"];
   if (size === "full" || values.only !== undefined)
-    targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup");
+    targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup", ...Object.keys(FILE_TARGETS));
   const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
   const prng = new Prng(seed);
   for (const target of targets.filter((name) => new RegExp(values.only ?? "").test(name))) {
     try {
-      await runRounds(target, prng.fork(), rounds);
-      result.passed += rounds;
+      const isFile = target in FILE_TARGETS;
+      await (isFile ? compareFiles(target, prng.fork()) : runRounds(target, prng.fork(), rounds));
+      result.passed += isFile ? 1 : rounds;
     } catch (error) {
       console.log(`FAILED ${target}\n`, error);
       result.failed++;

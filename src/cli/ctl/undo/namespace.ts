@@ -69,7 +69,7 @@ async function openPast(
     throw new NamespaceError(`${finding}. ${remedy}`);
   }
   if (goal.revision === Infinity) {
-    warn(`${source.name} ends before the deletion. Changes after its end do not come back.`);
+    warn(`${source.name} ends while the namespace is active. Later changes do not come back.`);
   } else {
     io.out(`The deletion of the namespace ${name} began after revision ${goal.revision}.\n`);
   }

@@ -120,13 +120,14 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
   signal.addEventListener("abort", () => file[Symbol.dispose]());
   return {
     name,
-    async findDeletion(key) {
+    async findDeletion(key, current) {
       const wanted = rawBytes(key);
       const versions: Version[] = [];
       for (const { kv } of file.changes()) {
         if (Buffer.compare(kv.key, wanted) === 0) versions.push(kvOf(kv));
       }
-      return namespaceGoal(versions);
+      // Without a deletion, a file stands for its last revision, also if the namespace exists.
+      return namespaceGoal(versions, current) ?? namespaceGoal(versions);
     },
     async open(keys, found = Number(flags.number("to-revision")) || Infinity) {
       const revision = found === Infinity ? file.revision : found;

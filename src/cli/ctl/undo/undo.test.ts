@@ -60,6 +60,7 @@ test("a namespace comes back from the history, and after a compaction from a fil
   await kv.put("/k/secrets/shop/db", secret("hunter"));
   await undo(shop, 1, /shop exists, and .* shows no deletion/);
   const before = await save();
+  await undo(`${shop} --from ${before}`, 0, /Nothing to undo/);
   await remove();
   await kv.compact(5);
   await undo("--namespace shop", 1, /Check the name and --registry-prefix/);
@@ -75,9 +76,12 @@ test("a namespace comes back from the history, and after a compaction from a fil
   const after = await save();
   await kv.compact(11);
   await undo(shop, 1, /If the deletion is compacted/);
-  await undo(`${shop} --from ${before} --dry-run`, 0, /2 to create.*ends before the deletion/s);
+  await undo(`${shop} --from ${before} --dry-run`, 0, /2 to create.*ends while the namespace/s);
   await undo(`${shop} --from ${after}`, 0, /revision 10 of.*2 keys.\nWarning.*--to-revision 5/s);
   assert.deepEqual(await kv.keys("/"), [key, "/k/secrets/shop/db"]);
+  await remove();
+  await kv.put(key, json("new"));
+  await undo(`${shop} --from ${await save()}`, 1, /another UID/);
   for (const line of [`${shop} a`, `${shop} --prefix`, "--namespace a/b", "a --show-objects"]) {
     await undo(line, 128, /--namespace/);
   }
