@@ -1,4 +1,4 @@
-import { type EtcdErrorName, etcdErrorName } from "../wire/grpc/error-names.ts";
+import { type EtcdErrorName, etcdErrorName, isErrorNamed } from "../wire/grpc/error-names.ts";
 import { CODE_NAMES, type CodeName } from "../wire/grpc/status.ts";
 
 /** The gRPC status numbers that the client uses itself. */
@@ -23,7 +23,7 @@ export const GrpcCode = {
 export type ErrorCode = EtcdErrorName | Exclude<CodeName, "OK"> | "ClusterHistory";
 
 /** Errors after which a new token may help. */
-const TOKEN_ERRORS: readonly ErrorCode[] = ["InvalidAuthToken", "AuthOldRevision", "UserEmpty"];
+const TOKEN_ERRORS: readonly EtcdErrorName[] = ["InvalidAuthToken", "AuthOldRevision", "UserEmpty"];
 
 /**
  * Why a call failed. Its `stack` is that of the code that made the call.
@@ -150,7 +150,7 @@ export function isRefusal({ grpcCode, code, isEtcd }: EtcdError): boolean {
 
 /** True if the server rejected the auth token. The call had no effect and can be retried. */
 export function isTokenError(error: unknown): boolean {
-  return error instanceof EtcdError && TOKEN_ERRORS.includes(error.code);
+  return error instanceof EtcdError && isErrorNamed(error, ...TOKEN_ERRORS);
 }
 
 /** For `catch` after a revocation: a lease that is already gone is no failure. */
