@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import type { Page } from "playwright-core";
+import { appendFile } from "node:fs/promises";
 import { parse } from "yaml";
 import { withTempDir } from "../integration/program.ts";
 import { pod, secret } from "../../src/programs/keyspace/testing/objects.ts";
 import { lookTwice } from "./undo-scenarios.ts";
 import { eventually, go, press, type Scenario, see, type World } from "./world.ts";
-import { appendFile } from "node:fs/promises";
-import { withTempDir } from "../integration/program.ts";
 
 const METADATA = { name: "compared", namespace: "default", labels: { app: "web", canary: "yes" } };
 const POD_SPEC = {
@@ -146,5 +145,9 @@ async function snapshotFile(world: World, file: string): Promise<void> {
 
 export const KUBERNETES_SCENARIOS: readonly Scenario[] = [
   { name: "Kubernetes objects as YAML, with hidden Secrets", isPortable: true, run: objects },
-  { name: "a snapshot file", isPortable: true, run: (world) => withTempDir((dir) => snapshotFile(world, `${dir}/snap.db`)) },
+  {
+    name: "a snapshot file",
+    isPortable: true,
+    run: (world) => withTempDir((dir) => snapshotFile(world, `${dir}/snap.db`)),
+  },
 ];

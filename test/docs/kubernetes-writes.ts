@@ -7,7 +7,10 @@ using client = new Client({ endpoints: "127.0.0.1:2379", timeoutMs: 60_000 });
 async function put(path: string, kind: string, rest = {}, metadata = {}): Promise<void> {
   const [name, folder] = path.split("/").reverse();
   const namespace = kind === "Namespace" ? undefined : folder;
-  await client.kv.put(`/registry/${path}`, json(path, { name, namespace, ...metadata }, { kind, ...rest }));
+  await client.kv.put(
+    `/registry/${path}`,
+    json(path, { name, namespace, ...metadata }, { kind, ...rest }),
+  );
 }
 
 if (process.argv[2] === "create") {
@@ -17,7 +20,12 @@ if (process.argv[2] === "create") {
   await put("pods/shop/web-1", "Pod", {}, ownedBy("ReplicaSet", "web"));
   const managedFields = [{ manager: "report-operator", time: "2026-01-02T15:04:05Z" }];
   for (let round = 0; round < 20; round++) {
-    await put("example.com/reports/default/daily", "Report", { text: "x".repeat(278_000) }, { managedFields });
+    await put(
+      "example.com/reports/default/daily",
+      "Report",
+      { text: "x".repeat(278_000) },
+      { managedFields },
+    );
   }
 } else if (process.argv[2] === "scale") {
   await put("deployments/shop/web", "Deployment", { spec: { replicas: 0 } });

@@ -60,14 +60,22 @@ export function compareFiles(target: string, prng: Prng): Promise<void> {
     await writeHistory(client, prng);
     const run = (line: string, ...more: string[]) => ctl(endpoint, [...more, ...line.split(" ")]);
     const readAll = (...more: string[]) => Promise.all(READS.map((line) => run(line, ...more)));
-    const [root, snapshot, database] = ["--user=root:secret", `${dir}/snap`, `${dataDir}/member/snap/db`];
+    const [root, snapshot, database] = [
+      "--user=root:secret",
+      `${dir}/snap`,
+      `${dataDir}/member/snap/db`,
+    ];
     const expected = await readAll(root);
-    assert.deepEqual(expected.map(({ code }) => code), [0, 0, 1, 0, 6, 0, 0]);
+    assert.deepEqual(
+      expected.map(({ code }) => code),
+      [0, 0, 1, 0, 6, 0, 0],
+    );
     const assertSame = async (file: string, answers: typeof expected): Promise<void> => {
       chmodSync(file, 0o400);
       const before = readFileSync(file);
       const found = await readAll(`--snapshot=${file}`, ...keyFlags);
-      for (const each of found) each.text = each.text.replace(/^Warning: .*member's database.*\n/, "");
+      for (const each of found)
+        each.text = each.text.replace(/^Warning: .*member's database.*\n/, "");
       assert.deepEqual(found, answers);
       assert.deepEqual(readFileSync(file), before);
     };
@@ -77,7 +85,10 @@ export function compareFiles(target: string, prng: Prng): Promise<void> {
     assert.match((await run(`undo k --prefix --from ${snapshot} --yes`, root)).text, /Put back/);
     const undone = await readAll(root);
     assert.deepEqual(undone[0], expected[0]);
-    assert.match((await run(`get k --snapshot ${database}`)).text, isSharded ? /sharded/ : /in use/);
+    assert.match(
+      (await run(`get k --snapshot ${database}`)).text,
+      isSharded ? /sharded/ : /in use/,
+    );
     if (isSharded) return;
     await cluster.end(cluster.members[0]!, "SIGTERM");
     copyFileSync(database, `${dir}/copy`);

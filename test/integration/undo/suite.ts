@@ -218,7 +218,14 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const { values } = parseArgs({ args: [...args], options: { only: { type: "string" } } });
   const targets = ["skein", "skein-backup", "etcd-3.7"];
   if (size === "full" || values.only !== undefined)
-    targets.push("etcd-3.5", "etcd-3.6", "etcd-3.7-backup", "shards", "shards-backup", ...Object.keys(FILE_TARGETS));
+    targets.push(
+      "etcd-3.5",
+      "etcd-3.6",
+      "etcd-3.7-backup",
+      "shards",
+      "shards-backup",
+      ...Object.keys(FILE_TARGETS),
+    );
   const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
   const prng = new Prng(seed);
   for (const target of targets.filter((name) => new RegExp(values.only ?? "").test(name))) {
