@@ -29,8 +29,8 @@ export const MUTANTS: readonly Mutant[] = [
   mutant(
     "a range has its end in it",
     "state/mvcc/store/range-bounds.ts",
-    "borrow(range.end, this.#end)",
-    "borrow(newSpan(Uint8Array.of(...range.end.bytes, 0)), this.#end)",
+    "borrow(range.end, this.end)",
+    "borrow(newSpan(Uint8Array.of(...range.end.bytes, 0)), this.end)",
   ),
   mutant(
     "keys counted after the limit",
