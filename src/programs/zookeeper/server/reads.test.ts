@@ -157,3 +157,10 @@ test("setWatches fires what the client has missed, and sets the other watches ag
   rig.ask(writer, set("/a"), set("/b"), create("/y"), create("/a/c"), remove("/b/c"));
   assert.deepEqual(rig.codes(peer), ["3 /b", "1 /y", "4 /a"]);
 });
+
+test("a multiRead sets no watch, and only exists refuses a path with a zero byte", () => {
+  const { rig, peer } = setUp();
+  const reads = multi(Op.multiRead, [[Op.getData, "/", true]]);
+  const codes = rig.codes(peer, reads, [Op.exists, "/\0", true], [Op.getData, "/\0", true]);
+  assert.deepEqual([codes, rig.service.watches.count], [[0, Code.badArguments, Code.noNode], 0]);
+});

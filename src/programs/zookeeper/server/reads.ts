@@ -109,6 +109,7 @@ export class ZkReads {
   }
 
   #find({ op, path }: NodeRead, caller: ZkCaller): TreeNode | number {
+    if (op === Op.exists && path.includes("\0")) return Code.badArguments;
     const node = this.#machine.tree.get(path || "/");
     if (node === undefined) return Code.noNode;
     const perms = op === Op.getAcl ? Perm.read | Perm.admin : Perm.read;
@@ -125,7 +126,8 @@ export class ZkReads {
   }
 
   #multiRead(reads: readonly NodeRead[], caller: ZkCaller): () => void {
-    const nodes = reads.map((read) => this.#findAndWatch(read, caller));
+    // ZooKeeper ignores the watch flags here.
+    const nodes = reads.map((read) => this.#find(read, caller));
     return () => {
       for (const [at, node] of nodes.entries()) {
         const { op } = reads[at];

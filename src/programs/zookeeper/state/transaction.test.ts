@@ -189,3 +189,19 @@ test("the ephemeral nodes of a session, and the expanded ACLs of a multi, are li
   const codeOf = (parts: number) => rig.code(multi(Op.multi, Array(parts).fill(part)), caller);
   assert.deepEqual([64, 65].map(codeOf), [Code.ok, Code.quotaExceeded]);
 });
+
+test("within a multi, the mode of a create decides the kind of its node", () => {
+  const cases: [part: Field[], code: number, ttlMs?: number][] = [
+    [create("/n", CreateMode.container), Code.ok, CONTAINER],
+    [withTtl(CreateMode.container, 9n), Code.ok, CONTAINER],
+    [withTtl(CreateMode.persistent, 9n), Code.ok, 0],
+    [withTtl(CreateMode.ttl, 9n), Code.ok, 9],
+    [withTtl(7, 9n), Code.badArguments],
+    [create("/n", CreateMode.ttl), Code.marshallingError],
+  ];
+  for (const [part, code, ttlMs] of cases) {
+    const rig = new MachineRig();
+    assert.equal(rig.code(multi(Op.multi, [part])), code);
+    assert.equal(rig.tree.get("/n")?.record.ttlMs, ttlMs);
+  }
+});

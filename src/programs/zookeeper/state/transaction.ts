@@ -73,10 +73,11 @@ export class ZkTransaction {
   }
 
   /** Executes all operations or none. */
-  multi(operations: readonly Operation[], author: Author): Result[] {
+  multi(operations: readonly Operation[], author: Author): Result[] | number {
+    if (operations.some(isMalformedPart)) return Code.marshallingError;
     const results: Result[] = [];
     for (const operation of operations) {
-      const result = this.execute(operation, author);
+      const result = this.execute(asPart(operation), author);
       if (typeof result === "number") {
         this.undo();
         const codes = [...results.map(() => Code.ok), result];
@@ -187,6 +188,19 @@ export class ZkTransaction {
     this.changes.push({ type, node, before: node.record });
     this.#tree.replace(node, record);
   }
+}
+
+/** ZooKeeper answers a whole `multi` with one error if it has such a create. */
+function isMalformedPart(operation: Operation): boolean {
+  return operation.type === "create" && operation.op !== Op.createTtl && !hasValidMode(operation);
+}
+
+/** Within a `multi`, ZooKeeper lets the mode of a create override its type. */
+function asPart(operation: Operation): Operation {
+  if (operation.type !== "create" || operation.mode > CreateMode.container) return operation;
+  if (operation.mode === CreateMode.container)
+    return { ...operation, op: Op.createContainer, ttlMs: -1 };
+  return operation.op === Op.createTtl ? { ...operation, op: Op.create, ttlMs: -1 } : operation;
 }
 
 function matches(wanted: number, version: number): boolean {
