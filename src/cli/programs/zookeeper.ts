@@ -6,6 +6,7 @@ import { splitHostPort } from "../../base/go-url.ts";
 import type { TlsEndpoint } from "../../platform/tls.ts";
 import type { ZkPort } from "../../programs/zookeeper/server/port.ts";
 import { ZooKeeperServer } from "../../programs/zookeeper/zookeeper.ts";
+import { lazy } from "../common/command-tree.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
@@ -32,6 +33,7 @@ export const COMMAND: ProgramCommand = {
     METRICS_FLAG,
     ...PROCESS_FLAGS,
   ],
+  children: [lazy("import", async () => (await import("./zookeeper-import.ts")).IMPORT_COMMAND)],
   argCount: 0,
   run: ({ flags }) => runUntilSignal(flags, (context) => serveZooKeeper(context, flags)),
 };

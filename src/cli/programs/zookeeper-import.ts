@@ -1,0 +1,59 @@
+// `skein zookeeper import`: copies the nodes of a stopped ZooKeeper into a cluster.
+
+import { convert } from "../../programs/zookeeper/import/convert.ts";
+import { readDirectories } from "../../programs/zookeeper/import/directories.ts";
+import { ZkImportError } from "../../programs/zookeeper/import/files.ts";
+import { zxidText } from "../../programs/zookeeper/import/recover.ts";
+import { writeTree } from "../../programs/zookeeper/import/write.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { writeOut } from "../common/output.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { flag, type Invocation, type ProgramCommand } from "./command.ts";
+import { clientOptions, connect } from "./connect.ts";
+import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+import { PREFIX_FLAG, prefixOf } from "./zookeeper-flags.ts";
+
+const STDOUT = 1;
+const STDERR = 2;
+
+/** The subcommand. */
+export const IMPORT_COMMAND: ProgramCommand = {
+  name: "import",
+  args: "<dataDir>",
+  summary: "Copies the nodes of a stopped ZooKeeper to an empty prefix.",
+  flags: [
+    flag("log-dir", "string", "", "the dataLogDir of zoo.cfg, if it has one"),
+    flag("dry-run", "bool", "false", "only read and check the files"),
+    PREFIX_FLAG,
+    ...CLIENT_FLAGS,
+    flag("command-timeout", "duration", "30s", "how long one request to the cluster may take"),
+    ...PROCESS_FLAGS,
+  ],
+  argCount: 1,
+  run: (invocation) =>
+    runUntilSignal(invocation.flags, (context) =>
+      runImport(context, invocation).catch((error: unknown) => {
+        throw error instanceof ZkImportError ? new ToolError(Exit.error, error.message) : error;
+      }),
+    ),
+};
+
+async function runImport(context: ProgramContext, { args, flags }: Invocation): Promise<void> {
+  const [prefix, isDry] = [prefixOf(flags), flags.flag("dry-run")];
+  const timeoutMs = flags.durationMs("command-timeout");
+  const client = connect(context, { ...clientOptions(flags), timeoutMs });
+  const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
+  const recovered = readDirectories(args[0], flags.text("log-dir") || args[0], warn);
+  const tree = convert(recovered, warn);
+  if (!isDry) {
+    await writeTree(client, prefix, tree, context.signal).catch((error: Error) => {
+      throw new ToolError(Exit.error, `cannot import: ${error.message}`);
+    });
+  }
+  const time = new Date(recovered.timeMs).toISOString();
+  const report =
+    `${isDry ? "Would import" : "Imported"} ${tree.records.length} nodes to ${prefix}\n` +
+    `Ephemeral nodes left out: ${tree.ephemerals}\n` +
+    `Last write: zxid ${zxidText(recovered.zxid)}, at ${time}\n`;
+  writeOut(STDOUT, Buffer.from(report));
+}
