@@ -283,6 +283,17 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "Kubernetes and others through a leader kill; --only, --etcd, --shards N, --members N",
     inCi: false,
   },
+  "zookeeper-differential": {
+    module: "test/compat/zookeeper/differential.ts",
+    what: "random programs and imports, beside ZooKeeper 3.9.6; --programs N, --imports N, --etcd",
+    inCi: true,
+    isPartlyInCi: true,
+  },
+  "zookeeper-programs": {
+    module: "test/compat/zookeeper/programs.ts",
+    what: "kazoo, Curator, zkCli, Kafka, Solr, HDFS and Dubbo on skein zookeeper; --only REGEX",
+    inCi: false,
+  },
   "consul-differential": {
     module: "test/compat/consul/differential.ts",
     what: "random programs on skein consul and on Consul 1.7.3; --etcd, --shards N",
