@@ -7,8 +7,8 @@ import { asJson, costlyRequest, field, largeRequests, repeat } from "./requests.
 
 export interface Attack {
   readonly name: string;
-  /** The attack is sent to the listeners that serve this: gRPC, DNS or a path. Default: all. */
-  readonly needs?: "gRPC" | "DNS" | `/${string}`;
+  /** The attack is sent to the listeners that serve this: a protocol or a path. Default: all. */
+  readonly needs?: "gRPC" | "DNS" | "ZooKeeper" | `/${string}`;
   /** It opens thousands of connections, which takes too long for CI. */
   readonly isSlow?: boolean;
   /** Default: a caller without a login, and then the read-only user. */

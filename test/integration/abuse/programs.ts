@@ -11,6 +11,7 @@ import { type Fixture, MEMORY_LIMIT_MIB, serveNewClient, serveNewPage } from "./
 import { fillMetad, fillV2, probeMetad, probeV2 } from "./http-attacks.ts";
 import { fillShards, probeShards, SHARD_ATTACKS } from "./shard-attacks.ts";
 import { startTool } from "./tools.ts";
+import { fillZooKeeper, probeZooKeeper, ZOOKEEPER_ATTACKS } from "./zookeeper-attacks.ts";
 
 /** A program that runs beside the fixture's member, or that member itself. */
 export interface Running {
@@ -69,6 +70,7 @@ const PROBES: Readonly<Record<string, (port: number, log: string) => Promise<voi
   "grpc-proxy": serveNewClient,
   metad: probeMetad,
   "v2-proxy": probeV2,
+  zookeeper: probeZooKeeper,
 };
 
 async function scrape(port: number): Promise<void> {
@@ -95,7 +97,9 @@ async function runTool(name: string, fixture: Fixture): Promise<Running> {
         () => false,
       ),
     );
-  return { pid: program.child.pid!, probe, stop: () => stop(program) };
+  if (name === "zookeeper") await fillZooKeeper(port);
+  const attacks = name === "zookeeper" ? ZOOKEEPER_ATTACKS : [];
+  return { pid: program.child.pid!, attacks, probe, stop: () => stop(program) };
 }
 
 async function stop(program: Program): Promise<void> {

@@ -10,6 +10,7 @@ import { CONSUL_ATTACKS, servesDns } from "./consul-attacks.ts";
 import { Fixture, MEMORY_LIMIT_MIB } from "./fixture.ts";
 import { CLUSTERS, listeningPorts, peakMib, PROGRAMS, type Running } from "./programs.ts";
 import { HTTP_ATTACKS } from "./http-attacks.ts";
+import { servesZooKeeper } from "./zookeeper-attacks.ts";
 
 const ATTACK_LISTS = [AIMED_ATTACKS, METHOD_ATTACKS, HTTP_ATTACKS, CONSUL_ATTACKS];
 /** CI sends this many attacks of each list to the member, and to one other program. */
@@ -95,8 +96,8 @@ async function scenariosOf(
       if (needs !== undefined && !(await serves(port, secretPath, needs))) continue;
       for (const attack of group) {
         for (const caller of attack.callers ?? (["nobody", "reader"] as const)) {
-          // The attacks for all listeners, and those on DNS, send no token.
-          if ((needs === undefined || needs === "DNS") && caller === "reader") continue;
+          // The attacks for all listeners, and those on DNS and ZooKeeper, send no token.
+          if ([undefined, "DNS", "ZooKeeper"].includes(needs) && caller === "reader") continue;
           const name = `${programName}, listener ${at}, ${caller}: ${attack.name}`;
           const attacker = new Attacker(
             port,
@@ -118,6 +119,7 @@ async function serves(
 ): Promise<boolean> {
   try {
     if (needs === "DNS") return await servesDns(port);
+    if (needs === "ZooKeeper") return await servesZooKeeper(port);
     if (needs === "gRPC") (await new Attacker(port, "").wire()).close();
     return (
       needs === "gRPC" ||

@@ -22,6 +22,11 @@ const TOOLS: Readonly<Record<string, readonly [listen: string, args: string, rea
     /serving metadata/,
   ],
   "v2-proxy": ["listen-addr", "--metrics-addr=ANY --user=root:pw", /serving the v2 API/],
+  zookeeper: [
+    "listen-addr",
+    "--metrics-addr=ANY --user=root:pw --max-tree-bytes=256MiB",
+    /serving the ZooKeeper protocol/,
+  ],
 };
 
 /** A running subcommand. */
