@@ -79,6 +79,7 @@ npm run bench -- shards [options]: the capacity of sharded clusters of several s
   --dir D --record   as above
 
 npm run bench -- consul [--record]: memory and DNS of skein consul, beside Consul; needs micromamba
+npm run bench -- zookeeper [--nodes N] [--record]: CPU and memory beside ZooKeeper; needs Maven
 
 npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, and its cost to etcd
 
@@ -177,6 +178,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
   if (argv[0] === "consul") return (await import("./consul.ts")).runConsul(argv.slice(1));
   if (argv[0] === "doctor") return (await import("./doctor.ts")).runDoctor(argv.slice(1));
+  if (argv[0] === "zookeeper") return (await import("./zookeeper.ts")).runZooKeeper(argv.slice(1));
   if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
   if (argv[0] === "shards") return runShards(argv.slice(1));
   if (argv[0] === "security") return runSecurity(argv);
