@@ -6,7 +6,9 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 import path from "node:path";
 import { text } from "node:stream/consumers";
+import { connect } from "node:tls";
 import { sendHttp } from "../../src/programs/common/http-client.ts";
+import { WireClient } from "../compat/zookeeper/client.ts";
 import { restoreCompose } from "./compose.ts";
 import { Pods, type Release } from "./pods.ts";
 import { helmRelease, SECRETS } from "./releases.ts";
@@ -14,6 +16,24 @@ import { helmRelease, SECRETS } from "./releases.ts";
 const BASE = { replicas: 1, bootstrap: true, shards: 0, shardReplicas: 3 };
 const APP = { name: "app", permissions: [{ prefix: "app/", access: "readwrite" }] };
 const PATIENT = "--command-timeout=60s";
+
+async function startZooKeeper(values: object) {
+  const release = helmRelease({ ...BASE, ...values });
+  const { files } = release.zookeeper!;
+  const pods = new Pods(release);
+  pods.create(0);
+  if ("auth" in values) await pods.logged(0, /the users are up to date/);
+  mkdirSync("zookeeper");
+  writeFileSync("zookeeper/users", files["zookeeper/users"] ?? "");
+  const instance = pods.run(release.zookeeper!);
+  await pods.until("the instance", () => instance.log().includes("serving the ZooKeeper protocol"));
+  await pods.until("its probe", async () => (await fetch("http://127.0.0.1:2383/readyz")).ok);
+  const tls = { ca: files["tls/client/ca.crt"], servername: "skein-zookeeper" };
+  return {
+    open: (own = {}) => WireClient.connect(connect(2181, "127.0.0.1", { ...tls, ...own })),
+    certificate: { cert: files["tls/client/tls.crt"], key: files["tls/client/tls.key"] },
+  };
+}
 
 /** Each scenario creates its own pods. */
 export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
@@ -136,6 +156,23 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
         })
       ).status;
     assert.deepEqual([await put(""), await put("app:app secret")], [403, 200]);
+  },
+
+  async "skein zookeeper serves only clients with a certificate"() {
+    const { open, certificate } = await startZooKeeper({ zookeeper: { enabled: true } });
+    await assert.rejects(open(), /closed the connection/);
+    using client = await open(certificate);
+    await client.ok({ op: "create", path: "/a" });
+  },
+
+  async "skein zookeeper with users requires a login, even with a certificate"() {
+    const zookeeper = { enabled: true, usersSecret: "zookeeper-users" };
+    const { open, certificate } = await startZooKeeper({ auth: { enabled: true }, zookeeper });
+    using stranger = await open(certificate);
+    assert.equal((await stranger.send({ op: "getData" })).error, -124);
+    using client = await open();
+    await client.ok({ op: "auth", data: "kafka:secret" });
+    await client.ok({ op: "create", path: "/a" });
   },
 
   async "the record prevents an empty cluster until the operator asks for one"() {

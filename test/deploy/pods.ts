@@ -28,6 +28,7 @@ export interface Release {
   readonly member: Container;
   readonly hook: Container;
   readonly consul?: Container | undefined;
+  readonly zookeeper?: Container | undefined;
   readonly backup?: Container | undefined;
 }
 

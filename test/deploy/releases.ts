@@ -12,6 +12,7 @@ export const CHART = path.join(ROOT, "deploy/helm/skein");
 export const SECRETS: Record<string, Record<string, string>> = {
   "root-password": { password: "root: secret" },
   "app-password": { password: "app secret" },
+  "zookeeper-users": { users: "kafka:secret\n" },
   "data-key": { key: btoa("d".repeat(32)) },
   "backup-key": { key: btoa("b".repeat(32)) },
 };
@@ -74,13 +75,19 @@ export function helmRelease(values: Values): Release {
   const manifests = parseAllDocuments(text).flatMap(
     (document) => (document.toJS() as Manifest | null) ?? [],
   );
-  const wanted = [/^StatefulSet skein$/, /^Job/, /^Deployment/, /^StatefulSet skein-consul$/];
-  const [member, hook, backup, consul] = wanted.map((pattern) => {
+  const wanted = [
+    /^StatefulSet skein$/,
+    /^Job/,
+    /^Deployment skein-backup$/,
+    /^StatefulSet skein-consul$/,
+    /^Deployment skein-zookeeper$/,
+  ];
+  const [member, hook, backup, consul, zookeeper] = wanted.map((pattern) => {
     const pod = manifests.find(({ kind, metadata }) => pattern.test(`${kind} ${metadata.name}`))
       ?.spec.template.spec;
     return pod && containerOf(pod, manifests);
   });
-  return { member: member!, hook: hook!, backup, consul };
+  return { member: member!, hook: hook!, backup, consul, zookeeper };
 }
 
 function containerOf(pod: PodSpec, manifests: readonly Manifest[]): Container {

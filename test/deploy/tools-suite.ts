@@ -33,6 +33,7 @@ const REFUSED = [
   "auth.enabled=true,auth.users[0].name=root",
   "auth.enabled=true,tls.enabled=false",
   "consul.dnsUser=unknown",
+  "zookeeper.enabled=true,auth.enabled=true",
   "backup.to=/not-mounted",
   "extraArgs={--data-dir=/tmp}",
   "extraEnv[0].name=ETCD_WAL_DIR",
@@ -52,7 +53,8 @@ function misspelt(values: object, prefix = ""): string[] {
 function lint(): void {
   const template = (values: string) =>
     spawnSync("helm", ["template", CHART, `--set=${values}`], { encoding: "utf8" });
-  const managed = `${FEATURES},consul.enabled=true,serviceMonitor.enabled=true,tls.certManager.enabled=true`;
+  const tools = "consul.enabled=true,zookeeper.enabled=true,zookeeper.usersSecret=users";
+  const managed = `${FEATURES},${tools},serviceMonitor.enabled=true,tls.certManager.enabled=true`;
   const withoutKeys = [OWN_SECRETS, managed, `${managed},tls.certManager.issuerRef.name=own`];
   for (const values of ["replicas=1,tls.enabled=false", "replicas=12,shards=8", ...withoutKeys]) {
     execFileSync("helm", ["lint", "--strict", CHART, `--set=${values}`]);

@@ -92,6 +92,24 @@ consul:
     limits:
       memory: 512Mi
 
+zookeeper:
+  # Serves ZooKeeper's protocol at port 2181 of the Service RELEASE-zookeeper, with TLS if
+  # tls.enabled is set. Run `skein zookeeper import` before you turn it on.
+  enabled: false
+  replicas: 2
+  # A Secret whose key `users` has lines of name:password. Clients must then log in, and need no
+  # certificate. auth.enabled requires it.
+  usersSecret: ""
+  # More flags of `skein zookeeper`, such as --super-user=sasl:admin.
+  extraArgs: []
+  resources:
+    requests:
+      cpu: 50m
+      memory: 256Mi
+    limits:
+      # Each pod holds the whole tree, and needs twice --max-tree-bytes.
+      memory: 1Gi
+
 restore:
   # When the volumes of all pods are empty, creates the cluster from this backup target or snapshot
   # file. Clear it afterwards, or the next loss is restored without a question.

@@ -65,9 +65,11 @@ auth.enabled: {{ .Values.auth.enabled }}
 {{- $pods := printf "*.%s" (include "skein.domain" .) }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" }}
-{{- if .Values.consul.enabled }}
-  {{- $consul := printf "%s-consul.%s" $name .Release.Namespace }}
-  {{- $hosts = concat $hosts (list (print $name "-consul") $consul (print $consul ".svc") (print $consul ".svc." .Values.clusterDomain)) }}
+{{- range list "consul" "zookeeper" }}
+  {{- if (get $.Values .).enabled }}
+    {{- $host := printf "%s-%s.%s" $name . $.Release.Namespace }}
+    {{- $hosts = concat $hosts (list (print $name "-" .) $host (print $host ".svc") (print $host ".svc." $.Values.clusterDomain)) }}
+  {{- end }}
 {{- end }}
 {{- $ips := list "127.0.0.1" }}
 {{- range .Values.tls.extraHosts }}
@@ -85,6 +87,7 @@ user-{{ .name }}: { ca: ca, name: {{ quote .name }}, hosts: [], ips: [] }
 {{- define "skein.secrets" -}}
 keys/data: {{ .Values.encryption.keySecret | quote }}
 keys/backup: {{ .Values.backup.keySecret | quote }}
+zookeeper: {{ .Values.zookeeper.usersSecret | quote }}
 {{- range ternary (list "server" "peer" "client") list .Values.tls.enabled }}
 tls/{{ . }}: {{ get $.Values.tls (print . "Secret") | default (printf "%s-%s-tls" (include "skein.name" $) .) | quote }}
 {{- end }}

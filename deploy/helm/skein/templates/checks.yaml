@@ -59,6 +59,8 @@
     {{- fail "consul.dnsUser must be one of auth.users, with a passwordSecret" }}
   {{- else if and .consul.enabled (gt (len $name) 45) }}
     {{- fail "with consul.enabled, the release's name may have at most 45 characters" }}
+  {{- else if and .zookeeper.enabled .auth.enabled (not .zookeeper.usersSecret) }}
+    {{- fail "with auth.enabled, set zookeeper.usersSecret: ZooKeeper's clients cannot log in as auth.users" }}
   {{- end }}
 
   {{- $owned := "^--?(name|(data|wal)-dir|config-file|rejoin|force-new-cluster|shards|shard-replicas|initial-cluster[a-z-]*|initial-advertise-peer-urls)(=|$)" }}

@@ -8,6 +8,9 @@
 {{- if .Values.consul.enabled }}
 {{- $_ := set $jobs "consul" (print "consul/" (replace "skein" "Skein" $release)) }}
 {{- end }}
+{{- if .Values.zookeeper.enabled }}
+{{- $_ := set $jobs "zookeeper" (print "zookeeper/" (replace "skein" "Skein" $release)) }}
+{{- end }}
 {{- range $component, $job := $jobs }}
 ---
 apiVersion: monitoring.coreos.com/v1
