@@ -92,3 +92,10 @@ test("a bounded number of short ACLs is shared", () => {
   for (let id = 0; id < 1024; id++) of(id);
   assert.notEqual(of("a"), first);
 });
+
+test("an ACL that expands beyond the limit is refused before it is built", () => {
+  const table = new AclTable();
+  table.of = () => assert.fail("it was built");
+  const entries = Array.from({ length: 40 }, (_, perms) => entry("auth:", perms));
+  assert.equal(table.resolve(entries, callerOf(`sasl:${"a".repeat(4000)}`)), null);
+});

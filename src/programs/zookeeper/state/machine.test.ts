@@ -130,6 +130,7 @@ test("settings change one by one, the rules never fall, and a summary restores a
     gaps: [[2, 3]],
     restoredZxid: 3,
   });
+  assert.deepEqual(copy.settings, { rules: 2, treeBytesMax: 9 });
   copy.tree.digest = rig.tree.digest;
   copy.setSession(2, rig.machine.sessions.get(2));
   assert.equal(copy.digest, rig.machine.digest);
