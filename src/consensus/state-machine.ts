@@ -1,3 +1,4 @@
+import type { DiskWait } from "../platform/disk-reads.ts";
 import type { Entry, HardState } from "../raft/types.ts";
 
 /** The replicated state, as consensus sees it. `state/apply/applier.ts` implements it. */
@@ -30,6 +31,8 @@ export interface LogStorage {
 
 /** Reads durable entries of the log, each once and in order. */
 export interface LogReader {
+  /** Set if the last call has ended early, because the log is not cached. */
+  readonly wait?: DiskWait | null;
   read(last: number, termOf: (index: number) => number, bytesMax: number): readonly Entry[];
   close(): void;
 }

@@ -13,6 +13,9 @@ import { isReadOnly } from "../service/kv/check.ts";
 import { isLongTxn } from "../state/kv/txn/long-txn.ts";
 
 const CHECK_MS = 1000;
+const REMEDY =
+  "Check the device and the file system of the data directory, for example with dmesg. " +
+  "The member continues by itself when the operation ends.";
 
 /** The common writes. The others, such as changes of users, time out as they do in etcd. */
 const REFUSED_METHODS: ReadonlySet<string> = new Set<MethodPath>([
@@ -44,6 +47,7 @@ export class DiskMonitor {
    */
   #state: "working" | "stalled" | "logged" = "working";
   #isHandingOver = false;
+  #isReadHung = false;
   #timer: number;
 
   constructor(
@@ -67,6 +71,22 @@ export class DiskMonitor {
       name: "skein_disk_hangs_total",
       help: "Times that a disk operation was still running after 5 s.",
     });
+    metrics.sampled(
+      {
+        name: "skein_disk_oldest_read_age_seconds",
+        help: "For how long the oldest background read of uncached data has been running.",
+        type: "gauge",
+      },
+      () => disk.reads.ageMs / 1000,
+    );
+    metrics.sampled(
+      {
+        name: "skein_disk_fetched_blocks_total",
+        help: "Blocks that were read in the background, because they were not cached.",
+        type: "counter",
+      },
+      () => disk.reads.fetchedBlocks,
+    );
     dispatcher.addRefusals(() => (this.#isHung() ? [diskHung(replica.isBehind())] : NO_REFUSALS));
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
   }
@@ -82,6 +102,7 @@ export class DiskMonitor {
   readonly #check = (): void => {
     const { clock, disk, logger } = this.#platform;
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
+    this.#checkReads();
     const ageMs = disk.operationAgeMs();
     // `StuckDisk` acts sooner, but only on writes of the Raft log, and not after an earlier hang.
     if (this.#isHung() && !this.#isHandingOver) {
@@ -101,12 +122,27 @@ export class DiskMonitor {
       this.#hangs.add(1);
       logger.log("error", "a disk operation is hung", {
         age: `${(ageMs / 1000).toFixed(1)}s`,
-        remedy:
-          "Check the device and the file system of the data directory, for example with dmesg. " +
-          "The member continues by itself when the operation ends.",
+        remedy: REMEDY,
       });
     }
   };
+
+  /** A hung read is no reason to refuse anything: only its own callers wait. */
+  #checkReads(): void {
+    const { disk, logger } = this.#platform;
+    disk.reads.dispatch();
+    const { ageMs, pendingBlocks } = disk.reads;
+    const isHung = ageMs >= DISK_HUNG_MS;
+    if (isHung === this.#isReadHung) return;
+    this.#isReadHung = isHung;
+    if (!isHung) return logger.log("info", "reads of the disk make progress again");
+    this.#hangs.add(1);
+    logger.log("error", "a read of the disk is hung; requests for uncached data wait", {
+      age: `${(ageMs / 1000).toFixed(1)}s`,
+      "waiting-blocks": pendingBlocks,
+      remedy: REMEDY,
+    });
+  }
 
   /** Registered only while the disk is stalled, so that it costs a healthy member nothing. */
   readonly #gate: Interceptor = {

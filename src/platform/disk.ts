@@ -1,3 +1,4 @@
+import type { DiskReads } from "./disk-reads.ts";
 import { parentOf } from "../base/parent-of.ts";
 
 /** The id of an open file. Ids are never reused. */
@@ -72,7 +73,7 @@ export const SCAN_BYTES_MAX = 512 * 1024;
 export interface FileScan {
   /**
    * Returns at least `count` bytes from `offset`, valid until the next call. Returns fewer at the
-   * end of the file or on a read error.
+   * end of the file, on a read error, or while another scan waits for the disk.
    *
    * Returns null if the data must first be read from disk. `onReady` is then called asynchronously,
    * and the same request succeeds. Calls made in between return null and their `onReady` is
@@ -91,6 +92,10 @@ export interface FileScan {
  * more.
  */
 export interface Disk {
+  /** Lets `readSync` give up instead of waiting for the device. */
+  readonly reads: DiskReads;
+  /** The bytes before the contents of each file, which `reads` counts in its offsets. Default: 0. */
+  readonly headerBytes?: number;
   /**
    * A zeroed buffer that the disk thread can read without a copy. Until a list is done, the bytes
    * that it writes must not change.
@@ -110,6 +115,7 @@ export interface Disk {
   /**
    * Reads the bytes at `offset` into `target[start, end)`, by default into all of it. Returns how
    * many were read: fewer only at the end of the file.
+   * @throws DiskWait inside `reads.attempt`, if the bytes are not cached.
    */
   readSync(file: FileId, target: Uint8Array, offset: number, start?: number, end?: number): number;
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void;
@@ -147,6 +153,11 @@ export interface Disk {
    *   is installed.
    */
   tryLockSync(file: FileId, kind?: LockKind): boolean;
+}
+
+/** Reads nothing, but gives up as a `readSync` of these bytes would. @throws DiskWait */
+export function admitRead(disk: Disk, file: FileId, offset: number, bytes: number): void {
+  disk.reads.admit(file, offset + (disk.headerBytes ?? 0), bytes);
 }
 
 /** An operation of this age is far slower than any on a healthy disk. etcd warns at this age. */

@@ -1,4 +1,5 @@
 /** The calls in flight in one process. Each begins in `begin` and ends in `#end`. */
+import { DiskReads } from "../platform/disk-reads.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
@@ -14,6 +15,7 @@ import {
   Code,
   type FrontEnd,
   NO_CALL,
+  ownerOf,
   type ReplySink,
   rethrow,
   sendEach,
@@ -44,9 +46,11 @@ export class CallTable implements ReplySink {
   readonly #calls: Call[] = [];
   readonly #free: Call[] = [];
   readonly #deadlines: Deadlines;
+  readonly #reads: DiskReads;
   #size = 0;
 
-  constructor(clock: Clock, fault: ReplySink["fault"] = rethrow) {
+  constructor(clock: Clock, fault: ReplySink["fault"] = rethrow, reads = new DiskReads()) {
+    this.#reads = reads;
     this.fault = fault;
     this.#deadlines = new Deadlines(clock, (call) => this.#drop(call, DEADLINE_EXCEEDED));
   }
@@ -222,7 +226,13 @@ export class CallTable implements ReplySink {
   }
 
   #track(callId: CallId, totalBytes: number, source: ByteSource): PulledMessage {
-    const message = new PulledMessage(source, totalBytes, () => this.pulled.delete(callId));
+    const owner = ownerOf(this.caller(callId));
+    const message = new PulledMessage(
+      source,
+      totalBytes,
+      () => this.pulled.delete(callId),
+      (read) => this.#reads.attempt(read, owner),
+    );
     this.pulled.set(callId, message);
     return message;
   }

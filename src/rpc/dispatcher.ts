@@ -1,4 +1,5 @@
 /** Connects the front ends of a process to the service of its current replica. */
+import type { Disk } from "../platform/disk.ts";
 import { assert } from "../base/assert.ts";
 import { type ByteSpan, copyOf } from "../base/span.ts";
 import type { Clock } from "../platform/clock.ts";
@@ -30,6 +31,8 @@ export interface DispatcherOptions {
   readonly memory: MemoryBudget;
   /** Gets the exceptions of handlers. Without it they are thrown, so that tests see them. */
   readonly logger?: Logger;
+  /** The disk from which pulled messages are read, if any. */
+  readonly disk?: Pick<Disk, "reads">;
   /** Default: etcd's API. */
   readonly methods?: readonly RpcMethod[];
 }
@@ -53,9 +56,9 @@ export class Dispatcher {
   #service: RpcService | null = null;
   #isClosed = false;
 
-  constructor({ clock, memory, logger, methods = METHODS }: DispatcherOptions) {
+  constructor({ clock, memory, logger, disk, methods = METHODS }: DispatcherOptions) {
     this.methods = methods;
-    this.calls = new CallTable(clock, (callId, error) => this.fault(callId, error));
+    this.calls = new CallTable(clock, (callId, error) => this.fault(callId, error), disk?.reads);
     this.#logger = logger;
     memory.reclaimWith(new CallShares(clock, this.calls));
     this.#memory = memory.account("waitingCalls");

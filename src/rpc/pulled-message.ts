@@ -1,3 +1,4 @@
+import { DiskWait } from "../platform/disk-reads.ts";
 import type { WireError } from "./errors.ts";
 import { PartsSource } from "./parts.ts";
 import type { ByteSource } from "./rpc.ts";
@@ -39,6 +40,9 @@ export function tapHead(
   };
 }
 
+/** See `DiskReads.attempt`. */
+type Attempt = (read: () => number) => number | DiskWait;
+
 /**
  * A message that a front end is pulling from a service. Sources read from the store, and a slow
  * client can outlive the store, so this wrapper can disconnect the front end from the source.
@@ -48,9 +52,18 @@ export class PulledMessage implements ByteSource {
   #source: ByteSource | null;
   #failure: WireError | undefined;
   readonly #onDisconnect: () => void;
+  readonly #attempt: Attempt;
+  #wake: (() => void) | null = null;
+  #wait: DiskWait | null = null;
 
   /** `onDisconnect` is called once the message no longer uses a source. */
-  constructor(source: ByteSource, totalBytes: number, onDisconnect: () => void) {
+  constructor(
+    source: ByteSource,
+    totalBytes: number,
+    onDisconnect: () => void,
+    attempt: Attempt = (read) => read(),
+  ) {
+    this.#attempt = attempt;
     this.#source = source;
     this.remainingBytes = totalBytes;
     this.#onDisconnect = onDisconnect;
@@ -60,13 +73,36 @@ export class PulledMessage implements ByteSource {
     return this.#source?.failure ?? this.#failure;
   }
 
+  get isWaiting(): boolean {
+    return this.#wait !== null;
+  }
+
+  wakeWith(wake: () => void): void {
+    this.#wake = wake;
+  }
+
+  readonly #endWait = (): void => {
+    if (this.#wait === null) return;
+    this.#wait.forget(this.#endWait);
+    this.#wait = null;
+    this.#wake?.();
+  };
+
   read(into: Uint8Array, at: number, maxBytes: number): number {
-    const count = this.#source?.read(into, at, maxBytes) ?? -1;
+    if (this.#wait !== null) return 0;
+    const read = (): number => this.#source?.read(into, at, maxBytes) ?? -1;
+    const count = this.#wake === null ? read() : this.#attempt(read);
+    if (count instanceof DiskWait) {
+      this.#wait = count;
+      count.listen(this.#endWait);
+      return 0;
+    }
     if (count > 0) this.remainingBytes -= count;
     return count;
   }
 
   release(): void {
+    this.#wake = null;
     this.fail(this.failure);
   }
 
@@ -78,6 +114,7 @@ export class PulledMessage implements ByteSource {
     this.#failure = error;
     this.#onDisconnect();
     source.release();
+    this.#endWait();
   }
 
   /**

@@ -65,9 +65,16 @@ export type Code = (typeof Code)[keyof typeof Code];
  * than a window of memory. `read` writes at most `maxBytes` at `at` and returns how many; 0 while
  * bytes are still owed means: nothing yet, try again in a later iteration. A read takes about a
  * millisecond at most. `release` is called exactly once, at the end or when the call died. If the
- * source fails midway, `read` returns -1 and the call is ended with `failure`.
+ * source fails midway, `read` returns -1 and the call is ended with `failure`. A service's
+ * source may throw a DiskWait if it has written nothing; the call table catches that.
  */
 export interface ByteSource {
+  /**
+   * For front ends. After this call, a `read` that would wait for the disk returns 0 and sets
+   * `isWaiting`. `wake` is called when the wait is over, and must only schedule the next `read`.
+   */
+  wakeWith?(wake: () => void): void;
+  readonly isWaiting?: boolean;
   read(into: Uint8Array, at: number, maxBytes: number): number;
   release(): void;
   readonly failure?: { readonly code: Code; readonly message: string } | undefined;

@@ -1,3 +1,4 @@
+import { type DiskReads, DiskWait } from "../platform/disk-reads.ts";
 import { Queue } from "../base/queue.ts";
 import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../platform/sched/scheduler.ts";
@@ -15,8 +16,10 @@ const PIECE_BYTES = 64 * 1024;
 export class ReplyBuffers {
   readonly scheduler: Scheduler;
   readonly memory: MemoryAccount;
+  readonly reads: DiskReads;
 
-  constructor(scheduler: Scheduler, budget: MemoryBudget) {
+  constructor(scheduler: Scheduler, budget: MemoryBudget, reads: DiskReads) {
+    this.reads = reads;
     this.scheduler = scheduler;
     this.memory = budget.account("replyBuffers");
   }
@@ -85,9 +88,10 @@ class BufferedSource implements ByteSource, Task {
     return true;
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
     const piece = new Uint8Array(Math.min(PIECE_BYTES, this.#sourceBytes));
-    const count = this.#readSource(piece, 0, piece.length);
+    const count = this.#buffers.reads.attempt(() => this.#readSource(piece, 0, piece.length));
+    if (count instanceof DiskWait) return count;
     if (count > 0) this.#pieces!.push(count === piece.length ? piece : piece.slice(0, count));
     if (this.#sourceBytes > 0) return false;
     this.#view.close();

@@ -80,7 +80,13 @@ export class Service implements RpcService {
     this.cluster = this.#newCluster();
     this.hashes = new KvHashes({ clock, store, scheduler });
     const openRoot = () => database.openRoot();
-    this.backendHashes = new BackendHashes({ openRoot, scheduler, sink, header: this.#header });
+    this.backendHashes = new BackendHashes({
+      openRoot,
+      reads: store.reads,
+      scheduler,
+      sink,
+      header: this.#header,
+    });
     this.#parts = {
       kv,
       ranges,
@@ -401,6 +407,7 @@ export class Service implements RpcService {
     const { platform, stores, database } = this.#options;
     const { scheduler, sink, clusterConsensus } = this.shared;
     return new SnapshotStreams({
+      reads: stores.store.reads,
       clock: platform.clock,
       logger: platform.logger,
       membership: stores.membership,

@@ -144,7 +144,7 @@ export class SharedParts {
     this.noSpace = new NoSpaceAlarm({ alarms, memberId, proposer, logger, quota: database.quota });
 
     // Replies.
-    this.buffers = new ReplyBuffers(scheduler, memory);
+    this.buffers = new ReplyBuffers(scheduler, memory, options.stores.store.reads);
     this.replyMemory = memory.account("replies");
     const unread = (this.unread = new UnreadReplies(this.replyMemory));
     this.replies = new LargeReplies({ scheduler, sink, memory: this.replyMemory, unread });

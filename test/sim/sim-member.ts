@@ -82,15 +82,24 @@ class SimSink implements FrontEnd {
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const message = new Uint8Array(totalBytes);
     let at = 0;
-    while (at < totalBytes) {
-      const count = source.read(message, at, Math.min(4096, totalBytes - at));
-      if (count < 0) break;
-      at += count;
-    }
-    source.release();
-    if (at === totalBytes) this.#settle(callId, { ok: true, message });
-    else
-      this.#settle(callId, { ok: false, code: 13, text: `source ended at ${at} of ${totalBytes}` });
+    const pull = (): void => {
+      while (at < totalBytes) {
+        const count = source.read(message, at, Math.min(4096, totalBytes - at));
+        if (source.isWaiting === true) return;
+        if (count < 0) break;
+        at += count;
+      }
+      source.release();
+      if (at === totalBytes) this.#settle(callId, { ok: true, message });
+      else
+        this.#settle(callId, {
+          ok: false,
+          code: 13,
+          text: `source ended at ${at} of ${totalBytes}`,
+        });
+    };
+    source.wakeWith?.(() => this.#clock.defer(pull));
+    pull();
   }
 
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
@@ -104,6 +113,7 @@ class SimSink implements FrontEnd {
     let at = 0;
     const pull = (): void => {
       const count = source.read(message, at, Math.min(PIECE_BYTES, totalBytes - at));
+      if (source.isWaiting === true) return;
       at += Math.max(0, count);
       if (count >= 0 && at < totalBytes && this.streams.has(callId)) {
         this.#clock.defer(pull);
@@ -114,6 +124,7 @@ class SimSink implements FrontEnd {
       if (count < 0) this.finish(callId, 13, "the source failed");
       else this.writable(callId);
     };
+    source.wakeWith?.(() => this.#clock.defer(pull));
     this.#clock.defer(pull);
   }
 
@@ -288,7 +299,11 @@ export class SimMember implements MemberRun {
     const guarded = run === undefined ? platform : guardedPlatform(platform, onFatal);
     const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
     // Without a logger, an exception of a handler fails the simulation.
-    const dispatcher = new Dispatcher({ clock: shared.clock, memory: shared.memory });
+    const dispatcher = new Dispatcher({
+      clock: shared.clock,
+      memory: shared.memory,
+      disk: shared.disk,
+    });
     this.dispatcher = dispatcher;
     this.transport = new Transport(shared);
     this.platform = shared;

@@ -1,4 +1,5 @@
 /** Reads applied entries for others than Raft followers: from memory, or else from the WAL. */
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { TermTable } from "../../storage/wal/term-table.ts";
@@ -96,6 +97,11 @@ export class LogCursor {
   constructor(options: CommittedLogOptions, onClose: () => void) {
     this.#options = options;
     this.#onClose = onClose;
+  }
+
+  /** Set while `seek` and `read` make no progress, because the WAL is not cached. */
+  get wait(): DiskWait | null {
+    return this.#reader?.wait?.isOver === false ? this.#reader.wait : null;
   }
 
   /** True when all applied entries have been read. */

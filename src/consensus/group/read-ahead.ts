@@ -114,9 +114,11 @@ export class EntryReadAhead implements Task {
     return bytes < bytesMax && next <= this.#options.recent.olderIndex;
   }
 
+  readonly #resume = (): void => this.#scheduler.add(this);
+
   step(): boolean {
     for (const [id, window] of this.#windows) {
-      if (!this.#hasCapacity(window)) continue;
+      if (!this.#hasCapacity(window) || window.reader?.wait?.isOver === false) continue;
       // Next time the other members come first.
       this.#windows.delete(id);
       this.#windows.set(id, window);
@@ -137,6 +139,7 @@ export class EntryReadAhead implements Task {
       onFailure(error);
       return;
     }
+    window.reader?.wait?.listen(this.#resume);
     if (entries.length === 0) return;
     let bytes = 0;
     for (const { data } of entries) bytes += data.length + ENTRY_BYTES;

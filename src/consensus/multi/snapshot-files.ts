@@ -22,38 +22,42 @@ export function isLastBlock(block: Uint8Array): boolean {
 /** Cuts a state machine's snapshot into blocks. */
 export class BlockSource {
   readonly #chunks: Iterator<Uint8Array>;
-  #first: Uint8Array | null;
+  /** The block that is being made. */
+  #out = newBlock();
 
   constructor(chunks: Iterable<Uint8Array>) {
     this.#chunks = chunks[Symbol.iterator]();
     // A generator captures its state only when it first runs.
-    this.#first = this.#make();
+    this.#addChunk();
   }
 
+  /** May be repeated after a DiskWait. */
   next(): Uint8Array {
-    const block = this.#first ?? this.#make();
-    this.#first = null;
-    return block;
+    const out = this.#out;
+    while (out.length < BLOCK_BYTES && !isLastBlock(out.bytes)) this.#addChunk();
+    this.#out = newBlock();
+    return written(out);
   }
 
   close(): void {
     this.#chunks.return?.();
   }
 
-  #make(): Uint8Array {
-    const out = new ByteWriter();
-    out.byte(0);
-    while (out.length < BLOCK_BYTES) {
-      const next = this.#chunks.next();
-      if (next.done === true) {
-        out.bytes[0] = 1;
-        break;
-      }
-      assert(next.value.length <= PAYLOAD_BYTES_MAX, "a snapshot's chunk is at most 16 MiB");
-      writeBytes(out, next.value);
+  #addChunk(): void {
+    const next = this.#chunks.next();
+    if (next.done === true) {
+      this.#out.bytes[0] = 1;
+      return;
     }
-    return written(out);
+    assert(next.value.length <= PAYLOAD_BYTES_MAX, "a snapshot's chunk is at most 16 MiB");
+    writeBytes(this.#out, next.value);
   }
+}
+
+function newBlock(): ByteWriter {
+  const out = new ByteWriter();
+  out.byte(0);
+  return out;
 }
 
 /** Writes one snapshot file. The file counts only once a record of the log names it. */

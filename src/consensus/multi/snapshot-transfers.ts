@@ -2,6 +2,7 @@
 // sender waits for the acknowledgement of each block. That bounds the memory on both sides, and
 // heartbeats never queue behind more than one block.
 
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { isStalled } from "../../platform/disk.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Context } from "./context.ts";
@@ -103,7 +104,16 @@ export class GroupSnapshotSender {
 
   #sendBlock(send: ActiveSend): void {
     const { replica, to, node, transfer, term, position } = send;
-    const data = send.source.next();
+    const { clock, dir } = this.#context;
+    const data = dir.disk.reads.attempt(() => send.source.next());
+    if (data instanceof DiskWait) {
+      const { serial } = send;
+      const resume = (): void => {
+        const isDue = this.#active.get(node) === send && send.serial === serial;
+        if (isDue && isNeeded(send)) this.#sendBlock(send);
+      };
+      return data.listen(() => clock.defer(resume));
+    }
     send.bytes += data.length;
     replica.log.snapshotBytes = Math.max(replica.log.snapshotBytes, send.bytes);
     send.isComplete = isLastBlock(data);

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, Network } from "../../platform/network.ts";
@@ -30,7 +31,7 @@ export interface OutgoingSnapshot {
   /** Prefetches the next `bytes`. If it returns false, `onReady` is called when they are ready. */
   prepare(bytes: number, onReady: () => void): boolean;
   /** Fills `into` as far as there are bytes; returns how many. */
-  read(into: Uint8Array): number;
+  read(into: Uint8Array): number | DiskWait;
   close(): void;
 }
 
@@ -162,10 +163,13 @@ export class SnapshotPost {
     return piece;
   }
 
-  /** Reads the next piece; -1 when a page cannot be read, which ends the transfer. */
+  /** Reads the next piece; -1 if it has to wait, or if an unreadable page has ended the transfer. */
   #read(database: OutgoingSnapshot, piece: Uint8Array): number {
     try {
-      return database.read(piece);
+      const bytes = database.read(piece);
+      if (!(bytes instanceof DiskWait)) return bytes;
+      bytes.listen(this.#resume);
+      return -1;
     } catch {
       this.#finish(false);
       return -1;

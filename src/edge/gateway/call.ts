@@ -224,7 +224,10 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
       status: null,
       chargedBytes: 0,
     };
-    this.#context.scheduler.add(this, "bulk", this.party.user ?? this.#context);
+    const schedule = (): void =>
+      this.#context.scheduler.add(this, "bulk", this.party.user ?? this.#context);
+    source.wakeWith?.(schedule);
+    schedule();
   }
 
   finish(callId: CallId, code: Code, message: string): void {
@@ -271,7 +274,7 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
       this.#fail(pull.source.failure ?? BROKEN_SOURCE);
       return true;
     }
-    if (count === 0 && wanted > 0) return false;
+    if (count === 0 && wanted > 0) return pull.source.isWaiting === true;
     pull.remainingBytes -= count;
     const piece = pull.encoder.push(scratch, 0, count);
     pull.json += piece;

@@ -188,7 +188,12 @@ export class Replies implements FrontEnd {
     writePrefix(this.#prefix, FLAG_PLAIN, totalBytes);
     const parts: SourceParts = { prefix: this.#prefix, totalBytes, source, trailerBlock: null };
     call.source = source;
-    connection.h2.sendSource(call.streamId, parts);
+    const { streamId } = call;
+    source.wakeWith?.(() => {
+      connection.h2.resumeSource(streamId);
+      connection.scheduleFlush();
+    });
+    connection.h2.sendSource(streamId, parts);
     connection.scheduleFlush();
   }
 

@@ -1,3 +1,5 @@
+import { NodeReadDevice } from "./disk/read-device.ts";
+import { DiskReads } from "../disk-reads.ts";
 import * as fs from "node:fs";
 import { assert, unreachable } from "../../base/assert.ts";
 import { DiskError } from "../disk.ts";
@@ -49,6 +51,12 @@ export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();
   readonly #channel: DiskChannel;
   readonly #buffers = new DiskBuffers((message) => this.#channel.sendBuffer(message));
+  readonly #device = new NodeReadDevice((file) => {
+    const open = this.#files.get(file);
+    return open === undefined || open.closing ? -1 : open.fd;
+  });
+  readonly reads = new DiskReads(this.#device);
+  readonly #scanPool = { isInUse: false };
   #nextFile = 1;
 
   /** For `mayBlock`, see `DiskChannel`. */
@@ -93,7 +101,8 @@ export class NodeDisk implements Disk {
 
   scan(file: FileId): FileScan {
     const { fd, path } = this.#open(file);
-    return new NodeScan({ fd, path, monotonicMs: () => performance.now() });
+    const isCached = this.#device.isCached.bind(this.#device, file);
+    return new NodeScan({ fd, path, isCached, pool: this.#scanPool });
   }
 
   openSync(path: string, options: OpenOptions): FileId {
@@ -110,6 +119,7 @@ export class NodeDisk implements Disk {
 
   closeSync(file: FileId): void {
     const { fd, path } = this.#open(file);
+    this.#device.forget(file);
     this.#files.delete(file);
     attempt("close", path, () => fs.closeSync(fd));
   }
@@ -122,6 +132,7 @@ export class NodeDisk implements Disk {
     end = target.length,
   ): number {
     const { fd, path } = this.#open(file);
+    this.reads.admit(file, offset, end - start);
     let at = start;
     try {
       while (at < end) {
@@ -211,7 +222,9 @@ export class NodeDisk implements Disk {
    * locks; then calls `closed`. Nothing may be submitted afterwards.
    */
   close(closed: () => void): void {
+    this.#device.close();
     this.#channel.close(() => {
+      for (const file of this.#files.keys()) this.#device.forget(file);
       for (const { fd } of this.#files.values()) fs.closeSync(fd);
       this.#files.clear();
       closed();
@@ -256,6 +269,7 @@ export class NodeDisk implements Disk {
         return [Code.sync, this.#open(op.file).fd];
       case "close": {
         const file = this.#open(op.file);
+        this.#device.forget(op.file);
         file.closing = true;
         return [Code.close, file.fd];
       }

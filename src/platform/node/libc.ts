@@ -21,7 +21,11 @@ const SIGNATURES = {
   _exit: { arguments: ["i32"], return: "void" },
   fcntl: { arguments: ["i32", "i32", "pointer"], return: "i32" },
   flock: { arguments: ["i32", "i32"], return: "i32" },
+  getpagesize: { arguments: [], return: "i32" },
   malloc_trim: { arguments: ["u64"], return: "i32" },
+  mincore: { arguments: ["u64", "u64", "pointer"], return: "i32" },
+  mmap: { arguments: ["u64", "u64", "i32", "i32", "i32", "i64"], return: "i64" },
+  munmap: { arguments: ["u64", "u64"], return: "i32" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
 };
@@ -45,7 +49,16 @@ export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): nu
   }
 }
 
-function open(name: keyof typeof SIGNATURES) {
+/** Functions of the C library for frequent calls, or null as in `callLibc`. They fail with -1. */
+export function bindLibc<Name extends keyof typeof SIGNATURES>(
+  ...names: Name[]
+): Record<Name, (...args: Argument[]) => number | bigint> | null {
+  const opened = open(...names);
+  // The reference to the library keeps it from being collected, which would close it.
+  return opened && Object.assign({ lib: opened.lib }, opened.functions);
+}
+
+function open(...names: (keyof typeof SIGNATURES)[]) {
   // The signatures and the callers' constants are those of 64-bit Linux.
   if (process.platform !== "linux" || !["x64", "arm64"].includes(process.arch)) return null;
   // Node's warning about the experimental module would be a plain line in a JSON log.
@@ -55,8 +68,9 @@ function open(name: keyof typeof SIGNATURES) {
     const ffi = process.getBuiltinModule("node:ffi") as Ffi | undefined;
     if (ffi === undefined) return null;
     const errno = { arguments: [], return: "pointer" };
-    // Only this function: `dlopen` fails if any is missing, and musl has no `malloc_trim`.
-    const wanted = { [name]: SIGNATURES[name], __errno_location: errno };
+    // Only these functions: `dlopen` fails if any is missing, and musl has no `malloc_trim`.
+    const named = Object.fromEntries(names.map((name) => [name, SIGNATURES[name]]));
+    const wanted = { ...named, __errno_location: errno };
     const { lib, functions } = ffi.dlopen(null, wanted);
     return { ffi, lib, functions };
   } catch {

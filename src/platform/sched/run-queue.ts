@@ -1,3 +1,4 @@
+import type { DiskWait } from "../disk-reads.ts";
 import { Queue } from "../../base/queue.ts";
 
 /** Work that is done in short steps, so that it does not block the event loop. */
@@ -5,9 +6,10 @@ export interface Task {
   /**
    * Works for well below a millisecond, or until `deadlineMs`. Returns true when the task is done.
    * A task that has to wait returns true, and is added again when it can continue: the simulator's
-   * time stands still while a task is queued. Both times are monotonic.
+   * time stands still while a task is queued. Both times are monotonic. A task that returns a
+   * DiskWait gets its next step when that is over, or when it is added again.
    */
-  step(deadlineMs: number, nowMs: number): boolean;
+  step(deadlineMs: number, nowMs: number): boolean | DiskWait;
   /** Receives what `step` has thrown. Without it, the error goes to the event loop. */
   onError?(error: unknown): void;
 }
@@ -28,6 +30,8 @@ interface Slot {
 export class RunQueue implements Task {
   readonly #slots = new Queue<Slot>();
   readonly #slotOf = new Map<Task, Slot>();
+  /** The tasks that wait for the disk, each with the function that cancels its wake-up. */
+  readonly #parked = new Map<Task, () => void>();
   readonly #onRunnable: (queue: RunQueue) => void;
   readonly #onEmpty: (() => void) | undefined;
   /** The task whose step is running, unless that step has dropped it. */
@@ -46,6 +50,7 @@ export class RunQueue implements Task {
   /** Appends `task`, unless it is queued already. */
   add(task: Task): void {
     if (this.#slotOf.has(task)) return;
+    this.#unpark(task);
     const slot = { task };
     this.#slotOf.set(task, slot);
     this.#slots.push(slot);
@@ -55,6 +60,8 @@ export class RunQueue implements Task {
   /** Removes `task` in amortized constant time, and keeps no reference to it. */
   drop(task: Task): void {
     if (this.#running === task) this.#running = null;
+    // The step that follows reports an empty queue.
+    if (this.#unpark(task)) this.#onRunnable(this);
     const slot = this.#slotOf.get(task);
     if (slot === undefined) return;
     this.#slotOf.delete(task);
@@ -71,14 +78,17 @@ export class RunQueue implements Task {
     const task = this.#shift();
     this.#running = task;
     try {
-      if (task !== null && !task.step(deadlineMs, nowMs) && this.#running === task) this.add(task);
+      const outcome = task === null || task.step(deadlineMs, nowMs);
+      if (outcome === true || this.#running === null) return true;
+      if (outcome === false || outcome.isOver) this.add(this.#running);
+      else this.#park(this.#running, outcome);
     } catch (error) {
       if (task?.onError === undefined) throw error;
       task.onError(error);
     } finally {
       this.#running = null;
       if (this.size > 0) this.#onRunnable(this);
-      else this.#onEmpty?.();
+      else if (this.#parked.size === 0) this.#onEmpty?.();
     }
     return true;
   }
@@ -88,6 +98,21 @@ export class RunQueue implements Task {
     this.#running = null;
     this.#slots.clear();
     this.#slotOf.clear();
+    for (const task of this.#parked.keys()) this.#unpark(task);
+  }
+
+  #park(task: Task, wait: DiskWait): void {
+    if (this.#slotOf.has(task)) return;
+    const wake = (): void => this.add(task);
+    wait.listen(wake);
+    this.#parked.set(task, () => wait.forget(wake));
+  }
+
+  /** Returns false if the task was not waiting. */
+  #unpark(task: Task): boolean {
+    if (this.#parked.size === 0) return false;
+    this.#parked.get(task)?.();
+    return this.#parked.delete(task);
   }
 
   #shift(): Task | null {

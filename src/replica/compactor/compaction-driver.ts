@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -68,7 +69,7 @@ export class CompactionDriver implements Task {
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 
-  step(deadlineMs: number): boolean {
+  step(deadlineMs: number): boolean | DiskWait {
     if (this.#stopped) return true;
     const { clock, store, committer, batchRevisions, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
@@ -78,10 +79,11 @@ export class CompactionDriver implements Task {
     }
     if (this.#left === 0) this.#left = batchRevisions;
     const state = this.#slice(deadlineMs);
+    if (state instanceof DiskWait) return state;
     if (state === "idle") {
       if (committer.isSealed) return true;
-      committer.commit();
-      this.#awaitDisk();
+      if (committer.tryCommit()) this.#awaitDisk();
+      else clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "waiting") {
       clock.startTimer(WAIT_FOR_VIEWS_MS, this.#schedule);
     } else if (this.#left > 0) {
@@ -104,17 +106,17 @@ export class CompactionDriver implements Task {
     }
   };
 
-  #slice(deadlineMs: number): "idle" | "working" | "waiting" {
+  #slice(deadlineMs: number): "idle" | "working" | "waiting" | DiskWait {
     const { clock, store } = this.#options;
     let nowMs = clock.monotonicMs();
     const spent: SpentMs = { index: null, database: null };
-    let state: "idle" | "working" | "waiting";
+    let state: "idle" | "working" | "waiting" | DiskWait;
     do {
       const count = Math.min(this.#left, CLOCK_EVERY);
       this.#left -= count;
       const part = store.isRemovingChanges ? "database" : "index";
       const beforeMs = nowMs;
-      state = store.compactStep(count);
+      state = store.reads.attempt(() => store.compactStep(count));
       nowMs = clock.monotonicMs();
       if (state !== "waiting") spent[part] = (spent[part] ?? 0) + nowMs - beforeMs;
       if (state !== "working") this.#left = 0;

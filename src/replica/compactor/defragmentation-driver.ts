@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
@@ -58,6 +59,8 @@ export class DefragmentationDriver implements Task {
   #isAgain = false;
   #nextCheckMs = 0;
   #isStopped = false;
+  /** True while the commit that the work has asked for waits for pages. */
+  #owesCommit = false;
 
   constructor(options: DefragmentationDriverOptions) {
     this.#options = options;
@@ -117,9 +120,9 @@ export class DefragmentationDriver implements Task {
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 
-  step(deadlineMs: number, nowMs: number): boolean {
+  step(deadlineMs: number, nowMs: number): boolean | DiskWait {
     if (this.#work === null) return true;
-    const { clock, store, committer } = this.#options;
+    const { clock, store, committer, backend } = this.#options;
     // While a long entry is being applied, nothing may be committed.
     if (!committer.isFree || store.pendingChanges > 0) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
@@ -134,15 +137,17 @@ export class DefragmentationDriver implements Task {
       return true;
     }
     if (this.#batchStartIndex < 0) this.#batchStartIndex = committer.consistentIndex;
-    let state = this.#work.step(() => clock.monotonicMs() >= deadlineMs);
+    const isOver = (): boolean => clock.monotonicMs() >= deadlineMs;
+    let state = this.#owesCommit ? "commit" : backend.reads.attempt(() => this.#work!.step(isOver));
+    if (state instanceof DiskWait) return state;
     this.#wasHeld ||= state === "held";
     if (state === "done" && this.#beginsAgain()) state = "working";
     this.#heldPauses = state === "held" ? this.#heldPauses + 1 : 0;
     if (state === "done" || this.#heldPauses > HELD_PAUSES_MAX) {
       this.#end();
     } else if (state === "commit") {
-      this.#commitMs = nowMs;
-      committer.commit();
+      this.#owesCommit = !committer.tryCommit();
+      if (!this.#owesCommit) this.#commitMs = nowMs;
       clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "held" || this.#hasNewRequests()) {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);

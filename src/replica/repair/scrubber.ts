@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
@@ -68,13 +69,13 @@ export class Scrubber {
     const pages = this.#pages;
     let bytes = 0;
     try {
-      yield* this.#throttled(routine, (onReady) => {
-        if (!pages.prepare(onReady)) return "waiting";
-        bytes += pages.verify();
-        return pages.isAtStart || bytes >= ROUND_BYTES ? "done" : "working";
-      });
+      yield* this.#throttled(routine, () =>
+        this.#options.platform.disk.reads.attempt(() => {
+          bytes += pages.verify();
+          return pages.isAtStart || bytes >= ROUND_BYTES;
+        }),
+      );
     } finally {
-      pages.pause();
       this.#scrubbedBytes.add(bytes);
     }
   }
@@ -92,27 +93,26 @@ export class Scrubber {
     this.#segment = next;
     const work = checkingSegment(place, next);
     try {
-      yield* this.#throttled(routine, () => (work.next().done === true ? "done" : "working"));
+      yield* this.#throttled(routine, () => {
+        const next = platform.disk.reads.step(work);
+        return next instanceof DiskWait ? next : next.done === true;
+      });
     } finally {
       work.return();
     }
   }
 
   /** Calls `step` in background time slices until it is done. Rethrows what it throws. */
-  *#throttled(
-    routine: Routine,
-    step: (onReady: () => void) => "working" | "waiting" | "done",
-  ): Steps<void> {
+  *#throttled(routine: Routine, step: () => boolean | DiskWait): Steps<void> {
     const scheduler = this.#options.platform.scheduler.throttled(this.#options.writes);
     try {
       const failure = yield* routine.request<unknown>((_platform, done) => {
-        const resume = (): void => scheduler.add(task);
         const task = {
-          step: (): boolean => {
+          step: (): boolean | DiskWait => {
             let outcome: unknown = null;
             try {
-              const state = step(resume);
-              if (state !== "done") return state === "waiting";
+              const state = step();
+              if (state !== true) return state;
             } catch (error) {
               outcome = error;
             }
@@ -121,7 +121,7 @@ export class Scrubber {
             return true;
           },
         };
-        resume();
+        scheduler.add(task);
       });
       if (failure !== null) throw failure;
     } finally {

@@ -1,3 +1,4 @@
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
@@ -94,9 +95,9 @@ export class SnapshotTransfer {
   }
 
   /** @throws BoltError, DiskError if the database cannot be read. */
-  #read(database: DatabaseSnapshot, into: Uint8Array): number {
+  #read(database: DatabaseSnapshot, into: Uint8Array): number | DiskWait {
     try {
-      return database.read(into);
+      return this.#options.platform.disk.reads.attempt(() => database.read(into));
     } catch (error) {
       if (error instanceof BoltError || error instanceof DiskError) this.#transferLeadership(error);
       throw error;

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import { Committer, MAINTAIN_BYTES } from "../../state/apply/committer.ts";
 import { CompactionDriver } from "../compactor/compaction-driver.ts";
@@ -230,7 +231,9 @@ export class ReplicaStorage {
       this.#cleaningStepsLeft -= 1;
       const isBackendClean = !this.committer.maintain();
       const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
-      const isLogChecked = this.#oldSegments.next().done === true;
+      const checked = this.backend.reads.step(this.#oldSegments);
+      // After a wait for the disk, the next tick continues.
+      const isLogChecked = checked instanceof DiskWait || checked.done === true;
       return this.#cleaningStepsLeft <= 0 || (isBackendClean && isIndexClean && isLogChecked);
     },
   };

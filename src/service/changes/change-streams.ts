@@ -1,4 +1,5 @@
 /** skeinpb.Changes: the stream of committed entries (ADR 0034). */
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import {
@@ -199,8 +200,9 @@ class ChangeStream implements Task {
   }
 
   /** Sends at most one message. Returns true when the stream has to wait. */
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#isClosed || this.#isBlocked) return true;
+    if (this.#cursor.wait !== null) return this.#cursor.wait;
     const { log } = this.#options;
     const { index } = this.#position;
     if (index > log.appliedIndex) {

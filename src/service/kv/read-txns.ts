@@ -1,3 +1,4 @@
+import { type DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { RangeReader } from "../../state/kv/range/range-reader.ts";
@@ -76,9 +77,11 @@ export class ReadTxns {
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const parts = request.compare.length + request.success.length + request.failure.length;
-    this.#run(callId, isLong, requestBytes + parts * PART_BYTES, (txn) =>
-      this.#steps(isLong ? own() : request, revision, txn),
-    );
+    const run = (mayPause: boolean): boolean =>
+      this.#run(callId, mayPause, requestBytes + parts * PART_BYTES, (txn) =>
+        this.#steps(mayPause ? own() : request, revision, txn),
+      );
+    if (!run(isLong)) run(true);
   }
 
   /**
@@ -97,7 +100,13 @@ export class ReadTxns {
     });
   }
 
-  #run(callId: CallId, isLong: boolean, heldBytes: number, steps: ReadTxnOptions["steps"]): void {
+  /** Returns false, without an answer, if a transaction that is not long would wait for the disk. */
+  #run(
+    callId: CallId,
+    isLong: boolean,
+    heldBytes: number,
+    steps: ReadTxnOptions["steps"],
+  ): boolean {
     const { store, clock, scheduler, memory, sink } = this.#options;
     const revision = store.currentRevision;
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
@@ -108,6 +117,7 @@ export class ReadTxns {
       callId,
       sink,
       clock,
+      reads: store.reads,
       view: view === null || typeof view === "string" ? null : view,
       memory,
       heldBytes: TXN_BYTES + heldBytes,
@@ -121,10 +131,12 @@ export class ReadTxns {
       },
     });
     this.#waiting.set(callId, txn);
-    do {
-      if (txn.step()) return;
-    } while (!isLong || this.#options.scheduler.hasTime("request"));
-    scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
+    let outcome = txn.step();
+    while (outcome === false && (!isLong || scheduler.hasTime("request"))) outcome = txn.step();
+    if (outcome === true) return true;
+    if (isLong) scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
+    else this.cancel(callId);
+    return isLong;
   }
 
   /** Frees the state of a cancelled call. */
@@ -219,6 +231,7 @@ interface ReadTxnOptions {
   readonly callId: CallId;
   readonly sink: ReplySink;
   readonly clock: Clock;
+  readonly reads: DiskReads;
   /** Protects the revision from compaction. Null if the transaction runs synchronously. */
   readonly view: ReadView | null;
   readonly memory: MemoryAccount;
@@ -249,14 +262,18 @@ class ReadTxn implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#isOver) return true;
+    // The view can expire during a long wait for the disk.
+    if (this.view?.isCancelled === true) return this.#finish("timeout");
     this.view?.touch(this.#options.clock.monotonicMs());
     if (!this.#takeMemory()) return this.#finish("tooManyRequests");
-    const step = this.#steps.next();
-    if (step.done === true) return this.#finish(step.value);
+    const { reads, sink, callId } = this.#options;
+    const step = reads.step(this.#steps, ownerOf(sink.caller(callId)));
+    if (!(step instanceof DiskWait) && step.done === true) return this.#finish(step.value);
     // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
-    return !this.#takeMemory() && this.#finish("tooManyRequests");
+    if (!this.#takeMemory()) return this.#finish("tooManyRequests");
+    return step instanceof DiskWait && step;
   }
 
   /** Stops the work of a cancelled call. */

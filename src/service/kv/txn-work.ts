@@ -124,7 +124,7 @@ export class TxnWork {
       keyRangeOf(range),
       isPast ? revision : store.currentRevision,
       keysMax,
-      readsLeases,
+      readsLeases && "estimate",
     );
     let entries = 0;
     for (; !measure.step(MEASURED_ENTRIES); entries += MEASURED_ENTRIES) {

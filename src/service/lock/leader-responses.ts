@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
@@ -87,16 +88,16 @@ export class LeaderResponses {
     return null;
   }
 
-  /** Returns a source for a large response. Writes a small one to `#out` and returns null. */
+  /** Returns a source for a large or uncached key. Otherwise writes to `#out` and returns null. */
   #write(state: KeyState, revision: number, held: ReadView | null): LargeResponse | null {
     const { store, clock } = this.#options;
     const span = this.#span;
-    store.readKeyValue(state, span);
-    const kvBytes = span.end - span.start;
+    const isCold = store.reads.attempt(() => store.readKeyValue(state, span)) instanceof DiskWait;
+    const kvBytes = state.sizeBytes;
     const out = this.#begin(revision);
     out.byte(TAG_KV);
     out.varint(kvBytes);
-    if (kvBytes <= SMALL_REPLY_BYTES) {
+    if (!isCold && kvBytes <= SMALL_REPLY_BYTES) {
       out.raw(span.bytes, span.start, span.end);
       return null;
     }

@@ -1,5 +1,6 @@
 // How locks and elections read keys. They write through in-process calls.
 
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { type ByteSpan, newSpan } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { WireError } from "../../rpc/errors.ts";
@@ -18,7 +19,8 @@ const INLINE_SCAN_SKIPS = 64;
 export interface FoundKey {
   readonly createRevision: number;
   readonly modRevision: number;
-  value(): ByteSpan;
+  /** Returns null if the value is not cached, and calls `retry` once it is. */
+  value(retry: () => void): ByteSpan | null;
 }
 
 /** The oldest key of a prefix. */
@@ -78,10 +80,12 @@ export class LocalLockStore implements LockStore {
     const { currentRevision } = store;
     const state = newKeyState();
     if (!store.find(newSpan(key), currentRevision, state)) return done(null, currentRevision);
-    const value = (): ByteSpan => {
+    const value = (retry: () => void): ByteSpan | null => {
       const stored = newSpan();
-      store.readKeyValue(state, stored);
-      return valueOf(stored);
+      const wait = store.reads.attempt(() => store.readKeyValue(state, stored));
+      if (!(wait instanceof DiskWait)) return valueOf(stored);
+      wait.listen(() => this.#clock.defer(retry));
+      return null;
     };
     const { createRevision, modRevision } = state;
     done({ createRevision, modRevision, value }, currentRevision);

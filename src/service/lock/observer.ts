@@ -137,9 +137,11 @@ export class Observer implements OldestKeyQuery, WatchOwner {
   }
 
   /** Handles only the first event of a delivery too large for memory. The rest is redelivered. */
-  #takeLarge({ spec }: Watcher, { first, last, view }: Delivery, headRevision: number): void {
+  #takeLarge({ spec }: Watcher, delivery: Delivery, headRevision: number): void {
+    // The group has just read this event, so it is cached.
+    const { eventMain: first, eventSub: firstSub, last, view } = delivery;
     const { store, responses } = this.#context;
-    const scan = new EventScan(store, spec, { first, last, prevFrom: view!.revision });
+    const scan = new EventScan(store, spec, { first, firstSub, last, prevFrom: view!.revision });
     let next = scan.next();
     while (next === "paused") next = scan.next();
     if (next === "end") {
@@ -152,18 +154,15 @@ export class Observer implements OldestKeyQuery, WatchOwner {
       return;
     }
     const state = { ...newKeyState(), modRevision: revision, sub };
+    const [stored, key] = [newSpan(), newSpan()];
+    store.readKeyValue(state, stored);
+    state.sizeBytes = stored.end - stored.start;
+    readKeyOf(stored, key);
+    const ofKey = watchOf(copyOfSpan(key));
     const isLeaderKnown = spec.end === null;
     const shown = isLeaderKnown ? headRevision : revision;
     this.#hasCapacity = responses.send(this.callId, state, shown, view!);
-    this.#watch(isLeaderKnown ? spec : watchOf(this.#keyOf(state)), revision + 1);
-  }
-
-  #keyOf(state: ReturnType<typeof newKeyState>): Uint8Array {
-    const stored = newSpan();
-    const key = newSpan();
-    this.#context.store.readKeyValue(state, stored);
-    readKeyOf(stored, key);
-    return copyOfSpan(key);
+    this.#watch(isLeaderKnown ? spec : ofKey, revision + 1);
   }
 
   #queryOldest(): void {

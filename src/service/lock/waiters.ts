@@ -231,16 +231,18 @@ export class Waiters {
     const { keys } = this.#options;
     const { createRevision, modRevision } = found;
     waiter.state = "writing";
+    const { kind, value, lease } = waiter;
+    let isOtherValue = false;
+    if (kind === "campaign" && value !== null) {
+      const stored = found.value(again);
+      if (stored === null) return;
+      isOtherValue = compareSpans(stored, newSpan(value)) !== 0;
+    }
     // An earlier call with this lease may just have been cancelled.
     const owned = { key: keyOf(waiter.prefix, waiter.lease), createRevision };
     if (!keys.keep(owned, again)) return;
     const key = this.#join(waiter, createRevision);
-    const { kind, value, lease } = waiter;
-    if (
-      kind === "campaign" &&
-      value !== null &&
-      compareSpans(found.value(), newSpan(value)) !== 0
-    ) {
+    if (value !== null && isOtherValue) {
       // As in etcd, a candidate that cannot write its new value resigns.
       const failed = (error: WireError): void =>
         keys.resign(key, modRevision, () => this.#fail(waiter, error));

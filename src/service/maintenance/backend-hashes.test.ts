@@ -1,3 +1,4 @@
+import { DiskReads } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cUpdate } from "../../base/crc32c.ts";
@@ -44,6 +45,7 @@ test("Hash covers all buckets in order, except keys that depend on commit timing
   let found: number | null = null;
   let asked = 0;
   const hashes = new BackendHashes({
+    reads: new DiskReads(),
     // No root can be opened while an entry is being applied.
     openRoot: () => ((asked += 1) < 3 ? null : backend.openRoot()),
     scheduler: new Scheduler(clock),
@@ -74,6 +76,7 @@ test("only a few hashes are computed concurrently", () => {
   let open = 0;
   let most = 0;
   const hashes = new BackendHashes({
+    reads: new DiskReads(),
     openRoot: () => {
       const root = backend.openRoot();
       open += 1;

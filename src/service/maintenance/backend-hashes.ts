@@ -1,3 +1,4 @@
+import type { DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
@@ -30,6 +31,7 @@ const IGNORED = ["term", "consistent_index", "storageVersion"];
 export interface BackendHashesOptions {
   /** Opens the current state of the database. Null means: retry later. */
   readonly openRoot: () => BackendRoot | null;
+  readonly reads: DiskReads;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   readonly header: () => ResponseHeader;
@@ -53,7 +55,7 @@ export class BackendHashes {
     decodeHashRequest(bytes, start, end);
     this.#calls.add(callId, () => {
       const timed = this.stopwatch?.();
-      const hash = new BackendHash(this.#options.openRoot, (sum) => {
+      const hash = new BackendHash(this.#options, (sum) => {
         timed?.();
         this.#answer(callId, sum);
       });
@@ -83,7 +85,7 @@ export class BackendHashes {
 }
 
 class BackendHash implements Task {
-  readonly #openRoot: () => BackendRoot | null;
+  readonly #options: BackendHashesOptions;
   readonly #onDone: (sum: number) => void;
   #root: BackendRoot | null = null;
   #isClosed = false;
@@ -94,21 +96,27 @@ class BackendHash implements Task {
   #sum = 0;
   #bytesLeft = 0;
 
-  constructor(openRoot: () => BackendRoot | null, onDone: (sum: number) => void) {
-    this.#openRoot = openRoot;
+  constructor(options: BackendHashesOptions, onDone: (sum: number) => void) {
+    this.#options = options;
     this.#onDone = onDone;
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#isClosed) return true;
-    this.#root ??= this.#openRoot();
+    const outcome = this.#options.reads.attempt(() => this.#hashSome());
+    if (outcome !== true) return outcome;
+    this.close();
+    this.#onDone(this.#sum);
+    return true;
+  }
+
+  /** Returns true at the end. */
+  #hashSome(): boolean {
+    this.#root ??= this.#options.openRoot();
     if (this.#root === null) return false;
     this.#bytesLeft = STEP_BYTES;
     for (let i = 0; i < STEP_PAIRS && this.#bytesLeft > 0; i += 1) {
-      if (this.#next(this.#root)) continue;
-      this.close();
-      this.#onDone(this.#sum);
-      return true;
+      if (!this.#next(this.#root)) return true;
     }
     return false;
   }

@@ -1,3 +1,4 @@
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { CompactedHash } from "../../state/mvcc/store/compaction-hash.ts";
 import type { HashTask, KvStore } from "../../state/mvcc/store/store.ts";
 import type { RevisionError } from "../../state/mvcc/types.ts";
@@ -82,11 +83,12 @@ export class KvHashes {
   }
 
   #compute(task: HashTask, done: (result: KvHash | RevisionError) => void): () => void {
-    const { clock, scheduler } = this.#options;
+    const { clock, scheduler, store } = this.#options;
     const startedMs = clock.monotonicMs();
-    const step = (): boolean => {
+    const step = (): boolean | DiskWait => {
       if (!this.#running.has(task)) return true;
-      if (!task.isCompacted && !task.step(STEP_CHANGES, clock.monotonicMs())) return false;
+      const outcome = store.reads.attempt(() => task.step(STEP_CHANGES, clock.monotonicMs()));
+      if (outcome !== true) return outcome;
       this.#running.delete(task);
       task.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);

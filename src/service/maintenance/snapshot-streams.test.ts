@@ -1,3 +1,4 @@
+import { DiskReads } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
@@ -67,6 +68,7 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   const writer = new RandomWriter(SEED);
   const reader = new Reader();
   const streams = new SnapshotStreams({
+    reads: new DiskReads(),
     clock,
     scheduler: new Scheduler(clock),
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
@@ -137,6 +139,7 @@ function rateBeside(indexAt: (ms: number) => number): number {
   };
   const reader = Object.assign(new Reader(), { send: () => true });
   new SnapshotStreams({
+    reads: new DiskReads(),
     clock,
     scheduler: new Scheduler(clock),
     writes: () => {
@@ -232,6 +235,7 @@ test("a damaged page fails the snapshot with an error that gives its location", 
   const backend = openBolt({ disk, path: PATH, onFailure });
   const levels: string[] = [];
   const streams = new SnapshotStreams({
+    reads: new DiskReads(),
     clock: world.clock,
     scheduler: new Scheduler(world.clock),
     logger: { log: (level) => void levels.push(level) },

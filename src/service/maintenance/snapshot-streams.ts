@@ -1,3 +1,4 @@
+import { type DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -39,6 +40,7 @@ export interface DatabaseSnapshot {
 type Describe = (totalBytes: number) => Uint8Array;
 
 export interface SnapshotStreamsOptions {
+  readonly reads: DiskReads;
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly logger?: Pick<Logger, "log">;
@@ -184,13 +186,13 @@ class SnapshotStream implements Task {
   }
 
   /** Sends one chunk. Returns true at the end, or when the client has to catch up. */
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#hasEnded) return true;
     this.hasBegun ||= this.#options.slots.take(this);
     if (!this.hasBegun) return true;
     try {
       if (this.#snapshot === null && !this.#open()) return false;
-      return this.#leftBytes > 0 ? !this.#sendPiece() : this.#sendDigest();
+      return this.#leftBytes > 0 ? this.#sendPiece() : this.#sendDigest();
     } catch (error) {
       // Damage of the database is reported to the client; any other error is a bug.
       if (!(error instanceof BoltError || error instanceof DiskError)) throw error;
@@ -238,10 +240,11 @@ class SnapshotStream implements Task {
     return true;
   }
 
-  /** False when the reader has to take something first. */
-  #sendPiece(): boolean {
+  /** True when the reader has to take something first. */
+  #sendPiece(): boolean | DiskWait {
     const { blob } = this.#piece;
-    const bytes = this.#snapshot!.read(blob);
+    const bytes = this.#options.reads.attempt(() => this.#snapshot!.read(blob));
+    if (bytes instanceof DiskWait) return bytes;
     this.#progressBytes += bytes;
     if (this.#progressBytes >= VIEW_PROGRESS_BYTES) {
       this.#progressBytes = 0;
@@ -250,7 +253,7 @@ class SnapshotStream implements Task {
     const piece = blob.subarray(0, bytes);
     this.#digest.update(piece);
     this.#leftBytes -= bytes;
-    return this.#send(piece);
+    return !this.#send(piece);
   }
 
   #sendDigest(): boolean {

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { TAG_KVS, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
@@ -43,7 +44,7 @@ export class Gets {
   readonly #ranges: RangeService;
   readonly #lookup: KeyLookup;
   readonly #callIds = new Float64Array(LOOKUP_KEYS_MAX);
-  /** Reply `i` is from `#bounds[i]` to `#bounds[i + 1]`; empty for an entry that is too large. */
+  /** Reply `i` is from `#bounds[i]` to `#bounds[i + 1]`; empty if it is left to `RangeService`. */
   readonly #replies = new ByteWriter();
   readonly #bounds = new Int32Array(LOOKUP_KEYS_MAX + 1);
   readonly #span = newSpan();
@@ -107,7 +108,11 @@ export class Gets {
     const lookup = this.#lookup;
     const entry = this.#span;
     const out = this.#replies;
-    lookup.read(revision, ENTRY_BYTES_MAX);
+    if (store.reads.attempt(() => lookup.read(revision, ENTRY_BYTES_MAX)) instanceof DiskWait) {
+      // Each get is answered by itself, so that only those wait whose entries are not cached.
+      this.#bounds.fill(0);
+      return;
+    }
     out.reset();
     for (let at = 0; at < lookup.count; at++) {
       const result = lookup.resultAt(at, entry);

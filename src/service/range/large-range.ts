@@ -1,3 +1,5 @@
+import { ownerOf } from "../../rpc/rpc.ts";
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
@@ -103,9 +105,11 @@ export class LargeRange implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#isOver) return true;
     const { view, clock } = this.#options;
+    // The view can expire during a long wait for the disk.
+    if (view.isCancelled) return this.#fail(WIRE_ERRORS.timeout);
     view.touch(clock.monotonicMs());
     switch (this.#phase) {
       case "measure":
@@ -113,17 +117,25 @@ export class LargeRange implements Task {
       case "collect":
         return this.#stepCollect();
       case "sort":
-        if (this.#table!.stepSort(this.#options.store, STEP_KEYS)) this.#phase = "size";
-        return false;
+        return this.#attempt(() => {
+          if (this.#table!.stepSort(this.#options.store, STEP_KEYS)) this.#phase = "size";
+          return false;
+        });
       case "size":
         return this.#stepSize();
     }
   }
 
-  #stepMeasure(): boolean {
+  #attempt(read: () => boolean): boolean | DiskWait {
+    const { store, sink, callId } = this.#options;
+    return store.reads.attempt(read, ownerOf(sink.caller(callId)));
+  }
+
+  #stepMeasure(): boolean | DiskWait {
     const { request, store, view } = this.#options;
     const measure = this.#measure;
-    if (!measure.step(STEP_KEYS)) return false;
+    const measured = this.#attempt(() => measure.step(STEP_KEYS));
+    if (measured !== true) return measured;
     if (measure.isCompacted) return this.#failCompacted();
     if (request.countOnly) return this.#send(null, 0, 0, false);
     if (!this.#plan.isPlain && this.#growTable(this.#expectedTableBytes())) return true;
@@ -196,7 +208,8 @@ export class LargeRange implements Task {
     this.#takenBytes = 0;
   }
 
-  #stepSize(): boolean {
+  /** Adds up the sizes of some rows. Returns true after the last. */
+  #sizeRows(): boolean {
     const table = this.#table!;
     const end = Math.min(table.length, this.#sizedRows + STEP_KEYS);
     let leftOutBytes = 0;
@@ -207,7 +220,13 @@ export class LargeRange implements Task {
       const size = this.#options.reader.entryBytes(this.#state, this.#keysOnly);
       this.#sizeBytes += 1 + varintSize(size) + size;
     }
-    if (end < table.length) return false;
+    return end === table.length;
+  }
+
+  #stepSize(): boolean | DiskWait {
+    const table = this.#table!;
+    const sized = this.#attempt(() => this.#sizeRows());
+    if (sized !== true) return sized;
     const feed = new WrittenFeed(new TableWalk(table), this.#options.reader, this.#keysOnly);
     return this.#send(feed, table.length, this.#sizeBytes, table.hasMore);
   }

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { ReplyBuffers } from "../reply-buffers.ts";
 import { planRange, SortTarget } from "../../state/kv/range/range-plan.ts";
 import {
@@ -90,7 +91,7 @@ export class RangeService {
   readonly #streams = new Map<CallId, RangeStream>();
   /** Large ranges whose reply is not ready, by call id. */
   readonly #large = new Map<CallId, LargeRange>();
-  /** Sorted streams and large single entries that wait for a time slice. */
+  /** Sorted streams and single entries that wait for a time slice or for the disk. */
   readonly #late = new Map<CallId, Task>();
   readonly #memory: MemoryAccount;
   readonly #keptEntries: MemoryAccount;
@@ -101,7 +102,7 @@ export class RangeService {
     this.#context = context;
     this.#memory = budget.account("ranges");
     this.#keptEntries = budget.account("rangeValues");
-    this.#buffers = new ReplyBuffers(context.scheduler, budget);
+    this.#buffers = new ReplyBuffers(context.scheduler, budget, context.store.reads);
     this.#unread = new UnreadReplies(this.#memory);
     this.#store = context.store;
     this.#reader = new RangeReader(context.store);
@@ -117,38 +118,40 @@ export class RangeService {
       return;
     }
     if (request.rangeEnd.length === 0) {
-      if (this.#mustWait(request, revision)) this.#replyOneLater(callId, request);
-      else this.#replyOne(callId, request, revision);
+      if (this.#mustWait(request, revision) || this.#replyOne(callId, request, revision) !== true) {
+        this.#replyOneLater(callId, request);
+      }
       return;
     }
-    if (!this.#context.scheduler.hasTime("request")) {
-      this.#startLarge(callId, request, revision);
-      return;
-    }
+    const { scheduler, sink } = this.#context;
+    const write = (): boolean => this.#writeSmall(request, revision);
+    if (scheduler.hasTime("request") && this.#attempt(callId, write) === true) {
+      sink.reply(callId, this.#out.bytes, 0, this.#out.length);
+    } else this.#startLarge(callId, request, revision);
+  }
+
+  #attempt<T>(callId: CallId, read: () => T): T | DiskWait {
+    return this.#store.reads.attempt(read, ownerOf(this.#context.sink.caller(callId)));
+  }
+
+  /** Writes the reply to `#out`. Returns false if the range is too large for that. */
+  #writeSmall(request: RangeRequest, revision: number): boolean {
     const plan = planRange(request);
     const measure = this.#measure;
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : Number.POSITIVE_INFINITY;
     measure.open(keyRangeOf(request), revision, kvsMax, request.keysOnly && plan.isPlain);
-    if (!measure.step(SMALL_RANGE_STEP_KEYS)) {
-      this.#startLarge(callId, request, revision);
-      return;
-    }
+    if (!measure.step(SMALL_RANGE_STEP_KEYS)) return false;
     if (request.countOnly) {
-      const out = this.#begin();
-      writeRangeEnd(out, false, measure.count);
-      this.#context.sink.reply(callId, out.bytes, 0, out.length);
-      return;
+      writeRangeEnd(this.#begin(), false, measure.count);
+    } else if (plan.isPlain) {
+      const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
+      if (bytes > SMALL_REPLY_BYTES) return false;
+      this.#writePlain(request, revision, bytes);
+    } else {
+      if (measure.count > SMALL_REPLY_KEYS || measure.framedBytes > SMALL_REPLY_BYTES) return false;
+      this.#reader.write(request, revision, this.#begin());
     }
-    if (!plan.isPlain) {
-      const { count, framedBytes } = measure;
-      const isSmall = count <= SMALL_REPLY_KEYS && framedBytes <= SMALL_REPLY_BYTES;
-      if (isSmall) this.#replyAtOnce(callId, request, revision);
-      else this.#startLarge(callId, request, revision);
-      return;
-    }
-    const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
-    if (bytes > SMALL_REPLY_BYTES) this.#startLarge(callId, request, revision);
-    else this.#replyPlain(callId, request, revision, bytes);
+    return true;
   }
 
   /** Answers a RangeStream, chunk by chunk as the reader takes them. Borrows as `range` does. */
@@ -164,7 +167,8 @@ export class RangeService {
         return;
       }
       if (this.#isSmallToSort(request, revision)) {
-        this.#streamSorted(callId, request, revision);
+        const wait = this.#streamSorted(callId, request, revision);
+        if (wait !== null) this.#streamLater(callId, request, maxRequestBytes, wait);
         return;
       }
     }
@@ -247,18 +251,21 @@ export class RangeService {
     const request = copyRequest(borrowed);
     this.#later(callId, () => {
       const revision = this.#revisionOf(callId, request);
-      if (typeof revision === "number") this.#replyOne(callId, request, revision);
-      else this.#fail(callId, revision);
+      if (typeof revision === "number") return this.#replyOne(callId, request, revision);
+      this.#fail(callId, revision);
+      return true;
     });
   }
 
-  #replyOne(callId: CallId, request: RangeRequest, revision: number): void {
+  #replyOne(callId: CallId, request: RangeRequest, revision: number): true | DiskWait {
     const out = this.#begin();
-    this.#reader.write(request, revision, out);
+    const wait = this.#attempt(callId, () => this.#reader.write(request, revision, out));
+    if (wait instanceof DiskWait) return wait;
     const sink = this.#context.sink;
     const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
     if (isPulled) this.#pullOne(callId, request, revision);
     else sink.reply(callId, out.bytes, 0, out.length);
+    return true;
   }
 
   /** Replies with the one entry, which there is at `revision`, as the reader takes it. */
@@ -290,13 +297,7 @@ export class RangeService {
     sink.replyFrom(callId, bytes, this.#unread.track(this.#buffers.wrap(source, bytes, view)));
   }
 
-  #replyAtOnce(callId: CallId, request: RangeRequest, revision: number): void {
-    const out = this.#begin();
-    this.#reader.write(request, revision, out);
-    this.#context.sink.reply(callId, out.bytes, 0, out.length);
-  }
-
-  #replyPlain(callId: CallId, request: RangeRequest, revision: number, bytes: number): void {
+  #writePlain(request: RangeRequest, revision: number, bytes: number): void {
     const measure = this.#measure;
     const out = this.#begin();
     out.reserve(bytes);
@@ -310,21 +311,30 @@ export class RangeService {
     else this.#cursor.copyFramed(copy);
     out.length = copy.offset;
     writeRangeEnd(out, measure.count > measure.kvs, measure.count);
-    this.#context.sink.reply(callId, out.bytes, 0, out.length);
   }
 
   /** Starts the stream in a later time slice, from the state at that time. */
-  #streamLater(callId: CallId, borrowed: RangeRequest, maxRequestBytes: number): void {
+  #streamLater(
+    callId: CallId,
+    borrowed: RangeRequest,
+    maxRequestBytes: number,
+    wait?: DiskWait,
+  ): void {
     const request = copyRequest(borrowed);
-    this.#later(callId, () => this.rangeStream(callId, request, maxRequestBytes));
+    this.#later(callId, () => {
+      if (wait?.isOver === false) return wait;
+      this.rangeStream(callId, request, maxRequestBytes);
+      return true;
+    });
   }
 
-  /** Does `work` as a task of one step, unless the call is cancelled before. */
-  #later(callId: CallId, work: () => void): void {
-    const step = (): boolean => {
+  /** Does `work` as a task, and again after each wait, unless the call is cancelled before. */
+  #later(callId: CallId, work: () => true | DiskWait): void {
+    const step = (): true | DiskWait => {
       this.#late.delete(callId);
-      work();
-      return true;
+      const outcome = work();
+      if (outcome !== true) this.#late.set(callId, task);
+      return outcome;
     };
     const task: Task = { step, onError: (error) => this.#context.sink.fault(callId, error) };
     this.#late.set(callId, task);
@@ -343,9 +353,10 @@ export class RangeService {
     return measure.count <= FIRST_CHUNK_KEYS || (limit > 0 && limit <= FIRST_CHUNK_KEYS);
   }
 
-  #streamSorted(callId: CallId, request: RangeRequest, revision: number): void {
+  #streamSorted(callId: CallId, request: RangeRequest, revision: number): DiskWait | null {
     const inner = this.#begin();
-    this.#reader.write(request, revision, inner);
+    const wait = this.#attempt(callId, () => this.#reader.write(request, revision, inner));
+    if (wait instanceof DiskWait) return wait;
     const out = new ByteWriter();
     out.byte(TAG_RANGE_RESPONSE);
     out.varint(inner.length);
@@ -353,6 +364,7 @@ export class RangeService {
     const sink = this.#context.sink;
     sink.send(callId, out.bytes, 0, out.length);
     sink.finish(callId, Code.ok, "");
+    return null;
   }
 
   #startLarge(callId: CallId, request: RangeRequest, revision: number): void {

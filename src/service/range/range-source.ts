@@ -1,3 +1,4 @@
+import { DiskWait, readingAhead } from "../../platform/disk-reads.ts";
 import type { StateTable } from "../../state/kv/range/state-table.ts";
 import { type EntryWriter, type RangeReader, TAG_KVS } from "../../state/kv/range/range-reader.ts";
 import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../state/mvcc/store/store.ts";
@@ -169,6 +170,15 @@ export class WrittenFeed implements EntryFeed {
   }
 
   copyFramed(copy: FramedCopy): void {
+    try {
+      this.#copyEach(copy);
+    } catch (error) {
+      this.#left = this.#entry;
+      if (!(error instanceof DiskWait) || copy.kvs === 0) throw error;
+    }
+  }
+
+  #copyEach(copy: FramedCopy): void {
     copy.kvs = 0;
     copy.isAtEnd = false;
     const part = this.#part;
@@ -232,8 +242,10 @@ export class RangeSource implements ByteSource {
   /** Bytes of `#fixed` that are charged to `keptEntries`. */
   #keptBytes = 0;
   readonly #part = new WindowWriter();
-  /** Bytes that were sent of the entry that goes out in parts; 0: none does. */
-  #partAt = 0;
+  /** Bytes that were sent of the entry that goes out in parts; -1: none does. */
+  #partAt = -1;
+  /** Where the bytes of the present `read` end so far. */
+  #filledTo = 0;
   #tailTaken = false;
   #released = false;
 
@@ -254,7 +266,13 @@ export class RangeSource implements ByteSource {
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
     const { view, feed, nowMs } = this.#options;
-    const end = this.#fill(into, at, at + maxBytes);
+    let end: number;
+    try {
+      end = this.#fill(into, at, at + maxBytes);
+    } catch (error) {
+      if (!(error instanceof DiskWait) || this.#filledTo === at) throw error;
+      end = this.#filledTo;
+    }
     if (end < 0) return -1;
     if (end > at) {
       view.taken(end - at, nowMs());
@@ -272,9 +290,9 @@ export class RangeSource implements ByteSource {
     const { feed, tail } = this.#options;
     let to = at;
     for (;;) {
-      to = this.#takeFixed(into, to, limit);
+      this.#filledTo = to = this.#takeFixed(into, to, limit);
       if (to === limit) return to;
-      if (this.#partAt > 0) {
+      if (this.#partAt >= 0) {
         to = this.#copyPart(into, to, limit);
         if (to < 0) return -1;
         continue;
@@ -293,8 +311,7 @@ export class RangeSource implements ByteSource {
       // The next entry does not fit in the buffer, so it is sent in parts.
       if (!feed.next()) return feed.isPaused ? to : -1;
       this.#left -= 1;
-      to = this.#copyPart(into, to, limit);
-      if (to < 0) return -1;
+      this.#partAt = 0;
     }
   }
 
@@ -343,8 +360,8 @@ export class RangeSource implements ByteSource {
     const { end } = part;
     this.#partAt += end - to;
     const rest = part.total - this.#partAt;
-    if (rest === 0) this.#partAt = 0;
-    else if (rest >= KEPT_ENTRY_BYTES_LEAST) this.#keepRest(rest);
+    if (rest === 0) this.#partAt = -1;
+    else if (rest >= KEPT_ENTRY_BYTES_LEAST) readingAhead(() => this.#keepRest(rest));
     return end;
   }
 
@@ -354,13 +371,13 @@ export class RangeSource implements ByteSource {
     const shareBytes = Math.floor((limitBytes - usedBytes) * KEPT_FREE_FRACTION);
     const bytes = usedBytes === 0 ? restBytes : Math.min(restBytes, shareBytes);
     if (bytes < KEPT_ENTRY_BYTES_LEAST) return;
-    keptEntries.take(bytes);
     const rest = new Uint8Array(bytes);
     this.#part.open(rest, 0, bytes, this.#partAt);
     this.#options.feed.write(this.#part);
+    keptEntries.take(bytes);
     this.#setFixed(rest);
     this.#keptBytes = bytes;
-    this.#partAt = bytes === restBytes ? 0 : this.#partAt + bytes;
+    this.#partAt = bytes === restBytes ? -1 : this.#partAt + bytes;
   }
 }
 

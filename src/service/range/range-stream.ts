@@ -1,3 +1,4 @@
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
@@ -85,6 +86,8 @@ export class RangeStream implements Task {
   #ended = false;
   readonly #key = newSpan();
   #isSizing = false;
+  /** True if the lookahead stands at an entry that is not yet part of the chunk. */
+  #isAtEntry = false;
 
   constructor(options: RangeStreamOptions) {
     const { request, store, view } = options;
@@ -128,11 +131,12 @@ export class RangeStream implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
     if (this.#ended) return true;
     // As in etcd, a compaction ends the stream between two chunks.
     const { store, view } = this.#options;
-    if (this.#hasSent && view.revision < store.compactRevision) return this.#fail();
+    const isUnprotected = this.#hasSent || view.isCancelled;
+    if (isUnprotected && view.revision < store.compactRevision) return this.#fail();
     if (!this.#isCounted) {
       this.#touch();
       if (!this.#measure.step(STEP_KEYS)) return false;
@@ -141,16 +145,22 @@ export class RangeStream implements Task {
       this.#left = Math.min(this.#left, this.#measure.count);
       if (this.#options.request.countOnly) this.#left = 0;
     }
-    if (!this.#sizeChunk()) {
+    const sized = this.#attempt(() => this.#sizeChunk());
+    if (sized !== true) {
       // Measuring takes time that is not the reader's fault, so it counts as use of the view.
       // Sending a small chunk does not: readers that take one now and then must not hold up
       // compaction.
       this.#touch();
-      return false;
+      return sized;
     }
     if (this.#lookahead.isCompacted) return this.#fail();
     this.#sendChunk();
     return true;
+  }
+
+  #attempt(read: () => boolean): boolean | DiskWait {
+    const { store, sink, callId } = this.#options;
+    return store.reads.attempt(read, ownerOf(sink.caller(callId)));
   }
 
   #touch(): void {
@@ -182,9 +192,12 @@ export class RangeStream implements Task {
     const chunk = this.#chunk;
     let leftOutBytes = 0;
     for (let i = 0; i < kvsMax && leftOutBytes < LEFT_OUT_BYTES_MAX; i += 1) {
-      if (!this.#lookahead.next()) return false;
-      chunk.keys += 1;
+      // The key is taken from the index at once. Only an entry with a lease is read, and may wait.
+      this.#isAtEntry ||= this.#lookahead.next();
+      if (!this.#isAtEntry) return false;
       const size = this.#bareBytes();
+      this.#isAtEntry = false;
+      chunk.keys += 1;
       if (this.#lookahead.hasLease) leftOutBytes += this.#lookahead.sizeBytes;
       chunk.framedBytes += 1 + varintSize(size) + size;
     }

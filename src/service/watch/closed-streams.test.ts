@@ -58,7 +58,7 @@ function newRig() {
     maxRequestBytes: 1024,
     progressIntervalMs: 1000,
     memory: new MemoryBudget().account("watchers"),
-    buffers: new ReplyBuffers(scheduler, new MemoryBudget()),
+    buffers: new ReplyBuffers(scheduler, new MemoryBudget(), store.reads),
     random: { uint32: () => 1 } as Random,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
   });

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import { type ByteSource, Code } from "../../rpc/rpc.ts";
 
@@ -51,7 +52,7 @@ export class EventSource implements ByteSource {
       if (this.#eventAt === this.#eventBytes) {
         // The front end read past the end of the message.
         if (this.#eventsLeft === 0) return done === 0 ? -1 : done;
-        const state = scan.next();
+        const state = this.#next(done > 0);
         if (state === "paused") break;
         if (state === "end" || !this.#beginEvent()) return -1;
       }
@@ -67,6 +68,16 @@ export class EventSource implements ByteSource {
 
   release(): void {
     this.#options.onRelease();
+  }
+
+  /** A read that has written bytes must report them, so it pauses instead of giving up. */
+  #next(hasWritten: boolean): ReturnType<EventScan["next"]> {
+    try {
+      return this.#options.scan.next();
+    } catch (error) {
+      if (error instanceof DiskWait && hasWritten) return "paused";
+      throw error;
+    }
   }
 
   /** Finds the partly copied event again in a later event-loop iteration. */

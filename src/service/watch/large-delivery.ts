@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
@@ -10,6 +11,9 @@ import { EventSource } from "./event-source.ts";
 
 /** Events sized in one step of a task: 0.2 ms. */
 const EVENTS_PER_STEP = 256;
+
+/** Moves the lookahead. */
+type NextEvent = () => ReturnType<EventScan["next"]> | DiskWait;
 
 /** Events of one watcher that are too many to be held in memory. */
 export interface LargeDeliveryOptions {
@@ -120,7 +124,7 @@ export class LargeDelivery implements Task {
       else fragments.push(fragment);
     };
     this.#options = { ...this.#options, send, onLost: () => {} };
-    while (this.#eventsLeft > 0 && !this.#isStopped) this.step();
+    while (this.#eventsLeft > 0 && !this.#isStopped) this.#step(() => this.#lookahead!.next());
     return this.#isStopped ? null : fragments;
   }
 
@@ -131,15 +135,19 @@ export class LargeDelivery implements Task {
     this.#view.close();
   }
 
-  step(): boolean {
+  step(): boolean | DiskWait {
+    return this.#step(() => this.#options.store.reads.attempt(() => this.#lookahead!.next()));
+  }
+
+  #step(next: NextEvent): boolean | DiskWait {
     if (this.#isStopped) return true;
-    const isOver = this.#isHeld() ? this.#scanAhead() : this.#lost();
-    if (isOver) this.#isRunning = false;
-    return isOver;
+    const outcome = this.#isHeld() ? this.#scanAhead(next) : this.#lost();
+    if (outcome === true) this.#isRunning = false;
+    return outcome;
   }
 
   /** Finds where a fragment ends, and sends it; false when it needs another step. */
-  #scanAhead(): boolean {
+  #scanAhead(next: NextEvent): boolean | DiskWait {
     const lookahead = this.#lookahead!;
     // This scan does not depend on the client, so it may keep the view alive.
     this.#view.touch(this.#options.clock.monotonicMs());
@@ -148,7 +156,8 @@ export class LargeDelivery implements Task {
         this.#take();
         return this.#sendPiece();
       }
-      const state = lookahead.next();
+      const state = next();
+      if (state instanceof DiskWait) return state;
       if (state === "paused") return false;
       if (state === "end") return this.#lost();
       this.#take();

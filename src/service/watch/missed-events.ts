@@ -23,7 +23,7 @@ export function missedEvents(delivery: Delivery): MissedEvents | null {
   return { eventMain, eventSub, last, events, eventBytes };
 }
 
-/** Reads remembered events again; null when they are too large, or too far from each other. */
+/** Reads remembered events again; null if they are too large, too far apart, or not cached. */
 export function readMissed(
   store: KvStore,
   spec: WatchSpec,
@@ -35,7 +35,7 @@ export function readMissed(
   const into = new Uint8Array(eventBytes);
   let at = 0;
   for (let left = events; left > 0; left -= 1) {
-    if (scan.next() !== "event") return null;
+    if (store.reads.attempt(() => scan.next()) !== "event") return null;
     at += scan.copyPart(0, { into, at, maxBytes: eventBytes - at });
   }
   return into;

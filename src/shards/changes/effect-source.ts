@@ -1,6 +1,7 @@
 // The change stream of a sharded cluster: the control log, and the effect of each entry on keys and
 // leases (ADR 0034). The journal has an entry's revisions, and the groups have their changes.
 
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { LogCursor } from "../../consensus/group/committed-log.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { type Effect, encodeEffectDataToBytes } from "../../proto/gen/skeinpb.ts";
@@ -34,6 +35,8 @@ export class EffectSource implements ChangeSource {
   /** The next batch, or the error that ends the stream. */
   #ready: SourceBatch | WireError | null = null;
   #isWaiting = false;
+  /** The entries of the next round, while it waits for the journal. */
+  #entries: ReturnType<LogCursor["read"]> | null = null;
 
   constructor(options: EffectSourceOptions, cursor: LogCursor, wake: () => void) {
     this.#options = options;
@@ -43,12 +46,13 @@ export class EffectSource implements ChangeSource {
   }
 
   get isAtEnd(): boolean {
-    return this.#round === null && this.#cursor.isAtEnd;
+    return this.#round === null && this.#entries === null && this.#cursor.isAtEnd;
   }
 
   read(): SourceBatch | WireError | null {
     if (!this.#isWaiting) {
       this.#round ??= this.#newRound();
+      if (this.#round === null) return null;
       this.#options.flows.run(this.#nextBatch(this.#round), (outcome) => {
         this.#ready = outcome instanceof Failure ? wireErrorOf(outcome) : outcome;
         if (this.#isWaiting) this.#wake();
@@ -67,11 +71,18 @@ export class EffectSource implements ChangeSource {
     return batch;
   }
 
-  #newRound(): Round {
-    const { journal, ledger, flows } = this.#options;
-    const entries = this.#cursor.read();
-    const outcomes =
-      entries.length === 0 ? [] : journal.between(entries[0]!.index, entries.at(-1)!.index);
+  /** Returns null if the journal is not cached. The stream is woken once it is. */
+  #newRound(): Round | null {
+    const { host, journal, ledger, flows } = this.#options;
+    const entries = (this.#entries ??= this.#cursor.read());
+    const outcomes = host.platform.disk.reads.attempt(() =>
+      entries.length === 0 ? [] : journal.between(entries[0]!.index, entries.at(-1)!.index),
+    );
+    if (outcomes instanceof DiskWait) {
+      outcomes.listen(this.#wake);
+      return null;
+    }
+    this.#entries = null;
     const after = outcomes.length === 0 ? 0 : outcomes[0]!.revision - outcomes[0]!.taken;
     const last = outcomes.at(-1)?.revision ?? 0;
     // A group that is down delays the stream only if it was written.

@@ -1,5 +1,6 @@
 // Moves the local groups on: executes what the control group has resolved, and tells it the rest.
 
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
@@ -210,6 +211,8 @@ export class GroupDriver {
     this.#options.scheduler.add(this.#removing);
   }
 
+  readonly #resumeRemoving = (): void => this.#options.scheduler.add(this.#removing);
+
   readonly #removing: Task = {
     step: () => {
       const [group] = this.#compacting;
@@ -224,10 +227,11 @@ export class GroupDriver {
     const { file } = this.#options.raft().stateMachine(group)!;
     const { store, isWriting } = file.state.keys;
     if (file.isBehind || isWriting) return false;
-    const outcome = store.compactStep(changes);
+    const outcome = store.reads.attempt(() => store.compactStep(changes));
+    if (outcome instanceof DiskWait) outcome.listen(this.#resumeRemoving);
     if (outcome === "idle" && !store.maintain(MAINTAIN_BYTES)) this.#compacting.delete(group);
     file.changed();
-    return outcome !== "waiting";
+    return outcome === "idle" || outcome === "working";
   }
 
   /** True if the local replica was removed. The group is then forgotten. */

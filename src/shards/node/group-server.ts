@@ -1,5 +1,6 @@
 // Answers requests for the groups that a member holds.
 
+import { type DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -32,6 +33,7 @@ interface Received {
 export interface GroupServerOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
+  readonly reads: DiskReads;
   readonly files: GroupFiles;
   readonly raft: () => MultiRaft<GroupMachine>;
   /** How long a read waits for its replica. The asking member has turned to another by then. */
@@ -57,6 +59,8 @@ export class GroupServer {
   /** Reads that wait, by group. */
   readonly #early = new Map<number, Received[]>();
   #earlyCount = 0;
+  /** Requests that wait for the disk, each with the function that cancels its wake-up. */
+  readonly #cold = new Map<Received, () => void>();
   readonly #longReads: LongReads;
   readonly #feeds: FeedServer;
   /** For the groups that this member leads, or has led. */
@@ -85,7 +89,8 @@ export class GroupServer {
     if (kind?.case === "writes") return this.#write(group, kind.value, onAnswer);
     if (kind?.case === "poll") return this.#feeds.poll(request, kind.value, onAnswer);
     if (kind?.case === "flush") return this.#feeds.flush(request, kind.value);
-    if (this.#inbox.size + this.#earlyCount >= REQUESTS_MAX) return refuse(onAnswer);
+    const held = this.#inbox.size + this.#earlyCount + this.#cold.size;
+    if (held >= REQUESTS_MAX) return refuse(onAnswer);
     this.#enqueue({ request, onAnswer, untilMs: clock.monotonicMs() + patienceMs });
   }
 
@@ -101,6 +106,12 @@ export class GroupServer {
   expire(nowMs: number): void {
     this.#longReads.tick();
     this.#feeds.expire(nowMs);
+    for (const [received, cancel] of this.#cold) {
+      if (received.untilMs > nowMs) continue;
+      cancel();
+      this.#cold.delete(received);
+      refuse(received.onAnswer);
+    }
     for (const [group, queue] of this.#writes) {
       const isCurrent = this.#stateOf(group) === queue.state;
       const isServed = isCurrent && this.#takesWrites(group);
@@ -145,9 +156,23 @@ export class GroupServer {
       early.push(received);
       this.#earlyCount += 1;
     } else if (kind.case === "read") this.#read(group, state, kind.value, onAnswer);
-    else if (kind.case === "history") onAnswer(readHistory(state.keys.store, kind.value));
-    else if (kind.case === "scan") onAnswer(state.keys.reader.scan(kind.value));
-    else if (kind.case === "gets") onAnswer(state.keys.reader.gets(kind.value));
+    else if (kind.case === "history") {
+      this.#attempt(received, () => readHistory(state.keys.store, kind.value));
+    } else if (kind.case === "scan") {
+      this.#attempt(received, () => state.keys.reader.scan(kind.value));
+    } else if (kind.case === "gets") onAnswer(state.keys.reader.gets(kind.value));
+  }
+
+  /** Answers with the result of `read`. If that has to wait for the disk, the request does too. */
+  #attempt(received: Received, read: () => pb.Answer): void {
+    const answer = this.#options.reads.attempt(read);
+    if (!(answer instanceof DiskWait)) return received.onAnswer(answer);
+    const resume = (): void => {
+      this.#cold.delete(received);
+      this.#enqueue(received);
+    };
+    answer.listen(resume);
+    this.#cold.set(received, () => answer.forget(resume));
   }
 
   #stateOf(group: number): GroupState | undefined {

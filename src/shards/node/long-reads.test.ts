@@ -1,3 +1,4 @@
+import { DiskReads } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
@@ -11,7 +12,12 @@ import { LongReads } from "./long-reads.ts";
 function orderOf(...reads: [client: string, steps: number, bytes?: number][]): string {
   const clock = new BusyClock();
   const memory = new MemoryBudget().account("replicaAnswers");
-  const longReads = new LongReads({ clock, scheduler: new Scheduler(clock), memory });
+  const longReads = new LongReads({
+    reads: new DiskReads(),
+    clock,
+    scheduler: new Scheduler(clock),
+    memory,
+  });
   let order = "";
   for (const [client, steps, bytes = 0] of reads) {
     longReads.start({

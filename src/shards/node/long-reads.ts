@@ -1,5 +1,6 @@
 // Reads of a group that do not end within a few steps.
 
+import { type DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -25,6 +26,7 @@ const TURN_MS_MAX = 10;
 export interface LongReadsOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
+  readonly reads: DiskReads;
   readonly memory: MemoryAccount;
 }
 
@@ -60,6 +62,8 @@ export class LongReads implements Task {
   /** The clients that have reads, but none that runs. */
   readonly #waiting = new Queue<string>();
   #large: Run | null = null;
+  /** Consecutive turns in which a read could only wait. After a whole round, the task sleeps. */
+  #idleTurns = 0;
   /** The end of the last turn; Infinity while there are no reads. */
   #pausedAtMs = Infinity;
 
@@ -72,7 +76,8 @@ export class LongReads implements Task {
     const { client, onAnswer } = reading;
     const run = this.#begin(reading);
     for (let steps = 0; steps < QUICK_STEPS; steps += 1) {
-      const next = run.steps.next();
+      const next = this.#options.reads.step(run.steps, client);
+      if (next instanceof DiskWait) break;
       if (next.done === true) return onAnswer(next.value);
     }
     if (this.#reads.get(client)?.add(reading) === undefined) {
@@ -81,13 +86,20 @@ export class LongReads implements Task {
       else this.#waiting.push(client);
     }
     onAnswer(QUEUED);
-    this.#options.scheduler.add(this);
+    this.#wake();
   }
 
   /** Tells the coordinators to keep waiting. They would otherwise repeat the reads elsewhere. */
   tick(): void {
     for (const reads of this.#reads.values()) for (const { onAnswer } of reads) onAnswer(QUEUED);
+    // A read that waits for the disk may no longer be wanted.
+    if (this.#idleTurns > 0) this.#wake();
   }
+
+  readonly #wake = (): void => {
+    this.#idleTurns = 0;
+    this.#options.scheduler.add(this);
+  };
 
   /** A turn is measured in time, because the steps of one read can cost far more than another's. */
   step(deadlineMs: number, nowMs: number): boolean {
@@ -96,6 +108,7 @@ export class LongReads implements Task {
     const { reading, size } = run;
     const turnMs = Math.min(TURN_MS_MAX, (nowMs - this.#pausedAtMs) * TURN_FRACTION);
     const isWanted = reading.isCurrent() && nowMs < reading.untilMs;
+    this.#idleTurns = isWanted ? this.#idleTurns + 1 : 0;
     const answer = isWanted ? this.#advance(run, Math.max(deadlineMs, nowMs + turnMs)) : REFUSED;
     const isLarge = answer === undefined && size.bytes > LARGE_BYTES;
     if (this.#large === run && !isLarge) this.#large = null;
@@ -103,12 +116,15 @@ export class LongReads implements Task {
     else this.#finish(reading, answer);
     this.#options.memory.set(this.#running.size * READ_PAGE_BYTES);
     if (this.#running.size === 0) this.#pausedAtMs = Infinity;
-    return false;
+    return this.#idleTurns > this.#running.size;
   }
 
   #advance(run: Run, untilMs: number): pb.Answer | undefined {
     while (run.size.bytes <= LARGE_BYTES || (this.#large ??= run) === run) {
-      const answer = run.steps.next().value;
+      const next = this.#options.reads.step(run.steps, run.reading.client);
+      if (next instanceof DiskWait) return void next.listen(this.#wake);
+      const answer = next.value;
+      this.#idleTurns = 0;
       this.#pausedAtMs = this.#options.clock.monotonicMs();
       if (answer !== undefined || this.#pausedAtMs >= untilMs) return answer;
     }

@@ -138,6 +138,7 @@ export class ShardNode {
     const { clock, scheduler } = platform;
     return new GroupServer({
       clock,
+      reads: platform.disk.reads,
       scheduler,
       files,
       raft: () => this.raft,

@@ -1,4 +1,5 @@
 // Reads of one group's keys.
+import { DiskWait, retrying } from "../../platform/disk-reads.ts";
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
@@ -92,7 +93,10 @@ export class GroupReader {
       lookup.clear();
       for (const key of keys.slice(from, from + LOOKUP_KEYS_MAX)) lookup.add(newSpan(key));
       const bytesMax = bytes < GETS_BYTES_MAX ? GET_VALUE_BYTES_MAX : 0;
-      lookup.read(Math.min(revision, store.currentRevision), bytesMax);
+      const readAt = Math.min(revision, store.currentRevision);
+      // If an entry is not cached, all are skipped. Each is then read by itself, and waits alone.
+      const wait = store.reads.attempt(() => lookup.read(readAt, bytesMax));
+      if (wait instanceof DiskWait) lookup.read(readAt, 0);
       for (let at = 0; at < lookup.count; at += 1) {
         const result = bytes < GETS_BYTES_MAX ? lookup.resultAt(at, found) : "tooLarge";
         if (result === "tooLarge") answer.skipped.push(from + at);
@@ -117,7 +121,7 @@ export class GroupReader {
       ];
       const measure = this.store.newMeasure();
       measure.open(keyRangeOf({ key, rangeEnd }), this.store.currentRevision, keysMax, keysOnly);
-      while (!measure.step(STEP_KEYS)) yield;
+      while (!(yield* retrying(() => measure.step(STEP_KEYS)))) yield;
       bytes += keysOnly === true ? measure.framedKeysBytes : measure.framedBytes;
     }
     return bytes;
@@ -222,7 +226,8 @@ export class GroupReader {
       const { revision } = range;
       const out = new ChunkWriter();
       this.store.counts.ranges += 1;
-      if (range.rangeEnd.length === 0) this.#reader.write(range, revision, out);
+      if (range.rangeEnd.length === 0)
+        yield* retrying(() => this.#reader.write(range, revision, out));
       else {
         const reader = new RangeReader(this.store);
         for (const pause of reader.writeInSteps(range, revision, out)) {

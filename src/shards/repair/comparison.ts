@@ -1,5 +1,6 @@
 // The hash of a replica's keys, and the verdict on the hashes of a group.
 
+import { retrying } from "../../platform/disk-reads.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { newSpan } from "../../base/span.ts";
@@ -33,7 +34,7 @@ export function* hashingKeys(
           if (cursor.isPaused) break;
           return cursor.isCompacted ? null : hash >>> 0;
         }
-        if (!store.readKeyValue(cursor, stored)) return null;
+        if (!(yield* retrying(() => store.readKeyValue(cursor, stored)))) return null;
         hash = crc32cUpdate(hash, stored.bytes, stored.start, stored.end);
         bytes += stored.end - stored.start;
       }

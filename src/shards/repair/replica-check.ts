@@ -1,6 +1,7 @@
 // Looks for damage in one replica: reads its file against the checksums, and compares its keys with
 // those of the other replicas.
 
+import { DiskWait, retrying } from "../../platform/disk-reads.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import { DiskError } from "../../platform/disk.ts";
@@ -212,10 +213,11 @@ export class ReplicaCheck {
     isWanted: () => boolean,
     done: (result: T | null) => void,
   ): void {
-    const { scheduler, logger } = this.#context.platform;
-    const step = (): boolean => {
+    const { scheduler, logger, disk } = this.#context.platform;
+    const step = (): boolean | DiskWait => {
       try {
-        const next = this.isCurrent && isWanted() ? work.next() : work.return(null);
+        const next = this.isCurrent && isWanted() ? disk.reads.step(work) : work.return(null);
+        if (next instanceof DiskWait) return next;
         if (next.done !== true) return false;
         done(next.value);
       } catch (error) {
@@ -247,8 +249,8 @@ export class ReplicaCheck {
 
 /** Verifies the next `bytesMax` of a file, or the rest of it. @throws BoltError, DiskError */
 function* scrubbing(pages: PageScrub, bytesMax: number): Sliced<null> {
-  for (let bytes = pages.verify(); !pages.isAtStart && bytes < bytesMax; bytes += pages.verify()) {
-    yield;
+  for (let bytes = 0; ; yield) {
+    bytes += yield* retrying(() => pages.verify());
+    if (pages.isAtStart || bytes >= bytesMax) return null;
   }
-  return null;
 }

@@ -11,6 +11,8 @@ import { FileOrigin } from "./origin.ts";
 
 /** A Raft snapshot is sent in chunks of this size. */
 const CHUNK_BYTES = 256 * 1024;
+/** The first chunk cannot wait for the disk. It lies within a meta page, which is not read. */
+const FIRST_CHUNK_BYTES = 512;
 
 export interface GroupFileOptions {
   readonly platform: ProcessPlatform;
@@ -106,20 +108,29 @@ export class GroupFile {
     this.#defragmentation.request(end);
   }
 
-  /** A copy of the file with the state at the first `next`. @throws BoltError, DiskError */
-  *chunks(): Generator<Uint8Array> {
+  /**
+   * A copy of the file with the present state. It is no generator, so that a `next` that has given
+   * up for a read can be repeated. @throws BoltError, DiskError
+   */
+  chunks(): Iterable<Uint8Array> {
     this.state.finishWrite();
     this.#committer.commit();
     const snapshot = this.backend.openSnapshot();
-    try {
-      for (let left = snapshot.totalBytes; left > 0; left -= CHUNK_BYTES) {
-        const chunk = new Uint8Array(Math.min(left, CHUNK_BYTES));
-        snapshot.read(chunk);
-        yield chunk;
-      }
-    } finally {
+    let sentBytes = 0;
+    const end = (): IteratorResult<Uint8Array> => {
       snapshot.close();
-    }
+      return { done: true, value: undefined };
+    };
+    const next = (): IteratorResult<Uint8Array> => {
+      const left = snapshot.totalBytes - sentBytes;
+      if (left === 0) return end();
+      const value = new Uint8Array(
+        sentBytes === 0 ? FIRST_CHUNK_BYTES : Math.min(left, CHUNK_BYTES),
+      );
+      sentBytes += snapshot.read(value);
+      return { done: false, value };
+    };
+    return { [Symbol.iterator]: () => ({ next, return: end }) };
   }
 
   /** Nothing more is committed: the state may be half written, or is no longer needed. */

@@ -1,5 +1,6 @@
 // The replica's end of a feed: it keeps a member's watched ranges, and sends the matching events.
 
+import { DiskWait } from "../../platform/disk-reads.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOf } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -83,6 +84,8 @@ export class FeedServer implements Task {
   readonly #encoders = new WeakMap<KvStore, EventEncoder>();
   readonly #page = new ByteWriter();
   readonly #found: Subscription[] = [];
+  /** The feeds that wait for the disk. */
+  readonly #cold = new Set<ServedFeed>();
 
   constructor(options: FeedServerOptions) {
     this.#options = options;
@@ -143,6 +146,11 @@ export class FeedServer implements Task {
     return this.#due.size === 0;
   }
 
+  readonly #wakeCold = (): void => {
+    for (const feed of this.#cold) this.#wake(feed);
+    this.#cold.clear();
+  };
+
   #wake(feed: ServedFeed): void {
     if (feed.poll === null) return;
     this.#due.add(feed);
@@ -159,7 +167,12 @@ export class FeedServer implements Task {
     if (poll.first <= poll.last) {
       const revision = store.compactRevision;
       if (poll.first < revision) return answerOf({ status: pb.AnswerStatus.COMPACTED, revision });
-      this.#fillPage(store, feed.subscriptions, poll);
+      const wait = store.reads.attempt(() => this.#fillPage(store, feed.subscriptions, poll));
+      if (wait instanceof DiskWait && this.#page.length === 0) {
+        wait.listen(this.#wakeCold);
+        this.#cold.add(feed);
+        return null;
+      }
     }
     const { bytes, length } = this.#page;
     if (length > 0 || poll.isUrgent) {
@@ -201,7 +214,10 @@ export class FeedServer implements Task {
         withPrev ||= (spec.flags & WatchFlag.prevKv) !== 0;
       }
       if (!isWanted) continue;
+      if (withPrev) encoder.loadPrev(cursor);
       writeEvent(encoder, withPrev, page);
+      // The next read may give up, and the page then ends here.
+      [poll.first, poll.firstSub] = [cursor.main, cursor.sub + 1];
       events += 1;
     }
     [poll.first, poll.firstSub] = [poll.last + 1, 0];
@@ -258,6 +274,7 @@ export class FeedServer implements Task {
 
   #forget(feed: ServedFeed): void {
     this.#feeds.delete(feed.id);
+    this.#cold.delete(feed);
     this.#due.delete(feed);
     this.#charge(feed, -feed.bytes);
   }

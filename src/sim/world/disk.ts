@@ -1,7 +1,10 @@
+import { describe } from "./disk/describe.ts";
+import type { VirtualDiskOptions } from "./disk/options.ts";
+import { VirtualReadCache } from "./disk/read-cache.ts";
+import { DiskReads } from "../../platform/disk-reads.ts";
 import { assert, AssertionError, unreachable } from "../../base/assert.ts";
 import { Prng } from "../../base/prng.ts";
 import { Queue } from "../../base/queue.ts";
-import type { Clock } from "../../platform/clock.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/disk.ts";
 import type { LockKind, OpenOptions } from "../../platform/disk.ts";
@@ -11,27 +14,11 @@ import { FileTree, VirtualDir } from "./disk/tree.ts";
 import { FaultPlan } from "./faults.ts";
 import type { FaultPoint } from "./faults.ts";
 import { SlabCopier } from "./slab-copier.ts";
-import type { Trace } from "./trace.ts";
 
 /** How a process ends: "kill" leaves the page cache, "power" loses it. */
 export type CrashMode = "kill" | "power";
 
-/** Device characteristics. To inject errors, use `VirtualDisk.faults`. */
-export interface VirtualDiskOptions {
-  readonly clock: Clock;
-  readonly seed: number;
-  /** Range of the random latency of each submitted operation. Default 0. */
-  readonly latencyMs?: { readonly min: number; readonly max: number };
-  /** Writes fail with ENOSPC when files would need more. Default: no limit. */
-  readonly capacityBytes?: number;
-  /** How likely the kernel writes some changed sectors to the medium after a write. Default 0.1. */
-  readonly writeBackChance?: number;
-  readonly trace?: Trace;
-  /** Passes completions to the process, which may be stalled; default: calls them at once. */
-  readonly complete?: (callback: () => void) => void;
-  /** Called before each modification or sync. Call `fork` here to test a crash at that step. */
-  readonly beforeChange?: (op: FaultPoint, path: string) => void;
-}
+export type { VirtualDiskOptions };
 
 interface Handle {
   readonly file: VirtualFile;
@@ -59,6 +46,12 @@ interface Machine {
  * for the next.
  */
 export class VirtualDisk implements Disk {
+  /** Makes reads slow. */
+  readonly cache = new VirtualReadCache({
+    monotonicMs: () => this.#machine.options.clock.monotonicMs(),
+    later: (callback) => this.#later(() => this.#notify(callback)),
+  });
+  readonly reads = new DiskReads(this.cache);
   readonly #machine: Machine;
   readonly #handles = new Map<FileId, Handle>();
   readonly #lists = new Queue<List>();
@@ -154,7 +147,7 @@ export class VirtualDisk implements Disk {
   scan(file: FileId): FileScan {
     return new VirtualScan({
       prng: this.#machine.prng,
-      read: (target, offset) => this.readSync(file, target, offset),
+      read: (target, offset) => this.#read(file, target, offset),
       later: (callback) => this.#later(() => this.#notify(callback)),
     });
   }
@@ -190,8 +183,19 @@ export class VirtualDisk implements Disk {
     end = target.length,
   ): number {
     const handle = this.#handle(file);
+    const bytes = Math.min(end - start, handle.file.size - offset);
+    if (bytes > 0) {
+      this.reads.admit(file, offset, bytes);
+      if (!this.cache.isCached(file, offset, bytes)) this.cache.onBlocked(handle.path);
+      this.cache.add(file, offset, bytes);
+    }
+    return this.#read(file, target.subarray(start, end), offset);
+  }
+
+  #read(file: FileId, target: Uint8Array, offset: number): number {
+    const handle = this.#handle(file);
     this.#check("read", handle.path);
-    return handle.file.read(target.subarray(start, end), offset);
+    return handle.file.read(target, offset);
   }
 
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void {
@@ -396,6 +400,7 @@ export class VirtualDisk implements Disk {
     if (!handle.writable) throw new DiskError("EBADF", handle.path, "write");
     this.#charge(handle, op.offset + op.end - op.start);
     handle.file.write(op.bytes, op.start, op.end, op.offset);
+    this.cache.add(op.file, op.offset, op.end - op.start);
     if (prng.chance(options.writeBackChance ?? 0.1)) handle.file.writeBack(prng, 0.5);
   }
 
@@ -477,16 +482,4 @@ export class VirtualDisk implements Disk {
   #note(line: string): void {
     this.#machine.options.trace?.add(`disk ${line}`);
   }
-}
-
-function describe(op: DiskOp, path: string, code: string | null): string {
-  const detail =
-    op.op === "write"
-      ? ` ${op.offset}+${op.end - op.start}`
-      : op.op === "rename"
-        ? ` ${op.to}`
-        : "lengthBytes" in op
-          ? ` ${op.lengthBytes}`
-          : "";
-  return `${op.op} ${path}${detail}${code === null ? "" : ` ${code}`}`;
 }

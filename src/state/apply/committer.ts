@@ -127,7 +127,14 @@ export class Committer {
     this.#tickedMs = nowMs;
     this.#tickedOps = pendingOps;
     if (pendingOps === 0 && uncovered < ops) this.#openedMs = nowMs;
-    else if ((isOld || hasPaused || isEarly) && this.isFree) this.commit();
+    else if ((isOld || hasPaused || isEarly) && this.isFree) this.tryCommit();
+  }
+
+  /** Like `commit`, but returns false instead of waiting for pages that are not cached. */
+  tryCommit(): boolean {
+    if (!this.isSealed && this.#backend.prepareCommit?.() === false) return false;
+    this.commit();
+    return true;
   }
 
   /** Runs one step of backend maintenance, between entries. Returns true if work remains. */

@@ -1,3 +1,4 @@
+import type { DiskReads } from "../../platform/disk-reads.ts";
 import type { ByteSpan } from "../../base/span.ts";
 
 /**
@@ -133,7 +134,9 @@ export interface BackendRoot extends BackendReader {
 
 /**
  * An ordered key-value store with buckets, batch transactions, one writer and many readers. All
- * calls are synchronous; a cache miss blocks on a page read.
+ * calls are synchronous; a cache miss blocks on a page read. Inside `reads.attempt` it throws a
+ * DiskWait instead. The call has then had no effect, and may be repeated, also on a cursor. `commit`
+ * must not be attempted.
  *
  * Writes go into the open batch and are visible to reads at once. `commit` makes the batch durable
  * atomically. A crash can lose the latest batches but never part of one, so the caller writes the
@@ -144,6 +147,9 @@ export interface BackendRoot extends BackendReader {
  * deleted by compaction. main < 2^53, sub < 2^31.
  */
 export interface Backend extends BackendReader {
+  readonly reads: DiskReads;
+  /** Does the part of `commit` that reads pages. Returns false if they are still being fetched. */
+  prepareCommit?(): boolean;
   /** Copies key and value. An empty value is a value. */
   put(bucket: PlainBucket, key: Uint8Array, value: Uint8Array): void;
   /** Returns false when there was no such key. */

@@ -1,3 +1,4 @@
+import type { DiskReads } from "../../platform/disk-reads.ts";
 import { assert } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/disk.ts";
@@ -32,6 +33,7 @@ export interface EncryptedDiskOptions {
 export class EncryptedDisk implements Disk {
   /** The disk that holds the ciphertext. */
   readonly inner: Disk;
+  readonly headerBytes = HEADER_BYTES;
   /** Replacing the keys affects headers written from then on. See `rotateKeys`. */
   keys: MasterKeys;
   readonly #options: EncryptedDiskOptions;
@@ -45,6 +47,10 @@ export class EncryptedDisk implements Disk {
     this.inner = inner;
     this.keys = keys;
     this.#options = options;
+  }
+
+  get reads(): DiskReads {
+    return this.inner.reads;
   }
 
   /** True while a submitted rename may run, which could hide a file from a directory listing. */

@@ -1,3 +1,4 @@
+import { DiskReads } from "../../platform/disk-reads.ts";
 import { unreachable } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/disk.ts";
@@ -10,6 +11,8 @@ import type { LockKind, OpenOptions } from "../../platform/disk.ts";
 export class BlockingDisk implements Disk {
   /** How many bytes were read so far, for showing progress. */
   readBytes = 0;
+  /** Not those of the inner disk, so every read blocks. */
+  readonly reads = new DiskReads();
   readonly #disk: Disk;
   #completions: (() => void)[] = [];
 

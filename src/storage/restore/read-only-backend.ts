@@ -1,3 +1,4 @@
+import { DiskReads } from "../../platform/disk-reads.ts";
 import { assert } from "../../base/assert.ts";
 import type { Backend, BackendRoot } from "../backend/backend.ts";
 import { BucketTrees, readBuckets } from "../bolt/tree/bucket-trees.ts";
@@ -8,6 +9,7 @@ import type { PageFile } from "../bolt/pages/page-file.ts";
  * an assertion. Unlike etcdutl, this never modifies the file.
  */
 export class ReadOnlyBackend extends BucketTrees implements Backend, BackendRoot {
+  readonly reads = new DiskReads();
   readonly durableBatch = 0;
   readonly pendingOps = 0;
   readonly pendingBytes = 0;

@@ -1,3 +1,4 @@
+import { readingAhead, retrying } from "../../platform/disk-reads.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import {
@@ -102,7 +103,9 @@ export function* scanLog(
   const snapshots: WalSnapshot[] = [];
   const synced = new SyncedPart(reader);
   let bytesUntilPause = PAUSE_BYTES;
-  while (reader.next()) {
+  // A generator for each record would slow down the start.
+  const next = (): boolean => reader.next();
+  while (readingAhead(next) ?? (yield* retrying(next))) {
     switch (reader.type) {
       case RecordType.metadata:
         metadata = sameMetadata(reader, metadata);

@@ -1,3 +1,4 @@
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 import type { Entry } from "../../raft/types.ts";
 import { decodeEntry, decodeSnapshot, plainEntryIndex } from "./codec.ts";
@@ -20,6 +21,7 @@ export interface SegmentDirectory {
  * entries remain in the files, so entries with the wrong term are skipped.
  */
 export class WalEntryReader implements EntryReader {
+  wait: DiskWait | null = null;
   readonly #place: SegmentDirectory;
   readonly #slabs = new Slabs();
   readonly #terms = new TermTable();
@@ -47,6 +49,26 @@ export class WalEntryReader implements EntryReader {
 
   read(last: number, termOf: (index: number) => number, bytesMax: number): readonly Entry[] {
     const entries: Entry[] = [];
+    this.#attempt(() => this.#readInto(entries, last, termOf, bytesMax));
+    return entries;
+  }
+
+  scanTerms(anchor: EntryId, bytesMax: number): TermTable | null {
+    return this.#attempt(() => this.#scanTerms(anchor, bytesMax));
+  }
+
+  #attempt<T>(read: () => T): T | null {
+    const result = this.#place.disk.reads.attempt(read, "log");
+    this.wait = result instanceof DiskWait ? result : null;
+    return result instanceof DiskWait ? null : result;
+  }
+
+  #readInto(
+    entries: Entry[],
+    last: number,
+    termOf: (index: number) => number,
+    bytesMax: number,
+  ): void {
     if (!this.#isWhole) {
       this.#reader.refresh();
       // The next segment holds a durable entry, so this one is durable to its end.
@@ -67,10 +89,9 @@ export class WalEntryReader implements EntryReader {
       entries.push({ type, term, index, data: this.#slabs.keep(data) });
       this.#next += 1;
     }
-    return entries;
   }
 
-  scanTerms(anchor: EntryId, bytesMax: number): TermTable | null {
+  #scanTerms(anchor: EntryId, bytesMax: number): TermTable | null {
     const terms = this.#terms;
     for (let bytes = 0; bytes < bytesMax;) {
       if (!this.#step()) {

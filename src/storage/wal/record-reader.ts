@@ -272,6 +272,8 @@ export class RecordReader {
    */
   #load(offset: number, bytes: number): number {
     if (offset < this.#windowStart || offset + bytes > this.#windowEnd) {
+      // The read may give up when it has filled a part of the window.
+      this.#windowEnd = 0;
       if (bytes > this.#window.length) {
         this.#window = new Uint8Array(bytes);
         this.#view = new DataView(this.#window.buffer);

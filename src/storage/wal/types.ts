@@ -1,3 +1,4 @@
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { DiskError } from "../../platform/disk.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -139,6 +140,8 @@ export interface Wal {
 
 /** Reads durable entries in index order. */
 export interface EntryReader {
+  /** Set if the last call has ended early, because the log is not cached. */
+  readonly wait: DiskWait | null;
   /**
    * Reads about `bytesMax` bytes of the WAL and returns the entries found, possibly none. Stops at
    * index `last`, which must be durable. `termOf` gives the expected term of an index.

@@ -1,4 +1,5 @@
 /** The public interface of the write-ahead log, which uses etcd's format. */
+import { retrying } from "../../platform/disk-reads.ts";
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
@@ -102,18 +103,21 @@ function syncEnd({ disk, dir }: WalLocation, last: SegmentName, endOffset: numbe
 export function* checkingSegment(place: WalLocation, name: string): Sliced<void> {
   const { disk, dir } = place;
   const path = `${dir}/${name}`;
-  const file = disk.openSync(path, {});
+  const files = [disk.openSync(path, {})];
   try {
-    const reader = new RecordReader(disk, [{ path, file }]);
+    const reader = new RecordReader(disk, [{ path, file: files[0] }]);
     yield* scanLog(reader, Number.MAX_SAFE_INTEGER);
     const segments = listSegments(disk, dir);
     const at = segments.findIndex((segment) => segment.name === name);
     if (at < 0 || at === segments.length - 1) return;
-    const crc = withReader(place, [segments[at + 1]], (head) => (head.next() ? head.crc : -1));
+    const nextPath = `${dir}/${segments[at + 1].name}`;
+    files.push(disk.openSync(nextPath, {}));
+    const head = new RecordReader(disk, [{ path: nextPath, file: files[1] }]);
+    const crc = (yield* retrying(() => head.next())) ? head.crc : -1;
     if (crc !== reader.crc) throw reader.refuse("corrupt", "the next segment does not go on here");
   } finally {
     // Closing a purged file frees its blocks, which is too slow for the event loop.
-    disk.submit([{ op: "close", file }], () => {});
+    for (const file of files) disk.submit([{ op: "close", file }], () => {});
   }
 }
 

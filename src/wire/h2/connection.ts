@@ -207,6 +207,12 @@ export class H2Connection {
     else this.#core.sender.source(stream, parts);
   }
 
+  /** Polls the stream's source again, after it `isWaiting`. */
+  resumeSource(streamId: number): void {
+    const stream = this.#core.streams.get(streamId);
+    if (stream !== undefined) this.#core.sender.resumeSource(stream);
+  }
+
   /**
    * Ends the stream at once with RST_STREAM: its queue is dropped, sources are released. After the
    * end of a response, `noError` (RFC 9113 §8.1) is sent only when the queue is empty.

@@ -53,9 +53,10 @@ export interface SenderLimits {
  *   ready    can send now (or only waits for space in the output)
  *   starved  needs connection window; becomes ready when there is some
  *   paused   its source had no data; becomes ready when output is taken the next time
- *   none     needs stream window, or has nothing to send
+ *   none     needs stream window, waits for `resumeSource`, or has nothing to send
  *
- * Invariant: a stream with a queue is in one of the lists, or its own window is not positive.
+ * Invariant: a stream with a queue is in one of the lists, unless its source is waiting or its
+ * own window is not positive.
  */
 export class Sender {
   readonly out: OutputBuffer;
@@ -174,6 +175,10 @@ export class Sender {
     if (parts.trailerBlock === null) stream.wantsWritable = true;
     else this.#queueHeaders(stream, parts.trailerBlock, true);
     this.#wake(stream);
+  }
+
+  resumeSource(stream: H2Stream): void {
+    if (stream.queue.length > 0) this.#wake(stream);
   }
 
   /** Drops what the stream has queued, and releases sources. */
@@ -389,7 +394,7 @@ export class Sender {
       const read = source.read(out.bytes, out.end + FRAME_HEADER_BYTES, size);
       if (read === 0) {
         this.#pauses += 1;
-        this.#paused.push(stream);
+        if (source.isWaiting !== true) this.#paused.push(stream);
         return;
       }
       if (read < 0 || read > size) {

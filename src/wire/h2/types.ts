@@ -62,6 +62,8 @@ export interface HeaderList {
  * exactly once.
  */
 export interface BodySource {
+  /** If true after a `read` of 0 bytes, the source is not polled until `resumeSource`. */
+  readonly isWaiting?: boolean;
   read(into: Uint8Array, at: number, maxBytes: number): number;
   release(): void;
 }

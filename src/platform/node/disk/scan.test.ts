@@ -8,28 +8,28 @@ import { NodeScan } from "./scan.ts";
 const PIECE_BYTES = 64 * 1024;
 const MIB = 1024 * 1024;
 /** Not a whole number of blocks. */
-const CONTENT = new Uint8Array(24 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^ (at >>> 17));
+const CONTENT = new Uint8Array(4 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^ (at >>> 17));
 
-/** A scan of a real file, with a fake clock that sets the latency of synchronous reads. */
+/** A scan of a real file, whose cache the test controls. */
 class Rig {
   readonly scan: NodeScan;
   readonly path: string;
-  /** Whether the next synchronous read is slow, and the latency of it and its repetition. */
-  isSlow: () => boolean = () => true;
-  slowMs = 0.2;
-  repetitionMs = 0;
-  /** Bytes read synchronously, and how often the scan had to wait. */
-  hereBytes = 0;
+  readonly pool = { isInUse: false };
+  isCached = (): boolean => false;
+  /** How often the scan had to wait. */
   waits = 0;
-  #looks = 0;
-  #wasSlow = false;
 
   constructor(t: TestContext) {
     const dir = fs.mkdtempSync(join(tmpdir(), "scan-test-"));
     this.path = join(dir, "file");
     fs.writeFileSync(this.path, CONTENT);
     const fd = fs.openSync(this.path, "r");
-    this.scan = new NodeScan({ fd, path: this.path, monotonicMs: () => this.#look() });
+    this.scan = new NodeScan({
+      fd,
+      path: this.path,
+      isCached: () => this.isCached(),
+      pool: this.pool,
+    });
     t.after(() => {
       this.scan.close();
       fs.closeSync(fd);
@@ -59,59 +59,35 @@ class Rig {
     }
     assert.fail("it never waits");
   }
-
-  /** Each read queries the clock twice. */
-  #look(): number {
-    this.#looks += 1;
-    if (this.#looks % 2 === 1) return 0;
-    const isRepetition = this.#wasSlow;
-    this.#wasSlow = !isRepetition && this.isSlow();
-    if (isRepetition) return this.repetitionMs;
-    this.hereBytes += PIECE_BYTES;
-    return this.#wasSlow ? this.slowMs : 0;
-  }
 }
 
 test("a file that the system has in its cache is read from there", async (t) => {
   const rig = new Rig(t);
-  let reads = 0;
-  // Some reads are preempted.
-  rig.isSlow = () => (reads += 1) % 5 === 0;
+  rig.isCached = () => true;
   await rig.readAll();
   assert.equal(rig.waits, 0);
-});
-
-test("cache hits are recognized on a slow machine", async (t) => {
-  const rig = new Rig(t);
-  rig.repetitionMs = 0.1;
-  await rig.readAll();
-  assert.equal(rig.waits, 0);
-});
-
-test("a file system without a cache is read asynchronously", async (t) => {
-  const rig = new Rig(t);
-  [rig.slowMs, rig.repetitionMs] = [1, 1];
-  await rig.readAll();
-  assert.ok(rig.waits >= 20, `${rig.waits} waits`);
 });
 
 test("an uncached file is read asynchronously, from any offset", async (t) => {
   const rig = new Rig(t);
   await rig.readAll(1000);
-  assert.ok(rig.hereBytes <= 4 * PIECE_BYTES, `${rig.hereBytes} bytes on the spot`);
+  assert.equal(rig.waits, 5);
 });
 
 test("behind a part that is not cached, the cache is used again", async (t) => {
   const rig = new Rig(t);
-  rig.isSlow = () => rig.waits === 0;
+  rig.isCached = () => rig.waits > 0;
   await rig.readAll();
-  assert.ok(rig.waits > 0 && rig.hereBytes >= 16 * MIB, `${rig.hereBytes} bytes on the spot`);
+  assert.equal(rig.waits, 1);
 });
 
-test("a file that cannot be reopened is read synchronously", async (t) => {
+test("a scan has no bytes while another uses the pool, or if it cannot reopen its file", (t) => {
   const rig = new Rig(t);
+  rig.pool.isInUse = true;
+  assert.equal(rig.scan.bytesAt(0, PIECE_BYTES, assert.fail)?.length, 0);
+  rig.pool.isInUse = false;
   fs.unlinkSync(rig.path);
-  await rig.readAll();
+  assert.equal(rig.scan.bytesAt(PIECE_BYTES, PIECE_BYTES, assert.fail)?.length, 0);
 });
 
 test("where the disk fails, a scan has no bytes", async (t) => {
@@ -144,6 +120,7 @@ test(
     const rig = new Rig(t);
     rig.makeWait(() => assert.fail("called after close"));
     assert.equal(rig.scan.bytesAt(0, PIECE_BYTES, assert.fail), null, "it still waits");
+    assert.ok(rig.pool.isInUse);
     rig.scan.close();
     assert.equal(descriptorsOf(rig.path), 2, "the read may still need its descriptor");
     while (descriptorsOf(rig.path) > 1 && !t.signal.aborted) await new Promise(setImmediate);

@@ -8,16 +8,6 @@ const BLOCK_BYTES = 4096;
 const WASM_PAGE_BYTES = 64 * 1024;
 /** Bytes of one direct read. Syncs of the log may have to wait behind it. */
 const DIRECT_BYTES = 2 * SCAN_BYTES_MAX;
-/** A read faster than this (2 GB/s) counts as a page cache hit. */
-const MEMORY_BYTES_PER_MS = 2_000_000;
-/** For slow machines: a read is also a hit if repeating it is less than this many times faster. */
-const REPETITION_FACTOR = 4;
-/** A read slower than this (100 MB/s) is a miss. It is not repeated: the disk may be failing. */
-const DISK_BYTES_PER_MS = 100_000;
-/** Slow reads before we switch to direct reads. A single one may just have been preempted. */
-const SLOW_READS_MIN = 2;
-/** n slow reads are followed by 2^n direct reads. This is the cap on n. */
-const SLOW_READS_MAX = 7;
 
 /** Missing from Node's type definitions. */
 declare const WebAssembly: { Memory: new (size: { initial: number }) => { buffer: ArrayBuffer } };
@@ -26,13 +16,15 @@ export interface NodeScanOptions {
   /** Owned by the caller. Must be open during every `bytesAt` call. */
   readonly fd: number;
   readonly path: string;
-  readonly monotonicMs: () => number;
+  /** True if a read of these bytes is known not to wait. */
+  readonly isCached: (offset: number, bytes: number) => boolean;
+  /** Shared by a disk's scans. They use one thread of Node's pool, so a stall cannot fill it. */
+  readonly pool: { isInUse: boolean };
 }
 
 /**
  * Reads cached data synchronously, and other data on the thread pool with O_DIRECT where supported.
- * Filling the OS page cache would cost ten times the CPU and evict pages that requests need. Node
- * cannot query the cache, so hits are inferred from read latency
+ * Filling the OS page cache would cost ten times the CPU and evict pages that requests need
  * (docs/decisions/0019-snapshots-bypass-the-cache.md).
  */
 export class NodeScan implements FileScan {
@@ -42,8 +34,6 @@ export class NodeScan implements FileScan {
   #start = 0;
   #end = 0;
   #filled = 0;
-  #slowReads = 0;
-  #directReadsLeft = 0;
   /** A separate descriptor for asynchronous reads, opened on first use. */
   #asyncFd: number | null = null;
   #canBeDirect = fs.constants.O_DIRECT !== undefined;
@@ -57,9 +47,9 @@ export class NodeScan implements FileScan {
   bytesAt(offset: number, count: number, onReady: () => void): Uint8Array | null {
     if (this.#isReading) return null;
     if (offset < this.#start || offset + count > this.#end) {
-      const start = offset - (offset % BLOCK_BYTES);
-      if (this.#directReadsLeft > 0 && this.#readAsync(start, onReady)) return null;
-      this.#readSync(offset, count);
+      this.#setWindow(offset, count, 0);
+      if (this.#options.isCached(offset, count)) this.#readSync(offset, count);
+      else if (this.#readAsync(offset - (offset % BLOCK_BYTES), onReady)) return null;
     }
     return this.#buffer.subarray(Math.min(offset - this.#start, this.#filled), this.#filled);
   }
@@ -70,39 +60,23 @@ export class NodeScan implements FileScan {
     if (!this.#isReading) this.#closeAsyncFd();
   }
 
-  /** Reads synchronously, and uses the latency to choose the mode of the next reads. */
   #readSync(offset: number, count: number): void {
-    const tookMs = this.#timedRead(offset, count);
-    const isSlow =
-      tookMs > count / DISK_BYTES_PER_MS ||
-      (tookMs > count / MEMORY_BYTES_PER_MS &&
-        tookMs > REPETITION_FACTOR * this.#timedRead(offset, count));
-    const slowReads = this.#slowReads + (isSlow ? 1 : -1);
-    this.#slowReads = Math.min(Math.max(slowReads, 0), SLOW_READS_MAX);
-    this.#directReadsLeft = isSlow && slowReads >= SLOW_READS_MIN ? 2 ** this.#slowReads : 0;
-  }
-
-  /** Reads through the cache; returns how long that took, ms. */
-  #timedRead(offset: number, count: number): number {
-    const { fd, monotonicMs } = this.#options;
-    const beganMs = monotonicMs();
-    this.#setWindow(offset, count, 0);
     try {
-      this.#filled = fs.readSync(fd, this.#buffer, 0, count, offset);
+      this.#filled = fs.readSync(this.#options.fd, this.#buffer, 0, count, offset);
     } catch {
       // The caller falls back to an ordinary read, which reports the error.
     }
-    return monotonicMs() - beganMs;
   }
 
-  /** Begins a read on another thread; false when the file cannot be opened for that. */
+  /** Begins a read on another thread; false if that is in use, or the file cannot be opened. */
   #readAsync(start: number, onReady: () => void): boolean {
+    const { pool } = this.#options;
+    if (pool.isInUse) return false;
     this.#asyncFd ??= this.#open();
     if (this.#asyncFd === null) return false;
-    this.#directReadsLeft -= 1;
-    this.#isReading = true;
+    this.#isReading = pool.isInUse = true;
     fs.read(this.#asyncFd, this.#buffer, 0, DIRECT_BYTES, start, (error, filled) => {
-      this.#isReading = false;
+      this.#isReading = pool.isInUse = false;
       this.#setWindow(start, DIRECT_BYTES, error === null ? filled : 0);
       // Some file systems accept O_DIRECT on open and then fail the reads.
       if (error !== null) this.#canBeDirect = false;

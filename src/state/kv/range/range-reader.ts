@@ -1,3 +1,4 @@
+import { retrying } from "../../../platform/disk-reads.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { ByteWriter } from "../../../base/byte-writer.ts";
 import { varintSize } from "../../../base/byte-writer.ts";
@@ -90,7 +91,7 @@ export class RangeReader {
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : 0;
     const measure = this.#measure;
     measure.open(range, revision, kvsMax, request.keysOnly);
-    while (!measure.step(STEP_KEYS)) yield;
+    while (!(yield* retrying(() => measure.step(STEP_KEYS)))) yield;
     if (measure.isCompacted) return false;
     const { count } = measure;
     if (request.countOnly) {
@@ -106,7 +107,7 @@ export class RangeReader {
       this.expectedBytes = EXPECTED_ROW_BYTES * Math.min(count, plan.readMax);
       const table = new StateTable(request, plan);
       if (!(yield* this.#collect(table, plan.readMax))) return false;
-      while (!table.stepSort(this.#store, STEP_KEYS)) yield;
+      while (!(yield* retrying(() => table.stepSort(this.#store, STEP_KEYS)))) yield;
       if (!(yield* this.#writeTable(request, table, out))) return false;
       more = table.hasMore;
     }
@@ -174,8 +175,9 @@ export class RangeReader {
       copy.limit = out.length + Math.min(bytesLeft, freeBytes);
       copy.kvsMax = Math.min(left, STEP_KEYS);
       cursor.skipsLeft = STEP_KEYS;
-      if (request.keysOnly) cursor.copyFramedKeys(copy);
-      else cursor.copyFramed(copy);
+      yield* retrying(() =>
+        request.keysOnly ? cursor.copyFramedKeys(copy) : cursor.copyFramed(copy),
+      );
       left -= copy.kvs;
       bytesLeft -= copy.offset - out.length;
       out.length = copy.offset;
@@ -203,10 +205,11 @@ export class RangeReader {
 
   *#writeTable(request: RangeRequest, table: StateTable, out: ByteWriter): Sliced<boolean> {
     const { keysOnly } = request;
+    const write = (): boolean => this.writeEntry(this.#state, TAG_KVS, keysOnly, out);
     let stepBytes = 0;
     for (let place = 0; place < table.length; place += 1) {
       table.read(place, this.#state);
-      if (!this.writeEntry(this.#state, TAG_KVS, keysOnly, out)) return false;
+      if (!(yield* retrying(write))) return false;
       stepBytes += this.#span.end - this.#span.start;
       if (place % STEP_KEYS !== STEP_KEYS - 1 && stepBytes < STEP_BYTES) continue;
       yield;

@@ -1,3 +1,4 @@
+import { retrying } from "../../../platform/disk-reads.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import { compareBytes } from "../../../base/text.ts";
@@ -35,10 +36,10 @@ export class Comparer {
   *holdAllInSteps(compares: readonly Compare[], revision: number): Sliced<boolean> {
     for (const compare of compares) {
       this.#store.counts.ranges += 1;
-      const holds =
-        compare.rangeEnd.length === 0
-          ? this.#holdsForKey(compare, revision)
-          : yield* this.#holdsForRange(compare, revision);
+      let holds: boolean;
+      if (compare.rangeEnd.length > 0) holds = yield* this.#holdsForRange(compare, revision);
+      else if (!readsEntry(compare)) holds = this.#holdsForKey(compare, revision);
+      else holds = yield* retrying(() => this.#holdsForKey(compare, revision));
       if (!holds) return false;
       if (compare.rangeEnd.length > 0 || this.#counter.isDue() || this.#hasReadEnough()) yield;
     }
@@ -54,11 +55,12 @@ export class Comparer {
     const cursor = this.#store.newCursor();
     cursor.open(keyRangeOf(compare), revision);
     cursor.skipsLeft = STEP_KEYS;
+    const holds = (): boolean => this.#holdsFor(compare, cursor);
     let seen = 0;
     for (;;) {
       if (cursor.next()) {
         seen += 1;
-        if (!this.#holdsFor(compare, cursor)) return false;
+        if (!(readsEntry(compare) ? yield* retrying(holds) : holds())) return false;
         if (seen % STEP_KEYS !== 0 && !this.#hasReadEnough()) continue;
       } else if (!cursor.isPaused) return seen > 0 || holdsForNothing(compare);
       yield;
@@ -108,6 +110,11 @@ export class Comparer {
     this.#read(state);
     return order(leaseOf(this.#span), wanted);
   }
+}
+
+/** False if the index has all that the compare needs. */
+function readsEntry({ target }: Compare): boolean {
+  return target === Target.value || target === Target.lease;
 }
 
 /** Evaluates a compare on an empty range: numbers count as 0, and a value never matches. */

@@ -1,3 +1,4 @@
+import { retrying } from "../../../platform/disk-reads.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { ByteWriter } from "../../../base/byte-writer.ts";
 import { ChunkWriter } from "../../../base/chunk-writer.ts";
@@ -92,7 +93,10 @@ export class Executor {
     const responses: OpResult[] = [];
     let stepFromBytes = run.replyBytes;
     for (const step of plan.steps) {
-      const quick = step.nested === null ? this.#runQuick(step.op, run) : undefined;
+      let quick: OpResult | undefined;
+      if (step.nested !== null) quick = undefined;
+      else if (this.#isReadOnly) quick = yield* retrying(() => this.#runQuick(step.op, run));
+      else quick = this.#runQuick(step.op, run);
       const result = quick ?? (yield* this.#runOther(step, run));
       if (run.wanted) responses.push(result);
       run.ops += 1;
@@ -192,10 +196,10 @@ export class Executor {
   #rangeOfKey(request: RangeRequest, run: TxnRun): OpResult {
     if (!run.wanted || !this.#hasCapacity(run))
       return { op: "range", revision: 0, body: NO_CHUNKS };
-    this.#store.counts.ranges += 1;
     const out = this.#out;
     out.reset();
     this.#reader.write(request, this.#rangeRevision(request, run), out);
+    this.#store.counts.ranges += 1;
     run.replyBytes += out.length;
     const body = { parts: [copyOf(out.bytes, 0, out.length)], bytes: out.length };
     return { op: "range", revision: this.#revisionSoFar(run), body };

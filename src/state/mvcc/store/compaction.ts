@@ -71,6 +71,8 @@ export class Compaction {
   #target = NEVER_COMPACTED;
   #removedBelow: number;
   #record = 0;
+  /** True if the change at the cursor is hashed, but its deletion has given up for a read. */
+  #isDeletionDue = false;
   /** The hash that is computed on the way to `#hashedTarget`, if any. */
   #hash: CompactionHash | null = null;
   #hashedTarget = NEVER_COMPACTED;
@@ -157,6 +159,7 @@ export class Compaction {
 
   #deleteStored(changesMax: number): void {
     const changes = this.#changes;
+    this.#deleteDue();
     for (let left = changesMax; left > 0; left -= workOf(changes)) {
       if (!changes.next() || changes.main > this.#target) {
         this.#finish();
@@ -165,17 +168,24 @@ export class Compaction {
       readKeyOf(changes.value, this.#key);
       const isKept = this.#index.has(this.#key, changes.main, changes.sub);
       this.#hash?.add(changes, isKept);
-      if (isKept) continue;
-      this.#backend.deleteChange(changes.main, changes.sub);
-      this.removedChanges += 1;
+      this.#isDeletionDue = !isKept;
+      this.#deleteDue();
     }
   }
 
+  #deleteDue(): void {
+    if (!this.#isDeletionDue) return;
+    this.#backend.deleteChange(this.#changes.main, this.#changes.sub);
+    this.#isDeletionDue = false;
+    this.removedChanges += 1;
+  }
+
   #finish(): void {
+    // The write comes first, because it may give up.
+    this.#backend.put("meta", META_FINISHED, encodeRevision(this.#target, 0, false));
     this.#phase = "idle";
     this.#finished = this.#target;
     if (this.#hash !== null) this.hashes.add(this.#hash.finish(this.#target));
     this.#hash = null;
-    this.#backend.put("meta", META_FINISHED, encodeRevision(this.#target, 0, false));
   }
 }

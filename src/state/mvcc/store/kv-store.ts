@@ -1,3 +1,5 @@
+import { DISK_STALLED_MS } from "../../../platform/disk.ts";
+import type { DiskReads } from "../../../platform/disk-reads.ts";
 import { assert } from "../../../base/assert.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
@@ -42,6 +44,7 @@ export function allKeys(): KeyRange {
 
 class IndexedStore implements KvStore, StoreData {
   readonly backend: Backend;
+  readonly reads: DiskReads;
   readonly index: KeyIndex;
   readonly batch = newChangeBatch(CHANGE_READS_MAX);
   readonly pageCounts = new PageCounts();
@@ -58,6 +61,7 @@ class IndexedStore implements KvStore, StoreData {
   constructor(options: KvStoreOptions) {
     const { backend, onLeaseChange } = options;
     this.backend = backend;
+    this.reads = backend.reads;
     const marks = readCompactionMarks(backend);
     const { scheduled } = marks;
     const restored = options.restored ?? rebuildIndex(backend, options.hashSeed, scheduled);
@@ -167,6 +171,8 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   expireViews(nowMs: number): number {
+    // A reader that waits for the disk is not idle.
+    if (this.reads.ageMs >= DISK_STALLED_MS) this.#views.touchAll(nowMs);
     return this.#views.expire(nowMs);
   }
 

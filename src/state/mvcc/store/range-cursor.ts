@@ -1,3 +1,4 @@
+import { DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
@@ -5,12 +6,16 @@ import { writeVarint } from "../../../base/varint.ts";
 import { bareKeyValueBytes, framedBytes } from "../index/framed-size.ts";
 import { isTombstone } from "../index/history.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
-import { readKeyOf, writeNumbers, writeTombstone } from "../key-value.ts";
+import { writeNumbers, writeTombstone } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
 import type { StoreData } from "./store-data.ts";
 import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
+
+/** A copy that has to wait fetches up to so many of its next entries, and so many bytes. */
+const AHEAD_ENTRIES = 128;
+const AHEAD_BYTES = 512 * 1024;
 
 /** RangeCursor over the packed index. */
 export class IndexCursor implements RangeCursor {
@@ -32,9 +37,10 @@ export class IndexCursor implements RangeCursor {
   #isCompacted = false;
   #isPaused = false;
   #isAtEnd = true;
-  /** The last entry that was yielded; its key is in the stored bytes. 0 before the first. */
-  #lastMod = 0;
-  #lastSub = 0;
+  /** The last entry that was yielded, or 0. Its record stays while the revision is readable. */
+  #lastRecord = 0;
+  /** The first entry of the copy in progress, or 0. */
+  #firstRecord = 0;
 
   constructor(space: StoreData) {
     this.#space = space;
@@ -54,7 +60,7 @@ export class IndexCursor implements RangeCursor {
     this.#isCompacted = false;
     this.#isPaused = false;
     this.#isAtEnd = this.#bounds.isEmpty;
-    this.#lastMod = 0;
+    this.#lastRecord = 0;
     this.skipsLeft = Number.POSITIVE_INFINITY;
   }
 
@@ -106,6 +112,53 @@ export class IndexCursor implements RangeCursor {
   }
 
   copyFramed(copy: FramedCopy): void {
+    this.#copy(copy, false);
+  }
+
+  copyFramedKeys(copy: FramedCopy): void {
+    this.#copy(copy, true);
+  }
+
+  /** A copy that gives up for a read has copied nothing. */
+  #copy(copy: FramedCopy, keysOnly: boolean): void {
+    const { offset } = copy;
+    const { skipsLeft } = this;
+    this.#firstRecord = 0;
+    try {
+      if (keysOnly) this.#copyKeys(copy);
+      else this.#copyEntries(copy);
+    } catch (error) {
+      if (!(error instanceof DiskWait)) throw error;
+      this.#rewind(skipsLeft);
+      this.#fetchAhead(Math.min(copy.kvsMax, copy.kvs + AHEAD_ENTRIES), keysOnly);
+      this.#rewind(skipsLeft);
+      copy.offset = offset;
+      copy.kvs = 0;
+      throw error;
+    }
+  }
+
+  /** Goes back to before `#firstRecord`. */
+  #rewind(skipsLeft: number): void {
+    this.skipsLeft = skipsLeft;
+    this.#isAtEnd = this.#isPaused = false;
+    this.#lastRecord = 0;
+    if (this.#bounds.isSingle) return;
+    this.#space.index.keyOf(this.#firstRecord, this.#key);
+    this.#bounds.resumeAt(this.#key);
+    this.#bounds.locate(this.#space.index, this.#place);
+  }
+
+  #fetchAhead(entries: number, keysOnly: boolean): void {
+    const read = () => this.#space.backend.getChange(this.modRevision, this.sub, this.#stored);
+    for (let left = entries, bytes = 0; left > 0 && bytes < AHEAD_BYTES && this.next(); left--) {
+      if (keysOnly && !this.hasLease) continue;
+      bytes += this.sizeBytes;
+      readingAhead(read);
+    }
+  }
+
+  #copyEntries(copy: FramedCopy): void {
     copy.kvs = 0;
     copy.isAtEnd = !this.#prepare();
     let isFull = false;
@@ -130,6 +183,7 @@ export class IndexCursor implements RangeCursor {
     batch.count = 0;
     while (batch.count < countMax) {
       if (!this.#advance()) return false;
+      this.#firstRecord ||= this.#record;
       freeBytes -= framedBytes(this.sizeBytes);
       if (freeBytes < 0) {
         this.#unread();
@@ -170,8 +224,7 @@ export class IndexCursor implements RangeCursor {
       freeBytes -= bytes;
     }
     this.#place.at += count - batch.count;
-    this.#lastMod = mains[count - 1];
-    this.#lastSub = subs[count - 1];
+    this.#lastRecord = tree.leaves.slot(leaf, this.#place.at - 1);
     batch.count = count;
     return freeBytes;
   }
@@ -190,7 +243,7 @@ export class IndexCursor implements RangeCursor {
     copy.kvs += found;
   }
 
-  copyFramedKeys(copy: FramedCopy): void {
+  #copyKeys(copy: FramedCopy): void {
     copy.kvs = 0;
     copy.isAtEnd = !this.#prepare();
     const { target, limit, tag, kvsMax } = copy;
@@ -204,6 +257,7 @@ export class IndexCursor implements RangeCursor {
         copy.isAtEnd = this.#isAtEnd;
         break;
       }
+      this.#firstRecord ||= this.#record;
       if (!readLeaseField(this.#space, this, lease)) {
         this.#isCompacted = this.#isAtEnd = copy.isAtEnd = true;
         break;
@@ -239,8 +293,7 @@ export class IndexCursor implements RangeCursor {
   }
 
   #consume(): void {
-    this.#lastMod = this.modRevision;
-    this.#lastSub = this.sub;
+    this.#lastRecord = this.#record;
     if (this.#bounds.isSingle) this.#isAtEnd = true;
   }
 
@@ -261,13 +314,8 @@ export class IndexCursor implements RangeCursor {
     }
     const bounds = this.#bounds;
     if (bounds.isSingle || bounds.isCurrent(index)) return true;
-    if (this.#lastMod > 0) {
-      if (!this.#space.backend.getChange(this.#lastMod, this.#lastSub, this.#stored)) {
-        this.#isCompacted = true;
-        this.#isAtEnd = true;
-        return false;
-      }
-      readKeyOf(this.#stored, this.#key);
+    if (this.#lastRecord !== 0) {
+      index.keyOf(this.#lastRecord, this.#key);
       bounds.resumeAfter(this.#key);
       if (bounds.isEmpty) {
         this.#isAtEnd = true;
@@ -332,7 +380,7 @@ export class IndexCursor implements RangeCursor {
     // concurrent writes make the cursor skip the same keys forever.
     this.#space.index.keyOf(tree.leaves.slot(place.leaf, place.at), this.#key);
     this.#bounds.resumeAt(this.#key);
-    this.#lastMod = 0;
+    this.#lastRecord = 0;
     return false;
   }
 }

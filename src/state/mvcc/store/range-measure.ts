@@ -26,7 +26,7 @@ export class IndexMeasure implements RangeMeasure {
   readonly #state = newKeyState();
   readonly #key = newSpan();
   readonly #lease = newSpan();
-  #keysOnly = false;
+  #keysOnly: boolean | "estimate" = false;
   #revision = 0;
   #kvsMax = 0;
   #isDone = true;
@@ -41,7 +41,12 @@ export class IndexMeasure implements RangeMeasure {
     this.#space = space;
   }
 
-  open(range: KeyRange, atRevision: number, kvsMax: number, keysOnly = false): void {
+  open(
+    range: KeyRange,
+    atRevision: number,
+    kvsMax: number,
+    keysOnly: boolean | "estimate" = false,
+  ): void {
     this.#keysOnly = keysOnly;
     this.#bounds.set(range);
     this.#revision = atRevision;
@@ -76,8 +81,14 @@ export class IndexMeasure implements RangeMeasure {
     const place = this.#place;
     if (!bounds.isCurrent(index)) bounds.locate(index, place);
     let budget = keysMax;
-    while (place.leaf !== 0 && budget > 0 && !this.#knowsRest) {
-      budget -= this.#measureLeaf(budget);
+    try {
+      while (place.leaf !== 0 && budget > 0 && !this.#knowsRest) {
+budget -= this.#measureLeaf(budget);
+}
+    } catch (error) {
+      // The read of a lease may have given up.
+      this.#savePlace();
+      throw error;
     }
     index.tree.settle(place);
     const { leaf, at } = bounds.endPlace;
@@ -86,9 +97,7 @@ export class IndexMeasure implements RangeMeasure {
       this.#finish();
       return true;
     }
-    // Even if the tree changes meanwhile, the rest of the range begins at this key.
-    index.keyOf(index.tree.leaves.slot(place.leaf, place.at), this.#key);
-    bounds.resumeAt(this.#key);
+    this.#savePlace();
     return false;
   }
 
@@ -114,6 +123,13 @@ export class IndexMeasure implements RangeMeasure {
     else this.#knownCount = this.#space.pageCounts.get(this.#revision, record, this.#bounds.end);
   }
 
+  /** Even if the tree changes before the next step, the rest of the range begins at this key. */
+  #savePlace(): void {
+    const { index } = this.#space;
+    index.keyOf(index.tree.leaves.slot(this.#place.leaf, this.#place.at), this.#key);
+    this.#bounds.resumeAt(this.#key);
+  }
+
   /**
    * Measures the range's keys in the current leaf, or a part of them; returns the work done, in
    * keys.
@@ -126,14 +142,14 @@ export class IndexMeasure implements RangeMeasure {
     const isLast = leaf === endPlace.leaf;
     const end = isLast ? endPlace.at : leaves.count(leaf);
     const isWhole = !isLast && place.at === 0 && leaves.maxMod(leaf) <= this.#revision;
-    const needsLeases = this.#keysOnly && this.kvs < this.#kvsMax;
+    const needsLeases = this.#keysOnly !== false && this.kvs < this.#kvsMax;
     if (isWhole && !(needsLeases && this.#hasLeases(leaf)) && this.#addTotals(leaf)) {
       place.leaf = leaves.next(leaf);
       return needsLeases ? LEASE_SEARCH_KEYS : 1;
     }
     let cost = 1;
-    while (place.at < end && cost <= budget)
-      cost += this.#measureOne(leaves.slot(leaf, place.at++));
+    for (; place.at < end && cost <= budget; place.at++)
+      cost += this.#measureOne(leaves.slot(leaf, place.at));
     if (place.at < end) return cost;
     place.leaf = isLast ? 0 : leaves.next(leaf);
     place.at = 0;
@@ -169,13 +185,15 @@ export class IndexMeasure implements RangeMeasure {
     const state = this.#state;
     if (record === 0 || !index.stateAt(record, this.#revision, state)) return 1;
     if (this.#isAtPageStart) this.#notePageStart(record);
+    const lease = this.#lease;
+    // The read comes before all counting, because it may give up.
+    const needsLease = this.#keysOnly === true && this.kvs < this.#kvsMax;
+    if (needsLease && !readLeaseField(this.#space, state, lease)) this.isCompacted = true;
     this.count += 1;
     if (this.kvs >= this.#kvsMax) return 1;
     this.kvs += 1;
     this.framedBytes += framedBytes(state.sizeBytes);
-    if (!this.#keysOnly) return 1;
-    const lease = this.#lease;
-    if (!readLeaseField(this.#space, state, lease)) this.isCompacted = true;
+    if (this.#keysOnly === false) return 1;
     if (state.hasLease) this.leasedBytes += state.sizeBytes;
     const bare = bareKeyValueBytes(
       index.keyBytesOf(record),

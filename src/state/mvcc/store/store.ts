@@ -1,3 +1,4 @@
+import type { DiskReads } from "../../../platform/disk-reads.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { Backend, ChangeCursor, ChangeId } from "../../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
@@ -46,6 +47,11 @@ export interface KvStoreOptions {
  * Invariant: a write with changes adds exactly one revision; an empty write adds none.
  */
 export interface KvStore {
+  /**
+   * Outside apply, read values inside `reads.attempt`. Any read, any step of a cursor, measure or
+   * hash, and `compactStep` may then give up, and can be repeated. Writes must not be attempted.
+   */
+  readonly reads: DiskReads;
   /** The newest published revision; 1 for an empty store. */
   readonly currentRevision: number;
   /** Reads below it fail; −1 when never compacted. */
@@ -279,9 +285,10 @@ export interface FramedCopy {
 export interface RangeMeasure {
   /**
    * `kvsMax`: how many entries to add to the sizes, Infinity for all; the count always covers the
-   * whole range. The bytes of `range` must stay as they are until it is finished.
+   * whole range. The bytes of `range` must stay as they are until it is finished. With "estimate",
+   * no lease is read, and `framedKeysBytes` lacks the leases.
    */
-  open(range: KeyRange, atRevision: number, kvsMax: number, keysOnly?: boolean): void;
+  open(range: KeyRange, atRevision: number, kvsMax: number, keysOnly?: boolean | "estimate"): void;
   /**
    * Looks at no more than about `keysMax` keys or leaves; true when finished (or `isCompacted`).
    */

@@ -27,6 +27,10 @@ export class Views {
     return isAnyOpen;
   }
 
+  touchAll(nowMs: number): void {
+    for (const view of this.#open) view.touch(nowMs);
+  }
+
   /** Cancels views that were not used for too long; returns how many. */
   expire(nowMs: number): number {
     let count = 0;

@@ -136,6 +136,7 @@ class Lane {
         onScheduled: this.#options.onScheduled,
         onJoined: this.#options.onJoined,
         onRefused: this.#options.onRefused,
+        onWork: this.#options.onWork,
         isLive: false,
       },
       0,
@@ -163,8 +164,7 @@ class Lane {
     const { live } = this.#options;
     if (live.isEmpty && live.isIdle) live.restart(this.#store.currentRevision);
     if (!group.isIdle || group.position < live.reached) {
-      group.step(live.reached, nowMs);
-      return true;
+      return group.step(live.reached, nowMs);
     }
     // Watchers cannot be handed over while the live group is matching changes.
     if (live.isGathering) return false;

@@ -1,3 +1,4 @@
+import { DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
 import { ByteWriter, copyBytes, varintSize } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
@@ -14,6 +15,9 @@ const TAG_KV = 0x12;
 const TAG_PREV_KV = 0x1a;
 /** KeyValue.mod_revision. */
 const TAG_MOD_REVISION = 0x18;
+/** An event that waits for its prev_kv fetches those of so many later changes, or bytes. */
+const AHEAD_CHANGES = 64;
+const AHEAD_BYTES = 512 * 1024;
 
 /** The destination of a partial copy. */
 export interface CopyTarget {
@@ -76,6 +80,30 @@ export class EventEncoder {
     // Seeking a tombstone can read the leaf before it, which may be large. Do that only once.
     if (this.isDelete) this.#stored = newSpan(copyOfSpan(cursor.value));
     return true;
+  }
+
+  /**
+   * Reads the prev_kv of the change that was loaded from `cursor`. If that read gives up, the
+   * cursor goes back, so that it yields the change again.
+   */
+  loadPrev(cursor: ChangeCursor): void {
+    const { main, sub } = this;
+    try {
+      this.#findPrev();
+    } catch (error) {
+      if (error instanceof DiskWait) readingAhead(() => this.#fetchAhead(cursor));
+      cursor.seek(main, sub);
+      throw error;
+    }
+  }
+
+  #fetchAhead(cursor: ChangeCursor): void {
+    for (let left = AHEAD_BYTES; left > 0 && cursor.next();) {
+      this.load(cursor);
+      readingAhead(() => this.#findPrev());
+      const { start, end } = cursor.value;
+      left -= Math.max(end - start, this.#state.sizeBytes, AHEAD_BYTES / AHEAD_CHANGES);
+    }
   }
 
   /** Bytes that `write` appends. */
@@ -148,13 +176,13 @@ export class EventEncoder {
   /** Finds the key as it was one revision before; not for creations, nor before `prevFrom`. */
   #findPrev(): boolean {
     if (this.#isPrevKnown) return this.#hasPrev;
-    this.#isPrevKnown = true;
-    this.#hasPrev = false;
     const store = this.#store;
-    if (this.main - 1 < this.prevFrom || this.#isCreation()) return false;
     this.#hasPrev =
+      this.main - 1 >= this.prevFrom &&
+      !this.#isCreation() &&
       store.find(this.key, this.main - 1, this.#state) &&
       store.readKeyValue(this.#state, this.#prev);
+    this.#isPrevKnown = true;
     return this.#hasPrev;
   }
 

@@ -66,7 +66,9 @@ export class EventScan {
     for (let left = CHANGES_PER_CALL; left > 0; left -= 1) {
       if (!cursor.next() || cursor.main > this.#last) return "end";
       this.#encoder.load(cursor);
-      if (this.#isWanted()) return "event";
+      if (!this.#isWanted()) continue;
+      if (this.#withPrev) this.#encoder.loadPrev(cursor);
+      return "event";
     }
     return "paused";
   }

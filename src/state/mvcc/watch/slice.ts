@@ -94,6 +94,12 @@ export class Slice implements Delivery {
     this.#subscriptions.match(encoder.key, found);
     if (found.length === 0) return;
     const unwanted = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
+    // The read comes before the first link, because it may give up.
+    for (const { spec } of found) {
+      if ((spec.flags & (unwanted | WatchFlag.prevKv)) !== WatchFlag.prevKv) continue;
+      encoder.loadPrev(cursor);
+      break;
+    }
     for (let form = 0; form < FORMS; form += 1) {
       this.#forms[form] = -1;
       this.#sizes[form] = 0;

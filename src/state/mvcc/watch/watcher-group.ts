@@ -1,3 +1,4 @@
+import { DiskWait } from "../../../platform/disk-reads.ts";
 import { assert } from "../../../base/assert.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KvStore, ReadView } from "../store/store.ts";
@@ -25,6 +26,8 @@ export interface WatcherGroupOptions {
   readonly hashSeed: number;
   /** True for the group of live watchers. */
   readonly isLive: boolean;
+  /** The group has waited for the disk, and can take steps again. */
+  readonly onWork: () => void;
   /** A watcher has joined, but its start revision has not been reached yet. */
   readonly onScheduled: (watcher: Watcher) => void;
   /** The group has reached a watcher's start revision. */
@@ -59,6 +62,7 @@ export class WatcherGroup implements GroupHandle {
   /** The next revision that the cursor will yield; −1 if it must seek first. */
   #cursorAt = -1;
   #view: ReadView | null = null;
+  #wait: DiskWait | null = null;
 
   constructor(options: WatcherGroupOptions, position: number) {
     const { store, hashSeed } = options;
@@ -139,7 +143,10 @@ export class WatcherGroup implements GroupHandle {
     this.position = position;
   }
 
-  /** Works for well below a millisecond; false when all events up to `target` are sent. */
+  /**
+   * Works for well below a millisecond. Returns false when all events up to `target` are sent, or
+   * while the group waits for the disk.
+   */
   step(target: number, nowMs: number): boolean {
     if (this.#state === "flushing") {
       this.#view?.touch(nowMs);
@@ -152,7 +159,12 @@ export class WatcherGroup implements GroupHandle {
     }
     this.pin(nowMs);
     if (this.#state === "idle") this.#begin(target);
-    else this.#gather();
+    else if (this.#wait?.isOver === false) return false;
+    else {
+      const outcome = this.#options.store.reads.attempt(this.#gather, "watchers");
+      this.#wait = outcome instanceof DiskWait ? outcome : null;
+      this.#wait?.listen(this.#options.onWork);
+    }
     return true;
   }
 
@@ -209,7 +221,7 @@ export class WatcherGroup implements GroupHandle {
     this.#state = "gathering";
   }
 
-  #gather(): void {
+  readonly #gather = (): void => {
     const slice = this.#slice;
     const cursor = this.#cursor;
     for (let left = CHANGES_PER_STEP; left > 0; left -= 1) {
@@ -229,7 +241,7 @@ export class WatcherGroup implements GroupHandle {
       // A value of a megabyte is as much work as a thousand small ones, as it has to be read.
       left -= (slice.bytes - before) >>> 10;
     }
-  }
+  };
 
   /** True when no further revision fits into the slice. */
   #isFull(): boolean {

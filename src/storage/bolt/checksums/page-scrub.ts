@@ -1,4 +1,4 @@
-import type { Disk, FileId, FileScan } from "../../../platform/disk.ts";
+import { admitRead, type Disk, type FileId } from "../../../platform/disk.ts";
 import { META_PAGES, pageOverflow, readU32 } from "../pages/format.ts";
 import type { PageFile } from "../pages/page-file.ts";
 import { pageChecksum } from "./page-checksum.ts";
@@ -28,7 +28,6 @@ export interface PageScrubOptions {
 export class PageScrub {
   readonly #options: PageScrubOptions;
   #position = META_PAGES;
-  #scan: FileScan | null = null;
 
   constructor(options: PageScrubOptions) {
     this.#options = options;
@@ -40,29 +39,15 @@ export class PageScrub {
   }
 
   /**
-   * Prefetches the next step, so that `verify` rarely blocks. Returns false if the read is pending,
-   * and calls `onReady` when it completes. Call `pause` before the file is closed.
-   */
-  prepare(onReady: () => void): boolean {
-    const { disk, file, pages } = this.#options;
-    this.#scan ??= disk.scan(file);
-    return this.#scan.bytesAt(this.#position * pages.pageBytes, STEP_BYTES, onReady) !== null;
-  }
-
-  /** Cancels a pending `prepare`, and keeps the position. */
-  pause(): void {
-    this.#scan?.close();
-    this.#scan = null;
-  }
-
-  /**
    * Verifies the next pages, and returns their bytes.
-   * @throws BoltError for a damaged page, which the next call reports again; DiskError.
+   * @throws BoltError for a damaged page, which the next call reports again; DiskError; DiskWait.
    */
   verify(): number {
-    const { pages, checksums, isFree, unwritten } = this.#options;
+    const { disk, file, pages, checksums, isFree, unwritten } = this.#options;
     const { pageBytes, endPage } = pages;
     const first = this.#startOfUnwritten(this.#position);
+    // One wait for the whole step, instead of one for each page.
+    admitRead(disk, file, first * pageBytes, Math.min(STEP_BYTES, (endPage - first) * pageBytes));
     const stepEnd = first + STEP_BYTES / pageBytes;
     const buffer = new Uint8Array(pageBytes);
     let isAtBoundary = first === META_PAGES;

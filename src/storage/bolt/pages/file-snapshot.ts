@@ -53,9 +53,21 @@ export class FileSnapshot {
 
   /**
    * Fills `into` with the next bytes; returns how many, less than its length only at the end.
-   * @throws BoltError when a page is damaged, DiskError.
+   * @throws BoltError when a page is damaged, DiskError; DiskWait, and then the position stays.
    */
   read(into: Uint8Array): number {
+    const next = this.#next;
+    const { bytes, start, end } = this.#rest;
+    try {
+      return this.#fill(into);
+    } catch (error) {
+      this.#next = next;
+      this.#setSpan(bytes.subarray(start, end));
+      throw error;
+    }
+  }
+
+  #fill(into: Uint8Array): number {
     const rest = this.#rest;
     let at = 0;
     while (at < into.length) {

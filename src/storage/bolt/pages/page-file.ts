@@ -1,6 +1,7 @@
+import { newestMeta } from "./newest-meta.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
-import { DiskError } from "../../../platform/disk.ts";
+import { admitRead, DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import { LeafIndex } from "../cache/leaf-index.ts";
@@ -20,19 +21,13 @@ import {
   pageFlags,
   pageOverflow,
 } from "./format.ts";
-import { META_PAGE_BYTES, readMark, readMeta } from "./meta.ts";
-import type { Meta, MetaProblem } from "./meta.ts";
+import { META_PAGE_BYTES } from "./meta.ts";
+import type { Meta } from "./meta.ts";
 import { pageProblem } from "./page.ts";
 import type { PageSource, ScanBuffer } from "./page.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
 
-/**
- * The second meta page's offset is the page size, which is stored in the first. If the first is
- * corrupt, we try the powers of two from 1 KiB to 16 MiB.
- */
-const SECOND_META_FIRST = 1024;
-const SECOND_META_TRIES = 15;
 /**
  * The size of the cache for branch pages and for leaves under cursors, relative to the frames that
  * hold the pages of single lookups.
@@ -117,7 +112,7 @@ export class PageFile implements PageSource {
     this.#cache = new PageCache(Math.ceil(frameBytesMax * CACHE_PER_FRAME_BYTE));
     this.#walked = new PageCache(Math.min(WALKED_BYTES, frameBytesMax));
     this.#fileBytes = disk.sizeSync(file);
-    const { meta, mark, offset } = this.#newestMeta();
+    const { meta, mark, offset } = newestMeta(disk, file, path);
     this.meta = meta;
     this.mark = mark;
     this.#metaOffset = offset;
@@ -237,6 +232,11 @@ export class PageFile implements PageSource {
     const found = this.#parts.read(id, main, sub, out);
     if (found === "damaged") throw this.damaged(id, WRONG_CHECKSUM);
     return found === "found";
+  }
+
+  admit(id: number): void {
+    const pages = Math.max(1, this.#leafLengths.get(id));
+    admitRead(this.#disk, this.#file, id * this.pageBytes, pages * this.pageBytes);
   }
 
   /** As in `PageSource`. `unwritten`: pages that the file does not have yet. */
@@ -436,42 +436,6 @@ export class PageFile implements PageSource {
     const read = this.#disk.readSync(this.#file, target.bytes, offset, target.start, target.end);
     if (read < target.end - target.start) throw new DiskError("EIO", this.path, "read");
   }
-
-  #newestMeta(): MarkedMeta {
-    const first = this.#metaAt(0);
-    const found: MarkedMeta[] = [];
-    let problem: MetaProblem = "invalid database";
-    if (typeof first === "string") problem = first;
-    else found.push(first);
-    const second =
-      typeof first === "string" ? this.#searchSecond() : this.#metaAt(first.meta.pageBytes);
-    if (typeof second !== "string") found.push(second);
-    found.sort((a, b) => b.meta.txid - a.meta.txid);
-    const newest = found[0];
-    if (newest !== undefined) return newest;
-    throw new BoltError({
-      code: problem === "version mismatch" ? "version" : "invalid",
-      message: problem,
-      file: this.path,
-    });
-  }
-
-  #searchSecond(): MarkedMeta | MetaProblem {
-    for (let i = 0; i < SECOND_META_TRIES; i++) {
-      const at = SECOND_META_FIRST * 2 ** i;
-      const found = this.#metaAt(at);
-      if (typeof found !== "string" && found.meta.pageBytes === at) return found;
-    }
-    return "invalid database";
-  }
-
-  #metaAt(offset: number): MarkedMeta | MetaProblem {
-    const bytes = new Uint8Array(META_PAGE_BYTES);
-    if (offset + META_PAGE_BYTES > this.#fileBytes) return "invalid database";
-    this.#disk.readSync(this.#file, bytes, offset);
-    const meta = readMeta(bytes, 0);
-    return typeof meta === "string" ? meta : { meta, mark: readMark(bytes, 0), offset };
-  }
 }
 
 function isLeafOfChanges(page: Uint8Array): boolean {
@@ -485,11 +449,4 @@ function spanAll(bytes: Uint8Array, out: ByteSpan): void {
   out.bytes = bytes;
   out.start = 0;
   out.end = bytes.length;
-}
-
-interface MarkedMeta {
-  readonly meta: Meta;
-  readonly mark: number;
-  /** Offset of the meta page in the file. */
-  readonly offset: number;
 }

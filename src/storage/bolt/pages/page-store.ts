@@ -173,6 +173,10 @@ export class PageStore implements TreePages, PageSource {
     return this.#file.readPartial(id, main, sub, out);
   }
 
+  admit(id: number): void {
+    if (!this.#unwritten.has(id)) this.#file.admit(id);
+  }
+
   prefetch(leaves: readonly number[], count: number): void {
     this.#file.prefetch(leaves, count, this.#unwritten);
   }

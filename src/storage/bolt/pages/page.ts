@@ -59,6 +59,8 @@ export interface PageSource {
    * @throws DiskError.
    */
   prefetch(leaves: readonly number[], count: number): void;
+  /** Reads nothing, but gives up as a read of page `id` from the file would. @throws DiskWait */
+  admit(id: number): void;
   /** Counts the pages that were read. */
   readonly loads: number;
   /** Makes the error for a damaged page `id`. */

@@ -1,3 +1,6 @@
+import { lockedError, makeDurable } from "../pages/open-file.ts";
+import { allOrNothing } from "./all-or-nothing.ts";
+import type { DiskReads, DiskWait } from "../../../platform/disk-reads.ts";
 import { assert } from "../../../base/assert.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
@@ -23,7 +26,6 @@ import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
 import { FileRoot } from "./file-root.ts";
 import { ChangeLeaves } from "./change-leaves.ts";
 import { type CheckReport, checkingDatabase } from "../pages/check.ts";
-import { BoltError } from "../pages/error.ts";
 import { NO_PAGE, pageOverflow } from "../pages/format.ts";
 import { MergedBucketCursor, MergedChangeCursor } from "./merged-cursors.ts";
 import type { BatchView } from "./merged-cursors.ts";
@@ -144,29 +146,6 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
   }
 }
 
-/**
- * Makes the commit found at open durable. The previous process may have been killed before it
- * synced the meta page or the file's rename. We would then overwrite pages of an older commit that
- * a power loss could bring back. bbolt does not guard against this.
- *
- * The meta page is rewritten, because after a failed sync the kernel may consider it clean. The
- * pages it references were synced before it.
- */
-function makeDurable(disk: Disk, path: string, file: FileId, pages: PageFile): void {
-  pages.rewriteMeta();
-  disk.syncSync(file);
-  disk.syncDirSync(path.slice(0, path.lastIndexOf("/")) || "/");
-}
-
-function lockedError(file: string): BoltError {
-  return new BoltError({
-    code: "locked",
-    message: "the database is locked by another process",
-    file,
-    remedy: "Stop the other member, etcd or Skein, that uses this data directory.",
-  });
-}
-
 /** What `openingBolt` hands to the backend. */
 interface Opened {
   readonly file: FileId;
@@ -198,6 +177,8 @@ class FileBackend implements BoltBackend, BatchView {
   #pendingOps = 0;
   #pendingBytes = 0;
   #workSinceMerge = 0;
+  /** What the last `prepareCommit` has given up for. */
+  #mergeWait: DiskWait | null = null;
   /** True when the trees differ from those of the last commit. */
   #isChanged = false;
 
@@ -230,6 +211,10 @@ class FileBackend implements BoltBackend, BatchView {
     const hasAll = KNOWN_BUCKETS.every((name) => this.#trees.has(name));
     this.#isChanged = listPages > 0 || !hasAll;
     this.#readLastRevision();
+  }
+
+  get reads(): DiskReads {
+    return this.#disk.reads;
   }
 
   get durableBatch(): number {
@@ -330,6 +315,18 @@ class FileBackend implements BoltBackend, BatchView {
     return true;
   }
 
+  prepareCommit(): boolean {
+    if (this.#mergeWait?.isOver === false) return false;
+    this.#mergeWait = this.reads.attempt(() => {
+      this.#merge();
+      // A commit also rewrites the consistent index and the root bucket.
+      lastKey(this.#store, this.#trees.get("meta") ?? NO_TREE);
+      this.#store.page(this.#topPage);
+      return null;
+    });
+    return this.#mergeWait === null;
+  }
+
   commit(): number {
     const beganMs = this.#clock?.monotonicMs() ?? 0;
     this.#merge();
@@ -350,7 +347,7 @@ class FileBackend implements BoltBackend, BatchView {
 
   /** Merges pending deletions, which frees their pages, and releases freed pages for reuse. */
   maintain(): boolean {
-    if (this.appended.hasRemoved) this.#merge();
+    if (this.appended.hasRemoved) this.prepareCommit();
     return this.#store.release();
   }
 
@@ -392,22 +389,20 @@ class FileBackend implements BoltBackend, BatchView {
     if (this.#workSinceMerge >= MERGE_WORK) this.#merge();
   }
 
-  /** Merges the open batch into the trees, in memory. */
+  /** Merges the open batch into the trees, in memory. It may give up between two buckets. */
   #merge(): void {
-    this.#workSinceMerge = 0;
-    let isChanged = false;
     for (const [name, overlay] of this.#overlays) {
       if (overlay.count === 0) continue;
       this.#write(name, overlay, false);
       overlay.clear();
-      isChanged = true;
+      this.#changed();
     }
     if (!this.appended.isEmpty) {
       this.#write(KEY_BUCKET, this.appended, true);
       this.appended.clear();
-      isChanged = true;
+      this.#changed();
     }
-    if (isChanged) this.#changed();
+    this.#workSinceMerge = 0;
   }
 
   /** To be called when the trees have changed. */
@@ -427,7 +422,7 @@ class FileBackend implements BoltBackend, BatchView {
   #rework(name: string, rework: Rework, pages: TreePages): void {
     const root = this.#rootPage(name);
     assert(root !== null, "bolt: a tree without pages");
-    const page = reworkTree(pages, root, rework, name === KEY_BUCKET);
+    const page = allOrNothing(pages, (own) => reworkTree(own, root, rework, name === KEY_BUCKET));
     if (name === TOP_TREE) {
       this.#topPage = page;
     } else {
@@ -440,10 +435,13 @@ class FileBackend implements BoltBackend, BatchView {
   #write(name: string, changes: PlainOverlay | ChangeOverlay, isAppendOnly: boolean): void {
     if (changes.count === 0) return;
     const root = this.#trees.get(name) ?? NO_TREE;
+    const written = allOrNothing(this.#store, (pages) =>
+      isAppendOnly
+        ? { page: writeTree(pages, root, changes, true) }
+        : writeBucket(pages, root, changes),
+    );
     // Open roots keep the map that they were given, so it is copied.
-    this.#trees = new Map(this.#trees);
-    if (isAppendOnly) this.#trees.set(name, { page: writeTree(this.#store, root, changes, true) });
-    else this.#trees.set(name, writeBucket(this.#store, root, changes));
+    this.#trees = new Map(this.#trees).set(name, written);
   }
 
   /** The roots of all buckets' trees, also of buckets that did not exist before. */

@@ -169,11 +169,11 @@ export class Defragmentation {
     }
     const prescan = new PagePrescan(this.#prescanOptions(name, isOver));
     prescan.run(root, this.#from);
-    this.#misfitPages += prescan.misfitPages;
     if (prescan.opens.size > 0 || prescan.moves.size > 0) {
       trees.rework(name, prescan, this.#pagesOf(prescan));
       this.#moved += prescan.pages + prescan.opens.size;
     }
+    this.#misfitPages += prescan.misfitPages;
     if (prescan.resume === null) this.#nextTree();
     else this.#from = prescan.resume;
     if (this.#moved < COMMIT_PAGES_MAX) return "working";

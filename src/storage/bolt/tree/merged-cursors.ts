@@ -132,10 +132,11 @@ export class MergedChangeCursor implements ChangeCursor {
   #storedCursor(): RevisionCursor {
     const { generation, stored } = this.#view;
     if (this.#stored !== null && this.#generation === generation) return this.#stored;
+    const cursor = stored.changes();
+    cursor.seek(this.#from.main, this.#from.sub);
     this.#generation = generation;
-    this.#stored = stored.changes();
-    this.#stored.seek(this.#from.main, this.#from.sub);
-    return this.#stored;
+    this.#stored = cursor;
+    return cursor;
   }
 }
 

@@ -1,3 +1,4 @@
+import { DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import {
   branchChild,
@@ -20,6 +21,8 @@ import type { PageSource, ScanBuffer } from "../pages/page.ts";
 
 /** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
+/** A scan that has to wait for a leaf also fetches this many of the following ones. */
+const AHEAD_LEAVES = 32;
 /** The error for a tree deeper than DEPTH_MAX. */
 export const ENDLESS = "the tree is endless";
 
@@ -50,6 +53,8 @@ export class TreeCursor {
   readonly #levels: Level[] = [];
   readonly #buffer: ScanBuffer | null;
   #depth = 0;
+  /** True if the path ends at a branch, because the read of its child has given up. */
+  #isMidway = false;
 
   /** With `buffer`, `key` and `value` are valid only until the cursor moves. */
   constructor(source: PageSource, root: TreeRoot, buffer: ScanBuffer | null = null) {
@@ -73,7 +78,7 @@ export class TreeCursor {
 
   /** As `seek`. Does not start at the root if the key is on the page where the cursor is. */
   seekNear(key: ByteSpan): void {
-    const leaf = this.#depth > 0 ? this.#top() : null;
+    const leaf = this.#depth > 0 && !this.#isMidway ? this.#top() : null;
     const index = leaf === null ? 0 : lowerBound(leaf, key);
     // A key between two keys of a page can be on no other page.
     if (leaf !== null && index > 0 && index < leaf.count) leaf.index = index - 1;
@@ -89,6 +94,10 @@ export class TreeCursor {
   /** Moves to the next key, or the first in a new cursor, and sets the fields; false at the end. */
   next(): boolean {
     if (this.#depth === 0) this.rewind();
+    else if (this.#isMidway) {
+      this.#toFirstLeaf();
+      this.#top().index = -1;
+    }
     const leaf = this.#top();
     leaf.index += 1;
     if (leaf.index >= leaf.count && !this.#nextLeaf()) {
@@ -133,17 +142,34 @@ export class TreeCursor {
       if (level.index + 1 >= level.count) continue;
       level.index += 1;
       this.#depth = up + 1;
-      this.#pushChild(level, this.#buffer);
-      while (pageFlags(this.#top().bytes, 0) === PageFlag.branch) this.#pushChild(this.#top());
+      this.#toFirstLeaf();
       if (this.#top().count > 0) return true;
       up = this.#depth - 1;
     }
     return false;
   }
 
+  /** Goes down from the current child of the branch at the end of the path. */
+  #toFirstLeaf(): void {
+    try {
+      do this.#pushChild(this.#top(), this.#buffer);
+      while (pageFlags(this.#top().bytes, 0) === PageFlag.branch);
+    } catch (error) {
+      if (error instanceof DiskWait) this.#fetchSiblings(this.#top());
+      throw error;
+    }
+  }
+
+  #fetchSiblings({ bytes, start, index, count }: Level): void {
+    for (let at = index + 1; at < count && at <= index + AHEAD_LEAVES; at += 1) {
+      readingAhead(() => this.#source.admit(branchChild(bytes, elementAt(start, at))));
+    }
+  }
+
   #pushChild(level: Level, buffer: ScanBuffer | null = null): void {
     const id = branchChild(level.bytes, elementAt(level.start, level.index));
     if (this.#depth === DEPTH_MAX) throw this.#source.damaged(id, ENDLESS);
+    this.#isMidway = true;
     this.#push(buffer === null ? this.#source.page(id) : this.#source.pageForScan(id, buffer), 0);
   }
 
@@ -154,6 +180,7 @@ export class TreeCursor {
     level.count = pageCount(bytes, start);
     level.index = 0;
     this.#depth += 1;
+    this.#isMidway = false;
   }
 
   #top(): Level {

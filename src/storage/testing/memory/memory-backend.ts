@@ -1,3 +1,4 @@
+import { DiskReads } from "../../../platform/disk-reads.ts";
 import { assert } from "../../../base/assert.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { PLAIN_BUCKETS } from "../../backend/backend.ts";
@@ -20,6 +21,7 @@ export function openMemoryBackend(): Backend {
 }
 
 class MemoryBackend implements Backend {
+  readonly reads = new DiskReads();
   readonly #log = new ChangeLog();
   readonly #buckets = new Map<PlainBucket, PackedBucket>();
   #durableBatch = 0;
