@@ -101,3 +101,22 @@ test("a member with a hung disk keeps trying to hand over its leadership, once a
   clock.runFor(5000);
   assert.equal(handOvers.length, 2);
 });
+
+test("a hung read is logged and counted once, refuses nothing, and lets later reads start", () => {
+  const { clock, disk, metrics, lines, isReported } = monitored(1);
+  disk.cache.drop();
+  const endStall = disk.cache.stall();
+  for (const file of [1, 2]) disk.reads.attempt(() => disk.reads.admit(file, 0, 1));
+  clock.runFor(DISK_HUNG_MS - 1);
+  assert.equal(lines.length, 0);
+  clock.runFor(2001);
+  assert.match(lines.join(), /^a read of the disk is hung[^,]*$/u);
+  assert.match(metrics.expose(), /^skein_disk_hangs_total 1$/mu);
+  assert.match(metrics.expose(), /^skein_disk_oldest_read_age_seconds 7$/mu);
+  assert.ok(!isReported());
+  endStall();
+  clock.runFor(1.5);
+  assert.match(metrics.expose(), /^skein_disk_fetched_blocks_total 2$/mu);
+  clock.runFor(3000);
+  assert.deepEqual(lines.slice(1), ["reads of the disk make progress again"]);
+});

@@ -10,8 +10,9 @@ export const BATCH_BLOCKS = 32;
 export const BATCHES_MAX = 4;
 /** Another batch starts only when all running ones have this age, since each needs a thread. */
 export const BATCH_SLOW_MS = 100;
-/** The queued blocks of one owner, and of all owners: a few megabytes of records. */
+/** The queued blocks of one owner: more than the largest value has. */
 export const OWNER_BLOCKS_MAX = 1024;
+/** The queued blocks of all owners: a few megabytes of records. */
 export const QUEUED_BLOCKS_MAX = 16 * OWNER_BLOCKS_MAX;
 /** For how long a fetched block counts as cached where the device cannot confirm that it is. */
 export const ASSUMED_MS = 10_000;

@@ -94,7 +94,7 @@ export interface FileScan {
 export interface Disk {
   /** Lets `readSync` give up instead of waiting for the device. */
   readonly reads: DiskReads;
-  /** The bytes before the contents of each file, which `reads` counts in its offsets. Default: 0. */
+  /** The bytes before each file's contents, which `reads` counts in its offsets. Default: 0. */
   readonly headerBytes?: number;
   /**
    * A zeroed buffer that the disk thread can read without a copy. Until a list is done, the bytes

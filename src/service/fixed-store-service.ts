@@ -77,7 +77,7 @@ export function fixedStoreService(
       access,
       calls,
       memory: memory.account("watchers"),
-      buffers: new ReplyBuffers(scheduler, memory),
+      buffers: new ReplyBuffers(scheduler, memory, store.reads),
       maxRequestBytes: REQUEST_BYTES_MAX,
       progressIntervalMs: PROGRESS_INTERVAL_MS,
       newHub: (options) => new WatchHub(options),

@@ -163,7 +163,7 @@ export class SnapshotPost {
     return piece;
   }
 
-  /** Reads the next piece; -1 if it has to wait, or if an unreadable page has ended the transfer. */
+  /** Reads the next piece; -1 if it has to wait, or if an unreadable page ends the transfer. */
   #read(database: OutgoingSnapshot, piece: Uint8Array): number {
     try {
       const bytes = database.read(piece);

@@ -1,3 +1,5 @@
+import { LetterSource } from "../testing/stub-service.ts";
+import { DiskWait } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -240,4 +242,17 @@ test("a graceful shutdown waits for calls in flight, but not for idle connection
   clock.runFor(0);
   assert.match(busy.text, /^HTTP\/1.1 200 [^]*Connection: close/);
   assert.ok(isDrained);
+});
+
+test("a reply that waits for the disk is not polled, and continues afterwards", () => {
+  const { service, connect, clock, assertFreed } = setUp();
+  const client = connect(post("kv/range", '{"key":"YQ=="}'));
+  const source = Object.assign(new LetterSource(9), { wait: new DiskWait(), failAtBytes: 0 });
+  service.sink.replyFrom(service.callIds[0]!, 9, source);
+  clock.runFor(100);
+  assert.deepEqual([source.pulls, client.text], [1, ""]);
+  source.wait.end();
+  clock.runFor(0);
+  assert.match(client.text, /leader changed/u);
+  assertFreed();
 });

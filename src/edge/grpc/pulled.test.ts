@@ -1,3 +1,5 @@
+import type { CallTable } from "../../rpc/call-table.ts";
+import { DiskWait } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "../../rpc/rpc.ts";
@@ -90,3 +92,24 @@ test("a producer is told to wait and when to go on", () => {
   rig.settle();
   assert.equal(service.events.at(-1), "writable 0");
 });
+
+for (const status of ["0", "14"]) {
+  test(`a source that waits for the disk is not polled, and ends with status ${status}`, () => {
+    const [rig, source] = [new ServerRig(), new LetterSource(1000)];
+    const calls = rig.service.sink as CallTable;
+    source.wait = new DiskWait();
+    rig.service.onRequest = (_id, callId) => calls.replyFrom(callId, 1000, source);
+    const client = rig.client();
+    client.send(headers(1, range, false), data(1, grpcMessage("list"), true));
+    rig.settle();
+    client.send(windowUpdate(1, 1000));
+    rig.settle();
+    assert.deepEqual([source.pulls, source.releases], [1, 0]);
+    if (status === "0") source.wait.end();
+    // The store is closed, as for the install of a Raft snapshot.
+    else for (const message of calls.pulled.values()) message.fail(source.failure);
+    rig.settle();
+    assert.equal(client.streams.get(1)?.trailers["grpc-status"], status);
+    assert.equal(source.releases, 1);
+  });
+}

@@ -1,3 +1,4 @@
+import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
@@ -132,6 +133,8 @@ export class LetterSource implements ByteSource {
   releases = 0;
   /** `read` fails once this many bytes were read. */
   failAtBytes = Infinity;
+  /** `read` gives up until this is over. */
+  wait: DiskWait | null = null;
   failure = { code: 14 as const, message: "etcdserver: leader changed" };
   readonly #totalBytes: number;
 
@@ -141,6 +144,8 @@ export class LetterSource implements ByteSource {
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
     this.pulls++;
+    // oxlint-disable-next-line typescript/only-throw-error -- See DiskWait.
+    if (this.wait?.isOver === false) throw this.wait;
     if (this.pulledBytes >= this.failAtBytes) return -1;
     const count = Math.min(maxBytes, this.#totalBytes - this.pulledBytes);
     into.fill(0x61, at, at + count);

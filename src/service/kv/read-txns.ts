@@ -100,7 +100,7 @@ export class ReadTxns {
     });
   }
 
-  /** Returns false, without an answer, if a transaction that is not long would wait for the disk. */
+  /** Returns false, without an answer, if a short transaction would wait for the disk. */
   #run(
     callId: CallId,
     isLong: boolean,

@@ -1,3 +1,4 @@
+import { anonymousCaller } from "../../rpc/rpc.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
@@ -36,6 +37,7 @@ function newRig() {
       answers.push([callId, Buffer.from(bytes.subarray(start, end)).toString("hex")]);
     },
     finish: (callId, _code, message) => void answers.push([callId, message]),
+    caller: () => anonymousCaller(""),
     isUnderMemoryPressure: () => false,
   };
   const clock = new VirtualClock();

@@ -147,7 +147,11 @@ export class VirtualDisk implements Disk {
   scan(file: FileId): FileScan {
     return new VirtualScan({
       prng: this.#machine.prng,
-      read: (target, offset) => this.#read(file, target, offset),
+      read: (target, offset) => {
+        // A scan does its own waiting.
+        this.cache.add(file, offset, target.length);
+        return this.readSync(file, target, offset);
+      },
       later: (callback) => this.#later(() => this.#notify(callback)),
     });
   }
@@ -189,13 +193,8 @@ export class VirtualDisk implements Disk {
       if (!this.cache.isCached(file, offset, bytes)) this.cache.onBlocked(handle.path);
       this.cache.add(file, offset, bytes);
     }
-    return this.#read(file, target.subarray(start, end), offset);
-  }
-
-  #read(file: FileId, target: Uint8Array, offset: number): number {
-    const handle = this.#handle(file);
     this.#check("read", handle.path);
-    return handle.file.read(target, offset);
+    return handle.file.read(target.subarray(start, end), offset);
   }
 
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void {

@@ -135,8 +135,8 @@ export interface BackendRoot extends BackendReader {
 /**
  * An ordered key-value store with buckets, batch transactions, one writer and many readers. All
  * calls are synchronous; a cache miss blocks on a page read. Inside `reads.attempt` it throws a
- * DiskWait instead. The call has then had no effect, and may be repeated, also on a cursor. `commit`
- * must not be attempted.
+ * DiskWait instead. The call has then had no effect, and may be repeated, also on a cursor.
+ * `commit` must not be attempted.
  *
  * Writes go into the open batch and are visible to reads at once. `commit` makes the batch durable
  * atomically. A crash can lose the latest batches but never part of one, so the caller writes the

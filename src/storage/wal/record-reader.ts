@@ -50,7 +50,8 @@ export class RecordReader {
   readonly #disk: Disk;
   readonly #segments: readonly ReadableSegment[];
   #segment = 0;
-  #size: number;
+  /** -1 before the first `next`: asking an encrypted file for its size is a read. */
+  #size = -1;
   /** Start of the frame that `next` reads, bytes from the start of the segment. */
   #offset = 0;
   /** Start of the record that `next` read last. */
@@ -69,7 +70,6 @@ export class RecordReader {
   constructor(disk: Disk, segments: readonly ReadableSegment[]) {
     this.#disk = disk;
     this.#segments = segments;
-    this.#size = disk.sizeSync(segments[0].file);
   }
 
   /** Type of the record read last. */
@@ -129,6 +129,7 @@ export class RecordReader {
 
   /** Reads one record; false at the end of the log. @throws WalError for damage; DiskError. */
   next(): boolean {
+    if (this.#size < 0) this.refresh();
     for (;;) {
       if (this.#offset === this.#size) {
         if (!this.#nextSegment()) return false;

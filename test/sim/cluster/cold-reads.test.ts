@@ -84,7 +84,12 @@ function fill(world: ClusterWorld, machine: Machine): void {
   );
   for (let at = 0; at < 2 * KEYS; at += 1) {
     const [key, value] = [utf8(`k/${at % KEYS}`), utf8(valueOf(at % KEYS, Math.floor(at / KEYS)))];
-    const put = { ...pb.createPutRequest(), key, value, lease: at < KEYS && at % 3 === 0 ? LEASE : 0n };
+    const put = {
+      ...pb.createPutRequest(),
+      key,
+      value,
+      lease: at < KEYS && at % 3 === 0 ? LEASE : 0n,
+    };
     assert.ok(world.call(machine, "Put", pb.encodePutRequestToBytes(put)).ok);
   }
   world.put(machine, "warm", "value");
@@ -100,10 +105,10 @@ function makeCold(world: ClusterWorld, machine: Machine): string[] {
   const blocked: string[] = [];
   machine.disk.cache.drop();
   machine.disk.cache.onBlocked = (path) => {
-const { stack = "" } = new Error(path);
-// The first write to an encrypted file reads the block that it continues.
-if (!stack.includes("EncryptedFile.plan")) blocked.push(stack);
-};
+    const { stack = "" } = new Error(path);
+    // The first write to an encrypted file reads the block that it continues.
+    if (!stack.includes("EncryptedFile.plan")) blocked.push(stack);
+  };
   return blocked;
 }
 
@@ -156,7 +161,7 @@ function assertHasValues(message: Uint8Array, round: number): void {
 }
 
 for (const kind of ["plain", "encrypted", "shards"]) {
-  test(`${kind}: each kind of read waits alone for a stalled device, and then has the usual answer`, () => {
+  test(`${kind}: each kind of read waits alone for the device, and has the usual answer`, () => {
     const world = newWorld(kind, 1);
     const machine = world.machines[0]!;
     fill(world, machine);
@@ -220,7 +225,9 @@ for (const kind of ["plain", "encrypted", "shards"]) {
       world.start([behind]);
       world.clock.runFor(10_000);
       assert.deepEqual([blocked.flat(), world.fatal], [[], []]);
-      assert.ok(others.some(({ disk }) => disk.reads.fetchedBlocks > 100));
+      // The scan for a Raft snapshot of the whole database does its own waiting.
+      const fetched = Math.max(...others.map(({ disk }) => disk.reads.fetchedBlocks));
+      assert.ok(source === "log" || kind === "shards" ? fetched > 100 : world.replaced > 0);
       assertHasValues(answerOf(world, behind, ["", "Range", range(ALL)]), 1);
     });
   }

@@ -40,6 +40,9 @@ export interface Machine {
   state: "new" | "existing";
 }
 
+/** Longer than a tick, at which a commit looks for the pages that it has waited for. */
+const EVICTION_MS = 150;
+
 interface ClusterOptions {
   readonly logger?: Logger;
   readonly config?: Partial<MemberConfig>;
@@ -61,6 +64,8 @@ export class ClusterWorld {
   stopsAtSnapshot = false;
   /** Members use encryption at rest. Set it before the first start. */
   isEncrypted = false;
+  /** The machines keep files in their caches only briefly, so reads have to wait for the disk. */
+  hasColdReads = false;
   /** Number of members that installed a Raft snapshot. */
   replaced = 0;
   /** Options for members from their next start on. */
@@ -208,6 +213,7 @@ export class ClusterWorld {
 
   #optionsOf(machine: Machine): SimMemberOptions {
     this.#lives += 1;
+    if (this.hasColdReads) machine.disk.cache.evictsAfterMs = EVICTION_MS;
     const resolver = new VirtualResolver(this.clock);
     for (let at = 0; at < 10; at += 1) resolver.hosts.set(`m${at}`, `10.0.0.${at}`);
     return {

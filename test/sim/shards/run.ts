@@ -90,6 +90,7 @@ class ShardSimulation {
         watchProgressNotifyIntervalMs: 2000,
       },
     });
+    this.#world.hasColdReads = plan.seed % 3 === 0;
     if (prng.chance(0.2)) this.#world.network.latencyMs = FAR_MS;
     if (prng.chance(0.3)) this.#world.tuning = { ...this.#world.tuning, msPerRead: 0.02 };
     this.#faultTarget = new FaultTarget(this.#world, this.#tally);

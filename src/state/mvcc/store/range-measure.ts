@@ -83,8 +83,8 @@ export class IndexMeasure implements RangeMeasure {
     let budget = keysMax;
     try {
       while (place.leaf !== 0 && budget > 0 && !this.#knowsRest) {
-budget -= this.#measureLeaf(budget);
-}
+        budget -= this.#measureLeaf(budget);
+      }
     } catch (error) {
       // The read of a lease may have given up.
       this.#savePlace();

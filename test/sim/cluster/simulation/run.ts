@@ -295,7 +295,10 @@ function newWorld(prng: Prng): ClusterWorld {
     featureGates: { ...DEFAULT_FEATURE_GATES, CompactHashCheck: prng.chance(0.4) },
     watchProgressNotifyIntervalMs: 2000,
   };
-  return new ClusterWorld(prng.uint32(), 3, { config, diskMs: DISK_MS });
+  const seed = prng.uint32();
+  const world = new ClusterWorld(seed, 3, { config, diskMs: DISK_MS });
+  world.hasColdReads = seed % 3 === 0;
+  return world;
 }
 
 function show({ name, running }: Host): string {
