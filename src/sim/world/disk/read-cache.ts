@@ -15,7 +15,7 @@ export class VirtualReadCache implements ReadDevice {
   /** Called for each read that would have stopped the event loop. */
   onBlocked: (path: string) => void = () => {};
   /** Everything is evicted whenever nothing was fetched for this long, as under memory pressure. */
-  evictsAfterMs = Number(process.env["EVICT"] ?? Infinity);
+  evictsAfterMs = Infinity;
   #activeMs = 0;
   readonly #later: VirtualReadCacheOptions["later"];
   /** The blocks that were used since the last `drop`; null before the first. */
