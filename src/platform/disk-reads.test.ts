@@ -95,6 +95,19 @@ test("a fetched block is assumed to be cached for a while, unless the device can
   assert.deepEqual(device.finish(), [0, 10]);
 });
 
+test("under load, only some of the assumed blocks are fetched again in each second", () => {
+  const device = new Device();
+  const { REFETCHES_PER_SECOND: some, ASSUMED_UNDER_LOAD_MS } = limits;
+  const counts = [0, 1000, 2000, 2999, ASSUMED_UNDER_LOAD_MS].map((nowMs) => {
+    let count = 0;
+    device.nowMs = nowMs;
+    device.fetchAtOnce = () => ++count > 0;
+    assert.equal(device.read(0, 10 * (some + 7)), null);
+    return count;
+  });
+  assert.deepEqual(counts, [some + 7, some, some, 0, some + 7]);
+});
+
 test("owners take turns, and a read that finds the queue full tries again after a batch", () => {
   const device = new Device();
   device.read(0);

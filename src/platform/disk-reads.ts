@@ -15,7 +15,10 @@ export const OWNER_BLOCKS_MAX = 1024;
 /** The queued blocks of all owners: a few megabytes of records. */
 export const QUEUED_BLOCKS_MAX = 16 * OWNER_BLOCKS_MAX;
 /** For how long a fetched block counts as cached where the device cannot confirm that it is. */
-export const ASSUMED_MS = 10_000;
+export const ASSUMED_MS = 200;
+/** Each new fetch of such a block costs some 50 µs. Beyond this rate, the longer time applies. */
+export const REFETCHES_PER_SECOND = 500;
+export const ASSUMED_UNDER_LOAD_MS = 10_000;
 /** Bounds the memory for such blocks to about 2 MB. */
 export const ASSUMED_BLOCKS_MAX = 32 * 1024;
 
@@ -93,6 +96,7 @@ export class DiskReads {
   readonly #batches = new Set<{ readonly startMs: number }>();
   /** When the blocks that are assumed to be cached were fetched, by `#keyOf`. */
   readonly #assumed = new Map<number, number>();
+  #refetches = { second: 0, count: 0 };
   /** The waits of the generators of `step`. */
   readonly #paused = new WeakMap<object, DiskWait>();
   /** For reads that found the queue full. It ends with the next batch. */
@@ -187,7 +191,7 @@ export class DiskReads {
     const key = this.#keyOf(block);
     const pending = this.#fetches.get(key);
     if (pending !== undefined) return pending.wait;
-    if (device.monotonicMs() - (this.#assumed.get(key) ?? -Infinity) < ASSUMED_MS) return null;
+    if (this.#isAssumed(key)) return null;
     if (device.fetchAtOnce?.(block) === true) {
       this.#assume(block);
       return null;
@@ -215,6 +219,16 @@ export class DiskReads {
     this.#overflow?.end();
     this.#overflow = null;
     this.dispatch();
+  }
+
+  #isAssumed(key: number): boolean {
+    const nowMs = this.#device!.monotonicMs();
+    const ageMs = nowMs - (this.#assumed.get(key) ?? -Infinity);
+    if (ageMs < ASSUMED_MS) return true;
+    if (ageMs >= ASSUMED_UNDER_LOAD_MS) return false;
+    const second = Math.floor(nowMs / 1000);
+    if (this.#refetches.second !== second) this.#refetches = { second, count: 0 };
+    return ++this.#refetches.count > REFETCHES_PER_SECOND;
   }
 
   #assume(block: Block): void {

@@ -207,21 +207,21 @@ for (const kind of ["plain", "encrypted", "shards"]) {
     assertHasValues(answerOf(world, machine, ["", "Range", range(ALL)]), 1);
   });
 
-test(`${kind}: a follower catches up from a cold Raft snapshot and a cold log`, () => {
-const world = newWorld(kind, 3, { snapshotCatchupEntries: 2, snapshotCount: 10 });
-const behind = world.machines.find((each) => each !== world.leader)!;
-const others = world.machines.filter((each) => each !== behind);
-world.kill(behind, "kill");
-world.clock.runFor(4000);
-fill(world, world.leader!);
-const blocked = others.map((machine) => makeCold(world, machine));
-Object.assign(behind.diskMs, { min: 10, max: 10 });
-world.start([behind]);
-// These entries leave the leader's memory while the snapshot is installed.
-for (let at = 0; at < 150; at += 1) world.put(others[0]!, "warm", "x".repeat(3000));
-world.clock.runFor(8000);
-assert.deepEqual([blocked.flat(), world.fatal], [[], []]);
-assert.ok(others.some(({ disk }) => disk.reads.fetchedBlocks > 50));
-assertHasValues(answerOf(world, behind, ["", "Range", range(ALL)]), 1);
-});
+  test(`${kind}: a follower catches up from a cold Raft snapshot and a cold log`, () => {
+    const world = newWorld(kind, 3, { snapshotCatchupEntries: 2, snapshotCount: 10 });
+    const behind = world.machines.find((each) => each !== world.leader)!;
+    const others = world.machines.filter((each) => each !== behind);
+    world.kill(behind, "kill");
+    world.clock.runFor(4000);
+    fill(world, world.leader!);
+    const blocked = others.map((machine) => makeCold(world, machine));
+    Object.assign(behind.diskMs, { min: 10, max: 10 });
+    world.start([behind]);
+    // These entries leave the leader's memory while the snapshot is installed.
+    for (let at = 0; at < 150; at += 1) world.put(others[0]!, "warm", "x".repeat(3000));
+    world.clock.runFor(8000);
+    assert.deepEqual([blocked.flat(), world.fatal], [[], []]);
+    assert.ok(others.some(({ disk }) => disk.reads.fetchedBlocks > 50));
+    assertHasValues(answerOf(world, behind, ["", "Range", range(ALL)]), 1);
+  });
 }

@@ -71,6 +71,7 @@ test("where the cache cannot be queried, a thread reads each block first", async
     () => null,
   );
   t.after(() => device.close());
+  device.monotonicMs = () => 0;
   const reads = new DiskReads(device);
   const read = (at: number) => reads.attempt(() => reads.admit(1, at, 9));
   await endOf(read(0));
