@@ -278,10 +278,10 @@ export class ReplicaStorage {
     return this.store.pendingChanges > 0 ? null : this.backend.openRoot();
   }
 
-  /** Commits, and opens a database snapshot; null while an entry is half applied. */
+  /** Commits, and opens a database snapshot. Null amid an entry, or while pages are fetched. */
   openSnapshot(): OpenSnapshot | null {
     if (this.store.pendingChanges > 0) return null;
-    this.committer.commit();
+    if (!this.committer.tryCommit()) return null;
     return timedSnapshot(this.backend.openSnapshot(), this.#times.database());
   }
 

@@ -1,3 +1,4 @@
+import { POLL_MS } from "../../platform/sched/retry.ts";
 import { type DiskReads, DiskWait } from "../../platform/disk-reads.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
@@ -191,7 +192,10 @@ class SnapshotStream implements Task {
     this.hasBegun ||= this.#options.slots.take(this);
     if (!this.hasBegun) return true;
     try {
-      if (this.#snapshot === null && !this.#open()) return false;
+      if (this.#snapshot === null && !this.#open()) {
+this.#options.clock.startTimer(POLL_MS.disk, () => this.resume());
+return true;
+}
       return this.#leftBytes > 0 ? this.#sendPiece() : this.#sendDigest();
     } catch (error) {
       // Damage of the database is reported to the client; any other error is a bug.

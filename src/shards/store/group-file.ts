@@ -74,7 +74,7 @@ export class GroupFile {
     if (this.state.keys.isWriting || committer.isSealed) return;
     committer.advance(committer.consistentIndex + 1, 0);
     const isAwaited = (this.#flushes.at(-1)?.change ?? 0) > committer.durable.index;
-    if (isAwaited && committer.isFree) committer.commit();
+    if (isAwaited && committer.isFree) committer.tryCommit();
     this.sizeBytes = this.backend.sizeBytes;
   }
 

@@ -153,11 +153,11 @@ class TreeWriter {
     }
   }
 
-  /** Levels of branches above the leaves. */
+  /** Levels of branches above the leaves. It follows the last path, which appends keep cached. */
   #height(root: number): number {
     let height = 0;
     for (let page = this.#pages.page(root); pageFlags(page, 0) === PageFlag.branch; height++) {
-      page = this.#pages.page(branchChild(page, elementAt(0, 0)));
+      page = this.#pages.page(branchChild(page, elementAt(0, pageCount(page, 0) - 1)));
     }
     return height;
   }
