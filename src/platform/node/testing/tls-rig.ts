@@ -45,6 +45,7 @@ export class TlsRig {
     attach(socket, { onData: (chunk) => void socket.write(chunk.slice()) });
   /** Emits "warning", and "connection" for each TCP connection. */
   readonly events = new EventEmitter();
+  #scope!: Scope;
   #network!: Network;
   #endpoint!: TlsEndpoint;
 
@@ -64,6 +65,7 @@ export class TlsRig {
         rig.events.emit("warning");
       },
     };
+    rig.#scope = t;
     rig.#network = t.io?.network("peer") ?? new NodeNetwork();
     const { clock, metrics } = rig;
     const tls = new NodeTls({ clock, metrics, logger, newHandshaker: t.io?.newHandshaker });
@@ -98,7 +100,10 @@ export class TlsRig {
   /** Connects with this endpoint's certificates. */
   dial(port: number, serverName = "127.0.0.1"): Promise<ByteSocket | Error> {
     return new Promise((resolve) => {
-      const secure = (raw: ByteSocket): void => this.#endpoint.connect(raw, serverName, resolve);
+      const secure = (raw: ByteSocket): void => {
+        this.#scope.after(() => raw.destroy());
+        this.#endpoint.connect(raw, serverName, resolve);
+      };
       this.#network.connect({ kind: "tcp", host: "127.0.0.1", port }, secure, resolve);
     });
   }

@@ -14,7 +14,7 @@ import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
 import { TestAuthority } from "../testing/authority.ts";
-import { testOfBothNetworks } from "../testing/implementations.ts";
+import { networkOf, testOfBothNetworks } from "../testing/implementations.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
 
 const both = testOfBothNetworks();
@@ -418,6 +418,37 @@ both("output that no longer counts as queued survives destroy", async (t) => {
   while (socket.queuedBytes() > 0) await new Promise(setImmediate);
   socket.destroy();
   assert.equal((await received).join(""), "abc");
+});
+
+both("connections that are reset before they have a handler or a handshake all end", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  const network = networkOf(t);
+  const resetter = net.createServer((socket) => socket.resetAndDestroy());
+  await once(resetter.listen(0, "127.0.0.1"), "listening");
+  t.after(() => resetter.close());
+  const { port } = resetter.address() as net.AddressInfo;
+  const dialAndWait = (onClose: (error: unknown) => void): void => {
+    const attachLate = async (socket: ByteSocket): Promise<void> => {
+      await t.io?.flush();
+      attach(socket, { onClose });
+    };
+    network.connect(
+      { kind: "tcp", host: "127.0.0.1", port },
+      (socket) => void attachLate(socket),
+      onClose,
+    );
+  };
+  const round = async (): Promise<void> => {
+    const socket = net.connect(rig.port, "127.0.0.1", () => socket.resetAndDestroy());
+    assert.ok((await rig.dial(port)) instanceof Error);
+    await new Promise(dialAndWait);
+  };
+  await Promise.all(Array.from({ length: 20 }, round));
+  const client = connect(rig, good);
+  assert.ok(await echoes(client));
+  client.destroy();
+  while (t.io?.links.some(({ sockets }) => sockets.size > 0)) await t.io.flush();
+  assert.doesNotMatch(rig.warnings.join(), /timed out/);
 });
 
 both("a forged record closes the connection", async (t) => {
