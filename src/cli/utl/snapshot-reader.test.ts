@@ -24,7 +24,7 @@ function machine(changes = rig.someChanges(60)) {
     env: {},
     out: assert.fail,
     err: (line) => void warnings.push(line),
-    sleep: async (delayMs) => void clock.runFor(delayMs),
+    sleep: async (delayMs) => clock.runFor(delayMs),
   };
   const open = (bytes?: Uint8Array): Promise<SnapshotFile> => {
     if (bytes !== undefined) rig.writeFile(disk, "/snap", bytes);

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { kubernetesYaml } from "./kubernetes-yaml.ts";
-import { kubernetesObject } from "./kubernetes.ts";
-import { field, pod, stored } from "./testing/objects.ts";
+import { kubernetesYaml, shownYaml } from "./kubernetes-yaml.ts";
+import { holdsSecret, kubernetesObject } from "./kubernetes.ts";
+import { field, json as resource, pod, secret, stored } from "./testing/objects.ts";
 
 function yamlOf(value: string): string | null {
   const object = kubernetesObject(value);
@@ -29,4 +29,32 @@ test("damaged protobuf throws nothing", () => {
   const check = (at: number, bytes: string): void =>
     void yamlOf(whole.slice(0, at) + bytes + whole.slice(at + bytes.length));
   fc.assert(fc.property(fc.nat(whole.length), damage, check), { numRuns: 1000 });
+});
+
+test("a Secret is hidden wherever it is, and a reference to one is not", () => {
+  const manifest = { kind: "Secret", data: { a: "hunter" } };
+  const hidden = [
+    secret("hunter"),
+    stored("Secret", field(9, "hunter")),
+    resource("u", {}, { items: [null, manifest] }),
+    resource("u", {}, { spec: { kind: "Secret", stringData: "hunter" } }),
+    resource("u", { annotations: { applied: JSON.stringify(manifest) } }),
+    "kind: 'Secret'\ndata:\n  a: hunter",
+  ];
+  const shown = [
+    resource("u", {}, { ref: { kind: "Secret", name: "hunter" } }),
+    resource("u", {}, { kind: "SecretStore", data: "hunter" }),
+    "hunter",
+  ];
+  for (const value of [...hidden, ...shown]) {
+    const isShown = (isAsked: boolean) =>
+      /hunter|aHVudGVy/.test(shownYaml(value, isAsked) ?? value);
+    const isPublic = shown.includes(value);
+    assert.deepEqual(
+      [holdsSecret(value), isShown(false), isShown(true)],
+      [!isPublic, isPublic, true],
+      value,
+    );
+  }
+  assert.match(shownYaml(secret("a"), false)!, /password: \(hidden\)\nkind: Secret\n.*name: db/s);
 });

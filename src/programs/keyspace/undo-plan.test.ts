@@ -150,3 +150,11 @@ test("a backup is of another history if the keys cannot have followed from it", 
     );
   }
 });
+
+test("an undo that only creates ignores existing keys, and the writes to them", async () => {
+  const store = new MemoryStore({ a: "1", b: "1" }, { a: null, b: "2", c: "2" });
+  const plan = await store.plan({ onlyCreates: true });
+  store.write({ b: "3" });
+  await store.syncWatch();
+  assert.deepEqual([plan.writes, plan.counts.create, plan.concurrent.keys.size], [1, 1, 0]);
+});
