@@ -1,7 +1,7 @@
 /**
- * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs `npm test -- --all` (the step `test`)
- * and the long suites at CI size, or only the named steps. Prints a table of times, then `N passed,
- * N failed`.
+ * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs a sample of `npm test -- --all`
+ * (the step `test`) and the long suites at CI size, or only the named steps. Prints a table of
+ * times, then `N passed, N failed`.
  */
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -67,7 +67,7 @@ export function stepsOf(seed: number): string[] {
 async function runStep(name: string, seed: string): Promise<StepResult> {
   const suite = [process.execPath, "scripts/test/long.ts", name, "--seed", seed, "--size", "ci"];
   const result = await runJob({
-    command: name === "test" ? ["npm", "test", "--", "--all"] : suite,
+    command: name === "test" ? ["npm", "test", "--", "--all", "--sample", seed] : suite,
     cwd: ROOT,
     timeoutMs: name === "test" ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
   });

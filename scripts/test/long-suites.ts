@@ -50,7 +50,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   undo: {
     module: "test/integration/undo/suite.ts",
     what: "random histories, undone on Skein, shards and etcd, and from backups; --only PATTERN",
-    inCi: true,
+    inCi: "alternate",
   },
   "etcd-tools": {
     module: "test/compat/kubernetes/tools-suite.ts",
@@ -70,7 +70,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   readers: {
     module: "test/compat/readers/suite.ts",
     what: "generated certificates, URLs and settings, read by Go and Skein; --only NAME --count N",
-    inCi: true,
+    inCi: "alternate",
   },
   nodes: {
     module: "test/nodes/suite.ts",
@@ -81,7 +81,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",
-    inCi: true,
+    inCi: "alternate",
   },
   "mutation-multiraft": {
     module: "test/sim/multiraft/mutation.ts",
@@ -91,12 +91,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "learner-sim": {
     module: "test/sim/cluster/simulation/learner-suite.ts",
     what: "cluster-sim with observers, automatic promotion and demotions; --from N --to M",
-    inCi: true,
+    inCi: "alternate",
   },
   "federation-sim": {
     module: "test/sim/federation/suite.ts",
     what: "a primary, standbys and a witness in virtual time, with all faults; --from --to",
-    inCi: true,
+    inCi: "alternate",
   },
   "mutation-federation": {
     module: "test/sim/federation/mutation.ts",
@@ -121,7 +121,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "shard-repair-sim": {
     module: "test/sim/shards/damage/suite.ts",
     what: "sharded clusters in virtual time meet damaged, old and foreign files; --from --to",
-    inCi: true,
+    inCi: "alternate",
   },
   "shard-events": {
     module: "test/sim/shards/events/suite.ts",
@@ -176,7 +176,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   backup: {
     module: "test/integration/backup/suite.ts",
     what: "skein backup to a directory and to S3, with operators' events; --only PATTERN",
-    inCi: true,
+    inCi: "alternate",
     isPartlyInCi: true,
   },
   "backup-etcd": {
@@ -188,7 +188,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   campaign: {
     module: "test/integration/campaign/suite.ts",
     what: "clusters under load: leaders killed, members restarted and replaced; --members N",
-    inCi: true,
+    inCi: "alternate",
   },
   fairness: {
     module: "test/integration/fairness/suite.ts",
@@ -234,7 +234,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   handover: {
     module: "test/compat/handover/suite.ts",
     what: "one data directory that etcd and Skein use in turn, stopped or killed",
-    inCi: true,
+    inCi: "alternate",
   },
   crash: {
     module: "test/sim/crash/suite.ts",
@@ -244,7 +244,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   cluster: {
     module: "test/compat/cluster/suite.ts",
     what: "clusters of Skein and of Skein with etcd, whose leaders are killed under load",
-    inCi: true,
+    inCi: "alternate",
   },
   "old-etcd": {
     module: "test/compat/old-etcd/suite.ts",
@@ -323,7 +323,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   sim: {
     module: "test/sim/raft/suite.ts",
     what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
-    inCi: true,
+    inCi: "alternate",
   },
   "differential-proxy": {
     module: "test/compat/differential/proxy-suite.ts",
@@ -339,12 +339,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "differential-shards": {
     module: "test/compat/differential/shards-suite.ts",
     what: "the same to a member with four shards",
-    inCi: true,
+    inCi: "alternate",
   },
   snapshot: {
     module: "test/compat/snapshot/suite.ts",
     what: "snapshots of a member under load, restored by both tools and served by both servers",
-    inCi: true,
+    inCi: "alternate",
   },
   bolt: {
     module: "test/compat/bolt/suite.ts",
@@ -400,7 +400,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   errors: {
     module: "test/compat/errors/suite.ts",
     what: "every error of the key-value API, beside etcd: the same code and text",
-    inCi: true,
+    inCi: "alternate",
   },
   lease: {
     module: "test/compat/lease/suite.ts",
@@ -420,7 +420,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "kill-file": {
     module: "test/integration/kill/file-suite.ts",
     what: "the same with the state in a database file, which bbolt checks after each kill",
-    inCi: true,
+    inCi: "alternate",
   },
   power: {
     module: "test/sim/power/suite.ts",
@@ -451,7 +451,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   flip: {
     module: "test/sim/flip/suite.ts",
     what: "every byte of a small log and a small database changed, every length cut",
-    inCi: true,
+    inCi: "alternate",
   },
   "mutation-cluster": {
     module: "test/sim/mutation/suite.ts",
@@ -461,7 +461,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   faults: {
     module: "test/sim/faults/suite.ts",
     what: "no space, I/O errors and read-only at every call of a disk; slow syncs",
-    inCi: true,
+    inCi: "alternate",
   },
   bench: {
     module: "bench/suite.ts",

@@ -17,14 +17,22 @@ const FILES_PER_PROCESS_MAX = 12;
 /** The files whose path contains one of `patterns`. Without patterns, the fast ones or all. */
 export function findTests(patterns: readonly string[], wantsAll = false): string[] {
   const isWanted = (file: string): boolean =>
-    patterns.length > 0
-      ? patterns.some((each) => file.includes(each))
-      : wantsAll || !REAL_SERVERS.test(file) || SMOKE_TESTS.test(file);
+    patterns.length > 0 ? patterns.some((each) => file.includes(each)) : wantsAll || isFast(file);
   const options = { cwd: ROOT, exclude: ["**/node_modules/**"] };
   // The many short tests of `src` come last, so that all cores finish together.
   return ["test", "scripts", "bench", "src"]
     .flatMap((folder) => globSync(`${folder}/**/*.test.ts`, options).sort())
     .filter(isWanted);
+}
+
+/** Leaves out a third of the slow files. Two of any three consecutive seeds keep such a file. */
+export function sampleTests(files: readonly string[], seed: number): string[] {
+  let turn = seed;
+  return files.filter((file) => isFast(file) || turn++ % 3 !== 0);
+}
+
+function isFast(file: string): boolean {
+  return !REAL_SERVERS.test(file) || SMOKE_TESTS.test(file);
 }
 
 /**

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withTempDir } from "../../test/integration/program.ts";
 import { countResults, type JobResult } from "./job.ts";
-import { findTests, groupByProcess } from "./test-files.ts";
+import { findTests, groupByProcess, sampleTests } from "./test-files.ts";
 import { runTestFiles } from "./test.ts";
 
 const HANG_GUARD_MS = 60_000;
@@ -88,4 +88,12 @@ test("the colour setting of a terminal does not reach a test's children", async 
       assert.equal(String(execFileSync(process.execPath, ["-p", "true"])).trim(), "true");
     });`);
   assert.deepEqual(counts(result), [1, 0]);
+});
+
+test("of three consecutive samples, all have each fast test file, and two each slow one", () => {
+  const [all, fast] = [findTests([], true), findTests([])];
+  const runs = [7, 8, 9].flatMap((seed) => sampleTests(all, seed));
+  for (const file of all) {
+    assert.equal(runs.filter((each) => each === file).length, fast.includes(file) ? 3 : 2, file);
+  }
 });

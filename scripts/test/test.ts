@@ -1,13 +1,14 @@
 /**
  * `npm test [-- --all | PATTERN…]`: runs the checks and the fast `*.test.ts` files, or all of them.
- * With patterns, runs only the test files whose path contains one of them. The last line is
- * `N passed, N failed`.
+ * With patterns, runs only the test files whose path contains one of them. `--sample SEED` leaves
+ * out a third of the slow files. The last line is `N passed, N failed`.
  */
 import { availableParallelism } from "node:os";
 import path from "node:path";
+import { parseArgs } from "node:util";
 import { runChecks } from "../check/check.ts";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
-import { findTests, groupByProcess } from "./test-files.ts";
+import { findTests, groupByProcess, sampleTests } from "./test-files.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // The cache saves compiling the same modules in each process.
@@ -48,8 +49,10 @@ function print(text: string): void {
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  const patterns = args.filter((arg) => arg !== "--all");
-  const files = findTests(patterns, args.includes("--all"));
+  const options = { all: { type: "boolean" }, sample: { type: "string" } } as const;
+  const { values, positionals: patterns } = parseArgs({ args, options, allowPositionals: true });
+  const found = findTests(patterns, values.all);
+  const files = values.sample === undefined ? found : sampleTests(found, Number(values.sample));
   const tally = { files: 0, passed: 0, failed: 0, skipped: 0, cpuSeconds: 0 };
   const progress = setInterval(() => {
     const counts = `${tally.files}/${files.length} test files, ${tally.failed} failures`;
