@@ -34,6 +34,17 @@ export function registerProcessMetrics(metrics: Metrics, clock: NodeClock): void
   registerAddressSpace(gauge);
   registerTraffic(metrics);
   registerLoopDelay(gauge, clock);
+  metrics.sampled(
+    {
+      name: "skein_main_thread_cpu_seconds_total",
+      help: "CPU time of the thread that handles all requests. A rate near 1 is the limit.",
+      type: "counter",
+    },
+    () => {
+      const { user, system } = process.threadCpuUsage();
+      return (user + system) / 1e6;
+    },
+  );
 }
 
 function registerAddressSpace(
