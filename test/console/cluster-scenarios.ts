@@ -19,6 +19,7 @@ import {
   see,
   submit,
   VIEWS,
+  WELL,
   type World,
 } from "./world.ts";
 
@@ -56,7 +57,7 @@ async function seeRole(page: Page, member: Process, role: string): Promise<void>
 
 async function overview(world: World, isFull: boolean): Promise<void> {
   const page = await world.open("overview");
-  await see(page, "Healthy");
+  await see(page, WELL);
   const writes = page.locator(".u-series").filter({ hasText: "Writes" }).first();
   await eventually(async () => {
     await world.put("load", "v");
@@ -168,7 +169,7 @@ async function leaderLoss(world: World): Promise<void> {
   // The restart makes the token invalid, so this also shows that the console renews it.
   for (const member of [leader, other, world.home]) world.cluster.launch(member);
   await page.getByText("Disconnected").waitFor({ state: "detached" });
-  await see(page, "Healthy");
+  await see(page, WELL);
 }
 
 async function freshStart(world: World): Promise<void> {
@@ -245,7 +246,7 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   const title = await page.locator("td.shard-cells i").first().getAttribute("title");
   assert.match(title!, /^Group 0, shards 0–\d+: \d+ key/u);
   await page.setViewportSize({ width: 1280, height: 1200 });
-  await see(page, "Healthy");
+  await see(page, WELL);
   if (isFull) await page.locator("td i.follower").first().waitFor();
   await world.look(page, "shards");
   await new Mutex(cluster.client, "sharded", { ttl: 600 }).lock();

@@ -23,6 +23,7 @@ import {
   see,
   VIEWS,
   WAIT_MS,
+  WELL,
   type World,
 } from "./world.ts";
 
@@ -36,8 +37,7 @@ export type Deployment = (
 /** Every view loads without an error. */
 async function everyView(world: World, isFull: boolean): Promise<Page> {
   const page = await world.open("overview");
-  // The disk of a busy test machine can be slow.
-  await see(page, /^(Healthy|Slow)$/);
+  await see(page, WELL);
   await see(page, /^Measured at/);
   await see(page, "WAL sync");
   for (const view of VIEWS) {
@@ -45,8 +45,9 @@ async function everyView(world: World, isFull: boolean): Promise<Page> {
     if (view === "watch") await page.getByText("Live", { exact: true }).waitFor();
     await eventually(async () => assert.equal(await page.locator(".loading").count(), 0, view));
     if (isFull) await world.look(page, `view-${view}`);
-    const errors = await page.locator(".unavailable strong, .notice.bad").allTextContents();
-    assert.deepEqual(errors, [], view);
+    // A probe that has timed out on a busy machine shows as a finding until the next one.
+    const errors = page.locator(".unavailable strong, .notice.bad");
+    await eventually(async () => assert.deepEqual(await errors.allTextContents(), [], view));
   }
   return page;
 }

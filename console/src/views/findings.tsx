@@ -5,7 +5,13 @@ import {
   displayed,
 } from "../../../src/programs/doctor/commands.ts";
 import type { Diagnosis } from "../../../src/programs/doctor/diagnosis.ts";
-import { filled, FINDINGS, UNCHECKED, type Values } from "../../../src/programs/doctor/texts.ts";
+import {
+  filled,
+  type Finding,
+  FINDINGS,
+  UNCHECKED,
+  type Values,
+} from "../../../src/programs/doctor/texts.ts";
 import { login } from "../api/gateway.ts";
 import { size, t, type Text, translated } from "../lib/i18n.ts";
 import { Notice } from "../ui/parts.tsx";
@@ -17,28 +23,46 @@ function say(text: Text, values: Values): string {
   return filled(translated(text), values, size);
 }
 
-export function Findings(props: { diagnosis: Diagnosis; connection: ConnectionFlags }) {
+export interface FindingsProps {
+  readonly diagnosis: Diagnosis;
+  readonly connection: ConnectionFlags;
+}
+
+function commandText(props: FindingsProps, { steps }: Finding): string {
   const { flags, inEnvironment } = props.connection;
   const connection = {
     flags: { ...flags, ...(login.value && { user: login.value.user }) },
     inEnvironment,
   };
-  const findings = props.diagnosis.findings.filter(({ id }) => !SHOWN_ELSEWHERE.includes(id));
-  const commands = findings.map(({ steps }) =>
-    commandLines(steps, connection).flatMap(displayed).join("\n"),
+  return commandLines(steps, connection).flatMap(displayed).join("\n");
+}
+
+function Commands({ text }: { text: string }) {
+  return (
+    <pre class="mono commands" tabIndex={0}>
+      {text}
+    </pre>
   );
+}
+
+/** The commands of the finding `no-space`, for the notice of that alarm. */
+export function NoSpaceCommands(props: FindingsProps) {
+  const finding = props.diagnosis.findings.find(({ id }) => id === "no-space");
+  return finding ? <Commands text={commandText(props, finding)} /> : null;
+}
+
+export function Findings(props: FindingsProps) {
+  const findings = props.diagnosis.findings.filter(({ id }) => !SHOWN_ELSEWHERE.includes(id));
+  const commands = findings.map((finding) => commandText(props, finding));
   return findings.map(({ id, severity, values }, at) => {
+    if (id === "no-space") return null;
     const isRepeated = commands.slice(0, at).some((earlier) => earlier.includes(commands[at]!));
     return (
       <Notice tone={severity === "critical" ? "bad" : "warn"} title={say(FINDINGS[id][0], values)}>
         <p>
           {say(FINDINGS[id][1], values)} {isRepeated && t("Use the commands above.")}
         </p>
-        {!isRepeated && (
-          <pre class="mono commands" tabIndex={0}>
-            {commands[at]}
-          </pre>
-        )}
+        {!isRepeated && <Commands text={commands[at]!} />}
       </Notice>
     );
   });

@@ -23,7 +23,7 @@ import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx";
 import { Charts } from "./activity.tsx";
-import { Findings, NotChecked } from "./findings.tsx";
+import { Findings, type FindingsProps, NoSpaceCommands, NotChecked } from "./findings.tsx";
 import { isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 import { SpacePicture, useSpace } from "./space.tsx";
@@ -34,11 +34,17 @@ const EXAMINE_MS = 5000;
 const BACKUP_REFRESH_MS = 10_000;
 
 const REMEDIES: Readonly<Record<string, Text>> = {
-  NOSPACE: "The database is full. Delete keys, compact, defragment each member, then disarm.",
+  NOSPACE: "Discard the history, shrink the files, and then disarm the alarm.",
   CORRUPT: "Its data differs from the others'. Remove it, add it again without data, then disarm.",
 };
 
-function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; member: string }) {
+function Alarm(props: {
+  memberID: string;
+  alarm: string;
+  member: string;
+  doctor: FindingsProps | undefined;
+}) {
+  const { memberID, alarm, member, doctor } = props;
   // CORRUPT without a member has another remedy, which a refusal or a finding gives.
   const isOfCluster = ["0", status.value?.header.cluster_id].includes(memberID);
   if (alarm === "CORRUPT" && isOfCluster) return null;
@@ -56,6 +62,7 @@ function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; m
       title={t("Alarm {alarm} on {member}: writes are refused", { alarm, member })}
     >
       <p>{alarm in REMEDIES && t(REMEDIES[alarm])}</p>
+      {alarm === "NOSPACE" && doctor && <NoSpaceCommands {...doctor} />}
       <div class="tools">
         <a class="button" href={link("operations")}>
           {t("Operations")}
@@ -207,7 +214,7 @@ export function Overview() {
     <Page title={t("Overview")} hint={hint + tolerance} tools={health}>
       {shards && <ShardNotice status={shards} />}
       {alarmsOf(own).map((alarm) => (
-        <Alarm {...alarm} member={nameOf(alarm.memberID)} />
+        <Alarm {...alarm} member={nameOf(alarm.memberID)} doctor={doctor} />
       ))}
       <Refusals members={members} />
       {backup && Date.now() > backup.lateAfterMs && (

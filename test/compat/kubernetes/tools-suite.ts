@@ -38,7 +38,7 @@ async function whatFillsItAndWhoWrites(plane: ControlPlane): Promise<void> {
   );
   await expect(
     plane,
-    "doctor --limit 8",
+    "doctor",
     /LARGEST RESOURCES.*\n.*widgets/,
     /LARGEST NAMESPACES.*\ndefault /,
     new RegExp(`LARGEST KEYS.*\\n.*widgets/default/report +${REWRITES} `),

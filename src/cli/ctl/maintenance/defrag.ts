@@ -1,8 +1,9 @@
 import { goDuration, toByteString } from "../../../base/go/go-text.ts";
 import type { Client, EtcdError, Member } from "../../../client/index.ts";
 import type { Command, Invocation, Io } from "../io.ts";
+import { refuseProxy } from "../../../programs/doctor/node/examiner.ts";
 import { CLUSTER_FLAG } from "../command/endpoint.ts";
-import { errorText, type Session, withSession } from "../command/session.ts";
+import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { ProgressBar } from "../../common/progress.ts";
@@ -56,8 +57,9 @@ function targetOf(
       const { leader, raftIndex: committed, raftAppliedIndex: applied } = status;
       return { isLeader: leader === member.id, committed, applied };
     },
-    servesReads: () =>
-      client!.kv.range("health", read).then(
+    servesReads: async () =>
+      client !== undefined &&
+      client.kv.range("health", read).then(
         () => true,
         (error: EtcdError) => error.code === "PermissionDenied",
       ),
@@ -73,6 +75,7 @@ async function defragCluster({ io, flags }: Invocation, session: Session): Promi
       const text = "failed to fetch endpoints from etcd cluster member list";
       throw new ToolError(Exit.error, `${text}: ${errorText(error)}`);
     });
+  await withErrorTexts(async () => refuseProxy(members));
   const started = members.filter(({ clientURLs }) => clientURLs.length > 0);
   // A given endpoint may work where the advertised URLs do not.
   const given = await clientsById(session, session.endpoints);

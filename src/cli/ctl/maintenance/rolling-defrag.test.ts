@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defragmentInTurn, type DefragTarget } from "./rolling-defrag.ts";
 
-/** What happens to member b. Times are in seconds from its turn, which is the first one. */
+/** What happens to member b. Times are in seconds from the start. */
 interface Trouble {
   readonly silentFor?: number;
   readonly behindFor?: number;
   readonly noReadsFor?: number;
   readonly isDown?: boolean;
+  readonly isCutOff?: boolean;
   readonly fails?: boolean;
   readonly lacksQuorum?: boolean;
   readonly nextLeader?: string;
@@ -27,7 +28,10 @@ async function run(trouble: Trouble): Promise<string> {
         const isLeader = name === ((hasBegun && trouble.nextLeader) || "a");
         return { isLeader, committed: index, applied: index };
       },
-      servesReads: async () => !trouble.lacksQuorum && !lasts(trouble.noReadsFor),
+      servesReads: async () =>
+        !trouble.lacksQuorum &&
+        !(name === "b" && (trouble.isDown || trouble.isCutOff)) &&
+        !lasts(trouble.noReadsFor),
       async defragment() {
         hasBegun = true;
         log.push(`${name}@${nowMs / 1000}`);
@@ -50,11 +54,12 @@ const CASES: readonly (readonly [string, Trouble, string])[] = [
   ["a member must serve reads", { noReadsFor: 9 }, "b@0 Waiting c@9 a@9 true"],
   ["a member is awaited after a time-out", { fails: true, silentFor: 1 }, "b@0 c@1 a@1 false"],
   ["a member that stays away stops the rest", { silentFor: 601 }, "b@0 Waiting b false"],
-  ["a dead member is left out", { isDown: true }, "Failed c@0 a@0 false"],
+  ["a dead member is left out", { isDown: true }, "Warning: Failed c@10 a@10 false"],
+  ["a member that is cut off is named first", { isCutOff: true }, "Warning: b@10 c@10 a@10 false"],
   [
     "without a quorum, an answer is enough",
-    { lacksQuorum: true, silentFor: 1 },
-    "b@0 c@1 a@1 true",
+    { lacksQuorum: true, silentFor: 11 },
+    "Warning: b@10 c@11 a@11 false",
   ],
 ];
 for (const [rule, trouble, expected] of CASES) {

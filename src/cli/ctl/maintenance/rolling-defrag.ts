@@ -5,6 +5,8 @@ import type { Io } from "../io.ts";
 
 /** A member that is not back after this long needs a person. */
 export const RECOVERY_MS_MAX = 600_000;
+/** The time to read a warning. */
+const WARNING_MS = 10_000;
 const POLL_MS = 200;
 /** A longer wait is announced. */
 const QUIET_MS = 3000;
@@ -29,9 +31,9 @@ export interface DefragTarget {
 
 type Output = Pick<Io, "err" | "nowMs" | "sleep">;
 
-/** Defragments each member once, the leader last. True if all have succeeded. */
+/** Defragments each member once, the leader last. True if all serve and have succeeded. */
 export async function defragmentInTurn(all: readonly DefragTarget[], io: Output): Promise<boolean> {
-  let isComplete = true;
+  let isComplete = await allServe(all, io);
   for (let left = [...all]; left.length > 0;) {
     // Leadership can move at any time, so the members are asked before each turn.
     const positions = await Promise.all(left.map((each) => each.position()));
@@ -54,6 +56,19 @@ export async function defragmentInTurn(all: readonly DefragTarget[], io: Output)
     }
   }
   return isComplete;
+}
+
+/** Warns and gives time to stop. A refusal would leave a full cluster without its remedy. */
+async function allServe(all: readonly DefragTarget[], io: Output): Promise<boolean> {
+  const serving = await Promise.all(all.map((each) => each.servesReads()));
+  const names = all.filter((_, at) => !serving[at]).map(({ name }) => name);
+  if (names.length === 0) return true;
+  io.err(
+    `Warning: no reads are served by ${names.join(", ")}. The cluster may stall while another ` +
+      `member is defragmented. Going on in ${WARNING_MS / 1000} s; press Ctrl-C to stop.\n`,
+  );
+  await io.sleep(WARNING_MS);
+  return false;
 }
 
 /**

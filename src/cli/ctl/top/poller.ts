@@ -121,8 +121,8 @@ export class Poller {
       client.maintenance.status({ timeoutMs: TIMEOUT_MS }).catch(reason),
       insight.activity(client, { timeoutMs: TIMEOUT_MS }).catch(reason),
     ]);
-    // A URL such as `localhost` can lead to another member.
-    if (typeof status !== "string" && status.header.memberId !== id) {
+    // A URL such as `localhost` can lead to another member. A proxy lists itself with id 0.
+    if (id !== 0n && typeof status !== "string" && status.header.memberId !== id) {
       return { name, endpoint, status: "another member answers", activity: "" };
     }
     return { name, endpoint, status, activity };

@@ -35,6 +35,9 @@ export function screenLines(view: ClusterView, columns: number, rows: number): L
   );
   const alerts = [
     ...(leader === undefined ? ["NO LEADER answers: writes need a majority of the members"] : []),
+    ...view.members
+      .filter(({ status }) => leader && typeof status !== "string" && status.leader === 0n)
+      .map(({ name }) => `${name} has no leader: check its connections to the other members`),
     ...new Set(statuses.flatMap(({ errors }) => errors.flatMap((each) => alarmText(each, view)))),
     ...view.members.flatMap(({ name, status }) =>
       typeof status === "string" ? [] : refusalsOf(status).map((text) => `${name}: ${text}`),

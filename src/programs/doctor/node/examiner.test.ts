@@ -40,7 +40,7 @@ function clientOf(server: Server | undefined): Client {
     maintenance: {
       status: answer({ leader: 1n, raftIndex: index, raftAppliedIndex: index }, server?.status),
     },
-    cluster: { memberList: answer({ members: MEMBERS }, server?.list) },
+    cluster: { memberList: answer({ members: id === 0 ? [{ id: 0n }] : MEMBERS }, server?.list) },
     kv: { range: answer({}, server?.read) },
     shards: { status: answer({ shards }) },
     federation: {
@@ -92,6 +92,9 @@ test("a missing list and a foreign endpoint are facts, but a refused login is no
   );
   await assert.rejects(examine([2, 1], { 1: { id: 1, status: NO_USER, list: NO_USER } }), NO_USER);
 });
+
+test("a proxy is not taken for a dead cluster", () =>
+  assert.rejects(examine([1], { 1: { id: 0 } }), /gRPC proxy/));
 
 test("metrics from another port go to the member that they name", async () => {
   await using server = createServer((_, response) =>

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Metrics, parseMetrics } from "../../../base/metrics/scrape.ts";
-import { Client, type ClientOptions, EtcdError } from "../../../client/index.ts";
+import { Client, type ClientOptions, EtcdError, GrpcCode } from "../../../client/index.ts";
 import type { Member, StatusResult } from "../../../client/index.ts";
 import { type Endpoint, parseEndpoint } from "../../../client/transport/endpoint.ts";
 import { sendHttp } from "../../common/http-client.ts";
@@ -77,6 +77,13 @@ export function dialable(urls: readonly string[], given: readonly Endpoint[]): E
   });
 }
 
+/** A gRPC proxy lists itself, without an id, in the place of the members. @throws EtcdError */
+export function refuseProxy(members: readonly Pick<Member, "id">[]): void {
+  if (members.some(({ id }) => id !== 0n)) return;
+  const text = "the endpoint is a gRPC proxy, which hides the members. Put a member in --endpoints";
+  throw new EtcdError(GrpcCode.failedPrecondition, text);
+}
+
 /** Finds all members from the given endpoints, and keeps one connection to each. */
 export class Examiner implements Disposable {
   readonly #options: ExaminerOptions;
@@ -110,12 +117,13 @@ export class Examiner implements Disposable {
     for (const client of this.#clients.values()) client.close();
   }
 
-  /** Takes at least a second. Rejects with EtcdError only if the cluster refuses the login. */
+  /** Takes at least a second. Rejects with EtcdError only for a refused login or a proxy. */
   async examine(): Promise<Facts> {
     const given = await Promise.all(this.#given.map(({ text }) => this.#look(text)));
     const list = await this.#memberList(given);
     const hasList = !(list instanceof EtcdError);
     if (!hasList && LOGIN_ERRORS.includes(list.code)) throw list;
+    if (hasList) refuseProxy(list.members);
     const clusterId = hasList ? list.header.clusterId : statusOf(given[0]!)?.header.clusterId;
     const own = given.filter(
       (look) => (statusOf(look)?.header.clusterId ?? clusterId) === clusterId,

@@ -116,6 +116,9 @@ test("a failed watch or a compaction makes an estimate, and other errors fail", 
     [unwatched.keys, unwatched.isExact, unwatched.readRevisions],
     [store.truth(), false, 0],
   );
+  const partial: Source["watch"] = async (_keys, _from, _signal, onChanges) =>
+    onChanges([], store.revision - 1);
+  assert.equal((await survey({ source: { ...store.source, watch: partial } }, 0)).readRevisions, 0);
   const watch: Source["watch"] = (...request) => store.compact().source.watch(...request);
   assert.equal((await survey({ source: { ...store.source, watch } }, 0)).isExact, false);
   const range: Source["range"] = (keys, at, limit) =>

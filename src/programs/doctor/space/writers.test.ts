@@ -51,6 +51,14 @@ test("a busy key has a row for each manager, and other keys share that of their 
   assert.equal(Writers.busiest(parts, 2).length, 2);
 });
 
+test("a writer ranks by its share of the writes or of the bytes, whichever is larger", () => {
+  const writers = new Writers();
+  for (let at = 0; at < 98; at++) writers.add(change(at < 60 ? "/q/often" : `/q/${at}`));
+  for (let at = 0; at < 2; at++) writers.add(change("/q/large", 1000));
+  const names = Writers.busiest([writers], 9).map(({ name }) => name);
+  assert.deepEqual(names, ["/q/large", "/q/often", "/q/"]);
+});
+
 test("live writes cover two watches from the present, which end early under a flood", async () => {
   const watches: Parameters<Source["watch"]>[] = [];
   const [live, failure] = [new LiveWrites(), Promise.withResolvers<void>()];

@@ -8,7 +8,7 @@ import { type Change, directoriesOf } from "./source.ts";
 export const WRITERS_REVISIONS = 1000;
 /** The levels of a prefix that stands for its keys, such as `/registry/events/shop/`. */
 const PREFIX_LEVELS = 3;
-/** A key with a smaller share of the writes is counted with its prefix. */
+/** A key with a smaller share of both writes and bytes is counted with its prefix. */
 const OWN_ROW_SHARE = 0.05;
 /** Bounds the memory. Further keys are counted with their prefix, and further prefixes together. */
 const KEYS_MAX = 10_000;
@@ -52,12 +52,15 @@ export class Writers {
     const all = parts.flatMap((part) => [...part.#rows.values()]);
     const writes = parts.reduce((total, part) => total + part.#writes, 0);
     const rows = [...Map.groupBy(all, idOf).values()].map((same) => same.reduce(sum));
+    const bytes = rows.reduce((total, row) => total + row.bytes, 0);
+    // A few large writes load a cluster as much as many small ones.
+    const share = (row: Writer): number => Math.max(row.writes / writes, row.bytes / bytes);
     const groups = Map.groupBy(rows, (row) =>
-      idOf(row.writes > 1 && row.writes >= OWN_ROW_SHARE * writes ? row : asPrefix(row)),
+      idOf(row.writes > 1 && share(row) >= OWN_ROW_SHARE ? row : asPrefix(row)),
     );
     return [...groups.values()]
       .map((group) => (group.length === 1 ? group[0]! : asPrefix(group.reduce(sum))))
-      .sort((a, b) => b.writes - a.writes || b.bytes - a.bytes)
+      .sort((a, b) => share(b) - share(a) || b.bytes - a.bytes)
       .slice(0, count);
   }
 }
