@@ -5,7 +5,7 @@ import { EtcdError } from "../../../src/client/index.ts";
 import type { Machine } from "../../../src/sim/cluster/machine.ts";
 import type { SimZkClient } from "./client.ts";
 import type { AppendList } from "./workloads.ts";
-import type { ZkWorld } from "./world.ts";
+import { PREFIX, type ZkWorld } from "./world.ts";
 
 /** The timeouts of the clients' sessions. */
 export const TIMEOUTS_MS = [3000, 4000, 6000, 12_000];
@@ -16,7 +16,7 @@ export interface Scene {
   readonly list: AppendList;
   readonly clients: readonly SimZkClient[];
   readonly client: SimZkClient;
-  readonly instance: Machine<unknown>;
+  readonly instance: ZkWorld["instances"][number];
   readonly member: Machine<unknown>;
   readonly durationMs: number;
 }
@@ -36,7 +36,9 @@ export const OVERLAPPING: Faults = {
     // A client that only pings does not notice that its instance is cut off.
     scene.client.isIdle = true;
     await scene.world.sleep(100);
-    await cut({ ...scene, durationMs: 13_000 }, scene.instance, scene.world.members);
+    const stranded = cut({ ...scene, durationMs: 8000 }, scene.instance, scene.world.members);
+    // The lease must end early, or the instance gives up its dead connections first.
+    await Promise.all([stranded, revokeLease(scene).catch(ignoreOutage)]);
     scene.client.isIdle = false;
   },
   "client moved": async (scene) => {
@@ -68,11 +70,11 @@ export const OVERLAPPING: Faults = {
   },
   compaction: async ({ world, durationMs }) => {
     await world.sleep(durationMs);
-    try {
-      await world.admin.kv.compact((await world.admin.kv.range("any")).header.revision);
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-    }
+    const { kv } = world.admin;
+    await kv
+      .range("any")
+      .then(({ header }) => kv.compact(header.revision))
+      .catch(ignoreOutage);
   },
 };
 
@@ -81,6 +83,15 @@ export const RESTORES: Faults = {
   "restore with a bump": (scene) => restore(scene, 1_000_000),
   "restore without a bump": (scene) => restore(scene, null),
 };
+
+function ignoreOutage(error: unknown): void {
+  if (!(error instanceof EtcdError)) throw error;
+}
+
+async function revokeLease({ world: { admin }, instance }: Scene): Promise<void> {
+  const { kvs } = await admin.kv.range(`${PREFIX}instances/${instance.running?.instance?.id}`);
+  if (kvs.length > 0) await admin.lease.revoke(kvs[0].lease);
+}
 
 async function kill({ world, durationMs }: Scene, machine: Machine<unknown>): Promise<void> {
   if (machine.running === null) return;
