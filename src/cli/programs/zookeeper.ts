@@ -33,7 +33,10 @@ export const COMMAND: ProgramCommand = {
     METRICS_FLAG,
     ...PROCESS_FLAGS,
   ],
-  children: [lazy("import", async () => (await import("./zookeeper-import.ts")).IMPORT_COMMAND)],
+  children: [
+    lazy("import", async () => (await import("./zookeeper-import.ts")).IMPORT_COMMAND),
+    lazy("repair", async () => (await import("./zookeeper-repair.ts")).REPAIR_COMMAND),
+  ],
   argCount: 0,
   run: ({ flags }) => runUntilSignal(flags, (context) => serveZooKeeper(context, flags)),
 };

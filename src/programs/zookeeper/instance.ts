@@ -9,6 +9,7 @@ import { randomBytes, type ZkPlatform, type ZkSettings } from "./server/settings
 import { ZkService } from "./server/service.ts";
 import type { Command } from "./state/machine.ts";
 import { ZkAppender } from "./store/appender.ts";
+import { ZkAudit } from "./store/audit.ts";
 import { advanceCheckpoint, CheckpointConflict } from "./store/checkpoint.ts";
 import { type Confirmation, ZkFollower } from "./store/follower.ts";
 import { BATCH_ENTRIES_MAX } from "./store/formats.ts";
@@ -34,6 +35,8 @@ const TAKEOVER_MS = 20_000;
 const PROBE_MS = 2000;
 /** A tree with less space left than this refuses ordinary nodes, so it is reported as full. */
 const FULL_MARGIN_BYTES = 1024;
+/** The pause between the pages of the audit. A pass over 100,000 nodes takes seven minutes. */
+const AUDIT_MS = 1000;
 const ID_BYTES = 8;
 
 export interface InstanceOptions {
@@ -54,6 +57,8 @@ export class ZkInstance {
   readonly #link: StoreLink;
   readonly #appender: ZkAppender;
   readonly #follower: ZkFollower;
+  readonly #audit: ZkAudit;
+  #auditMs = -Infinity;
   #confirmation: Confirmation | null = null;
   #confirmedMs: number;
   #readFailure: Error | null = null;
@@ -72,6 +77,7 @@ export class ZkInstance {
     this.#confirmedMs = this.#checkpointMs = link.clock.monotonicMs();
     this.#appender = new ZkAppender(link, this.log, this.id, lease);
     this.#follower = new ZkFollower(link, loaded);
+    this.#audit = new ZkAudit(link, this.log);
     this.service = new ZkService(this.log.machine, this.id, (proposal, host) =>
       this.#appender.propose(proposal, host),
     );
@@ -120,7 +126,7 @@ export class ZkInstance {
     this.#repeat(tickMs, () => this.#confirm());
     await link.until(() => this.#confirmation !== null);
     this.#repeat(tickMs, () => this.service.sessions.sweep(link.clock.monotonicMs()));
-    this.#repeat(RETRY_MS.unavailable, () => this.#checkpoint());
+    this.#repeat(RETRY_MS.unavailable, () => this.#checkpoint().then(() => this.#auditPage()));
     this.#repeat(reapIntervalMs, () => this.#reap());
     this.#repeat(PROBE_MS, () => this.#appender.probe());
   }
@@ -212,6 +218,26 @@ export class ZkInstance {
     }
     const endMs = this.#link.clock.monotonicMs();
     await this.#link.until(() => this.#confirmedMs >= endMs);
+  }
+
+  /** Runs between checkpoints, when the keys must not change. */
+  async #auditPage(): Promise<void> {
+    const { clock, logger } = this.#options.platform;
+    const { checkpoint } = this.#confirmation!.stored;
+    if (!this.isJanitor || checkpoint.delta || clock.monotonicMs() < this.#auditMs) return;
+    this.#auditMs = clock.monotonicMs() + AUDIT_MS;
+    const keys = await this.#audit.step(checkpoint).catch((error: unknown) => {
+      if (!(error instanceof EtcdError)) throw error;
+      return [];
+    });
+    if (keys.length === 0) return;
+    logger.log("warn", "another program has changed keys of the tree; they are being reset", {
+      count: keys.length,
+      first: keys[0],
+      remedy: "Change nodes with a ZooKeeper client, and let only this program write the prefix.",
+    });
+    // An entry that changes nothing makes a checkpoint due.
+    this.#appender.propose({ entry: { type: "settings" }, done: () => {} });
   }
 
   async #reap(): Promise<void> {

@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { SimZkClient } from "../../../test/sim/zookeeper/client.ts";
 import { PREFIX, ZkWorld } from "../../../test/sim/zookeeper/world.ts";
 import { Code, Op } from "./protocol/codes.ts";
+import { StoreLink } from "./store/link.ts";
+import { repair } from "./store/repair.ts";
 import { create, type Field, OPEN } from "./testing/peer.ts";
 
 /** Starts an instance, and connects a client to it. */
@@ -110,4 +112,23 @@ test("a prefix with the keys of another program fails the start", async () => {
     world.run(async () => void (await serve(world))),
     /another --prefix/,
   );
+});
+
+test("a deleted key comes back by itself, and a deleted prefix by a repair", () => {
+  const world = new ZkWorld(1, 1);
+  const link = new StoreLink(world.admin.namespace(PREFIX), world.clock);
+  return world.run(async () => {
+    const { server, client, code, has } = await serve(world);
+    const { session } = client;
+    await world.sleep(3000);
+    await link.store.kv.delete("tree/zookeeper/quota");
+    await world.until(async () => (await keysOf(world, "tree/")) === 4, 4000);
+    await code(create("/only-in-the-log"));
+    const { header } = await link.store.kv.delete("", { prefix: true });
+    await world.until(() => /repair --to-revision/.test(`${server.problem()}`));
+    await repair(link, { revision: header.revision - 1, onDamage: undefined });
+    await world.until(() => has("/only-in-the-log"));
+    await world.until(async () => (await keysOf(world, "tree/")) === 5);
+    assert.notEqual(client.session, session);
+  });
 });

@@ -110,7 +110,10 @@ class ZkRun {
     const kind = prng.pick(Object.keys(faults));
     if (this.#plan.without.includes(kind)) return;
     await world.sleep(prng.below(500));
-    const client = prng.pick(this.#locks).holders[0] ?? prng.pick(clients);
+    // The holder with the shortest timeout is the first that can lose its lock.
+    const holders = this.#locks.flatMap((lock) => lock.holders);
+    const shortest = clients.find((each) => holders.includes(each));
+    const client = shortest && prng.chance(0.6) ? shortest : prng.pick([...holders, ...clients]);
     const scene: Scene = {
       world,
       list,

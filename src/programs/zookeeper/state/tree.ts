@@ -72,6 +72,10 @@ export class ZkTree {
     return this.#nodes.get(path);
   }
 
+  nodes(): Iterable<TreeNode> {
+    return this.#nodes.values();
+  }
+
   /** The ephemeral nodes of a session, in no particular order. */
   ownedBy(session: number): TreeNode[] {
     return [...(this.#byOwner.get(session) ?? [])];

@@ -37,7 +37,8 @@ export async function advanceCheckpoint(
   const guard = committed.modRevision;
   // Reading the chunks back bounds the memory, and a successor has to do so anyway.
   for (let chunk = 0; chunk < delta!.chunks; chunk++) {
-    const { kvs } = await link.store.kv.range(Key.delta + numberInKey(chunk), link.limits());
+    const chunkKey = Key.delta + (delta!.name ?? "") + numberInKey(chunk);
+    const { kvs } = await link.store.kv.range(chunkKey, link.limits());
     if (kvs.length === 0) throw new CheckpointConflict();
     const writes = decodeDelta(kvs[0].value).map(([key, value]) =>
       value === null ? ops.delete(key) : ops.put(key, value),

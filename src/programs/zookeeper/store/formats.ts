@@ -5,6 +5,7 @@ import { decodeWrite } from "../protocol/requests.ts";
 import { type AclTable, ZkCaller } from "../state/acl.ts";
 import { type Command, type RequestEntry, RULES_VERSION } from "../state/machine.ts";
 import type { Summary, ZkMachine } from "../state/machine.ts";
+import { isValidPath } from "../state/paths.ts";
 import type { Author } from "../state/transaction.ts";
 import { type NodeRecord, nodeRecord } from "../state/tree.ts";
 
@@ -37,9 +38,26 @@ const COMMAND_TYPES: ReadonlySet<string> = new Set([
 /** Numbers in keys have this many digits, so that the keys sort by them. */
 const NUMBER_DIGITS = 12;
 
+/** A remedy. `skeinctl undo` is none, because it gives the batches of the log new revisions. */
+export const GO_BACK = "`skein zookeeper repair --to-revision N` with a revision before the change";
+
 /** The stored data cannot be served. The message says what the operator can do. */
 export class ZkDataError extends Error {
   override readonly name = "ZkDataError";
+}
+
+/** Another program has changed the keys. */
+export class ZkDamageError extends ZkDataError {
+  /** The message without the remedy. */
+  readonly finding: string;
+
+  constructor(finding: string) {
+    super(
+      `${finding}. Only skein zookeeper may write its keys. Run ${GO_BACK}, or ` +
+        "`skein zookeeper repair --accept-damage` to keep what is left",
+    );
+    this.finding = finding;
+  }
 }
 
 /** The place of a batch in the log. The key `head` describes the last batch in the same way. */
@@ -59,6 +77,8 @@ export interface Checkpoint extends Summary, Position {
   readonly digest: number;
   /** Present from the commit of a checkpoint until it has been copied to the keys. */
   readonly delta?: {
+    /** What precedes the number in the keys of the chunks. Only a repair sets it. */
+    readonly name?: string;
     readonly chunks: number;
     /** For each instance, the number of its last batch that the checkpoint covers. */
     readonly covered: Readonly<Record<string, number>>;
@@ -93,6 +113,28 @@ export function decodeCheckpoint(value: Uint8Array): Checkpoint {
     if (!numbers.every(Number.isSafeInteger)) throw new Error("a number is missing");
     return checkpoint;
   });
+}
+
+/** The path of a node, or the id of a session. */
+export type RecordId = string | number;
+
+/** The key of a node or a session. */
+export function recordKey(id: RecordId): string {
+  return typeof id === "string" ? Key.tree + id : Key.sessions + id.toString(16);
+}
+
+/** Reverses `recordKey`. Null for all other keys. */
+export function recordIdOf(key: string): RecordId | null {
+  const path = key.slice(Key.tree.length);
+  const id = isValidPath(path) ? path : parseInt(key.slice(Key.sessions.length), 16) || 0;
+  return recordKey(id) === key ? id : null;
+}
+
+/** The value that the key of a node or a session should have; null if it should not exist. */
+export function storedValue({ tree, sessions }: ZkMachine, id: RecordId): string | null {
+  if (typeof id === "number") return sessions.has(id) ? JSON.stringify(sessions.get(id)) : null;
+  const node = tree.get(id);
+  return node === undefined ? null : encodeNode(node.record);
 }
 
 /** A number as a part of a key. */
@@ -215,16 +257,10 @@ export function decoding<T>(key: string, decode: () => T): T {
     return decode();
   } catch (error) {
     if (error instanceof ZkDataError) throw error;
-    throw damaged(`the key ${JSON.stringify(key)} is not understood (${(error as Error).message})`);
+    throw new ZkDamageError(
+      `the key ${JSON.stringify(key)} is not understood (${(error as Error).message})`,
+    );
   }
-}
-
-/** The error for keys that this program cannot have left as they are. */
-export function damaged(finding: string): ZkDataError {
-  return new ZkDataError(
-    `${finding}. Only skein zookeeper may write below --prefix; ` +
-      "revert other writes with `skeinctl undo`, or restore a backup",
-  );
 }
 
 function decodeCommand(input: JuteReader): Command {

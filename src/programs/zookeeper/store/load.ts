@@ -4,19 +4,20 @@
 import { compare, type KeyValue, ops } from "../../../client/index.ts";
 import { toText } from "../../../client/key-value.ts";
 import { type SessionRecord, ZkMachine } from "../state/machine.ts";
-import { builtInRecords, type NodeRecord } from "../state/tree.ts";
-import { type Checkpoint, damaged, decodeCheckpoint, decodeDelta, decodeNode } from "./formats.ts";
-import { decoding, encodeNode, firstCheckpoint, Key, type Position } from "./formats.ts";
-import { ZkDataError } from "./formats.ts";
+import { parentPath } from "../state/paths.ts";
+import { builtInRecords, type NodeRecord, nodeRecord } from "../state/tree.ts";
+import { type Checkpoint, decodeCheckpoint, decodeDelta, decodeNode } from "./formats.ts";
+import { decoding, encodeNode, firstCheckpoint, GO_BACK, Key, type Position } from "./formats.ts";
+import { BATCH_ENTRIES_MAX, recordIdOf, ZkDamageError, ZkDataError } from "./formats.ts";
 import type { StoreLink } from "./link.ts";
 import { type StoredBatch, ZkLog } from "./log.ts";
 
 const NO_CHECKPOINT =
   "the prefix has keys, but no checkpoint. If an import was interrupted, run it again; if the " +
-  "keys belong to another program, choose another --prefix";
+  `keys belong to another program, choose another --prefix; if it was deleted, run ${GO_BACK}`;
 const EMPTIED =
-  "the prefix had data, and is empty now. Bring the keys back with `skeinctl undo` or from a " +
-  "backup, or restart skein zookeeper to begin with an empty tree";
+  `the prefix had data, and is empty now. Run ${GO_BACK}, restore a backup, ` +
+  "or restart skein zookeeper to begin with an empty tree";
 
 /** The state at `revision`. */
 export interface Loaded {
@@ -31,25 +32,38 @@ export interface Loaded {
 export async function load(link: StoreLink, mayCreate: boolean): Promise<Loaded> {
   const { kv } = link.store;
   for (;;) {
-    const first = await kv.range(Key.checkpoint, link.limits());
-    const [stored] = first.kvs;
-    const { revision } = first.header;
-    const image = stored && new PrefixImage(decodeCheckpoint(stored.value));
-    for await (const each of kv.scan("", { prefix: true, revision, ...link.limits() })) {
-      if (!image) throw new ZkDataError(NO_CHECKPOINT);
-      image.add(each);
-    }
-    if (!image) {
+    const { revision } = (await kv.range(Key.head, link.limits())).header;
+    const image = await readImage(link, revision);
+    if (image === null) {
       if (!mayCreate) throw new ZkDataError(EMPTIED);
       await createTree(link);
       continue;
     }
-    const result = image.finish();
-    if (result instanceof ZkLog) return { log: result, revision };
-    const isUnchanged = compare.modRevision(Key.checkpoint, "=", stored.modRevision);
-    const success = [ops.put(Key.checkpoint, JSON.stringify(result))];
+    const { log, corrected } = image.finish();
+    if (corrected === undefined) return { log, revision };
+    const isUnchanged = compare.modRevision(Key.checkpoint, "<", revision + 1);
+    const success = [ops.put(Key.checkpoint, JSON.stringify(corrected))];
     await kv.runTxn({ compare: [isUnchanged], success }, link.limits());
   }
+}
+
+/**
+ * Reads the keys at a revision; null if there are none. With `onDamage`, damage is reported to it
+ * instead of being thrown. @throws ZkDataError, EtcdError
+ */
+export async function readImage(
+  link: StoreLink,
+  revision: number,
+  onDamage?: (finding: string) => void,
+): Promise<PrefixImage | null> {
+  const { kv } = link.store;
+  const [stored] = (await kv.range(Key.checkpoint, { revision, ...link.limits() })).kvs;
+  const image = stored ? new PrefixImage(decodeCheckpoint(stored.value), onDamage) : null;
+  for await (const each of kv.scan("", { prefix: true, revision, ...link.limits() })) {
+    if (image === null) throw new ZkDataError(NO_CHECKPOINT);
+    image.add(each);
+  }
+  return image;
 }
 
 /** The position that the key `head` names. The key is absent before the first batch. */
@@ -85,51 +99,85 @@ class PrefixImage {
   readonly #replaced = new Set<string>();
   readonly #records: NodeRecord[] = [];
   readonly #batches: StoredBatch[] = [];
+  readonly #onDamage: ((finding: string) => void) | undefined;
   #head = positionOf(undefined);
 
-  constructor(checkpoint: Checkpoint) {
+  constructor(checkpoint: Checkpoint, onDamage: ((finding: string) => void) | undefined) {
     this.#checkpoint = checkpoint;
     this.#machine = new ZkMachine(checkpoint);
+    this.#onDamage = onDamage;
   }
 
+  /** All zxids of the checkpoint are below this one. */
+  get zxidBound(): number {
+    return this.#checkpoint.base + (this.#checkpoint.revision + 1) * BATCH_ENTRIES_MAX;
+  }
+
+  /** Ignores a key that this program never writes, as those of a prefix inside this one. */
   add(kv: KeyValue): void {
     const key = kv.keyText();
-    if (key === Key.checkpoint || key.startsWith(Key.instances)) return;
-    decoding(key, () => {
-      if (key === Key.head) this.#head = positionOf(kv);
-      else if (key.startsWith(Key.log)) this.#batches.push(storedBatch(kv));
-      else if (key.startsWith(Key.delta)) this.#addDelta(kv.value);
-      else if (!this.#replaced.has(key)) this.#addRecord(key, kv.value);
-    });
+    if (key === Key.head) this.#head = positionOf(kv);
+    else if (key.startsWith(Key.log)) this.#batches.push(storedBatch(kv));
+    else if (key.startsWith(Key.delta)) this.#decode(key, () => this.#addDelta(key, kv.value));
+    else if (!this.#replaced.has(key)) this.#decode(key, () => this.#addRecord(key, kv.value));
   }
 
   /**
    * Returns the state. A complete checkpoint that was copied, as by `skeinctl undo`, has other
-   * revisions than it names. Then the result is the corrected checkpoint, which must be stored.
+   * revisions than it names. Then `corrected` must be stored before the state is served.
    */
-  finish(): ZkLog | Checkpoint {
+  finish(): { log: ZkLog; corrected?: Checkpoint } {
     const [checkpoint, machine, head] = [this.#checkpoint, this.#machine, this.#head];
-    for (const record of this.#records.sort((a, b) => a.path.length - b.path.length)) {
-      decoding(Key.tree + record.path, () => machine.tree.add(record));
-    }
+    this.#buildTree();
     if (machine.digest !== checkpoint.digest) {
-      throw damaged("the nodes and sessions do not have the digest of their checkpoint");
+      this.#report(
+        "the nodes and sessions do not have the digest of their checkpoint",
+        "they are kept",
+      );
     }
     const log = new ZkLog(machine, checkpoint);
-    for (const batch of this.#batches.sort((a, b) => a.revision - b.revision)) {
-      if (batch.revision <= checkpoint.revision) continue;
-      decoding(Key.log + batch.name, () => [...log.apply(batch)]);
+    const later = this.#batches.filter(({ revision }) => revision > checkpoint.revision);
+    later.sort((a, b) => a.revision - b.revision);
+    const last = later.at(-1) ?? { name: checkpoint.head, revision: checkpoint.revision };
+    const isLast = last.name === head.head && last.revision === head.revision;
+    if (isLast && checkpoint.batches + later.length === head.batches) {
+      for (const batch of later) this.#decode(Key.log + batch.name, () => [...log.apply(batch)]);
+      return { log };
     }
-    if (log.includes(head) && log.position.batches === head.batches) return log;
     if (this.#batches.length > 0 || head.head !== checkpoint.head) {
-      throw damaged("the log does not have the batches that the key `head` counts");
+      const loss = "the writes since the last checkpoint are dropped";
+      this.#report("the log does not have the batches that the key `head` counts", loss);
     }
     const fall = log.zxidAt(checkpoint.revision) - log.zxidAt(head.revision);
-    return { ...checkpoint, ...head, base: checkpoint.base + Math.max(fall, 0) };
+    return {
+      log,
+      corrected: { ...checkpoint, ...head, base: checkpoint.base + Math.max(fall, 0) },
+    };
   }
 
-  #addDelta(chunk: Uint8Array): void {
-    if (this.#checkpoint.delta === undefined) return;
+  #buildTree(): void {
+    const { tree, sessions } = this.#machine;
+    const builtIn = builtInRecords(tree.acls);
+    const fill = (record: NodeRecord): void => {
+      this.#report(`the node ${record.path} is missing`, "it is created without data");
+      tree.add(builtIn.find(({ path }) => path === record.path) ?? record);
+    };
+    for (const record of this.#records.sort((a, b) => a.path.length - b.path.length)) {
+      const { path, acl, owner } = record;
+      const missing: string[] = [];
+      for (let at = path; at !== "/" && !tree.get((at = parentPath(at)!));) missing.push(at);
+      for (const each of missing.toReversed()) fill(nodeRecord({ path: each, data: null, acl }));
+      if (owner === 0 || sessions.has(owner)) tree.add(record);
+      else this.#report(`the session of the node ${path} is missing`, "the node is dropped");
+    }
+    for (const record of builtIn) if (!tree.get(record.path)) fill(record);
+  }
+
+  #addDelta(chunkKey: string, chunk: Uint8Array): void {
+    const { delta } = this.#checkpoint;
+    if (delta === undefined) return;
+    // An interrupted repair leaves chunks with another name.
+    if (chunkKey.replace(/\d+$/, "") !== Key.delta + (delta.name ?? "")) return;
     for (const [key, value] of decodeDelta(chunk)) {
       this.#replaced.add(key);
       if (value !== null) this.#addRecord(key, value);
@@ -137,11 +185,25 @@ class PrefixImage {
   }
 
   #addRecord(key: string, value: Uint8Array): void {
-    if (key.startsWith(`${Key.tree}/`)) {
-      this.#records.push(decodeNode(key.slice(Key.tree.length), value, this.#machine.tree.acls));
-    } else if (key.startsWith(Key.sessions)) {
-      const session = JSON.parse(toText(value)) as SessionRecord;
-      this.#machine.setSession(session.id, session);
-    } else throw new Error("this program has no such key");
+    const id = recordIdOf(key);
+    if (typeof id === "string") this.#records.push(decodeNode(id, value, this.#machine.tree.acls));
+    if (typeof id !== "number") return;
+    const session = JSON.parse(toText(value)) as SessionRecord;
+    if (session.id !== id) throw new Error("it has another id");
+    this.#machine.setSession(id, session);
+  }
+
+  #decode(key: string, decode: () => unknown): void {
+    try {
+      decoding(key, decode);
+    } catch (error) {
+      if (!(error instanceof ZkDamageError)) throw error;
+      this.#report(error.finding, "it is dropped");
+    }
+  }
+
+  #report(finding: string, treatment: string): void {
+    if (this.#onDamage === undefined) throw new ZkDamageError(finding);
+    this.#onDamage(`${finding}; ${treatment}`);
   }
 }

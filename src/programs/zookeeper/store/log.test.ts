@@ -124,7 +124,7 @@ test("data that is malformed or follows newer rules is refused with a remedy", (
     assert.throws(() => decodeBatch("a/1", value), /^ZkDataError: the data .* upgrade/);
   }
   for (const value of [jute(1), jute(1, 0n, -1, "{}"), batchOf(request([Op.ping]))]) {
-    assert.throws(() => decodeBatch("a/1", value), /"log\/a\/1" is not understood.*undo/);
+    assert.throws(() => decodeBatch("a/1", value), /"log\/a\/1" is not understood.*repair/);
   }
   assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":2}')), /upgrade/);
   assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":1,"gaps":[]}')), /not understood/);

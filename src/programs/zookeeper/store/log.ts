@@ -4,7 +4,7 @@ import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { Outcome, ZkMachine } from "../state/machine.ts";
 import { BATCH_ENTRIES_MAX, type Checkpoint, decodeBatch, encodeNode } from "./formats.ts";
-import { Key, type Position } from "./formats.ts";
+import { type Position, type RecordId, recordKey } from "./formats.ts";
 
 /** Writers wait while the log is this long. A starting instance replays it in a few seconds. */
 export const LOG_MAX = { bytes: 32 * 1024 * 1024, batches: 32_768 } as const;
@@ -124,6 +124,15 @@ export class ZkLog {
     forgetUpTo(this.#changedSessions, checkpoint.revision);
   }
 
+  /** Adds a key to the next checkpoint. Returns false if it was to be written anyway. */
+  markChanged(id: RecordId): boolean {
+    const changed: Map<RecordId, number> =
+      typeof id === "string" ? this.#changedNodes : this.#changedSessions;
+    if (changed.has(id)) return false;
+    changed.set(id, this.#last.revision + 1);
+    return true;
+  }
+
   /** Calls `done` now, or at the end of the batch that is being applied. */
   capture(done: (capture: Capture) => void): void {
     if (this.#isApplying) this.#captures.push(done);
@@ -147,10 +156,10 @@ export class ZkLog {
     const changed = [...this.#changedSessions.keys()].map((id) => [id, sessions.get(id)] as const);
     function* writes(): Generator<[string, string | null]> {
       for (const [id, session] of changed) {
-        yield [Key.sessions + id.toString(16), session ? JSON.stringify(session) : null];
+        yield [recordKey(id), session ? JSON.stringify(session) : null];
       }
       for (const [at, record] of records.entries()) {
-        yield [Key.tree + paths[at], record ? encodeNode(record) : null];
+        yield [recordKey(paths[at]), record ? encodeNode(record) : null];
       }
     }
     return {

@@ -6,10 +6,12 @@ import type { TxnResult } from "../../../client/types.ts";
 import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
 import { ZkAppender } from "./appender.ts";
+import { ZkAudit } from "./audit.ts";
 import { advanceCheckpoint, CheckpointConflict } from "./checkpoint.ts";
 import { ZkFollower } from "./follower.ts";
 import { StoreLink } from "./link.ts";
 import { load } from "./load.ts";
+import { repair } from "./repair.ts";
 
 type Fault = (send: () => Promise<TxnResult>) => Promise<TxnResult>;
 
@@ -197,12 +199,15 @@ scenario("a janitor that was paused at any step changes nothing when it goes on"
   }
 });
 
-scenario("a prefix that another program has changed is refused", async () => {
+scenario("a prefix that another program has changed is refused until a repair", async () => {
   const cases = [
-    ["tree/zookeeper/quota", null, /digest/],
-    ["tree/zookeeper", null, /needs its parent/],
+    ["tree/zookeeper/quota", null, /is missing/],
+    ["tree/a", '{"acl":[]}', /digest/],
+    ["tree/a/b/c", '{"acl":[]}', /node \/a is missing/],
+    ["tree/a", '{"acl":[],"owner":9}', /session of the node/],
+    ["tree/zookeeper", null, /node \/zookeeper is missing/],
     ["tree/a", "text", /not understood/],
-    ["other", "", /no such key/],
+    ["sessions/9", "{}", /another id/],
     ["log/a/000000000001", null, /does not have the batches/],
     ["head", null, /does not have the batches/],
     ["checkpoint", null, /no checkpoint/],
@@ -211,6 +216,21 @@ scenario("a prefix that another program has changed is refused", async () => {
     const a = await writer();
     await (value === null ? a.kv.delete(key) : a.kv.put(key, value));
     await assert.rejects(load(linkTo(a.prefix), true), { name: "ZkDataError", message });
+    const { revision } = (await a.kv.range("head")).header;
+    await assert.rejects(
+      repair(a.link, { revision: revision - 1, onDamage: undefined }),
+      /stop all/,
+    );
+    await world.admin.lease.revoke(a.lease);
+    await assert.rejects(repair(a.link, { revision, onDamage: undefined }), message);
+    if (key !== "checkpoint") {
+      const findings: string[] = [];
+      await repair(a.link, { revision: 0, onDamage: (finding) => findings.push(finding) });
+      assert.match(findings[0], message);
+      assert.ok((await a.reload()).machine.tree.size >= 4);
+    }
+    await repair(a.link, { revision: revision - 1, onDamage: undefined });
+    assert.equal((await a.reload()).machine.digest, a.log.machine.digest);
   }
 });
 
@@ -229,4 +249,42 @@ scenario("an emptied prefix is not a new tree, and is served when its keys are b
   await b.checkpoint();
   const { sessions, zxid } = (await b.reload()).machine;
   assert.deepEqual([sessions.size, zxid > 4096e6], [3, true]);
+});
+
+scenario("a repair that is interrupted, or overtaken by an instance, changes nothing", async () => {
+  const a = await writer();
+  const options = { revision: a.log.position.revision, onDamage: undefined };
+  await a.open(2);
+  await assert.rejects(a.checkpoint(pass, pass, pass, pass, before(LOST)));
+  await world.admin.lease.revoke(a.lease);
+  const overtaken: Fault = (send) => writer(a.prefix, "b").then(send);
+  for (const fault of [before(LOST), overtaken]) {
+    a.faults.push(pass, fault);
+    await assert.rejects(repair(a.link, options), /lost|stop all/);
+    assert.equal((await a.reload()).machine.sessions.size, 2);
+  }
+});
+
+scenario("the audit finds exactly the changed keys, and a checkpoint resets them", async () => {
+  const a = await writer();
+  await Promise.all(Array.from({ length: 300 }, (_, at) => a.open(0x100 + at)));
+  await a.checkpoint();
+  for (const key of ["tree/", "tree/new", "kafka/head", "tree//", "sessions/01"])
+    await a.kv.put(key, "");
+  for (const key of ["sessions/100", "tree/zookeeper"]) await a.kv.delete(key);
+  const audit = new ZkAudit(a.link, a.log);
+  const step = async () => audit.step((await a.follower.confirm()).stored.checkpoint);
+  assert.deepEqual(await step(), []);
+  // This key appears in the part that the pass has left behind.
+  await a.open(0x10);
+  await a.checkpoint();
+  const { fence } = a.log.machine.sessions.get(0x220)!;
+  a.appender.propose({ entry: { type: "expire", session: 0x220, fence }, done: () => {} });
+  await a.open(2);
+  assert.deepEqual(await step(), ["tree/", "tree/new", "sessions/100", "tree/zookeeper"]);
+  await a.checkpoint();
+  assert.deepEqual(
+    [(await a.reload()).machine.digest, await a.count("kafka/")],
+    [a.log.machine.digest, 1],
+  );
 });

@@ -1,0 +1,53 @@
+// `skein zookeeper repair`: makes a prefix usable again after another program has changed it.
+
+import { EtcdError } from "../../client/index.ts";
+import { explain } from "../../programs/zookeeper/instance.ts";
+import { ZkDataError } from "../../programs/zookeeper/store/formats.ts";
+import { StoreLink } from "../../programs/zookeeper/store/link.ts";
+import { repair } from "../../programs/zookeeper/store/repair.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { type FlagSet, UsageError } from "../common/flags.ts";
+import { writeOut } from "../common/output.ts";
+import { CLIENT_FLAGS } from "./client-flags.ts";
+import { flag, type ProgramCommand } from "./command.ts";
+import { clientOptions, connect } from "./connect.ts";
+import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+import { PREFIX_FLAG, prefixOf } from "./zookeeper-flags.ts";
+
+const STDOUT = 1;
+const STDERR = 2;
+
+/** The subcommand. */
+export const REPAIR_COMMAND: ProgramCommand = {
+  name: "repair",
+  summary: "Takes the tree back to a revision of the cluster, or keeps what is left of it.",
+  flags: [
+    flag("to-revision", "int64", "0", "revision whose tree is kept; later writes are lost"),
+    flag("accept-damage", "bool", "false", "keep what can be read, and drop the rest"),
+    PREFIX_FLAG,
+    ...CLIENT_FLAGS,
+    ...PROCESS_FLAGS,
+  ],
+  argCount: 0,
+  run: ({ flags }) => runUntilSignal(flags, (context) => runRepair(context, flags)),
+};
+
+async function runRepair(context: ProgramContext, flags: FlagSet): Promise<void> {
+  const [prefix, revision] = [prefixOf(flags), Number(flags.number("to-revision"))];
+  const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
+  const onDamage = flags.flag("accept-damage") ? warn : undefined;
+  if (revision < 0 || (revision === 0 && !onDamage)) {
+    throw new UsageError("give a positive --to-revision, or --accept-damage");
+  }
+  const client = connect(context, clientOptions(flags));
+  const link = new StoreLink(client.namespace(prefix), context.platform.clock);
+  context.signal.addEventListener("abort", link.end);
+  const result = await repair(link, { revision, onDamage }).catch((error: unknown) => {
+    if (!(error instanceof ZkDataError || error instanceof EtcdError)) throw error;
+    throw new ToolError(Exit.error, `cannot repair ${prefix}: ${explain(error)}`);
+  });
+  const report =
+    `Repaired ${prefix} with ${result.nodes} nodes. All sessions will expire.\n` +
+    `Revision ${result.revision} has the keys as they were before.\n`;
+  writeOut(STDOUT, Buffer.from(report));
+}

@@ -1,0 +1,83 @@
+// Replaces the keys of a prefix by the state at an earlier revision, or by what is left of it.
+//
+// The differences are staged as a delta, and one transaction commits them. So an interrupted
+// repair changes nothing, and the next janitor copies the delta like that of any checkpoint.
+
+import { compare, type Op, ops } from "../../../client/index.ts";
+import { asBuffer } from "../protocol/jute.ts";
+import type { ZkMachine } from "../state/machine.ts";
+import { type Checkpoint, encodeDelta, firstCheckpoint } from "./formats.ts";
+import { Key, numberInKey, type RecordId, recordIdOf, recordKey } from "./formats.ts";
+import { storedValue, ZkDataError } from "./formats.ts";
+import type { StoreLink } from "./link.ts";
+import { readImage } from "./load.ts";
+
+const SERVING = "an instance is serving the prefix; stop all instances, and try again after 5 s";
+
+export interface RepairOptions {
+  /** The revision whose state is kept; 0 for the current one. */
+  readonly revision: number;
+  /** If it is set, damage is accepted, and this function is told what is done about it. */
+  readonly onDamage: ((finding: string) => void) | undefined;
+}
+
+/**
+ * Returns the number of nodes, and the revision that still has the keys as they were. All sessions
+ * will expire, and zxids keep rising. @throws ZkDataError, EtcdError
+ */
+export async function repair(link: StoreLink, options: RepairOptions) {
+  const { kv } = link.store;
+  const { kvs, header } = await kv.range(Key.instances, { prefix: true, ...link.limits() });
+  if (kvs.some(({ lease }) => lease !== 0n)) throw new ZkDataError(SERVING);
+  const { revision } = header;
+  const image = await readImage(link, options.revision || revision, options.onDamage);
+  if (image === null) throw new ZkDataError("the prefix has no keys at that revision");
+  const { log } = image.finish();
+  const { machine } = log;
+  const guards = [Key.checkpoint, Key.head].map((key) =>
+    compare.modRevision(key, "<", revision + 1),
+  );
+  const write = async (...success: Op[]): Promise<void> => {
+    const { succeeded } = await kv.runTxn({ compare: guards, success }, link.limits());
+    if (!succeeded) throw new ZkDataError(SERVING);
+  };
+  // The stored checkpoint may still need its own chunks, and another repair may be staging some.
+  const name = `${revision}-${machine.digest >>> 0}/`;
+  let chunks = 0;
+  for (const chunk of encodeDelta(await differences(link, machine, revision))) {
+    await write(ops.put(Key.delta + name + numberInKey(chunks++), chunk));
+  }
+  // A copy from another cluster may have zxids beyond the revisions of this one.
+  const nextZxid = log.zxidAt(revision + 1);
+  const shift = Math.max(image.zxidBound - nextZxid, 0);
+  const checkpoint: Checkpoint = {
+    ...firstCheckpoint(machine),
+    base: log.zxidAt(0) + shift,
+    restoredZxid: nextZxid + shift,
+    delta: { name, chunks, covered: {} },
+  };
+  await write(
+    ops.delete(Key.log, { prefix: true }),
+    ops.delete(Key.instances, { prefix: true }),
+    ops.delete(Key.head),
+    ops.put(Key.checkpoint, JSON.stringify(checkpoint)),
+  );
+  return { nodes: machine.tree.size, revision };
+}
+
+/** The writes that turn the keys at `revision` into those of `machine`. */
+async function differences(
+  link: StoreLink,
+  machine: ZkMachine,
+  revision: number,
+): Promise<[string, string | null][]> {
+  const ids = new Set<RecordId>(machine.sessions.keys());
+  for (const { record } of machine.tree.nodes()) ids.add(record.path);
+  for await (const kv of link.store.kv.scan("", { prefix: true, revision, ...link.limits() })) {
+    const id = recordIdOf(kv.keyText());
+    if (id === null) continue;
+    if (asBuffer(kv.value).toString("latin1") === storedValue(machine, id)) ids.delete(id);
+    else ids.add(id);
+  }
+  return [...ids].map((id) => [recordKey(id), storedValue(machine, id)]);
+}
