@@ -19,12 +19,19 @@ const PYTHON_PACKAGES = [
 const KAZOO_LEFT_OUT = ["TestReconfig", "TestReadOnlyMode", "GSSAPI", "gevent", "eventlet"];
 /** The tests mostly sleep, so these lists run side by side, each on its own tree. */
 const CURATOR_CLASSES = [
-  ["imps.TestFramework", "imps.TestTransactionsNew", "imps.TestCreate", "imps.TestTtlNodes"],
+  ["imps.TestFramework", "imps.TestTransactionsNew", "imps.TestCreate"],
+  ["imps.TestTtlNodes"],
   ["imps.TestWatchesBuilder", "recipes.cache.TestCuratorCache", "recipes.cache.TestTreeCache"],
   ["recipes.locks.TestInterProcessMutex", "recipes.locks.TestInterProcessReadWriteLock"],
   ["recipes.leader.TestLeaderSelector", "recipes.barriers.TestDistributedBarrier"],
   ["recipes.nodes.TestPersistentEphemeralNode", "recipes.atomic.TestDistributedAtomicLong"],
 ];
+/** These classes set how often their own server removes containers and TTL nodes. */
+const CHECK_INTERVALS: Readonly<Record<string, string>> = {
+  "imps.TestFramework": "1s",
+  "imps.TestTtlNodes": "1ms",
+  "recipes.locks.TestInterProcessMutex": "1s",
+};
 
 /** Prints the lines that match `summary`. Returns whether the tests have passed. */
 async function passes({ harness }: Scene, command: string[], summary: RegExp, env = {}) {
@@ -71,9 +78,9 @@ export async function kazoo(scene: Scene, tests: readonly string[]): Promise<voi
 /** Classes of Curator's tests. `tests` are names such as `imps.TestCreate#testCreate`. */
 export async function curator(scene: Scene, tests: readonly string[]): Promise<void> {
   const java = javaWith(ARTIFACTS.curator, "curator/TestingServer.java");
-  const runs = (tests.length > 0 ? [tests] : CURATOR_CLASSES).map(async (names, at) => {
-    // Curator's own server has such limits, and its tests wait accordingly.
-    const limits = ["--min-session-timeout=1s", "--container-check-interval=100ms"];
+  const runs = (tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES).map(async (names, at) => {
+    const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
+    const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
     const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
     const command = [
       ...[...java, `-Dtarget.port=${port}`, `-Dtarget.login=${SUPER_LOGIN}`],

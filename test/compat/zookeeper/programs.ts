@@ -40,7 +40,7 @@ async function onSkein(harness: Harness, servers: ZooServer[]): Promise<Scene["s
 /** One server without SASL or TLS stands for all instances of a tree, so none may be killed. */
 function onZooKeeper(harness: Harness, servers: ZooServer[]): Scene["serve"] {
   const byName = new Map<string, ZooServer>();
-  const javaFlags = [...QUICK_START, "-Dznode.container.checkIntervalMs=100"];
+  const javaFlags = [...QUICK_START, "-Dznode.container.checkIntervalMs=1"];
   return async (name, length) => {
     const dir = path.join(harness.dir, name);
     const server =

@@ -12,8 +12,8 @@ import { until } from "../v2/servers.ts";
 import { classPathOf, QUICK_START, QUIET, ZOOKEEPER } from "./java.ts";
 import { digestOf } from "./random-requests.ts";
 
-/** The login that passes every ACL, on both kinds of server. */
-export const SUPER_LOGIN = "super:test";
+/** The login that passes every ACL, on both kinds of server. Curator's tests expect this one. */
+export const SUPER_LOGIN = "curator-test";
 
 /** A process that serves ZooKeeper's protocol. Disposal kills it with SIGKILL. */
 export interface ZooServer extends AsyncDisposable {
