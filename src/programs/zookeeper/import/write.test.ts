@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { latin1Text } from "../../../base/testing/bytes.ts";
 import { ops } from "../../../client/index.ts";
-import { MemoryCluster, NO_LEADER } from "../../v2/testing/memory-cluster.ts";
+import { DENIED, MemoryCluster, NO_LEADER } from "../../v2/testing/memory-cluster.ts";
 import { AclTable } from "../state/acl.ts";
 import { ZkMachine } from "../state/machine.ts";
 import { nodeRecord } from "../state/tree.ts";
@@ -18,11 +18,11 @@ const passing = (length: number) => Array.from({ length }, () => null);
 
 function setUp() {
   const [cluster, stop] = [new MemoryCluster(), new AbortController()];
-  const write = (paths: string[], data = LARGE) => {
+  const write = (paths: string[], data = LARGE, prefix = "z/") => {
     const records = paths.map((path) => nodeRecord({ path, data, acl }));
     return writeTree(
       cluster.clientFor(),
-      "z/",
+      prefix,
       { records, checkpoint, ephemerals: 0 },
       stop.signal,
     );
@@ -94,3 +94,14 @@ for (const done of [1, 2, 3]) {
     assert.equal(keys(), "z/checkpoint,z/tree/c");
   });
 }
+
+test("a prefix inside another tree is refused, as far as the user may see", async () => {
+  const { cluster, write, keys } = setUp();
+  await write([], "", "z/a/");
+  await assert.rejects(write([], "", "z/a/tree/b/"), /"z\/a\/" already holds a tree/);
+  cluster.refusals.set("get z/checkpoint", NO_LEADER);
+  await assert.rejects(write([], "", "z/b/"), /no leader/);
+  cluster.refusals.set("get z/checkpoint", DENIED);
+  await write([], "", "z/b/");
+  assert.equal(keys(), "z/a/checkpoint,z/b/checkpoint");
+});

@@ -2,7 +2,14 @@
 // replaces it by the checkpoint, without which no instance starts. A second import takes over by
 // writing the marker again; each transaction compares its revision, so the first one then stops.
 
-import { type Client, compare, type Condition, type Op, ops } from "../../../client/index.ts";
+import {
+  type Client,
+  compare,
+  type Condition,
+  EtcdError,
+  type Op,
+  ops,
+} from "../../../client/index.ts";
 import { selectKeys } from "../../../client/keys.ts";
 import { encodeNode, Key, TXN_BYTES, TXN_OPS_MAX } from "../store/formats.ts";
 import type { ImportedTree } from "./convert.ts";
@@ -21,6 +28,7 @@ export async function writeTree(
   { records, checkpoint }: ImportedTree,
   signal: AbortSignal,
 ): Promise<void> {
+  await checkNotNested(kv, prefix);
   const marker = prefix + MARKER.key;
   const runIf = (condition: Condition, success: Op[]) =>
     kv.runTxn({ compare: [condition], success });
@@ -50,6 +58,23 @@ export async function writeTree(
       ? "Nothing was imported"
       : "Run the import again: it replaces an unfinished import, and refuses a finished one";
     throw new ZkImportError(`${(error as Error).message}. ${state}`);
+  }
+}
+
+/** The instances of an outer tree could take the new keys for their own. */
+async function checkNotNested(kv: Client["kv"], prefix: string): Promise<void> {
+  for (const { index } of prefix.slice(0, -1).matchAll(/\//g)) {
+    const outer = prefix.slice(0, index + 1);
+    const { count } = await kv.range(outer + Key.checkpoint).catch((error: unknown) => {
+      // The user may have access to nothing but its own prefix.
+      if (error instanceof EtcdError && error.code === "PermissionDenied") return { count: 0 };
+      throw error;
+    });
+    if (count > 0) {
+      throw new ZkImportError(
+        `${JSON.stringify(outer)} already holds a tree. Choose a --prefix that is not inside it`,
+      );
+    }
   }
 }
 
