@@ -187,7 +187,12 @@ export async function hdfs(scene: Scene): Promise<void> {
   // The XML library of WebHDFS needs this since Java 17.
   const opens = "--add-opens=java.base/java.lang=ALL-UNNAMED";
   const java = (id: number, main: string) =>
-    [...javaWith(ARTIFACTS.hdfs), opens, `-Dnode=n${id}`, `org.apache.hadoop.hdfs.${main}`] as const;
+    [
+      ...javaWith(ARTIFACTS.hdfs),
+      opens,
+      `-Dnode=n${id}`,
+      `org.apache.hadoop.hdfs.${main}`,
+    ] as const;
   await harness.run(...java(0, mains.name), "-format", "-force");
   await harness.run("cp", "-r", "n0", "n1");
   await harness.run(...java(0, mains.zkfc), "-formatZK", "-force");

@@ -57,12 +57,14 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const cluster = await ProcessCluster.start([values.etcd ? "etcd" : "skein"], {
     flags: values.shards ? [`--shards=${values.shards}`] : [],
   });
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => cluster.stop());
   const { endpoint } = cluster.members[0];
   await withTempDir(async (dir) => {
     if (values.record) return check("fixtures", recordFixtures(seed, dir));
     if (programs.length > 0) await comparePrograms(programs, dir, endpoint, check);
     for (const each of imports)
       await check(`import ${each}`, compareImport(each, path.join(dir, `${each}`), endpoint));
-  }).finally(() => cluster.stop());
+  });
   return result;
 }

@@ -31,6 +31,7 @@ export const ARTIFACTS = {
     "org.junit.platform:junit-platform-console:1.11.4",
     "org.junit.jupiter:junit-jupiter:5.11.4",
     "org.junit.jupiter:junit-jupiter-api:5.11.4",
+    "org.apache.commons:commons-math:2.2",
     "org.awaitility:awaitility:4.2.2",
     "org.assertj:assertj-core:3.26.3",
     "org.mockito:mockito-core:4.11.0",

@@ -21,7 +21,8 @@ const KAZOO_LEFT_OUT = ["TestReconfig", "TestReadOnlyMode", "GSSAPI", "gevent", 
 const CURATOR_CLASSES = [
   ["imps.TestFramework", "imps.TestTransactionsNew", "imps.TestCreate"],
   ["imps.TestTtlNodes"],
-  ["imps.TestWatchesBuilder", "recipes.cache.TestCuratorCache", "recipes.cache.TestTreeCache"],
+  ["imps.TestWatchesBuilder"],
+  ["recipes.cache.TestCuratorCache", "recipes.cache.TestTreeCache"],
   ["recipes.locks.TestInterProcessMutex", "recipes.locks.TestInterProcessReadWriteLock"],
   ["recipes.leader.TestLeaderSelector", "recipes.barriers.TestDistributedBarrier"],
   ["recipes.nodes.TestPersistentEphemeralNode", "recipes.atomic.TestDistributedAtomicLong"],
@@ -43,6 +44,7 @@ async function passes({ harness }: Scene, command: string[], summary: RegExp, en
   const { code } = await program.exited;
   harness.write(`tests-${program.child.pid}.log`, program.stdout + program.stderr);
   for (const line of program.stdout.split("\n")) if (summary.test(line)) console.log(line);
+  if (code !== 0) console.log(`exit code ${code}; see tests-${program.child.pid}.log`);
   return code === 0;
 }
 
@@ -78,18 +80,20 @@ export async function kazoo(scene: Scene, tests: readonly string[]): Promise<voi
 /** Classes of Curator's tests. `tests` are names such as `imps.TestCreate#testCreate`. */
 export async function curator(scene: Scene, tests: readonly string[]): Promise<void> {
   const java = javaWith(ARTIFACTS.curator, "curator/TestingServer.java");
-  const runs = (tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES).map(async (names, at) => {
-    const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
-    const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
-    const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
-    const command = [
-      ...[...java, `-Dtarget.port=${port}`, `-Dtarget.login=${SUPER_LOGIN}`],
-      ...["org.junit.platform.console.ConsoleLauncher", "execute", "--fail-if-no-tests"],
-      ...names.map(
-        (name) => `-${name.includes("#") ? "m" : "c"}=org.apache.curator.framework.${name}`,
-      ),
-    ];
-    return passes(scene, command, /MethodSource|=> |tests (successful|failed)/);
-  });
+  const runs = (tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES).map(
+    async (names, at) => {
+      const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
+      const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
+      const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
+      const command = [
+        ...[...java, `-Dtarget.port=${port}`, `-Dtarget.login=${SUPER_LOGIN}`],
+        ...["org.junit.platform.console.ConsoleLauncher", "execute", "--fail-if-no-tests"],
+        ...names.map(
+          (name) => `-${name.includes("#") ? "m" : "c"}=org.apache.curator.framework.${name}`,
+        ),
+      ];
+      return passes(scene, command, /MethodSource|=> |tests (successful|failed)/);
+    },
+  );
   assert.ok((await Promise.all(runs)).every(Boolean));
 }
