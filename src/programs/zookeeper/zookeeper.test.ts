@@ -132,3 +132,17 @@ test("a deleted key comes back by itself, and a deleted prefix by a repair", () 
     assert.notEqual(client.session, session);
   });
 });
+
+test("a cluster with lower limits than etcd's defaults fails the start", async () => {
+  for (const flags of [
+    { maxRequestBytes: 500_000 },
+    { maxRequestBytes: 1e6 },
+    { maxTxnOps: 127 },
+  ]) {
+    const world = new ZkWorld(1, 1, flags);
+    await assert.rejects(
+      world.run(async () => void (await serve(world))),
+      /at least the defaults/,
+    );
+  }
+});

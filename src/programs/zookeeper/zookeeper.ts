@@ -10,6 +10,7 @@ import { ZkPort } from "./server/port.ts";
 import type { ZkPlatform, ZkSettings } from "./server/settings.ts";
 import type { Command } from "./state/machine.ts";
 import { Key, ZkDataError } from "./store/formats.ts";
+import { checkClusterLimits } from "./store/limits.ts";
 import { StoreLink } from "./store/link.ts";
 import { load } from "./store/load.ts";
 
@@ -128,6 +129,7 @@ export class ZooKeeperServer {
   async #runInstance(link: StoreLink, onServing: () => void): Promise<void> {
     const { platform, client, settings, treeBytesMax } = this.#options;
     const isFirst = this.#starts === 0;
+    if (isFirst) await checkClusterLimits(link);
     const loaded = await load(link, isFirst);
     const { id: lease } = await client.lease.grant(LEASE_SECONDS, link.limits());
     const instance = new ZkInstance({ platform, settings, link, loaded, lease });

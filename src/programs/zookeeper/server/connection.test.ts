@@ -271,3 +271,19 @@ test("waiting reads whose replies have grown far beyond the window close their c
     [[], true],
   );
 });
+
+test("wrong passwords are counted, and after ten the logins of their host wait", () => {
+  const rig = new PortRig({ ...GUARDED, superUser: { scheme: "digest", id: "root:hash" } });
+  const digest = (secret: string) => [Op.auth, 0, "digest", secret];
+  rig.ask(rig.connect(), ...times(7, digest("ann:x")), digest("root:x"), digest("other:x"));
+  rig.ask(rig.connect(), [Op.sasl, ""], [Op.sasl, "wrong"]);
+  assert.deepEqual(rig.codes(rig.connect(), LOGIN, digest("ann:y")), [0, 0]);
+  const peer = rig.connect();
+  assert.deepEqual([rig.port.counts.denied, rig.codes(peer, LOGIN, GET)], [10, []]);
+  assert.deepEqual(rig.codes(rig.connect(null, "10.0.0.2"), LOGIN), [0]);
+  rig.clock.runFor(1000);
+  assert.deepEqual(rig.codes(peer), [0, Code.noNode]);
+  rig.clock.runFor(59_000);
+  rig.confirm();
+  assert.deepEqual(rig.codes(rig.connect(), LOGIN), [0]);
+});

@@ -16,6 +16,7 @@ import { decodeControl, decodeRead, decodeWrite, type ReadRequest } from "../pro
 import type { ZkCaller } from "../state/acl.ts";
 import type { Proposal } from "../store/appender.ts";
 import { type ChannelContext, type FrameHandler, WINDOW_BYTES, ZkChannel } from "./channel.ts";
+import type { ZkGuesses } from "./guesses.ts";
 import { ZkLogin } from "./login.ts";
 import { ZkReads } from "./reads.ts";
 import type { ZkService } from "./service.ts";
@@ -46,6 +47,7 @@ const BEFORE_LOGIN: ReadonlySet<number> = new Set([Op.auth, Op.sasl, Op.ping]);
 /** What all connections of a port share. */
 export interface ConnectionContext extends ChannelContext {
   readonly settings: ZkSettings;
+  readonly guesses: ZkGuesses;
   /** Null while no instance serves. */
   readonly service: ZkService | null;
   onClosed(connection: ZkConnection): void;
@@ -75,6 +77,7 @@ export class ZkConnection implements FrameHandler, Watcher {
   /** Null until the log has given the session to this connection. */
   #timer: SessionTimer | null = null;
   #isWaiting = false;
+  #loginTimer = 0;
   #afterConfirmation = (): void => {};
   /** The longest unanswered write, whose data each read behind it may return. */
   #writeBytesMax = 0;
@@ -143,6 +146,7 @@ export class ZkConnection implements FrameHandler, Watcher {
   }
 
   onClosed(): void {
+    this.#context.platform.clock.cancelTimer(this.#loginTimer);
     while (this.#pending.size > 0) {
       const pending = this.#pending.shift()!;
       if ("entry" in pending) pending.entry = null;
@@ -286,12 +290,36 @@ export class ZkConnection implements FrameHandler, Watcher {
 
   #control(xid: number, request: ControlRequest, frameBytes: number): void {
     if (request.type === "unknown") return this.#refuse(xid, Code.unimplemented);
+    const { guesses, platform } = this.#context;
+    const delayMs = guesses.delayMs(this.channel.host, platform.clock.monotonicMs());
+    if (delayMs === 0) return this.#logIn(xid, request, frameBytes);
+    this.#isWaiting = true;
+    this.pendingBytes += frameBytes;
+    this.#loginTimer = platform.clock.startTimer(delayMs, () => {
+      this.#isWaiting = false;
+      this.pendingBytes -= frameBytes;
+      this.#logIn(xid, request, frameBytes);
+    });
+  }
+
+  #logIn(
+    xid: number,
+    request: Exclude<ControlRequest, { type: "unknown" }>,
+    frameBytes: number,
+  ): void {
+    const { guesses, counts, platform } = this.#context;
     const { channel } = this;
     const token = request.type === "sasl" ? this.#login.sasl(request.token) : null;
     const isAccepted =
       request.type === "sasl"
         ? token !== null
         : this.#login.addAuth(request.scheme, request.secret);
+    if (request.type === "sasl" ? !isAccepted : this.#login.isWrongDigest(request.secret)) {
+      guesses.add(channel.host);
+      // As in ZooKeeper, a wrong digest is no error for the client.
+      if (isAccepted) counts.denied++;
+      platform.logger.log("warn", "a login has failed", { address: channel.remoteAddress });
+    }
     if (!isAccepted) return this.#refuse(xid, Code.authFailed);
     channel.identify(this.#login.user);
     const reply = (): void => {

@@ -39,6 +39,17 @@ export class ZkLogin {
     if (tls?.subject) this.#add({ scheme: "x509", id: tls.subject }, true);
   }
 
+  /** True if a digest has the name of a listed user or of the super user, but not its password. */
+  isWrongDigest(secret: string): boolean {
+    const { users, superUser } = this.#settings;
+    const [name] = secret.split(":", 1);
+    const digestOf = (text: string): string => `${name}:${hash("sha1", text, "base64")}`;
+    const known = users.has(name) ? [digestOf(`${name}:${users.get(name)}`)] : [];
+    if (superUser?.scheme === "digest" && superUser.id.startsWith(`${name}:`))
+      known.push(superUser.id);
+    return known.length > 0 && !known.some((id) => isSameSecret(id, digestOf(secret)));
+  }
+
   /** Handles `addauth`. Returns false if it fails. */
   addAuth(scheme: string, secret: string): boolean {
     if (scheme === "ip" || scheme === "x509") {

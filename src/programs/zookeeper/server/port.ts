@@ -3,6 +3,7 @@ import { Reservations } from "../../../platform/sched/reservations.ts";
 import { POLL_MS, pollUntil } from "../../../platform/sched/retry.ts";
 import { ZkCounts } from "./channel.ts";
 import { type ConnectionContext, ZkConnection } from "./connection.ts";
+import { ZkGuesses } from "./guesses.ts";
 import type { ZkService } from "./service.ts";
 import type { ZkPlatform, ZkSettings } from "./settings.ts";
 import { answerWord, type Health } from "./words.ts";
@@ -14,6 +15,7 @@ export class ZkPort implements ConnectionContext {
   readonly health: Health;
   readonly buffers: Reservations;
   readonly watchMemory: Reservations;
+  readonly guesses = new ZkGuesses();
   readonly counts = new ZkCounts();
   readonly connections = new Set<ZkConnection>();
   /** The TCP ports that `conf` reports; -1 for none. */

@@ -97,5 +97,7 @@ test("an ACL that expands beyond the limit is refused before it is built", () =>
   const table = new AclTable();
   table.of = () => assert.fail("it was built");
   const entries = Array.from({ length: 40 }, (_, perms) => entry("auth:", perms));
-  assert.equal(table.resolve(entries, callerOf(`sasl:${"a".repeat(4000)}`)), null);
+  assert.equal(table.resolve(entries, callerOf(`sasl:${"a".repeat(30)}`)), null);
+  assert.equal(table.resolve([entries[0]], callerOf(`sasl:${"é".repeat(340)}`)), null);
+  assert.equal(table.resolve([entry(`sasl:${"a".repeat(200_000)}`)], callerOf()), null);
 });

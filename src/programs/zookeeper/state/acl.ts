@@ -7,6 +7,8 @@ import { type AclEntry, type Identity, OPEN_ACL } from "../protocol/codes.ts";
 
 /** The longest `Acl.text`. With 1 MiB of data, a node then still fits one request of etcd. */
 export const ACL_CHARACTERS_MAX = 128 * 1024;
+/** What the `auth` entries of one ACL may expand to, so that a small request stays cheap. */
+const EXPANDED_CHARACTERS_MAX = 2048;
 /** Most trees have a handful of short ACLs. Sharing others would only fill the table. */
 const SHARED = { countMax: 1024, charactersMax: 1024 } as const;
 /** The schemes for which an `auth` entry stands. */
@@ -31,7 +33,7 @@ export class AclTable {
     const json = JSON.stringify(entries.map(({ scheme, id, perms }) => [scheme, id, perms]));
     const known = this.#byJson.get(json);
     if (known !== undefined) return known;
-    const text = json.replace(/[^ -~]/g, unicodeEscape);
+    const text = toAscii(json);
     const grants = new Map<string, number>();
     for (const entry of entries) {
       const key = keyOf(entry);
@@ -48,16 +50,16 @@ export class AclTable {
   resolve(requested: readonly AclEntry[], caller: ZkCaller): Acl | null {
     if (requested === OPEN_ACL) return this.#open;
     const entries: AclEntry[] = [];
-    let characters = 0;
+    let [characters, expanded] = [0, 0];
     for (const entry of withoutRepeats(requested)) {
       const isAuth = entry.scheme === "auth";
       if (isAuth ? caller.logins.length === 0 : !isValidIdentity(entry)) return null;
+      if (isAuth) expanded += caller.loginCharacters;
+      else characters += entry.id.length;
+      if (expanded > EXPANDED_CHARACTERS_MAX || characters > ACL_CHARACTERS_MAX) return null;
       for (const { scheme, id } of isAuth ? caller.logins : [entry]) {
         entries.push({ perms: entry.perms, scheme, id });
-        characters += scheme.length + id.length;
       }
-      // Many `auth` entries would otherwise expand to hundreds of megabytes.
-      if (characters > ACL_CHARACTERS_MAX) return null;
     }
     const acl = this.of(entries);
     return entries.length > 0 && acl.text.length <= ACL_CHARACTERS_MAX ? acl : null;
@@ -71,6 +73,7 @@ export class ZkCaller {
   readonly logins: readonly Identity[];
   /** The identities as JSON, for the log. */
   readonly text: string;
+  #loginCharacters: number | undefined;
   readonly #isSuper: boolean;
   readonly #keys: readonly string[];
   /** Those keys, and the keys of all networks that contain the caller's address. */
@@ -82,6 +85,11 @@ export class ZkCaller {
     this.text = JSON.stringify(identities);
     this.#isSuper = identities.some(({ scheme }) => scheme === "super");
     this.#keys = ["world:anyone", ...this.logins.map(keyOf)];
+  }
+
+  /** About what one `auth` entry adds to `Acl.text`. */
+  get loginCharacters(): number {
+    return (this.#loginCharacters ??= toAscii(JSON.stringify(this.logins)).length);
   }
 
   /** True if `acl` grants the caller at least one of the `Perm` bits in `perms`. */
@@ -113,6 +121,10 @@ export function isValidIdentity({ scheme, id }: Identity): boolean {
     default:
       return scheme === "sasl";
   }
+}
+
+function toAscii(json: string): string {
+  return json.replace(/[^ -~]/g, unicodeEscape);
 }
 
 function withoutRepeats(entries: readonly AclEntry[]): Iterable<AclEntry> {

@@ -184,10 +184,10 @@ test("the ephemeral nodes of a session, and the expanded ACLs of a multi, are li
     [3, 3, 3, 2].map((mode) => rig.code(create("/", mode))),
     [0, 0, -125, 0],
   );
-  const caller = callerOf(`sasl:${"a".repeat(2 ** 16 - 15)}`);
+  const caller = callerOf(`sasl:${"a".repeat(1024 - 15)}`);
   const part = create("/", 2, "", [{ perms: 1, scheme: "auth", id: "" }]);
   const codeOf = (parts: number) => rig.code(multi(Op.multi, Array(parts).fill(part)), caller);
-  assert.deepEqual([64, 65].map(codeOf), [Code.ok, Code.quotaExceeded]);
+  assert.deepEqual([4096, 4097].map(codeOf), [Code.ok, Code.quotaExceeded]);
 });
 
 test("within a multi, the mode of a create decides the kind of its node", () => {

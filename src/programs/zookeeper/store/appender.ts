@@ -10,6 +10,7 @@ import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
 import { type Command, RULES_VERSION } from "../state/machine.ts";
 import { BatchEncoder, batchName, type EncodedRequest, Key } from "./formats.ts";
+import { isTooLarge } from "./limits.ts";
 import { BACKGROUND_CALL_MS, type StoreLink } from "./link.ts";
 import type { StoredBatch, ZkLog } from "./log.ts";
 
@@ -21,7 +22,6 @@ const HUNG_MS = 3000;
 const REFUSALS: Partial<Record<EtcdError["code"], number>> = {
   NoSpace: Code.quotaExceeded,
   PermissionDenied: Code.systemError,
-  RequestTooLarge: Code.systemError,
 };
 
 /** An entry on its way through the log. */
@@ -109,7 +109,8 @@ export class ZkAppender {
       }
       if (this.#number === 1) throw this.refusal;
       this.#flight = null;
-      for (const proposal of flight.proposals) proposal.done(REFUSALS[this.refusal.code]!);
+      const code = REFUSALS[this.refusal.code] ?? Code.systemError;
+      for (const proposal of flight.proposals) proposal.done(code);
     }
   }
 
@@ -152,7 +153,7 @@ export class ZkAppender {
       const limits = link.limits(Math.min(FIRST_ATTEMPT_MS * 2 ** attempt, BACKGROUND_CALL_MS));
       try {
         const result = await kv.runTxn(txn, limits).catch((error: EtcdError) => {
-          if (error.code in REFUSALS) return (this.refusal = error);
+          if (error.code in REFUSALS || isTooLarge(error)) return (this.refusal = error);
           isInDoubt ||= error.mayHaveApplied;
           throw error;
         });

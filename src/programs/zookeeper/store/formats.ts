@@ -72,8 +72,9 @@ export interface Position {
 
 /** The value of `checkpoint`, as JSON: the state that the keys of nodes and sessions hold. */
 export interface Checkpoint extends Summary, Position {
-  /** Is added to all zxids, so that they lie above those of imported nodes. */
+  /** The zxid of the revision `origin`, which is 0 by default. Later zxids count from there. */
   readonly base: number;
+  readonly origin?: number;
   readonly digest: number;
   /** Present from the commit of a checkpoint until it has been copied to the keys. */
   readonly delta?: {

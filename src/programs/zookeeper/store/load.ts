@@ -8,7 +8,7 @@ import { parentPath } from "../state/paths.ts";
 import { builtInRecords, type NodeRecord, nodeRecord } from "../state/tree.ts";
 import { type Checkpoint, decodeCheckpoint, decodeDelta, decodeNode } from "./formats.ts";
 import { decoding, encodeNode, firstCheckpoint, GO_BACK, Key, type Position } from "./formats.ts";
-import { BATCH_ENTRIES_MAX, recordIdOf, ZkDamageError, ZkDataError } from "./formats.ts";
+import { recordIdOf, ZkDamageError, ZkDataError } from "./formats.ts";
 import type { StoreLink } from "./link.ts";
 import { type StoredBatch, ZkLog } from "./log.ts";
 
@@ -108,11 +108,6 @@ class PrefixImage {
     this.#onDamage = onDamage;
   }
 
-  /** All zxids of the checkpoint are below this one. */
-  get zxidBound(): number {
-    return this.#checkpoint.base + (this.#checkpoint.revision + 1) * BATCH_ENTRIES_MAX;
-  }
-
   /** Ignores a key that this program never writes, as those of a prefix inside this one. */
   add(kv: KeyValue): void {
     const key = kv.keyText();
@@ -148,11 +143,8 @@ class PrefixImage {
       const loss = "the writes since the last checkpoint are dropped";
       this.#report("the log does not have the batches that the key `head` counts", loss);
     }
-    const fall = log.zxidAt(checkpoint.revision) - log.zxidAt(head.revision);
-    return {
-      log,
-      corrected: { ...checkpoint, ...head, base: checkpoint.base + Math.max(fall, 0) },
-    };
+    const base = log.zxidAt(Math.max(checkpoint.revision, head.revision));
+    return { log, corrected: { ...checkpoint, ...head, base, origin: head.revision } };
   }
 
   #buildTree(): void {

@@ -129,3 +129,12 @@ test("data that is malformed or follows newer rules is refused with a remedy", (
   assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":2}')), /upgrade/);
   assert.throws(() => decodeCheckpoint(Buffer.from('{"rules":1,"gaps":[]}')), /not understood/);
 });
+
+test("jumps of the revision leave zxids exact and rising, until those are used up", async () => {
+  const { log, apply, capture } = setUp();
+  for (let jumps = 1; jumps < 2048; jumps++) apply(`b/${jumps}`, jumps * 2 ** 36, JOIN, JOIN);
+  assert.equal(log.machine.zxid, 4197 + 2047 * 2 ** 42);
+  const loaded = new ZkLog(log.machine, (await capture()).checkpoint);
+  assert.equal(loaded.zxidAt(2047 * 2 ** 36 + 1), log.machine.zxid + 4095);
+  assert.throws(() => apply("b/2048", 2 ** 50), /ZkDataError.*used up/);
+});

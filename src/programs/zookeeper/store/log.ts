@@ -4,10 +4,16 @@ import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { Outcome, ZkMachine } from "../state/machine.ts";
 import { BATCH_ENTRIES_MAX, type Checkpoint, decodeBatch, encodeNode } from "./formats.ts";
-import { type Position, type RecordId, recordKey } from "./formats.ts";
+import { type Position, type RecordId, recordKey, ZkDataError } from "./formats.ts";
 
 /** Writers wait while the log is this long. A starting instance replays it in a few seconds. */
 export const LOG_MAX = { bytes: 32 * 1024 * 1024, batches: 32_768 } as const;
+
+/**
+ * A longer jump of the revision counts only this much, which is still more than a restore loses.
+ * The promotion of a standby skips 2^36 revisions, so 32 of them would use up all zxids.
+ */
+const JUMP_MAX = 2 ** 30;
 
 /** A key of `log/`. */
 export interface StoredBatch {
@@ -34,7 +40,8 @@ interface Mark extends Position {
 /** The log as one instance has applied it. After any exception, the state must be loaded again. */
 export class ZkLog {
   readonly machine: ZkMachine;
-  readonly #base: number;
+  #base: number;
+  #origin: number;
   /** The position of the last checkpoint, followed by that of each later batch. */
   readonly #marks = new Queue<Mark>();
   /** For each instance with a batch after the checkpoint, the number of its last batch. */
@@ -46,9 +53,13 @@ export class ZkLog {
   readonly #captures: ((capture: Capture) => void)[] = [];
 
   /** `machine` must have the state of `checkpoint`. */
-  constructor(machine: ZkMachine, { head, revision, batches, digest, base }: Checkpoint) {
+  constructor(
+    machine: ZkMachine,
+    { head, revision, batches, digest, base, origin = 0 }: Checkpoint,
+  ) {
     this.machine = machine;
     this.#base = base;
+    this.#origin = origin;
     this.#marks.push({ head, revision, batches, digest, totalBytes: 0 });
   }
 
@@ -69,7 +80,7 @@ export class ZkLog {
 
   /** The zxid of the first entry of a batch with this revision. */
   zxidAt(revision: number): number {
-    return this.#base + revision * BATCH_ENTRIES_MAX;
+    return this.#base + (Math.min(revision, this.#revisionMax) - this.#origin) * BATCH_ENTRIES_MAX;
   }
 
   /** Applies the next batch, one entry for each step. @throws Error if a batch was missed. */
@@ -82,9 +93,13 @@ export class ZkLog {
     if (revision <= last.revision || number !== previous + 1) {
       throw new Error(`the batch ${name} is out of order`);
     }
+    let zxid = this.zxidAt(revision);
+    if (!Number.isSafeInteger(zxid + BATCH_ENTRIES_MAX)) {
+      throw new ZkDataError("the tree has used up its zxids; copy its nodes to another --prefix");
+    }
+    if (revision > this.#revisionMax) [this.#base, this.#origin] = [zxid, revision];
     this.#isApplying = true;
     this.#numbers.set(instance, number);
-    let zxid = this.zxidAt(revision);
     for (const entry of entries) {
       const outcome = this.machine.apply(entry, { zxid: zxid++, timeMs, instance });
       for (const { before } of outcome.changes) this.#changedNodes.set(before.path, revision);
@@ -139,6 +154,10 @@ export class ZkLog {
     else done(this.#capture());
   }
 
+  get #revisionMax(): number {
+    return Math.max(this.#last.revision, this.#origin) + JUMP_MAX;
+  }
+
   get #last(): Mark {
     return this.#marks.at(this.#marks.size - 1)!;
   }
@@ -163,7 +182,15 @@ export class ZkLog {
       }
     }
     return {
-      checkpoint: { ...summary, head, revision, batches, digest, base: this.#base },
+      checkpoint: {
+        ...summary,
+        head,
+        revision,
+        batches,
+        digest,
+        base: this.#base,
+        origin: this.#origin,
+      },
       covered: Object.fromEntries(this.#numbers),
       writes: writes(),
     };

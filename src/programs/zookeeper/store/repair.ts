@@ -48,12 +48,15 @@ export async function repair(link: StoreLink, options: RepairOptions) {
     await write(ops.put(Key.delta + name + numberInKey(chunks++), chunk));
   }
   // A copy from another cluster may have zxids beyond the revisions of this one.
-  const nextZxid = log.zxidAt(revision + 1);
-  const shift = Math.max(image.zxidBound - nextZxid, 0);
+  const base = Math.max(
+    log.zxidAt(Math.max(revision, log.position.revision) + 1),
+    machine.zxid + 1,
+  );
   const checkpoint: Checkpoint = {
     ...firstCheckpoint(machine),
-    base: log.zxidAt(0) + shift,
-    restoredZxid: nextZxid + shift,
+    base,
+    origin: revision + 1,
+    restoredZxid: base,
     delta: { name, chunks, covered: {} },
   };
   await write(

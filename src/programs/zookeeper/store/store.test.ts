@@ -288,3 +288,9 @@ scenario("the audit finds exactly the changed keys, and a checkpoint resets them
     [a.log.machine.digest, 1],
   );
 });
+
+scenario("a batch that is too large for gRPC does not block those behind it", async () => {
+  const a = await writer();
+  a.faults.push(before(new EtcdError(GrpcCode.resourceExhausted, "message larger than max")));
+  assert.deepEqual([await a.open(2), await a.open(3)], [Code.systemError, Code.ok]);
+});
