@@ -1,3 +1,4 @@
+import { UNIT_BYTES } from "../../state/mvcc/store/revision-key.ts";
 import { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
@@ -11,6 +12,13 @@ const WAIT_FOR_VIEWS_MS = 50;
 
 /** Keys or revisions between two clock reads. */
 const CLOCK_EVERY = 64;
+/**
+ * A compaction is behind unless it visits changes this many times as fast as they are written. With
+ * 2, the history that accumulates during one compaction settles at the size of the live data.
+ */
+const WORK_PER_WRITE = 2;
+/** A compaction that is behind overruns its slice by up to this: as long as requests and apply. */
+const OVERRUN_MS_MAX = 5;
 
 /** Watches compactions, for metrics. All times are in ms. */
 export interface CompactionObserver {
@@ -37,11 +45,13 @@ export interface CompactionDriverOptions {
   readonly observer: CompactionObserver;
 }
 
-/** Runs accepted compactions as a background task, in batches with pauses. */
+/** Runs accepted compactions as a background task, in batches. It pauses unless it is behind. */
 export class CompactionDriver implements Task {
   readonly #options: CompactionDriverOptions;
   /** Keys or revisions that are left in this batch. */
   #left = 0;
+  /** The value of `#writtenWork` that the work so far makes up for. */
+  #matchedWork = 0;
   #running = false;
   #startMs = 0;
   #stopped = false;
@@ -59,6 +69,7 @@ export class CompactionDriver implements Task {
   wake(): void {
     if (this.#running || this.#stopped) return;
     this.#running = true;
+    this.#matchedWork = this.#writtenWork();
     this.#startMs = this.#options.clock.monotonicMs();
     this.#schedule();
   }
@@ -71,13 +82,12 @@ export class CompactionDriver implements Task {
 
   step(deadlineMs: number): boolean | DiskWait {
     if (this.#stopped) return true;
-    const { clock, store, committer, batchRevisions, sleepMs } = this.#options;
+    const { clock, store, committer, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
     if (store.pendingChanges > 0) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
       return true;
     }
-    if (this.#left === 0) this.#left = batchRevisions;
     const state = this.#slice(deadlineMs);
     if (state instanceof DiskWait) return state;
     if (state === "idle") {
@@ -86,7 +96,7 @@ export class CompactionDriver implements Task {
       else clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "waiting") {
       clock.startTimer(WAIT_FOR_VIEWS_MS, this.#schedule);
-    } else if (this.#left > 0) {
+    } else if (this.#left > 0 || this.#isBehind()) {
       return false;
     } else {
       clock.startTimer(sleepMs, this.#schedule);
@@ -107,11 +117,12 @@ export class CompactionDriver implements Task {
   };
 
   #slice(deadlineMs: number): "idle" | "working" | "waiting" | DiskWait {
-    const { clock, store } = this.#options;
+    const { clock, store, batchRevisions } = this.#options;
     let nowMs = clock.monotonicMs();
     const spent: SpentMs = { index: null, database: null };
     let state: "idle" | "working" | "waiting" | DiskWait;
     do {
+      if (this.#left === 0) this.#left = batchRevisions;
       const count = Math.min(this.#left, CLOCK_EVERY);
       this.#left -= count;
       const part = store.isRemovingChanges ? "database" : "index";
@@ -120,9 +131,24 @@ export class CompactionDriver implements Task {
       nowMs = clock.monotonicMs();
       if (state !== "waiting") spent[part] = (spent[part] ?? 0) + nowMs - beforeMs;
       if (state !== "working") this.#left = 0;
-    } while (this.#left > 0 && nowMs < deadlineMs);
+      else this.#matchedWork += count / WORK_PER_WRITE;
+    } while (state === "working" && this.#goesOn(nowMs - deadlineMs));
     this.#report(spent);
     return state;
+  }
+
+  #goesOn(overrunMs: number): boolean {
+    return this.#isBehind() ? overrunMs < OVERRUN_MS_MAX : this.#left > 0 && overrunMs < 0;
+  }
+
+  #isBehind(): boolean {
+    return this.#matchedWork < this.#writtenWork();
+  }
+
+  /** All writes so far, in the units of `compactStep`. */
+  #writtenWork(): number {
+    const { puts, deletes, putBytes } = this.#options.store.counts;
+    return puts + deletes + putBytes / UNIT_BYTES;
   }
 
   #report({ index, database }: SpentMs): void {

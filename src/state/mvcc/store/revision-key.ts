@@ -39,7 +39,7 @@ export function decodeMain(from: ByteSpan): number {
 export const KEY_BUCKET_NAME = Uint8Array.from("key", (letter) => letter.charCodeAt(0));
 
 /** This many bytes of a value take as long to read and hash as the rest of a change. */
-const UNIT_BYTES = 512;
+export const UNIT_BYTES = 512;
 
 /**
  * How much work the current change of a cursor is, counted in small changes: a value of a megabyte
