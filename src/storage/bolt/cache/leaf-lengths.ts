@@ -1,27 +1,66 @@
+import { SECTOR_BYTES, wereZeroSectors } from "../checksums/page-checksum.ts";
+import {
+  elementAt,
+  leafKeyBytes,
+  leafKeyStart,
+  leafValueBytes,
+  pageCount,
+} from "../pages/format.ts";
+
 /** Longer leaves are rare, and take long enough to read that a second call does not matter. */
-const PAGES_MAX = 8;
+const BYTES_MAX = 32 * 1024;
 
 /**
  * The lengths of the leaves that have a few overflow pages, as most Kubernetes objects need. Such a
- * leaf can then be read with one call, without reading its header first. Takes a byte per page.
+ * leaf can then be read with one call, and without the zeros that fill its last page. For a value
+ * of 4 KiB, those are almost half of the leaf. Takes a byte per page.
  */
 export class LeafLengths {
-  #pages = new Uint8Array(0);
+  readonly #pageBytes: number;
+  /** By page number: the sectors before the zeros. Invariant: they reach into the last page. */
+  #sectors = new Uint8Array(0);
+
+  constructor(pageBytes: number) {
+    this.#pageBytes = pageBytes;
+  }
 
   /** The number of pages of leaf `id`; 0 if it is not known as such a leaf. */
   get(id: number): number {
-    return id < this.#pages.length ? this.#pages[id]! : 0;
+    return Math.ceil(this.usedBytes(id) / this.#pageBytes);
   }
 
-  /** Call when page `id` is written or verified. `pages` is 0 unless it is a leaf of changes. */
-  set(id: number, pages: number): void {
-    const kept = pages > 1 && pages <= PAGES_MAX ? pages : 0;
-    if (kept === this.get(id)) return;
-    if (id >= this.#pages.length) {
+  /** The bytes of leaf `id` that have to be read; 0 as for `get`. */
+  usedBytes(id: number): number {
+    return id < this.#sectors.length ? this.#sectors[id]! * SECTOR_BYTES : 0;
+  }
+
+  /**
+   * Call when page `id` is written or verified, right after its `pageChecksum`. `leaf` is null
+   * unless it is a leaf of changes.
+   */
+  set(id: number, leaf: Uint8Array | null): void {
+    const isKept = leaf !== null && leaf.length > this.#pageBytes && leaf.length <= BYTES_MAX;
+    const sectors = isKept ? this.#usedSectors(leaf) : 0;
+    if (sectors * SECTOR_BYTES === this.usedBytes(id)) return;
+    if (id >= this.#sectors.length) {
       const grown = new Uint8Array(2 * id);
-      grown.set(this.#pages);
-      this.#pages = grown;
+      grown.set(this.#sectors);
+      this.#sectors = grown;
     }
-    this.#pages[id] = kept;
+    this.#sectors[id] = sectors;
+  }
+
+  #usedSectors(leaf: Uint8Array): number {
+    let end = leaf.length - this.#pageBytes + 1;
+    for (let index = pageCount(leaf, 0) - 1; index >= 0; index--) {
+      const at = elementAt(0, index);
+      end = Math.max(
+        end,
+        leafKeyStart(leaf, at) + leafKeyBytes(leaf, at) + leafValueBytes(leaf, at),
+      );
+    }
+    const used = Math.ceil(end / SECTOR_BYTES);
+    const all = leaf.length / SECTOR_BYTES;
+    return wereZeroSectors(used, all) ? used : all;
   }
 }

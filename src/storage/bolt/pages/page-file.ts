@@ -91,7 +91,9 @@ export class PageFile implements PageSource {
   /** Pools for leaves with overflow pages, by ascending frame size. */
   readonly #longFrames: readonly PageFrames[];
   readonly #leafIndex = new LeafIndex();
-  readonly #leafLengths = new LeafLengths();
+  readonly #leafLengths: LeafLengths;
+  /** The leaf that a scan has read last. A compaction asks for it again, to delete from it. */
+  readonly #scanned: { id: number; bytes: Uint8Array } = { id: -1, bytes: new Uint8Array(0) };
   readonly #parts: PartialReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
@@ -117,6 +119,7 @@ export class PageFile implements PageSource {
     this.mark = mark;
     this.#metaOffset = offset;
     this.pageBytes = this.meta.pageBytes;
+    this.#leafLengths = new LeafLengths(this.pageBytes);
     // A pool also holds FRAME_LOADS_MIN evicted frames, which a small budget cannot afford.
     const longBytes = frameBytesMax * LONG_FRAMES_PER_FRAME_BYTE;
     this.#longFrames = LONG_FRAME_PAGES.map((pages) => pages * this.pageBytes)
@@ -164,9 +167,19 @@ export class PageFile implements PageSource {
     if (length === 0 || this.#cache.has(id) || this.#walked.has(id)) return this.page(id);
     if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
     const bytes = buffer.bytes.subarray(0, length);
+    this.#scanned.id = -1;
+    this.#readLong(bytes, id);
+    this.#scanned.id = id;
+    return (this.#scanned.bytes = bytes);
+  }
+
+  /** Reads and checks a leaf that `#leafLengths` knows. The rest of `bytes` stays as it is. */
+  #readLong(bytes: Uint8Array, id: number): void {
+    const end = this.#leafLengths.usedBytes(id);
+    this.#readAt({ bytes, start: 0, end }, id * this.pageBytes);
+    if (this.#checksums?.get(id) === pageChecksum(bytes, end)) return;
     this.#read(bytes, id);
     this.#check(bytes, id);
-    return bytes;
   }
 
   borrow(id: number, out: ByteSpan): void {
@@ -211,6 +224,13 @@ export class PageFile implements PageSource {
     pool.load(id, out);
     out.end = out.start + pages * pageBytes;
     try {
+      const { bytes, start } = out;
+      const end = start + this.#leafLengths.usedBytes(id);
+      if (end > start) {
+        this.#readAt({ bytes, start, end }, id * pageBytes);
+        const sum = wordsChecksum(pool.wordsOf(id), start >> 2, out.end >> 2, end >> 2);
+        if (this.#checksums?.get(id) === sum) return;
+      }
       this.#readAt(out, id * pageBytes);
       this.#checkFrame(pool, out, id);
     } catch (error) {
@@ -311,7 +331,7 @@ export class PageFile implements PageSource {
    * `pageChecksum` and before the page is read from disk.
    */
   note(id: number, bytes: Uint8Array): void {
-    this.#leafLengths.set(id, isLeafOfChanges(bytes) ? bytes.length / this.pageBytes : 0);
+    this.#leafLengths.set(id, isLeafOfChanges(bytes) ? bytes : null);
     if (bytes.length === this.pageBytes) this.#leafIndex.note(id, bytes, 0, this.pageBytes);
     else this.#leafIndex.forget(id);
   }
@@ -323,6 +343,7 @@ export class PageFile implements PageSource {
     this.#frames.delete(id);
     for (const pool of this.#longFrames) pool.delete(id);
     this.#ahead.forget(id);
+    if (this.#scanned.id === id) this.#scanned.id = -1;
   }
 
   /**
@@ -401,8 +422,11 @@ export class PageFile implements PageSource {
   }
 
   #readVerified(id: number): Uint8Array {
-    const bytes = this.readRaw(id);
-    this.#check(bytes, id);
+    const pages = this.#leafLengths.get(id);
+    const bytes = pages === 0 ? this.readRaw(id) : new Uint8Array(pages * this.pageBytes);
+    if (pages === 0) this.#check(bytes, id);
+    else if (this.#scanned.id !== id) this.#readLong(bytes, id);
+    else bytes.set(this.#scanned.bytes.subarray(0, this.#leafLengths.usedBytes(id)));
     return bytes;
   }
 

@@ -88,6 +88,9 @@ export class MergedChangeCursor implements ChangeCursor {
   readonly #view: BatchView;
   #stored: RevisionCursor | null = null;
   #generation = -1;
+  /** True while `#stored` stands at the current change, and if `next` must yield that again. */
+  #isAtStored = false;
+  #repeats = false;
   /** The next change has this revision or a higher one. */
   readonly #from = { main: 0, sub: 0 };
 
@@ -98,18 +101,24 @@ export class MergedChangeCursor implements ChangeCursor {
   seek(main: number, sub: number): void {
     this.#from.main = main;
     this.#from.sub = sub;
-    this.#stored = null;
+    // Watchers read one change too far, and then come back to it.
+    this.#repeats = this.#isAtStored && main === this.main && sub === this.sub;
+    this.#isAtStored = this.#repeats;
+    if (!this.#repeats) this.#stored = null;
   }
 
   next(): boolean {
     const { appended } = this.#view;
+    this.#isAtStored = false;
     const stored = this.#storedCursor();
-    while (stored.next()) {
+    while (this.#repeats || stored.next()) {
+      this.#repeats = false;
       if (appended.isRemoved(stored.main, stored.sub)) continue;
       this.main = stored.main;
       this.sub = stored.sub;
       this.isTombstone = stored.isTombstone;
       copySpan(stored.value, this.value);
+      this.#isAtStored = true;
       return this.#moved();
     }
     // The cursor over the tree stays at its end until the trees change.
@@ -132,6 +141,7 @@ export class MergedChangeCursor implements ChangeCursor {
   #storedCursor(): RevisionCursor {
     const { generation, stored } = this.#view;
     if (this.#stored !== null && this.#generation === generation) return this.#stored;
+    this.#repeats = false;
     const cursor = stored.changes();
     cursor.seek(this.#from.main, this.#from.sub);
     this.#generation = generation;

@@ -268,7 +268,12 @@ class TreeWriter {
       return;
     }
     this.#flush(kept.height);
-    this.#addChild(kept.height + 1, { bytes: page, ...kept });
+    this.#addChild(kept.height + 1, {
+      bytes: page,
+      start: kept.start,
+      end: kept.end,
+      child: kept.child,
+    });
   }
 
   #isSparse(height: number): boolean {
