@@ -118,6 +118,11 @@ export class DiskReads {
     return oldest === undefined ? 0 : this.#device!.monotonicMs() - oldest.startMs;
   }
 
+  /** Work that cannot be repeated, such as a write or a commit, asserts that this is false. */
+  get isAttempting(): boolean {
+    return this.#owner !== null;
+  }
+
   /** The blocks that are queued or being fetched. */
   get pendingBlocks(): number {
     return this.#fetches.size;

@@ -79,10 +79,14 @@ function* checking(store: KvStore, model: KvStore, seed: number): Sliced<void> {
   view.close();
 }
 
-function* compacting(store: KvStore, model: KvStore): Sliced<void> {
+function compacting(store: KvStore, model: KvStore): Sliced<void> {
   const revision = store.currentRevision - 20;
-  if (revision <= Math.max(1, store.compactRevision + 100)) return;
-  for (const each of [store, model]) each.compact(revision);
+  if (revision > store.compactRevision + 100)
+    for (const each of [store, model]) each.compact(revision);
+  return removing(store, model, revision);
+}
+
+function* removing(store: KvStore, model: KvStore, revision: number): Sliced<void> {
   while (model.compactStep(1000) !== "idle");
   while ((yield* retrying(() => store.compactStep(100))) !== "idle") yield;
   assert.deepEqual(store.compactedHash(revision), model.compactedHash(revision));
@@ -118,6 +122,9 @@ for (let seed = 1; seed <= 3; seed += 1) {
       clock.runFor(1);
     }
     assert.ok(waits > 500 && store.compactedHashes().length > 1, `${waits} waits`);
+    for (const change of [() => store.begin(), () => store.compact(1), () => backend.commit()]) {
+      assert.throws(() => disk.reads.attempt<unknown>(change), /inside an attempt/u);
+    }
     // Opening the file checks its trees, and counts the pages that they use.
     backend.commit();
     clock.runFor(1);

@@ -177,13 +177,13 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   advanceTo(revision: number): void {
-    assert(!this.#isWriting, "mvcc: a write is open");
+    this.#assertWriting(false);
     assert(revision >= this.#currentRevision, "mvcc: the revision must not decrease");
     this.#currentRevision = revision;
   }
 
   skipToSub(sub: number): void {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     this.#writer.skipTo(sub);
   }
 
@@ -195,7 +195,7 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   begin(): number {
-    assert(!this.#isWriting, "mvcc: a write is open");
+    this.#assertWriting(false);
     assert(this.#currentRevision < Number.MAX_SAFE_INTEGER, "mvcc: no revision left");
     this.#isWriting = true;
     this.#writer.begin(this.#currentRevision + 1);
@@ -203,27 +203,27 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   put(key: ByteSpan, value: ByteSpan, lease: bigint): void {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     this.#writer.put(key, value, lease);
   }
 
   putAgain(key: ByteSpan, again: PutAgain): boolean {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     return this.#writer.putAgain(key, again);
   }
 
   delete(key: ByteSpan): boolean {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     return this.#writer.delete(key);
   }
 
   deleteRange(range: KeyRange, keysMax: number): number {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     return this.#writer.deleteRange(range, keysMax);
   }
 
   end(): number {
-    assert(this.#isWriting, "mvcc: no write is open");
+    this.#assertWriting(true);
     this.#isWriting = false;
     const { changes } = this.#writer;
     if (changes === 0) return this.#currentRevision;
@@ -234,7 +234,7 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   compact(revision: number): RevisionError | null {
-    assert(!this.#isWriting, "mvcc: a write is open");
+    this.#assertWriting(false);
     if (revision <= this.compactRevision) return "compacted";
     if (revision > this.#currentRevision) return "future";
     this.#compaction.schedule(revision);
@@ -242,7 +242,7 @@ class IndexedStore implements KvStore, StoreData {
   }
 
   bumpRevision(amount: number): void {
-    assert(!this.#isWriting, "mvcc: a write is open");
+    this.#assertWriting(false);
     this.#currentRevision += amount;
     this.#compaction.schedule(this.#currentRevision);
     this.#onPublish?.(this.#currentRevision, 0);
@@ -269,6 +269,13 @@ class IndexedStore implements KvStore, StoreData {
     const live = this.newCursor();
     live.open(allKeys(), revision);
     return new RootHashJob({ index, root, view, hashRevision: revision, live, compactRevision });
+  }
+
+  /** Every change of the store begins here. A read that gave up would leave it half done. */
+  #assertWriting(isExpected: boolean): void {
+    const problem = isExpected ? "mvcc: no write is open" : "mvcc: a write is open";
+    assert(this.#isWriting === isExpected, problem);
+    assert(!this.reads.isAttempting, "mvcc: a write inside an attempt to read");
   }
 
   maintain(maxBytes: number): boolean {

@@ -328,6 +328,7 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   commit(): number {
+    assert(!this.reads.isAttempting, "bolt: a commit inside an attempt to read");
     const beganMs = this.#clock?.monotonicMs() ?? 0;
     this.#merge();
     this.#pendingOps = 0;
