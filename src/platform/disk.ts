@@ -174,6 +174,14 @@ export function isStalled(disk: Disk): boolean {
 }
 
 /**
+ * Removes `path` on the disk thread, if it exists, and then calls `create`. Creating a file is a
+ * blocking call. On a frozen file system the removal hangs in its place, and gives the hang an age.
+ */
+export function beforeCreating(disk: Disk, path: string, create: () => void): void {
+  disk.submit([{ op: "unlink", path }], () => create());
+}
+
+/**
  * Makes the name of `dir` durable. Skips a parent that is unreadable or on a read-only file system:
  * then the operator has created `dir`, not the member.
  * @throws DiskError.

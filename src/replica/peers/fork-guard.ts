@@ -13,7 +13,7 @@
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import { HISTORY_FIELD, VOTERS_FIELD } from "../../consensus/transport/identity.ts";
-import { isStalled } from "../../platform/disk.ts";
+import { beforeCreating } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EntryType } from "../../raft/types.ts";
@@ -84,6 +84,7 @@ export class ForkGuard {
   #former: { readonly term: number | null } | null = null;
   #savedVersion = -1;
   #isSaving = false;
+  #isClosed = false;
   #isSuspicious = false;
 
   constructor(options: ForkGuardOptions, actions: ForkActions) {
@@ -234,15 +235,25 @@ export class ForkGuard {
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
     const { version } = history;
-    if (this.#isSaving || version === this.#savedVersion || isStalled(platform.disk)) return;
+    if (this.#isSaving || version === this.#savedVersion) return;
     // A single member needs its history only to tell later members from former ones.
     if (membership.list().length < 2 && this.#formerTerm() === null) return;
     this.#isSaving = true;
     const place = { disk: platform.disk, dataDir: config.dataDir };
-    saveHistory(place, String(history), "own", (isSaved) => {
-      this.#isSaving = false;
-      if (isSaved) this.#savedVersion = version;
+    const text = String(history);
+    beforeCreating(platform.disk, `${config.dataDir}/member/tmp`, () => {
+      // The history of a Raft snapshot may have been saved meanwhile.
+      if (this.#isClosed) return;
+      saveHistory(place, text, "own", (isSaved) => {
+        this.#isSaving = false;
+        if (isSaved) this.#savedVersion = version;
+      });
     });
+  }
+
+  /** Saves nothing more. */
+  close(): void {
+    this.#isClosed = true;
   }
 
   /** Without a fork, the current leader has every committed entry (Raft paper, section 5.4). */

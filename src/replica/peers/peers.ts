@@ -297,6 +297,7 @@ export class Peers {
   stop(): void {
     const wasRunning = this.#isRunning;
     this.#phase = "stopped";
+    this.forks.close();
     this.leases.stop();
     if (!wasRunning) return;
     this.transport.stop();

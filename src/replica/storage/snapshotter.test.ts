@@ -99,3 +99,22 @@ test("a snapshot count of 10 gives snapshots at 11, 22 and 33, as in etcd", () =
     );
   }
 });
+
+test("a snapshot that is due on a frozen file system waits without a blocking call", () => {
+  for (const isStopped of [false, true]) {
+    const rig = new LogRig();
+    rig.disk.mkdirSync(SNAP_DIR);
+    const { committer, snapshotter } = snapshotterOf(rig, 1);
+    rig.saveNow({ term: 1, vote: 1n, commit: 1 }, [entryOf(1, 1, 99)]);
+    committer.advance(1, 1);
+    committer.commit();
+    const thaw = rig.disk.faults.hang();
+    snapshotter.tick();
+    rig.clock.runFor(10);
+    assert.deepEqual(rig.disk.faults.blockedCalls, []);
+    if (isStopped) snapshotter.stop();
+    thaw();
+    rig.clock.runFor(10);
+    assert.deepEqual(rig.disk.listSync(SNAP_DIR), isStopped ? [] : [snapName(1, 1)]);
+  }
+});

@@ -1,3 +1,4 @@
+import { beforeCreating } from "../../platform/disk.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -133,7 +134,7 @@ export class Snapshotter {
   }
 
   #save(index: number, term: number): void {
-    const { membership, logger, times } = this.#options;
+    const { disk, dir, membership, logger, times } = this.#options;
     const saved = times?.whole();
     const encoded = times?.encoding();
     const confState = membership.confState();
@@ -141,7 +142,7 @@ export class Snapshotter {
     const snapshot: SnapFile = { index, term, confState, data };
     encoded?.();
     const written = times?.writing();
-    this.#files.save(snapshot, (error) => {
+    const done = (error: Error | null): void => {
       if (error === null) {
         written?.();
         saved?.();
@@ -151,6 +152,9 @@ export class Snapshotter {
       // The WAL only stays longer. The next attempt follows after the usual interval.
       logger.log("warn", "failed to write a snapshot of the log", { error: error.message });
       this.#isBusy = false;
+    };
+    beforeCreating(disk, `${dir}/tmp`, () => {
+      if (!this.#isStopped) this.#files.save(snapshot, done);
     });
   }
 

@@ -75,3 +75,16 @@ for (const [name, newWorld] of Object.entries(WORLDS)) {
     });
   }
 }
+
+test("a new term makes no blocking call on an idle disk that has just begun to hang", () => {
+  const world = WORLDS["three members"]!(5);
+  world.start();
+  const old = world.newLeader();
+  world.clock.runFor(3000);
+  world.kill(old, "kill");
+  const leader = world.newLeader(old);
+  assert.ok(world.put(leader, "k", "v").ok);
+  leader.disk.faults.hang();
+  world.clock.runFor(3000);
+  assert.deepEqual(leader.disk.faults.blockedCalls, []);
+});

@@ -134,7 +134,7 @@ export class ChecksumFile {
       this.#backoffCommits -= 1;
       return 0;
     }
-    this.#beginIfDue(commit.endPage);
+    if (this.#current === null) this.#beginIfDue(commit.endPage);
     if (this.#current === null && this.#next === null) return 0;
     const runs = runsOf(commit.ids, this.#checksums);
     const ops: DiskOp[] = [];
@@ -152,6 +152,8 @@ export class ChecksumFile {
   /** To be called when the commit is durable. */
   committed({ endPage }: { readonly endPage: number }): void {
     const next = this.#next;
+    // Creating a file blocks, so it is done when the file system has just completed a write.
+    if (next === null && this.#current !== null) this.#beginIfDue(endPage);
     if (next === null || this.#nextPage < endPage) return;
     const { file } = this.#current!;
     this.#submit([{ op: "close", file }, ...this.#renameOps()]);
