@@ -18,6 +18,7 @@ export const QUEUED_BLOCKS_MAX = 16 * OWNER_BLOCKS_MAX;
 export const ASSUMED_MS = 200;
 /** Each new fetch of such a block costs some 50 µs. Beyond this rate, the longer time applies. */
 export const REFETCHES_PER_SECOND = 500;
+/** With this, a warm file of 1 GiB costs the main thread less than a tenth of its time. */
 export const ASSUMED_UNDER_LOAD_MS = 10_000;
 /** Bounds the memory for such blocks to about 2 MB. */
 export const ASSUMED_BLOCKS_MAX = 32 * 1024;

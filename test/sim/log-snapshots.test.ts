@@ -15,7 +15,7 @@ import { SimMember } from "./sim-member.ts";
 
 const SEED = 20261122;
 const READY_LIMIT_MS = 60_000;
-const LOAD_MS = 3000;
+const LOAD_MS = 3500;
 const DB = "data/member/snap/db";
 
 /**

@@ -13,7 +13,7 @@
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import { HISTORY_FIELD, VOTERS_FIELD } from "../../consensus/transport/identity.ts";
-import { beforeCreating } from "../../platform/disk.ts";
+import { beforeCreating, isStalled } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EntryType } from "../../raft/types.ts";
@@ -235,7 +235,7 @@ export class ForkGuard {
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
     const { version } = history;
-    if (this.#isSaving || version === this.#savedVersion) return;
+    if (this.#isSaving || version === this.#savedVersion || isStalled(platform.disk)) return;
     // A single member needs its history only to tell later members from former ones.
     if (membership.list().length < 2 && this.#formerTerm() === null) return;
     this.#isSaving = true;
