@@ -156,7 +156,8 @@ test("a generator pauses for a read, and takes no step until the wait is over", 
   assert.ok(reads.attempt(() => inOneGo(work(10))) instanceof DiskWait);
   assert.throws(() => retrying(() => assert.fail("other")).next(), /other/u);
   function* careless(): Sliced<void> {
-    yield void reads.admit(1, 20, 1);
+    reads.admit(1, 20, 1);
+    yield;
   }
   assert.throws(() => reads.step(careless()), /outside `retrying`/u);
 });

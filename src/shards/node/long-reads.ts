@@ -122,7 +122,10 @@ export class LongReads implements Task {
   #advance(run: Run, untilMs: number): pb.Answer | undefined {
     while (run.size.bytes <= LARGE_BYTES || (this.#large ??= run) === run) {
       const next = this.#options.reads.step(run.steps, run.reading.client);
-      if (next instanceof DiskWait) return void next.listen(this.#wake);
+      if (next instanceof DiskWait) {
+        next.listen(this.#wake);
+        break;
+      }
       const answer = next.value;
       this.#idleTurns = 0;
       this.#pausedAtMs = this.#options.clock.monotonicMs();
