@@ -229,4 +229,8 @@ test("a namespace comes back from the backup that has the beginning of its delet
   await expect(`undo --namespace shop ${from}`, 0, /Put back 2 keys/);
   await expect(`undo --namespace shop ${from}`, 0, /Nothing to undo/);
   await expect(`undo --namespace other ${from}`, 1, /the backup has no active namespace other/);
+  await kv.put("/registry/secrets/shop/db", secret("rotated"));
+  await kv.delete("/registry/", { prefix: true });
+  await expect(`undo --namespace shop ${from}`, 0, /uses that instead/);
+  assert.deepEqual(Object.values(await kv.getAllText("/registry/secrets/")), [secret("rotated")]);
 });

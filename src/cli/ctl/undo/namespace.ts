@@ -2,8 +2,12 @@
 
 import { toByteString } from "../../../base/go/go-text.ts";
 import { REGISTRY_PREFIX, registryPrefix } from "../../../programs/keyspace/kubernetes-keys.ts";
-import { NamespaceError } from "../../../programs/keyspace/namespace/deletion.ts";
-import { folderRange } from "../../../programs/keyspace/namespace/objects.ts";
+import {
+  deletedByHand,
+  LOOK_BACK_REVISIONS,
+  NamespaceError,
+} from "../../../programs/keyspace/namespace/deletion.ts";
+import { folderRange, ObjectReader } from "../../../programs/keyspace/namespace/objects.ts";
 import {
   currentNamespace,
   type NamespaceTarget,
@@ -16,7 +20,14 @@ import { ProgressBar } from "../../common/progress.ts";
 import { word } from "../explore/scan.ts";
 import { ValuePrinter } from "../explore/values.ts";
 import type { Invocation } from "../io.ts";
-import type { Past, Preview, UndoContext, UndoSource } from "./source.ts";
+import { isFile } from "../snapshot/flags.ts";
+import {
+  historySource,
+  type Past,
+  type Preview,
+  type UndoContext,
+  type UndoSource,
+} from "./source.ts";
 import { changeLine, planText } from "./texts.ts";
 
 /** `--namespace`, and the flags that need it. */
@@ -46,6 +57,24 @@ function printable(text: string): string {
   return toByteString(text.replaceAll(/\p{C}/gu, "?"));
 }
 
+async function warnOfDeletedObjects(
+  { warn }: UndoContext,
+  past: Past,
+  { prefix, name }: NamespaceTarget,
+): Promise<void> {
+  const objects = new ObjectReader(past.scan, prefix);
+  const created = (await objects.get(`namespaces/${name}`))?.kv.createRevision ?? 1;
+  const first = Math.max(created, past.revision - LOOK_BACK_REVISIONS);
+  const deletions = await past.deletions(folderRange(prefix), first);
+  for (const { key, before } of deletedByHand(deletions, prefix, name)) {
+    if ((await objects.get(key.slice(prefix.length))) !== undefined) continue;
+    warn(
+      `${word(key, false)} was deleted shortly before the namespace, and does not come back. ` +
+        `To include it, add --to-revision ${before}.`,
+    );
+  }
+}
+
 async function openPast(
   context: UndoContext,
   source: UndoSource,
@@ -68,15 +97,36 @@ async function openPast(
       "If the deletion is compacted, name an older backup or snapshot file with --from";
     throw new NamespaceError(`${finding}. ${remedy}`);
   }
-  if (goal.revision === Infinity) {
-    warn(`${source.name} ends while the namespace is active. Later changes do not come back.`);
-  } else {
+  if (goal.revision !== Infinity) {
     io.out(`The deletion of the namespace ${name} began after revision ${goal.revision}.\n`);
   }
+  const past = await source.open(namespaces, goal.revision);
+  if (flags.changed("from") && !past.isForeign) {
+    const history = historySource(context);
+    const newest = await history
+      .findDeletion(namespaces.start + name, current?.kv)
+      .catch((error: unknown) => {
+        // The history of an encrypted namespace offers no better revision.
+        if (error instanceof NamespaceError) return null;
+        throw error;
+      });
+    if (newest !== null && newest.revision > past.revision) {
+      const finding = `cluster's history has ${name} at the later revision ${newest.revision}`;
+      // The name of a file or of one backup asks for that state.
+      if (!isFile(flags.text("from")) && !flags.changed("backup")) {
+        io.out(`The ${finding}, so the undo uses that instead.\n`);
+        return openPast(context, history, target);
+      }
+      warn(`the ${finding}. To get that state, leave out --from. A second undo updates nothing.`);
+    }
+  }
+  if (goal.revision === Infinity) {
+    warn(`${source.name} ends while the namespace is active. Later changes do not come back.`);
+  } else await warnOfDeletedObjects(context, past, target);
   for (const revision of goal.earlier) {
     warn(`${name} was also deleted earlier. For its state then, add --to-revision ${revision}.`);
   }
-  return source.open(namespaces, goal.revision);
+  return past;
 }
 
 /** Prints what is not created, and returns the number of objects that cannot come back. */

@@ -1,7 +1,8 @@
 // Where an undo finds the past keys. This file has the cluster's own history.
 
-import type { Client } from "../../../client/index.ts";
+import { type Client, WatchCompactedError } from "../../../client/index.ts";
 import {
+  type Deletion,
   type NamespaceGoal,
   namespaceGoal,
   type Version,
@@ -12,7 +13,7 @@ import type { UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type HistoryQuery, readHistory } from "../explore/history.ts";
 import type { Invocation } from "../io.ts";
-import { kvOf } from "./client-store.ts";
+import { kvOf, wireRange } from "./client-store.ts";
 
 /** What all parts of one undo share. */
 export interface UndoContext extends Invocation {
@@ -32,6 +33,8 @@ export interface Past {
   readonly scan: Scan;
   /** See `UndoOptions.isForeign`. */
   readonly isForeign: boolean;
+  /** The deletions from `first` to `revision`. The next revision must change one of `keys`. */
+  deletions(keys: KeyRange, first: number): Promise<Deletion[]>;
 }
 
 /** The cluster's history, a backup or a snapshot file. The methods throw ToolError or EtcdError. */
@@ -56,6 +59,31 @@ export interface Previewed {
 /** Plans an undo, and prints the plan. */
 export type Preview = (context: UndoContext, source: UndoSource) => Promise<Previewed>;
 
+async function watchedDeletions(
+  context: UndoContext,
+  keys: KeyRange,
+  startRevision: number,
+  last: number,
+): Promise<Deletion[]> {
+  const { client, signal } = context;
+  const { key, rangeEnd } = wireRange(keys);
+  const found: Deletion[] = [];
+  if (startRevision > last) return found;
+  try {
+    const options = { rangeEnd, startRevision, prevKv: true, signal };
+    for await (const { events } of client.watch(key, options)) {
+      for (const { type, kv, prevKv } of events) {
+        if (kv.modRevision > last) return found;
+        if (type === "delete" && prevKv) found.push({ kv: kvOf(prevKv), revision: kv.modRevision });
+      }
+    }
+    return found;
+  } catch (error) {
+    if (!(error instanceof WatchCompactedError)) throw error;
+    return watchedDeletions(context, keys, error.compactRevision + 1, last);
+  }
+}
+
 /** The revisions that the cluster has not compacted yet. */
 export function historySource(context: UndoContext): UndoSource {
   const { client, store, flags, io, timeoutMs } = context;
@@ -68,7 +96,12 @@ export function historySource(context: UndoContext): UndoSource {
       return namespaceGoal(versions, versions.at(-1));
     },
     async open(_keys, revision = boundedFlag(flags, "to-revision", 1)) {
-      return { revision, scan: (keys) => store.scan(keys, revision), isForeign: false };
+      return {
+        revision,
+        scan: (keys) => store.scan(keys, revision),
+        isForeign: false,
+        deletions: (keys, first) => watchedDeletions(context, keys, first, revision),
+      };
     },
   };
 }

@@ -1,14 +1,18 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { namespaceGoal, type Version } from "../../../programs/keyspace/namespace/deletion.ts";
+import {
+  type Deletion,
+  namespaceGoal,
+  type Version,
+} from "../../../programs/keyspace/namespace/deletion.ts";
 import type { Scan } from "../../../programs/keyspace/namespace/objects.ts";
 import type { KeyRange } from "../../../programs/keyspace/store.ts";
 import { hasOtherHistory } from "../../../programs/keyspace/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { type BackupKeys, openBackupKeys, versionsInBackups } from "../../utl/backup/read-keys.ts";
 import { timeText } from "../../utl/backup/source.ts";
-import { storedRange } from "../../utl/snapshot-reader.ts";
+import { storedChanges, storedRange } from "../../utl/snapshot-reader.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { openSnapshotFile } from "../snapshot/open.ts";
@@ -26,6 +30,23 @@ function scanOf({ signal }: UndoContext, store: BackupKeys["store"], revision: n
       signal.throwIfAborted();
     }
   };
+}
+
+function pastOf(context: UndoContext, store: BackupKeys["store"], revision: number): Past {
+  const deletions: Past["deletions"] = async (_keys, first) => {
+    const [cursor, found] = [store.newChangeCursor(), [] as Deletion[]];
+    cursor.seek(Math.max(first, store.compactRevision + 1), 0);
+    for (const { kv, isDeletion } of storedChanges(cursor)) {
+      if (kv.modRevision > revision) break;
+      if (!isDeletion) continue;
+      const one = { key: Uint8Array.from(kv.key), rangeEnd: new Uint8Array(0) };
+      for (const before of storedRange(store, one, kv.modRevision - 1)) {
+        found.push({ kv: kvOf(before), revision: kv.modRevision });
+      }
+    }
+    return found;
+  };
+  return { revision, scan: scanOf(context, store, revision), isForeign: false, deletions };
 }
 
 /** Compares at the source's revision, or at the newest one if the cluster does not have that. */
@@ -97,8 +118,10 @@ export function backupSource(context: UndoContext): UndoSource {
             "Changes between then and --to-time may be missing from it, and are then undone too.",
         );
       }
+      if (chosen?.revision === Infinity)
+        io.out(`The backup ends at ${timeText(backup.end.completeMs)}.\n`);
       io.out(`Using revision ${revision} of the backup ${backup.id}.\n`);
-      const past = { revision, scan: scanOf(context, opened.store, revision), isForeign: false };
+      const past = pastOf(context, opened.store, revision);
       const isRelated =
         BigInt(`0x${backup.clusterId}`) === clusterId ||
         (await federatedIds(client, timeoutMs)).includes(backup.clusterId);
@@ -136,7 +159,7 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
         throw new ToolError(Exit.error, `${name} has the revisions ${span}, but not ${revision}`);
       }
       io.out(`Using revision ${revision} of ${name}.\n`);
-      const past = { revision, scan: scanOf(context, file.store(), revision), isForeign: false };
+      const past = pastOf(context, file.store(), revision);
       // A file does not have its cluster's id, but it has the ids of the members.
       const isRelated = file.schema.members.some(({ id }) =>
         members.some((each) => each.id === id),

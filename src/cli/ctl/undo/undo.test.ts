@@ -86,3 +86,20 @@ test("a namespace comes back from the history, and after a compaction from a fil
     await undo(line, 128, /--namespace/);
   }
 });
+
+test("objects deleted before their namespace, and a stale file, are pointed out", async (t) => {
+  const { kv, undo, save } = await cluster(t);
+  await kv.put("/registry/namespaces/a", json("n"));
+  const stale = await save();
+  for (const path of ["secrets/a/db", "secrets/b/db", "events/a/e", "roles/a/again"]) {
+    await kv.put(`/registry/${path}`, json("o"));
+    await kv.delete(`/registry/${path}`);
+  }
+  await kv.put("/registry/roles/a/again", json("o"));
+  await kv.delete("/registry/", { prefix: true });
+  await kv.compact(3);
+  for (const from of ["", ` --from ${await save()}`]) {
+    await undo(`--namespace a --dry-run${from}`, 0, /changed.\nWarning: .*a\/db .*revision 3.\n$/);
+  }
+  await undo(`--namespace a --from ${stale}`, 0, /later revision 11.*leave out --from/);
+});

@@ -4,6 +4,7 @@
 
 import type { Kv } from "../store.ts";
 import { fieldsOf, isTerminating } from "./objects.ts";
+import { parseKubernetesKey } from "../kubernetes-keys.ts";
 
 /** Why a namespace is not brought back. The message says what to do. */
 export class NamespaceError extends Error {
@@ -49,4 +50,33 @@ export function namespaceGoal(
       `changed at the revisions ${versions.map(({ modRevision }) => modRevision).join(", ")}. ` +
       "Add --to-revision with the revision before the first change that belongs to the deletion",
   );
+}
+
+/** How far to look for objects that went just before their namespace: about one uninstall. */
+export const LOOK_BACK_REVISIONS = 500;
+/** Kubernetes deletes these all the time, although they have no owner. */
+const SHORT_LIVED = ["events", "leases", "services/endpoints"];
+
+/** The last value of a key, and the revision that deleted it. */
+export interface Deletion {
+  readonly kv: Kv;
+  readonly revision: number;
+}
+
+/**
+ * `helm uninstall` and `kubectl delete -f` may delete objects before their namespace. Returns those
+ * `deletions` in the namespace that no controller has caused, each with a revision before it.
+ */
+export function deletedByHand(
+  deletions: readonly Deletion[],
+  prefix: string,
+  name: string,
+): { key: string; before: number }[] {
+  return deletions.flatMap(({ kv, revision }) => {
+    const parts = parseKubernetesKey(kv.key, prefix);
+    if (parts?.namespace !== name || SHORT_LIVED.includes(parts.resource)) return [];
+    const fields = fieldsOf(kv.value);
+    if (fields?.metadata?.ownerReferences?.length) return [];
+    return { key: kv.key, before: (isTerminating(fields) ? kv.modRevision : revision) - 1 };
+  });
 }

@@ -92,6 +92,8 @@ const VERDICTS: [resource: string, value: string, RegExp, past?: Values, now?: V
   ["replicasets", replicaSet("2"), CREATE, deployment(true)],
   ["replicasets", replicaSet("2", "Rollout"), CREATE, deployment(false)],
   ["endpointslices", owned("Service", "s"), AGAIN],
+  ["replicasets", replicaSet("2"), /owner Deployment d is gone/],
+  ["roles", owned("Unknown", "u"), CREATE],
   ["endpointslices", PLAIN, CREATE],
   [
     "services/endpoints",

@@ -30,6 +30,9 @@ function pathOf({ resource, name }: Pick<StoredObject, "resource" | "name">): st
   return `${resource}/${name}`;
 }
 
+/** These kinds are in a namespace, even if the cluster has no object left that shows it. */
+const BUILT_IN_OWNERS = "CronJob DaemonSet Deployment Job Pod ReplicaSet Service StatefulSet";
+
 class Surveyor {
   readonly #around: rules.Surroundings;
   /** The objects of the namespace then and now, by `pathOf`. */
@@ -37,6 +40,7 @@ class Surveyor {
   readonly #current = new Map<string, StoredObject | undefined>();
   /** The cluster-scoped resources, by kind. */
   readonly #clusterResources = new Map<string | undefined, string>();
+  readonly #namespacedKinds = new Set<string | undefined>(BUILT_IN_OWNERS.split(" "));
   readonly #resourceObstacles = new Map<string, string | null>();
   readonly #verdicts = new Map<StoredObject, Verdict>();
 
@@ -61,6 +65,7 @@ class Surveyor {
     for await (const first of past.firstOfEachResource()) {
       const { resource } = first;
       if (first.namespace === "") this.#clusterResources.set(first.fields?.kind, resource);
+      else this.#namespacedKinds.add(first.fields?.kind);
       const [folder, count] = [`${resource}/${namespace.name}`, this.#before.size];
       for await (const object of past.list(folder)) this.#before.set(pathOf(object), object);
       if (this.#before.size === count) continue;
@@ -111,8 +116,7 @@ class Surveyor {
       return verdict === "create" || verdict === "exists" ? null : inNamespace.kv.key;
     }
     const resource = this.#clusterResources.get(kind);
-    return resource === undefined
-      ? null
-      : rules.lostOwner(pathOf({ resource, name }), this.#around);
+    if (resource !== undefined) return rules.lostOwner(pathOf({ resource, name }), this.#around);
+    return this.#namespacedKinds.has(kind) ? `${kind} ${name}` : null;
   }
 }
