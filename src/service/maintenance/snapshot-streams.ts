@@ -193,9 +193,9 @@ class SnapshotStream implements Task {
     if (!this.hasBegun) return true;
     try {
       if (this.#snapshot === null && !this.#open()) {
-this.#options.clock.startTimer(POLL_MS.disk, () => this.resume());
-return true;
-}
+        this.#options.clock.startTimer(POLL_MS.disk, () => this.resume());
+        return true;
+      }
       return this.#leftBytes > 0 ? this.#sendPiece() : this.#sendDigest();
     } catch (error) {
       // Damage of the database is reported to the client; any other error is a bug.

@@ -101,7 +101,9 @@ function findingLines({ findings, status }: Report, layout: Layout): string[] {
     const lines = [
       ...wrapped(title, width).map((line) => paint(layout, "bold", line)),
       ...wrapped(isRepeated ? `${advice} Use the commands above.` : advice, width),
-      ...(isRepeated ? [] : commands).flatMap(displayed).map((line) => paint(layout, "command", line)),
+      ...(isRepeated ? [] : commands)
+        .flatMap(displayed)
+        .map((line) => paint(layout, "command", line)),
     ];
     return lines.map((line, row) => (row === 0 ? label(severity) : INDENT) + line);
   });

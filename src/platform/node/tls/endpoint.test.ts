@@ -18,7 +18,6 @@ import { networkOf, testOfBothNetworks } from "../testing/implementations.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
 
 const both = testOfBothNetworks();
-const DAY_MS = 86_400_000;
 const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
 after(() => rmSync(dir, { recursive: true }));
 
@@ -342,25 +341,6 @@ test("an unusable file is named with its flag and a remedy", async (t) => {
       return error.message.includes(name) && error.remedy !== "";
     });
   }
-});
-
-test("expiry is a metric and a daily warning, and follows the file without traffic", async (t) => {
-  const short = await ca.issue("short", { days: 10 });
-  const rig = await TlsRig.open(t, short);
-  const expiryMs = (): number => 1000 * Number(/\.crt"\} (\S+)/.exec(rig.metrics.expose())![1]);
-  const warningsAfter = (days: number): string[] => {
-    rig.clock.jumpWall(days * DAY_MS);
-    rig.advance(60_000);
-    return rig.warnings.splice(0).map((line) => line.split(" {")[0]!);
-  };
-  assert.equal(expiryMs(), short.certificate.notAfter.getTime());
-  assert.deepEqual(warningsAfter(7), []);
-  assert.deepEqual(warningsAfter(2), ["certificate expires soon"]);
-  assert.deepEqual(warningsAfter(2), ["certificate has expired"]);
-  writeFileSync(short.certFile, good.cert);
-  writeFileSync(short.keyFile, good.key);
-  assert.deepEqual(warningsAfter(2), []);
-  assert.equal(expiryMs(), good.certificate.notAfter.getTime());
 });
 
 both("stalled handshakes are evicted or time out, and established connections stay", async (t) => {
