@@ -321,7 +321,7 @@ export class BackupService {
     this.#hashedMs = Date.now();
   }
 
-  /** Finds events that a member's watch has lost, and a new history behind a proxy. */
+  /** Finds events that a member's watch has lost. */
   async #compareKeys(session: Session, recorder: Recorder): Promise<void> {
     const { received, backup } = recorder;
     if ((await relationAt(session, backup.clusterId, received)) !== "other") return;

@@ -8,7 +8,7 @@ import { FILE_BYTES, type Repository } from "./repository.ts";
 import { BackupError } from "./target.ts";
 import type { KeysDigest } from "./watch/digests.ts";
 import { isCompacted } from "./watch/events.ts";
-import { confirmedRevision, readKeysDigest } from "./watch/proof.ts";
+import { confirmedRevision, readKeysDigest, requireOneMember } from "./watch/proof.ts";
 
 const DIGEST_BYTES = 32;
 /** A member hashes 8 GiB in a few minutes, also while it is busy. */
@@ -60,7 +60,7 @@ export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot 
 
 /** Begins a snapshot through etcd's API. @throws EtcdError */
 export async function openEtcdSnapshot(session: Session): Promise<OpenSnapshot> {
-  session.requireOneConnection();
+  await requireOneMember(session);
   const { clusterId, start: before } = await confirmedState(session);
   // A snapshot that cannot be continued is better than none.
   const keys = await readKeysDigest(session, before.revision).catch((error: unknown) => {

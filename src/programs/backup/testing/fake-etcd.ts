@@ -35,6 +35,8 @@ export type Response = Partial<pb.WatchResponse> & { readonly revision?: number 
 
 export class FakeEtcd {
   clusterId = 0xc1n;
+  /** A gRPC proxy lists itself with the id 0. */
+  memberId = 1n;
   compacted = 0;
   revision: number;
   /** If set, a watch sends these instead of the history. */
@@ -57,7 +59,8 @@ export class FakeEtcd {
       return { grantedTtl: Math.max(0, Number(id)) };
     };
     const kv = { range, scan: this.#scan.bind(this) };
-    const client = { kv, lease: { timeToLive }, callStream: this.#watch.bind(this) };
+    const cluster = { memberList: async () => ({ members: [{ id: this.memberId }] }) };
+    const client = { kv, cluster, lease: { timeToLive }, callStream: this.#watch.bind(this) };
     this.session = {
       client: client as unknown as Session["client"],
       signal: this.#ending.signal,

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { relationAt, relationOf } from "../history.ts";
+import { openEtcdSnapshot } from "../snapshot.ts";
 import { backupOf, pointAt } from "../testing/backups.ts";
 import { FakeEtcd, pointAfter } from "../testing/fake-etcd.ts";
 
@@ -38,4 +39,11 @@ test("another cluster, a missing digest and a failed watch never count as a proo
   assert.equal(await relationAt(etcd.session, "c1", pointAt(2)), "unknown");
   etcd.responses = [];
   await assert.rejects(relationAt(etcd.session, "c1", point), /ended the watch/);
+});
+
+test("a backup neither begins nor continues through a gRPC proxy", async () => {
+  using etcd = new FakeEtcd(["a=1"]);
+  etcd.memberId = 0n;
+  await assert.rejects(relationAt(etcd.session, "c1", pointAfter(["a=1"])), /gRPC proxy/);
+  await assert.rejects(openEtcdSnapshot(etcd.session), /gRPC proxy/);
 });

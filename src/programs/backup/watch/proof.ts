@@ -11,6 +11,18 @@ import { eventsAfter, isCompacted, requireRevision } from "./events.ts";
 /** Bounds the memory that one read takes, in the member too. */
 const PAGE_BYTES = 4 * 2 ** 20;
 
+/**
+ * Ties the session to one process of one member. A gRPC proxy, which lists itself without an id,
+ * would resume a watch in another history unnoticed. @throws EtcdError
+ */
+export async function requireOneMember(session: Session): Promise<void> {
+  session.requireOneConnection();
+  const { members } = await session.client.cluster.memberList({ signal: session.signal });
+  if (members.some(({ id }) => id !== 0n)) return;
+  const text = "the endpoint is a gRPC proxy, which would hide a rollback of the cluster";
+  throw new EtcdError(GrpcCode.failedPrecondition, `${text}. List the members in --endpoints`);
+}
+
 /** Reads all keys at `revision`, one page at a time. @throws EtcdError */
 export async function readKeysDigest(session: Session, revision: number): Promise<KeysDigest> {
   const { client, signal } = session;
@@ -45,7 +57,7 @@ export async function proveHistory(
   clusterId: string,
   { revision, proof }: Point,
 ): Promise<KeysDigest> {
-  session.requireOneConnection();
+  await requireOneMember(session);
   await confirmedRevision(session, clusterId, revision);
   try {
     if (proof === undefined) throw missedCompaction(revision);
