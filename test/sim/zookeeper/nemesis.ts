@@ -32,15 +32,18 @@ export const OVERLAPPING: Faults = {
   "instance cut off": (scene) => cut(scene, scene.instance, scene.world.members),
   "member cut off": (scene) => cut(scene, scene.member, scene.world.members),
   "client cut off": (scene) => cut(scene, scene.client, scene.world.instances),
-  "idle holder stranded": async (scene) => {
+  "idle holder in a minority": async (scene) => {
+    const { world, client, instance, member } = scene;
     // A client that only pings does not notice that its instance is cut off.
-    scene.client.isIdle = true;
-    await scene.world.sleep(100);
-    const stranded = cut({ ...scene, durationMs: 8000 }, scene.instance, scene.world.members);
-    // The lease must end early, or the instance gives up its dead connections first.
-    await Promise.all([stranded, revokeLease(scene).catch(ignoreOutage)]);
-    scene.client.isIdle = false;
+    client.isIdle = true;
+    await world.sleep(100);
+    // The instance keeps its connection to one member, so only its confirmations fail.
+    const majority = world.members.filter((each) => each !== member);
+    const long = { ...scene, durationMs: 15_000 };
+    await Promise.all([cut(long, instance, majority), cut(long, member, majority)]);
+    client.isIdle = false;
   },
+  "lease revoked": (scene) => revokeLease(scene).catch(ignoreOutage),
   "client moved": async (scene) => {
     const { world, client, list, instance } = scene;
     // The client's last write is still on its way when the session moves.
