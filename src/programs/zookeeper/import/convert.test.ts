@@ -9,7 +9,7 @@ import type { StoredNode } from "./replay.ts";
 const aclOf = (scheme: string, id: string) => new AclTable().of([{ perms: 1, scheme, id }]);
 
 function converted(given: Record<string, Partial<StoredNode>>, zxid = 9) {
-  const plain = { ...nodeRecord({ path: "", data: "x", acl: aclOf("sasl", "") }), session: 0n };
+  const plain = { ...nodeRecord({ path: "", data: "x", acl: aclOf("ip", "::1") }), session: 0n };
   const nodes = new Map(Object.entries(given).map(([path, own]) => [path, { ...plain, ...own }]));
   const warnings: string[] = [];
   return { ...convert({ nodes, zxid, timeMs: 0 }, (text) => warnings.push(text)), warnings };
@@ -34,7 +34,7 @@ test("parents come first, the root keeps its ACL, and new zxids lie above the ol
     records.slice(0, 3).map(({ path }) => path),
     ["/", "/a", "/a/b"],
   );
-  assert.deepEqual([records[0].acl, checkpoint.base, warnings], [aclOf("sasl", ""), 2 ** 52, []]);
+  assert.deepEqual([records[0].acl, checkpoint.base, warnings], [aclOf("ip", "::1"), 2 ** 52, []]);
   assert.notEqual(checkpoint.digest, converted({}, 2 ** 52).checkpoint.digest);
   assert.throws(() => converted({}, 2 ** 52 + 1), /too high/);
 });
@@ -54,4 +54,13 @@ test("an unknown scheme and a tree above its limit are imported, with one warnin
   const nodes = Array.from({ length: 1100 }, (_, at) => [`/${at}`, { acl }]);
   const { warnings } = converted(Object.fromEntries(nodes));
   assert.match(warnings.join("\n"), /^.*"plugin".*\n.*--max-tree-bytes above \d+$/);
+});
+
+test("Kerberos principals and other SASL users get one warning each, with an example", () => {
+  const warningsOf = (...ids: string[]) => {
+    const nodes = ids.map((id, at) => [`/${at}`, { acl: aclOf("sasl", id) }]);
+    return converted(Object.fromEntries(nodes)).warnings.join("\n");
+  };
+  assert.match(warningsOf("a/host", "b@REALM"), /^.*Kerberos principals.*"b@REALM" at "\/1"$/);
+  assert.match(warningsOf("kafka", "a/host"), /^.*SASL users.*--users-file.*\n.*principals.*$/);
 });

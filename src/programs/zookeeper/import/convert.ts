@@ -1,6 +1,6 @@
 // Decides which of ZooKeeper's nodes are imported, and refuses those that could not be served.
 
-import { REQUEST_BYTES_MAX } from "../protocol/codes.ts";
+import { type Identity, REQUEST_BYTES_MAX } from "../protocol/codes.ts";
 import { ACL_CHARACTERS_MAX, entriesOf, isValidIdentity } from "../state/acl.ts";
 import { ZkMachine } from "../state/machine.ts";
 import { isValidPath, parentPath } from "../state/paths.ts";
@@ -45,14 +45,34 @@ export function convert({ nodes, zxid }: Recovered, warn: (text: string) => void
     if (!byPath.has(parentPath(record.path)!)) throw inconsistent(record.path, "parent");
     tree.add(record);
   }
-  for (const acl of new Set(records.map((record) => record.acl))) {
-    for (const { scheme } of entriesOf(acl).filter((entry) => !isValidIdentity(entry)))
-      warnings.add(`some ACL entries of the scheme "${scheme}" are unsupported, and match nobody`);
-  }
+  for (const text of aclWarnings(records)) warnings.add(text);
   if (tree.bytes > machine.settings.treeBytesMax)
     warnings.add(`the tree cannot grow until you set --max-tree-bytes above ${tree.bytes}`);
   for (const text of warnings) warn(text);
   return { records, checkpoint: firstCheckpoint(machine), ephemerals };
+}
+
+/** One warning for each kind of ACL entry that locks clients out, with an example. */
+function aclWarnings(records: readonly NodeRecord[]): string[] {
+  const examples = new Map<string, string>();
+  for (const [acl, [{ path }]] of Map.groupBy(records, (record) => record.acl)) {
+    for (const entry of entriesOf(acl)) {
+      const problem = problemOf(entry);
+      if (problem !== null) examples.set(problem, `${shown(entry.id)} at ${shown(path)}`);
+    }
+  }
+  return [...examples].map(([problem, example]) => `${problem}. An example is ${example}`);
+}
+
+function problemOf(entry: Identity): string | null {
+  if (!isValidIdentity(entry))
+    return `some ACL entries of the scheme "${entry.scheme}" are unsupported, and match nobody`;
+  if (entry.scheme !== "sasl") return null;
+  // ZooKeeper can remove the host and the realm, so a plain name may be a principal too.
+  return /[@/]/.test(entry.id)
+    ? "some ACLs seem to name Kerberos principals, and Kerberos is not supported. Their clients " +
+        "must log in with DIGEST-MD5, under the same names in --users-file"
+    : "some ACLs name SASL users. List them in --users-file; they cannot log in with Kerberos";
 }
 
 function recordOf(path: string, node: StoredNode): NodeRecord {

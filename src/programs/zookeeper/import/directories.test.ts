@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { cpSync, mkdtempDisposableSync, utimesSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { readDirectories } from "./directories.ts";
@@ -20,4 +21,26 @@ test("the files of a server that still writes are refused", () => {
   writeFileSync(`${dir.path}/snapshot.1`, "unfinished");
   const onWarning = () => utimesSync(`${dir.path}/snapshot.1`, 1, 1);
   assert.throws(() => readDirectories(dir.path, FIXTURES, onWarning), /Stop ZooKeeper first/);
+});
+
+const LINUX = { skip: process.platform !== "linux" };
+
+test("a log that is open for writing is refused, but not its copy", LINUX, async () => {
+  using dir = mkdtempDisposableSync(`${tmpdir()}/skein-test-`);
+  const [own, copy] = [`${dir.path}/own`, `${dir.path}/copy`];
+  for (const each of [own, copy]) cpSync(FIXTURES, each, { recursive: true });
+  await using _writer = await open(`${own}/log.c5`, "a");
+  await using _reader = await open(`${copy}/log.c5`, "r");
+  await using _output = await open(`${copy}/import.out`, "w");
+  const refusal = new RegExp(`process ${process.pid} is writing .*own/log.c5. Stop ZooKeeper`);
+  assert.throws(() => readDirectories(copy, own, assert.fail), refusal);
+  readDirectories(copy, copy, assert.fail);
+});
+
+test("the pid file of a server that was not stopped gives a warning", () => {
+  using dir = mkdtempDisposableSync(`${tmpdir()}/skein-test-`);
+  cpSync(`${FIXTURES}/snapshot.0`, `${dir.path}/version-2/snapshot.0`);
+  writeFileSync(`${dir.path}/zookeeper_server.pid`, "1");
+  for (const each of [dir.path, `${dir.path}/version-2/`])
+    assert.throws(() => readDirectories(each, FIXTURES, assert.fail), /pid exists.* still run/);
 });

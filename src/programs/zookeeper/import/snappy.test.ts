@@ -23,3 +23,7 @@ test("a block expands to at most 64 KiB", () => {
   assert.equal(expand(full).length, 65_536);
   assert.throws(() => expand(`${full}\0x`), /too large/);
 });
+
+test("a length of 32 bits does not lead backwards", () => {
+  assert.throws(() => expand("\x01\xfc\xfa\xff\xff\xffx"), /too large/);
+});

@@ -1,5 +1,6 @@
 // Decompresses the streams of snappy-java: a header, then Snappy blocks that each have a length.
 // The format has no checksum, so damage is left for the snapshot's own checksum to find.
+// The library snappyjs 0.7 does not fit: a damaged length can make it loop for ever.
 
 import { JuteReader } from "../protocol/jute.ts";
 
