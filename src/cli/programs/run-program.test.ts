@@ -32,7 +32,7 @@ test("the password follows the first colon, unless it has a flag of its own", ()
   assert.throws(() => login("--user=a"), /needs --password/);
 });
 
-for (const tool of ["backup", "confd", "consul", "grpc-proxy", "metad", "v2-proxy"]) {
+for (const tool of ["backup", "confd", "consul", "grpc-proxy", "metad", "v2-proxy", "zookeeper"]) {
   test(`${tool} takes each connection flag from etcdctl's variable`, async () => {
     const { COMMAND } = (await import(`./${tool}.ts`)) as { COMMAND: ProgramCommand };
     const flags = new FlagSet(COMMAND.flags ?? COMMAND.sharedFlags!);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { WORDS } from "../../programs/zookeeper/server/words.ts";
 import { FlagSet } from "../common/flags.ts";
 import { prefixOf, settingsOf, treeBytesOf } from "./zookeeper-flags.ts";
 import { COMMAND } from "./zookeeper.ts";
@@ -38,6 +39,44 @@ test("each user has one line and a password, and errors do not show it", (t) => 
     [[...users], superUser, requiresAuth],
     [[["a", "p:q"]], { scheme: "sasl", id: "a" }, true],
   );
+  assert.deepEqual([...read(" # b\na:#\nbob:c").users.keys()], ["a", "bob"]);
+  assert.ok(parse(`--users-file=${dir}/users`, "--require-auth").requiresAuth);
+  assert.throws(() => read(":a:b"), /must be name:password$/);
   assert.throws(() => read("a:"), /: line 1 of --users-file must be name:password$/);
   assert.throws(() => read("a:p\na:q"), /: line 2 of --users-file repeats a name$/);
+});
+
+test("the defaults admit no super user, and no word that lists clients", () => {
+  assert.deepEqual(parse(), {
+    sessionTimeoutMsMin: 4000,
+    sessionTimeoutMsMax: 40_000,
+    connectionsPerHostMax: 1000,
+    reapIntervalMs: 60_000,
+    words: ["ruok", "srvr", "mntr", "conf", "isro"],
+    users: new Map(),
+    superUser: null,
+    requiresAuth: false,
+    prefix: "zookeeper/",
+    treeBytesMax: undefined,
+  });
+  assert.deepEqual(parse("--four-letter-words=ruok, *").words, WORDS);
+});
+
+test("each limit is accepted, and the value beyond it is refused", () => {
+  const digest = `digest:root:${"aZ9+/".padEnd(27, "a")}=`;
+  for (const [name, accepted, ...refused] of [
+    ["max-tree-bytes", "2GiB", "2147483649", "65535", "much"],
+    ["min-session-timeout", "1s", "999ms"],
+    ["max-session-timeout", "4s", "3999ms"],
+    ["max-session-timeout", "2147483647ms", "2147483648ms"],
+    ["max-client-connections", "0", "-1"],
+    ["super-user", digest, `${digest}x`, `x${digest}`, digest.replace("Z", "")],
+    ["super-user", "x509:CN=root", "x509:root"],
+  ]) {
+    const use = (value: string) => parse(`--${name}=${value}`, "--trusted-ca-file=ca");
+    use(accepted);
+    for (const value of refused) assert.throws(() => use(value), /UsageError/, value);
+  }
+  for (const way of [`--super-user=${digest}`, "--trusted-ca-file=ca"])
+    assert.ok(parse("--require-auth", way).requiresAuth);
 });

@@ -1,5 +1,6 @@
 // `skein zookeeper import`: copies the nodes of a stopped ZooKeeper into a cluster.
 
+import type { Client } from "../../client/index.ts";
 import { convert } from "../../programs/zookeeper/import/convert.ts";
 import { readDirectories } from "../../programs/zookeeper/import/directories.ts";
 import { ZkImportError } from "../../programs/zookeeper/import/files.ts";
@@ -10,7 +11,7 @@ import { writeOut } from "../common/output.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type Invocation, type ProgramCommand } from "./command.ts";
 import { clientOptions, connect } from "./connect.ts";
-import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal } from "./run-program.ts";
 import { PREFIX_FLAG, prefixOf } from "./zookeeper-flags.ts";
 
 const STDOUT = 1;
@@ -30,30 +31,41 @@ export const IMPORT_COMMAND: ProgramCommand = {
     ...PROCESS_FLAGS,
   ],
   argCount: 1,
-  run: (invocation) =>
-    runUntilSignal(invocation.flags, (context) =>
-      runImport(context, invocation).catch((error: unknown) => {
+  run: ({ args, flags }) =>
+    runUntilSignal(flags, async (context) => {
+      const timeoutMs = flags.durationMs("command-timeout");
+      const client = connect(context, { ...clientOptions(flags), timeoutMs });
+      const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
+      try {
+        writeOut(
+          STDOUT,
+          Buffer.from(await runImport({ args, flags }, client, warn, context.signal)),
+        );
+      } catch (error) {
         throw error instanceof ZkImportError ? new ToolError(Exit.error, error.message) : error;
-      }),
-    ),
+      }
+    }),
 };
 
-async function runImport(context: ProgramContext, { args, flags }: Invocation): Promise<void> {
+/** Returns the report. @throws ZkImportError for the files, ToolError for the cluster. */
+export async function runImport(
+  { args, flags }: Invocation,
+  client: Client,
+  warn: (text: string) => void,
+  signal: AbortSignal,
+): Promise<string> {
   const [prefix, isDry] = [prefixOf(flags), flags.flag("dry-run")];
-  const timeoutMs = flags.durationMs("command-timeout");
-  const client = connect(context, { ...clientOptions(flags), timeoutMs });
-  const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
   const recovered = readDirectories(args[0], flags.text("log-dir") || args[0], warn);
   const tree = convert(recovered, warn);
   if (!isDry) {
-    await writeTree(client, prefix, tree, context.signal).catch((error: Error) => {
+    await writeTree(client, prefix, tree, signal).catch((error: Error) => {
       throw new ToolError(Exit.error, `cannot import: ${error.message}`);
     });
   }
   const time = new Date(recovered.timeMs).toISOString();
-  const report =
+  return (
     `${isDry ? "Would import" : "Imported"} ${tree.records.length} nodes to ${prefix}\n` +
     `Ephemeral nodes left out: ${tree.ephemerals}\n` +
-    `Last write: zxid ${zxidText(recovered.zxid)}, at ${time}\n`;
-  writeOut(STDOUT, Buffer.from(report));
+    `Last write: zxid ${zxidText(recovered.zxid)}, at ${time}\n`
+  );
 }

@@ -11,7 +11,7 @@ import { writeOut } from "../common/output.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
 import { clientOptions, connect } from "./connect.ts";
-import { PROCESS_FLAGS, type ProgramContext, runUntilSignal } from "./run-program.ts";
+import { PROCESS_FLAGS, runUntilSignal } from "./run-program.ts";
 import { PREFIX_FLAG, prefixOf } from "./zookeeper-flags.ts";
 
 const STDOUT = 1;
@@ -29,25 +29,33 @@ export const REPAIR_COMMAND: ProgramCommand = {
     ...PROCESS_FLAGS,
   ],
   argCount: 0,
-  run: ({ flags }) => runUntilSignal(flags, (context) => runRepair(context, flags)),
+  run: ({ flags }) =>
+    runUntilSignal(flags, async (context) => {
+      const client = connect(context, clientOptions(flags));
+      const link = new StoreLink(client.namespace(prefixOf(flags)), context.platform.clock);
+      context.signal.addEventListener("abort", link.end);
+      const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
+      writeOut(STDOUT, Buffer.from(await runRepair(flags, link, warn)));
+    }),
 };
 
-async function runRepair(context: ProgramContext, flags: FlagSet): Promise<void> {
+/** Returns the report. @throws UsageError, ToolError */
+export async function runRepair(
+  flags: FlagSet,
+  link: StoreLink,
+  warn: (text: string) => void,
+): Promise<string> {
   const [prefix, revision] = [prefixOf(flags), Number(flags.number("to-revision"))];
-  const warn = (text: string): void => writeOut(STDERR, Buffer.from(`Warning: ${text}\n`));
   const onDamage = flags.flag("accept-damage") ? warn : undefined;
   if (revision < 0 || (revision === 0 && !onDamage)) {
     throw new UsageError("give a positive --to-revision, or --accept-damage");
   }
-  const client = connect(context, clientOptions(flags));
-  const link = new StoreLink(client.namespace(prefix), context.platform.clock);
-  context.signal.addEventListener("abort", link.end);
   const result = await repair(link, { revision, onDamage }).catch((error: unknown) => {
     if (!(error instanceof ZkDataError || error instanceof EtcdError)) throw error;
     throw new ToolError(Exit.error, `cannot repair ${prefix}: ${explain(error)}`);
   });
-  const report =
+  return (
     `Repaired ${prefix} with ${result.nodes} nodes. All sessions will expire.\n` +
-    `Revision ${result.revision} has the keys as they were before.\n`;
-  writeOut(STDOUT, Buffer.from(report));
+    `Revision ${result.revision} has the keys as they were before.\n`
+  );
 }

@@ -69,8 +69,8 @@ async function serveZooKeeper(context: ProgramContext, flags: FlagSet): Promise<
   await context.serve();
 }
 
-/** Returns the bound addresses. */
-async function listenForClients(
+/** Returns the bound addresses. @throws UsageError, ToolError */
+export async function listenForClients(
   context: ProgramContext,
   flags: FlagSet,
   port: ZkPort,
@@ -78,9 +78,12 @@ async function listenForClients(
   const clientCertAuth = flags.text("trusted-ca-file") !== "";
   const open = async (address: string, tls?: TlsEndpoint): Promise<string> => {
     const bound = await listen(context, address, port.accept, { tls });
-    port.numbers[tls ? "secure" : "plain"] = Number(splitHostPort(bound)?.[1] ?? -1);
-    const needsLogin = port.settings.requiresAuth || (tls !== undefined && clientCertAuth);
-    if (!needsLogin && !isLoopback(parseAddress(address))) {
+    // The scheme of a URL can turn TLS off.
+    const url = parseAddress(address, tls !== undefined);
+    const isSecure = url.scheme === "https" || url.scheme === "unixs";
+    port.numbers[isSecure ? "secure" : "plain"] = Number(splitHostPort(bound)?.[1] ?? -1);
+    const needsLogin = port.settings.requiresAuth || (isSecure && clientCertAuth);
+    if (!needsLogin && !isLoopback(url)) {
       context.platform.logger.log("warn", "other hosts can open sessions without a login", {
         address: bound,
         remedy: "Set --require-auth, unless the network is trusted.",
