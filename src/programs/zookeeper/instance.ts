@@ -104,7 +104,8 @@ export class ZkInstance {
   get writeProblem(): string | null {
     const { refusal, isHung } = this.#appender;
     const { tree, settings } = this.log.machine;
-    if (refusal !== null) return `cannot write or open sessions: ${explain(refusal)}`;
+    if (refusal !== null)
+      return `cannot write or delete nodes, or open, resume or end sessions: ${explain(refusal)}`;
     if (isHung) return "a write has been waiting for the cluster for several seconds";
     if (this.#checkpointFailure) return `checkpoints fail: ${explain(this.#checkpointFailure)}`;
     if (this.log.fullness >= 1 && this.#checkpointAgeMs > CHECKPOINT.delayMs) {
@@ -257,5 +258,8 @@ export function explain(error: Error): string {
     return `${error.message}; give skein zookeeper a --user that may read and write --prefix`;
   }
   if (!(error instanceof EtcdError && error.code === "NoSpace")) return error.message;
-  return `${error.message}; compact and defragment the cluster, then run \`skeinctl alarm disarm\``;
+  return (
+    `${error.message}; compact and defragment the cluster. If that frees little space, restart ` +
+    "its members with a higher --quota-backend-bytes. Then run `skeinctl alarm disarm`"
+  );
 }

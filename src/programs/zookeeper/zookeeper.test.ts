@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimZkClient } from "../../../test/sim/zookeeper/client.ts";
 import { PREFIX, ZkWorld } from "../../../test/sim/zookeeper/world.ts";
+import { collectGarbage } from "../../base/testing/collect-garbage.ts";
 import { Code, Op } from "./protocol/codes.ts";
-import { StoreLink } from "./store/link.ts";
+import { ZkTree } from "./state/tree.ts";
+import { BACKGROUND_CALL_MS, StoreLink } from "./store/link.ts";
 import { repair } from "./store/repair.ts";
 import { create, type Field, OPEN } from "./testing/peer.ts";
 
@@ -59,6 +61,59 @@ test("under NOSPACE reads go on, writes fail, and the health says so until it is
     );
     await world.until(() => server.problem() === null, 3000);
     assert.equal(await code(create("/a")), Code.ok);
+  });
+});
+
+test("under NOSPACE a new instance reads no node, names the remedy, and serves after it", (t) => {
+  const world = new ZkWorld(1, 1, { quotaBackendBytes: 500_000 });
+  return world.run(async () => {
+    const { kv, maintenance } = world.admin;
+    await serve(world);
+    await assert.rejects(kv.put("big", "x".repeat(600_000)), /space/);
+    const added = t.mock.method(ZkTree.prototype, "add");
+    const serving = serve(world, 1);
+    await world.sleep(3000);
+    assert.match(world.instances[1].running!.unreadiness()!, /--quota-backend-bytes.*disarm/);
+    assert.equal(added.mock.callCount(), 0);
+    await maintenance.alarmDisarm((await maintenance.alarmList()).alarms[0]);
+    assert.equal(await (await serving).code(create("/a")), Code.ok);
+  });
+});
+
+test("the old tree is garbage before the next one is loaded", () => {
+  const world = new ZkWorld(1, 1);
+  const causes = [
+    async () => {
+      const { kvs } = await world.admin.kv.range(`${PREFIX}i`, { prefix: true });
+      await world.admin.lease.revoke(kvs[0].lease);
+    },
+    async () => {
+      world.members[0].crash("kill");
+      await world.sleep(10);
+      world.members[0].start();
+    },
+  ];
+  return world.run(async () => {
+    // There is no client, because the simulated network keeps closed connections.
+    world.instances[0].start();
+    const server = world.instances[0].running!;
+    const weakTree = () => new WeakRef(server.instance!.log.machine.tree);
+    for (const cause of causes) {
+      await world.until(() => server.problem() === null);
+      const tree = weakTree();
+      const loading = Promise.withResolvers<void>();
+      world.onTxn = async (send) => {
+        if (server.instance !== null) return send();
+        // The simulated clock keeps a cancelled timer until it is due.
+        await world.sleep(BACKGROUND_CALL_MS);
+        loading.resolve();
+        return send();
+      };
+      await Promise.all([cause(), loading.promise]);
+      world.onTxn = (send) => send();
+      collectGarbage();
+      assert.ok(tree.deref() === undefined);
+    }
   });
 });
 

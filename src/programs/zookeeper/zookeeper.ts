@@ -10,7 +10,7 @@ import { ZkPort } from "./server/port.ts";
 import type { ZkPlatform, ZkSettings } from "./server/settings.ts";
 import type { Command } from "./state/machine.ts";
 import { Key, ZkDataError } from "./store/formats.ts";
-import { checkClusterLimits } from "./store/limits.ts";
+import { checkClusterLimits, checkWritable } from "./store/limits.ts";
 import { StoreLink } from "./store/link.ts";
 import { load } from "./store/load.ts";
 
@@ -129,6 +129,8 @@ export class ZooKeeperServer {
   async #runInstance(link: StoreLink, onServing: () => void): Promise<void> {
     const { platform, client, settings, treeBytesMax } = this.#options;
     const isFirst = this.#starts === 0;
+    // An instance starts with a write. Without this check, each attempt would read the whole tree.
+    await checkWritable(link);
     if (isFirst) await checkClusterLimits(link);
     const loaded = await load(link, isFirst);
     const { id: lease } = await client.lease.grant(LEASE_SECONDS, link.limits());

@@ -10,7 +10,7 @@ import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
 import { type Command, RULES_VERSION } from "../state/machine.ts";
 import { BatchEncoder, batchName, type EncodedRequest, Key } from "./formats.ts";
-import { isTooLarge } from "./limits.ts";
+import { checkWritable, isTooLarge } from "./limits.ts";
 import { BACKGROUND_CALL_MS, type StoreLink } from "./link.ts";
 import type { StoredBatch, ZkLog } from "./log.ts";
 
@@ -114,11 +114,9 @@ export class ZkAppender {
     }
   }
 
-  /** Updates `refusal` with a write whose condition is false, so that it takes no revision. */
+  /** Updates `refusal` without a change to the cluster. */
   async probe(): Promise<void> {
-    const key = Key.instances + this.#instance;
-    const txn = { compare: [compare.version(key, "<", 0)], success: [ops.put(key, "")] };
-    this.refusal = await this.#link.store.kv.runTxn(txn, this.#link.limits()).then(
+    this.refusal = await checkWritable(this.#link).then(
       () => null,
       (error: EtcdError) => error,
     );

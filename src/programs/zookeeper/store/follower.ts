@@ -41,7 +41,9 @@ export class ZkFollower {
     this.#link = link;
     this.#log = log;
     this.#revision = revision;
-    link.signal.addEventListener("abort", () => this.#watch.abort());
+    link.signal.addEventListener("abort", () => this.#watch.abort(link.signal.reason), {
+      once: true,
+    });
   }
 
   /** Runs until the link ends. `apply` must apply the batch to the log. @throws Error */

@@ -14,6 +14,12 @@ export function isTooLarge({ code, message }: EtcdError): boolean {
   return code === "RequestTooLarge" || code === "TooManyOps";
 }
 
+/** Sends a write whose condition is false, so that it takes no revision. @throws EtcdError */
+export async function checkWritable(link: StoreLink): Promise<void> {
+  const txn = { compare: [compare.version(Key.head, "<", 0)], success: [ops.put(Key.head, "")] };
+  await link.store.kv.runTxn(txn, link.limits());
+}
+
 /** Sends the largest transaction, with a false condition. @throws ZkDataError, EtcdError */
 export async function checkClusterLimits(link: StoreLink): Promise<void> {
   const txn = {

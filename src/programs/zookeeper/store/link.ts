@@ -23,6 +23,9 @@ export class StoreLink {
   }
 
   readonly end = (reason: unknown): void => {
+    // Until a stack trace is text, it refers to the objects of its frames. The reason outlives the
+    // instance, and would keep the old tree in memory while the next one is loaded.
+    if (reason instanceof Error) reason.stack = String(reason.stack);
     this.#end.abort(reason);
     this.wake();
   };
