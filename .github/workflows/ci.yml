@@ -20,8 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup
-      # The suite `golden` needs recordings that are not in the repository.
-      - run: .ci/run --skip golden
+      - run: .ci/run
 
   workflows:
     runs-on: ubuntu-24.04

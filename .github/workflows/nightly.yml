@@ -32,9 +32,6 @@ jobs:
       max-parallel: 8
       matrix:
         suite: ${{ fromJSON(needs.list.outputs.suites) }}
-        exclude:
-          # It needs recordings that are not in the repository.
-          - suite: golden
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup

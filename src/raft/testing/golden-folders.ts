@@ -7,14 +7,7 @@ import type { Interpreter } from "./replay.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../..");
 
-/**
- * Recordings of etcd's raft library. They are not part of this repository; without them the tests
- * that need them are skipped.
- */
-export const GIVEN_GOLDEN_DIR: string = path.join(ROOT, "../shared/raft-testdata");
-/** Number of files there. */
-export const GIVEN_GOLDEN_FILES = 19;
-/** Our own scenarios, in the same format. */
+/** Our own scenarios, in the format of the recorded tests of etcd's Raft library. */
 export const SCENARIOS_DIR: string = path.join(ROOT, "test/raft/scenarios");
 
 /** The commands for the files of each folder; every file starts with a new state. */

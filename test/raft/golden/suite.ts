@@ -1,10 +1,10 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import {
   findGoldenFiles,
-  GIVEN_GOLDEN_DIR,
-  GIVEN_GOLDEN_FILES,
   type GoldenFile,
-  SCENARIOS_DIR,
   SUITES,
 } from "../../../src/raft/testing/golden-folders.ts";
 import { describeMismatch, replay } from "../../../src/raft/testing/replay.ts";
@@ -13,21 +13,24 @@ import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 /**
  * Replays recorded runs of etcd's Raft library on Skein's core and prints a line for each file.
  * With `--dir D`, these are the files below that folder (in `quorum/`, `confchange/` and
- * `interaction/`). Otherwise, they are all recordings in `GIVEN_GOLDEN_DIR`, none of which may be
- * missing, and the project's own scenarios.
+ * `interaction/`). Otherwise, they are those in the library's Go module.
  */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const dir = dirOf(args);
   if (dir !== undefined) return replayAll(dir, findGoldenFiles(dir));
-  const given = findGoldenFiles(GIVEN_GOLDEN_DIR);
-  const theirs = replayAll(GIVEN_GOLDEN_DIR, given);
-  const ours = replayAll(SCENARIOS_DIR, findGoldenFiles(SCENARIOS_DIR));
-  const missing = Math.max(0, GIVEN_GOLDEN_FILES - given.length);
-  if (missing > 0) console.log(`FAILED  ${missing} recordings are not in ${GIVEN_GOLDEN_DIR}`);
-  return {
-    passed: theirs.passed + ours.passed,
-    failed: theirs.failed + ours.failed + missing,
-  };
+  const download = ["mod", "download", "-json", "go.etcd.io/raft/v3"];
+  const cwd = path.join(import.meta.dirname, "../../compat/oracles/raft");
+  const module = JSON.parse(String(execFileSync("go", download, { cwd }))) as { Dir: string };
+  const files = Object.keys(SUITES).flatMap((suite) => recordingsIn(module.Dir, suite));
+  return replayAll(module.Dir, files);
+}
+
+function recordingsIn(moduleDir: string, suite: string): GoldenFile[] {
+  const pattern = path.join(suite === "interaction" ? "" : suite, "testdata/*.txt");
+  const names = globSync(pattern, { cwd: moduleDir }).sort();
+  assert.ok(names.length > 0, `${moduleDir} has no ${pattern}`);
+  const read = (name: string): string => readFileSync(path.join(moduleDir, name), "utf8");
+  return names.map((name) => ({ name, suite, text: read(name) }));
 }
 
 /** The value of `--dir D` or `--dir=D`, if given. @throws Error when the folder is missing. */
