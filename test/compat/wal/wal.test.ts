@@ -17,14 +17,16 @@ import { createWal, encodeMetadata, openWal } from "../../../src/storage/wal/wal
 import type { OpenedWal, Wal, WalOptions } from "../../../src/storage/wal/wal.ts";
 import { oracleCacheDir } from "../oracles/oracles.ts";
 
-const PROGRAM = path.join(oracleCacheDir(), "walcheck-3.7.1", "walcheck");
+const PROGRAM = path.join(oracleCacheDir(), "walcheck-3.7.4", "walcheck");
 const SEGMENT_BYTES = 20_000;
 
 function build(): boolean {
   if (existsSync(PROGRAM)) return true;
   mkdirSync(path.dirname(PROGRAM), { recursive: true });
-  const result = spawnSync("go", ["build", "-o", PROGRAM, "."], {
-    cwd: import.meta.dirname,
+  const source = path.join(import.meta.dirname, "main.go");
+  // With the module and the flags of the oracle, Go has all packages compiled already.
+  const result = spawnSync("go", ["build", "-trimpath", "-o", PROGRAM, source], {
+    cwd: path.join(import.meta.dirname, "../oracles/etcd-3.7"),
     stdio: "ignore",
     env: { ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false", GOPROXY: "off" },
   });
