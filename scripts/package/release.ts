@@ -1,8 +1,14 @@
-/** `npm run release`: writes the files of a release for this platform into `release`. */
+/**
+ * `npm run release`: writes the files of a release for this platform into `release`, if the test
+ * results allow a release. `--unqualified` builds them in any case, for tests.
+ */
 import { createHash } from "node:crypto";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { parseArgs } from "node:util";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
+import { RUNS } from "../test/long-runs.ts";
+import { objections, readResults, RESULTS_FILE } from "../test/results.ts";
 import { run, writeExecutable } from "./executable.ts";
 import { readManifest } from "./manifest.ts";
 import { type Component, licenseTexts, noticesText, sbomText } from "./notices.ts";
@@ -36,6 +42,13 @@ function checksumLine(name: string): string {
   return `${hash.digest("hex")}  ${name}\n`;
 }
 
+const { unqualified } = parseArgs({ options: { unqualified: { type: "boolean" } } }).values;
+const problems = unqualified ? [] : objections(readResults(PACKAGE_ROOT), RUNS);
+if (problems.length > 0) {
+  console.error(`${problems.join("\n")}\n\n${RESULTS_FILE} does not allow a release.`);
+  console.error("To build files that you will not publish: npm run release -- --unqualified");
+  process.exit(1);
+}
 rmSync(RELEASE, { recursive: true, force: true });
 mkdirSync(RELEASE);
 const server = await stageServer();

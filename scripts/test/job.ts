@@ -5,7 +5,7 @@
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import path from "node:path";
 
@@ -17,6 +17,10 @@ export interface Job {
   readonly env?: NodeJS.ProcessEnv;
   /** The command is killed after this time. */
   readonly timeoutMs: number;
+  /** The command gets only the CPU time that other processes leave. */
+  readonly isLowPriority?: boolean;
+  /** The absolute path of a new file, which gets the output as it is written, and is kept. */
+  readonly outputFile?: string;
 }
 
 /** How a job ended. */
@@ -50,12 +54,15 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
 }
 
 /** Runs `job` to its end or its time limit. A failure of the command is reported, not thrown. */
-export async function runJob({ command, cwd, env, timeoutMs }: Job): Promise<JobResult> {
+export async function runJob(job: Job): Promise<JobResult> {
+  const { command, cwd, env, timeoutMs, isLowPriority, outputFile } = job;
   const dir = mkdtempSync(path.join(tmpdir(), "skein-job-"));
+  if (outputFile !== undefined) symlinkSync(outputFile, path.join(dir, "output"));
   // Descendants inherit this variable, also those that leave the process group.
   const marker = `TEST_JOB_${randomBytes(8).toString("hex")}`;
   const startMs = performance.now();
-  const child = spawn("/bin/sh", ["-c", WRAPPER, dir, ...command], {
+  const [program, ...args] = isLowPriority ? ["nice", "-n", "19", "/bin/sh"] : ["/bin/sh"];
+  const child = spawn(program, [...args, "-c", WRAPPER, dir, ...command], {
     cwd,
     // Tests compare the output of programs, which must not contain colour codes.
     env: { ...process.env, FORCE_COLOR: undefined, ...env, [marker]: "1" },

@@ -9,13 +9,14 @@ export interface LongSuiteEntry {
    * 25 minutes. Never use that for a suite that looks for lost writes or missing permissions.
    */
   readonly inCi: boolean | "alternate";
-  /** Set when CI never runs some of its scenarios, so that `npm run long -- all` includes it. */
-  readonly isPartlyInCi?: true;
   /** Its servers get two I/O threads on any machine, unless `ETCD_IO_THREADS` is set. */
   readonly hasIoThreads?: true;
 }
 
-/** Every suite by name. CI starts them in this order, so the longest come first. */
+/**
+ * Every suite by name. CI starts them in this order, so the longest come first. long-runs.ts has
+ * their sizes and arguments for a release.
+ */
 export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   flags: {
     module: "test/compat/flags/suite.ts",
@@ -76,7 +77,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/nodes/suite.ts",
     what: "TLS and hostile certificates on the oldest Nodes; full: the newest too; --node VERSION",
     inCi: true,
-    isPartlyInCi: true,
   },
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
@@ -177,13 +177,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/integration/backup/suite.ts",
     what: "skein backup to a directory and to S3, with operators' events; --only PATTERN",
     inCi: "alternate",
-    isPartlyInCi: true,
   },
   "backup-etcd": {
     module: "test/integration/backup/etcd-suite.ts",
     what: "skein backup of etcd with kills, compactions and restores; --only PATTERN, --events N",
     inCi: true,
-    isPartlyInCi: true,
   },
   campaign: {
     module: "test/integration/campaign/suite.ts",
@@ -224,7 +222,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/console/suite.ts",
     what: "the console in Chromium, on Skein and etcd; --on REGEX, --only REGEX, --screenshots DIR",
     inCi: true,
-    isPartlyInCi: true,
   },
   rebinding: {
     module: "test/integration/programs/rebinding-suite.ts",
@@ -250,13 +247,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/old-etcd/suite.ts",
     what: "directories that etcd 3.4 and 3.5 have made go to Skein and back; --only REGEX",
     inCi: true,
-    isPartlyInCi: true,
   },
   migration: {
     module: "test/compat/migration/suite.ts",
     what: "etcd members are replaced by Skein and back under traffic, with TLS and authentication",
     inCi: true,
-    isPartlyInCi: true,
   },
   ctl: {
     module: "test/compat/ctl/suite.ts",
@@ -287,7 +282,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/zookeeper/differential.ts",
     what: "random programs and imports, beside ZooKeeper 3.9.6; --programs N, --imports N, --etcd",
     inCi: true,
-    isPartlyInCi: true,
   },
   "zookeeper-programs": {
     module: "test/compat/zookeeper/programs.ts",
@@ -313,7 +307,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/consul/faults.ts",
     what: "locks, blocking queries and DNS through kills, outages and restores; --only REGEX",
     inCi: true,
-    isPartlyInCi: true,
   },
   v2: {
     module: "test/compat/v2/suite.ts",
@@ -358,7 +351,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   golden: {
     module: "test/raft/golden/suite.ts",
-    what: "replays recorded Raft scenarios and compares the output; --dir D",
+    what: "replays the recorded tests of etcd's Raft library on our core; --dir D",
     inCi: true,
   },
   raft: {
@@ -462,6 +455,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/sim/faults/suite.ts",
     what: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     inCi: "alternate",
+  },
+  soak: {
+    module: "test/soak/suite.ts",
+    what: "an hour of load and kills on the packaged programs: no loss, no growth; --minutes N",
+    inCi: false,
   },
   bench: {
     module: "bench/suite.ts",

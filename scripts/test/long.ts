@@ -2,7 +2,6 @@
  * `npm run long -- SUITE [--seed N] [--size ci|full] [ARGS…]`: suites that take minutes. Every run
  * prints its seed and the command that runs it again.
  */
-import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
@@ -78,7 +77,6 @@ function usage(): string {
   const lines = Object.entries(LONG_SUITES).map(
     ([name, suite]) => `  ${name.padEnd(22)} ${suite.what}`,
   );
-  lines.push(`  ${"all".padEnd(22)} every suite that CI leaves out, always or with some seeds`);
   return `npm run long -- SUITE [--seed N] [--size ci|full]\nsuites:\n${lines.join("\n")}`;
 }
 
@@ -105,30 +103,15 @@ async function runSuite(name: string, options: LongOptions): Promise<LongResult>
   }
 }
 
-/** Runs each suite that CI may leave out in a process of its own, also after one has failed. */
-function runAll({ seed, size }: LongOptions): number {
-  const names = Object.keys(LONG_SUITES).filter((name) => {
-    const { inCi, isPartlyInCi } = LONG_SUITES[name]!;
-    return inCi !== true || isPartlyInCi;
-  });
-  const failed = names.filter((name) => {
-    const args = [import.meta.filename, name, `--seed=${seed}`, `--size=${size}`];
-    return spawnSync(process.execPath, args, { stdio: "inherit" }).status !== 0;
-  });
-  if (failed.length > 0) console.log(`FAILED suites, seed ${seed}: ${failed.join(", ")}`);
-  console.log(`${names.length - failed.length} passed, ${failed.length} failed`);
-  return failed.length === 0 ? 0 : 1;
-}
-
 async function main(argv: readonly string[]): Promise<number> {
   const parsed = parseLongArgs(argv);
-  if ("suite" in parsed && parsed.suite === "all") return runAll(parsed.options);
   if ("error" in parsed || !(parsed.suite in LONG_SUITES)) {
     const message = "error" in parsed ? parsed.error : `no suite ${parsed.suite}`;
     console.error(`${message}\n${usage()}`);
     return 2;
   }
   const result = await runSuite(parsed.suite, parsed.options);
+  if (result.uncounted) console.log(`${result.uncounted} skipped or expected to fail`);
   if (result.repeats !== undefined) console.log(`${result.repeats} repeated`);
   console.log(`${result.passed} passed, ${result.failed} failed`);
   return exitCodeOf(result);

@@ -9,6 +9,7 @@ for (const [dir, least] of [
   ["sim/mutation/mutants", 12],
   ["sim/repair/mutants", 3],
   ["sim/federation/mutants", 5],
+  ["sim/federation/events/mutants", 9],
   ["sim/multiraft/mutants", 6],
   ["sim/shards/mutants", 6],
   ["sim/shards/policy/mutants", 5],

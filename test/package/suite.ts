@@ -17,7 +17,7 @@ import { walkFirstPages } from "./walk.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 const { version, exports } = readManifest();
-const NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"];
+export const NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"];
 const LIBRARIES = ["skeindb-client", "skeindb-raft"];
 const librariesIn = (release: string): string[] =>
   LIBRARIES.map((name) => path.join(release, `${name}-${version}.tgz`));
@@ -31,14 +31,20 @@ interface Setting {
 }
 
 /** A copy, because `npm pack` replaces package.json for a moment, and other suites read it. */
-async function releaseAndInstall(dir: string): Promise<Setting> {
-  const [clone, project] = [path.join(dir, "clone"), path.join(dir, "project")];
+export async function copyClone(clone: string): Promise<void> {
   const files = await output(ROOT, ["git", "ls-files", "-zco", "--exclude-standard"]);
   for (const file of files.split("\0").filter(Boolean)) {
     if (existsSync(path.join(ROOT, file))) cpSync(path.join(ROOT, file), path.join(clone, file));
   }
   symlinkSync(path.join(ROOT, "node_modules"), path.join(clone, "node_modules"));
-  await output(clone, ["npm", "run", "release"]);
+}
+
+async function releaseAndInstall(dir: string): Promise<Setting> {
+  const [clone, project] = [path.join(dir, "clone"), path.join(dir, "project")];
+  await copyClone(clone);
+  writeFileSync(path.join(clone, "test/RESULTS.md"), "");
+  await assert.rejects(output(clone, ["npm", "run", "release"]), /soak has no row/);
+  await output(clone, ["npm", "run", "release", "--", "--unqualified"]);
   const release = path.join(clone, "release");
   const tarball = path.join(release, `skeindb-${version}.tgz`);
   mkdirSync(project);

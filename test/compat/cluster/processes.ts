@@ -34,8 +34,8 @@ export interface Process {
   log: string;
 }
 
-function programOf(maker: Maker): ServerProgram {
-  if (maker === "skein") return skeinProgram();
+function programOf(maker: Maker, skein: ServerProgram): ServerProgram {
+  if (maker === "skein") return skein;
   const version = maker === "etcd" ? "3.7" : maker.slice("etcd-".length);
   const command = oraclePath("etcd", version);
   if (command === undefined) throw new Error(`etcd ${version} is missing: npm run oracles`);
@@ -70,16 +70,20 @@ export interface StartOptions {
   /** Additional flags for each member, by index. */
   readonly memberFlags?: readonly (readonly string[])[];
   readonly credentials?: Credentials;
+  /** Default: the server of this clone. */
+  readonly skein?: ServerProgram;
 }
 
 /** A cluster whose members are processes of their own, each running Skein or etcd. */
 export class ProcessCluster {
   readonly members: readonly Process[];
   readonly #dir: string;
+  readonly #skein: ServerProgram;
 
-  private constructor(members: readonly Process[], dir: string) {
+  private constructor(members: readonly Process[], dir: string, skein: ServerProgram) {
     this.members = members;
     this.#dir = dir;
+    this.#skein = skein;
   }
 
   /**
@@ -95,6 +99,7 @@ export class ProcessCluster {
       flags = [],
       memberFlags = [],
       credentials = {},
+      skein = skeinProgram(),
     }: StartOptions = {},
   ): Promise<ProcessCluster> {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
@@ -110,7 +115,7 @@ export class ProcessCluster {
     });
     const first = members.slice(0, makers.length);
     const initialCluster = initialClusterOf(first);
-    const started = new ProcessCluster(members, dir);
+    const started = new ProcessCluster(members, dir, skein);
     for (const member of first) {
       member.initialCluster = initialCluster;
       started.launch(member);
@@ -125,7 +130,7 @@ export class ProcessCluster {
   }
 
   launch(member: Process, more: readonly string[] = []): void {
-    const { command, prefix } = programOf(member.maker);
+    const { command, prefix } = programOf(member.maker, this.#skein);
     const cluster = ["--initial-cluster", member.initialCluster];
     const child = spawn(command, [...prefix, ...member.args, ...cluster, ...more], {
       stdio: ["ignore", "pipe", "pipe"],

@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { withTempDir } from "../../test/integration/program.ts";
+import { type Run, RUNS } from "./long-runs.ts";
+import { LONG_SUITES } from "./long-suites.ts";
+import { assertUnchanged, cleanCommit, runLanes, selectRuns } from "./qualify.ts";
+
+const namesOf = (runs: readonly Run[]): string[] => runs.map(({ name }) => name).sort();
+
+test("each suite has one run, and each variant belongs to a suite", () => {
+  const plain = RUNS.filter(({ name, suite }) => name === suite);
+  assert.deepEqual(namesOf(plain), Object.keys(LONG_SUITES).sort());
+  for (const { suite } of RUNS) assert.ok(suite in LONG_SUITES, suite);
+});
+
+test("a suite with a row runs again only if it is named", () => {
+  const table = "| `robustness` | abc | full | 1 s | red: | 0 |";
+  const others = RUNS.filter(({ name }) => name !== "robustness");
+  assert.deepEqual(selectRuns([], table), others);
+  assert.deepEqual(namesOf(selectRuns(["robustness", "kill"], table)), ["kill", "robustness"]);
+  assert.throws(() => selectRuns(["kill", "kil"], ""), /no suite kil;.*"robustness --shards 4"/);
+});
+
+test("a suite runs only beside those that its lane allows", async () => {
+  const allowed = /^(\w+|(simulation|deterministic),soak|(deterministic|shared)(,shared){1,3})$/;
+  for (const slow of ["soak", "simulation", "deterministic", "shared"]) {
+    const running = new Set<Run>();
+    const started: Run[] = [];
+    await runLanes(RUNS, async (run) => {
+      started.push(run);
+      const lanes = Array.from(running.add(run), ({ lane }) => lane);
+      assert.match(lanes.sort().join(), allowed);
+      for (let turns = run.lane === slow ? 50 : 1; turns > 0; turns--) await setImmediate();
+      running.delete(run);
+    });
+    assert.equal(started[0]!.name, "soak");
+    assert.deepEqual(namesOf(started), namesOf(RUNS));
+  }
+});
+
+test("only the table may differ from the commit that a row names", () =>
+  withTempDir(async (dir) => {
+    const env = { PATH: process.env["PATH"], HOME: dir };
+    const shell = (line: string): string => execSync(line, { cwd: dir, env, encoding: "utf8" });
+    const COMMIT = "git add . && git -c user.name=a -c user.email=a@a.test commit -qm a";
+    shell(`git init -qb main && echo 1 >code && ${COMMIT} && mkdir test && echo >test/RESULTS.md`);
+    const commit = cleanCommit(dir);
+    assert.equal(commit, shell("git rev-parse HEAD").slice(0, 8));
+    shell(`${COMMIT} && echo 1 >new`);
+    assertUnchanged(dir, commit);
+    assert.throws(() => cleanCommit(dir), /new$/);
+    shell("mv new code && echo 2 >>code");
+    assert.throws(() => cleanCommit(dir), /code$/);
+    assert.throws(() => assertUnchanged(dir, commit), /code$/);
+    shell(COMMIT);
+    assert.throws(() => assertUnchanged(dir, commit), /code$/);
+  }));

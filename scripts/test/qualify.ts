@@ -1,0 +1,124 @@
+/**
+ * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
+ * rows. `npm run qualify -- SUITE...` runs these suites, also if they have a row. See RELEASING.md.
+ */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
+import { install, PACKAGES } from "../../test/compat/programs/install.ts";
+import { mapConcurrently, runJob } from "./job.ts";
+import { type Lane, type Run, RUNS, SEED } from "./long-runs.ts";
+import { objections, readResults, RESULTS_FILE, rowsOf, withRow } from "./results.ts";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+const LOG_DIR = ".cache/qualify";
+/** Suites at a time in the lane `shared`. They wait for about a third of their time. */
+const SHARED_JOBS = 3;
+/** A simulation must fit its limit. The other limits only guard against hangs. */
+const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
+  soak: 80,
+  simulation: 10,
+  deterministic: 60,
+  shared: 45,
+  alone: 60,
+};
+
+/** Without names, the runs that have no row. @throws Error for an unknown name. */
+export function selectRuns(names: readonly string[], table: string): Run[] {
+  const unknown = names.find((name) => !RUNS.some((run) => run.name === name));
+  if (unknown !== undefined) {
+    const known = RUNS.map(({ name }) => (name.includes(" ") ? `"${name}"` : name)).sort();
+    throw new Error(`there is no suite ${unknown}; there are: ${known.join(", ")}`);
+  }
+  const rows = rowsOf(table);
+  return RUNS.filter(({ name }) => (names.length > 0 ? names.includes(name) : !rows.has(name)));
+}
+
+/**
+ * The soak test comes first, then the suites that share the machine, then those that need it alone.
+ * Suites that do not depend on timing use the CPU time that the first two leave. The simulations
+ * end before the shared suites begin, which would starve them beyond their time limit.
+ */
+export async function runLanes(
+  runs: readonly Run[],
+  start: (run: Run) => Promise<void>,
+): Promise<void> {
+  const lanes = Map.groupBy(runs, ({ lane }) => lane);
+  const work = (lane: Lane, jobs = 1) => mapConcurrently(lanes.get(lane) ?? [], jobs, start);
+  const [soak, simulations] = [work("soak"), work("simulation")];
+  await Promise.all([
+    simulations.then(() => work("deterministic")),
+    Promise.all([soak, simulations]).then(() => work("shared", SHARED_JOBS)),
+  ]);
+  await work("alone");
+}
+
+function git(root: string, ...args: string[]): string {
+  return execFileSync("git", args, { cwd: root, encoding: "utf8" }).trim();
+}
+
+/** @throws Error if a tracked file, other than the table, differs from `commit`. */
+export function assertUnchanged(root: string, commit: string): void {
+  const files = git(root, "diff", "--name-only", commit, "--", `:!${RESULTS_FILE}`);
+  if (files !== "") {
+    throw new Error(`these files differ from ${commit}; commit them and start again:\n${files}`);
+  }
+}
+
+/** The commit that is checked out. @throws Error if any file but the table is not committed. */
+export function cleanCommit(root: string): string {
+  const files = git(root, "status", "--short", "--untracked-files", "--", `:!${RESULTS_FILE}`);
+  if (files !== "") throw new Error(`each row names a commit, so commit these first:\n${files}`);
+  return git(root, "rev-parse", "--short=8", "HEAD");
+}
+
+async function qualify(run: Run, commit: string): Promise<void> {
+  const { name, size, amount, lane } = run;
+  const time = new Date().toISOString().slice(0, 19);
+  const log = `${LOG_DIR}/${name.replace(/ -*/g, "-")}.${time}.log`;
+  console.log(`starting ${name}; its output goes to ${log}`);
+  const args = `${name} --seed ${SEED} --size ${size} ${amount}`.trim().split(" ");
+  const job = await runJob({
+    command: [process.execPath, "scripts/test/long.ts", ...args],
+    cwd: ROOT,
+    // With `CI`, a suite fails if it lacks a program, instead of skipping scenarios.
+    env: { CI: "true" },
+    timeoutMs: TIMEOUT_MINUTES[lane] * 60_000,
+    isLowPriority: lane === "simulation" || lane === "deterministic",
+    outputFile: path.join(ROOT, log),
+  });
+  assertUnchanged(ROOT, commit);
+  // Read again, because a person may have added a reason meanwhile.
+  const table = withRow(readResults(ROOT), run, commit, job);
+  const partial = path.join(ROOT, LOG_DIR, `results-${process.pid}`);
+  writeFileSync(partial, table);
+  renameSync(partial, path.join(ROOT, RESULTS_FILE));
+  console.log(rowsOf(table).get(name));
+}
+
+/** Two suites that install the same program at the same time would delete each other's files. */
+function installPrograms(): void {
+  const build = ["scripts/test/oracles.ts", ...ORACLE_MODULES.map(({ module }) => module)];
+  execFileSync(process.execPath, build, { cwd: ROOT, stdio: "inherit" });
+  for (const packages of Object.values(PACKAGES)) install(packages);
+}
+
+async function main(names: readonly string[]): Promise<number> {
+  const runs = selectRuns(names, readResults(ROOT));
+  const commit = cleanCommit(ROOT);
+  mkdirSync(path.join(ROOT, LOG_DIR), { recursive: true });
+  if (names.length === 0) installPrograms();
+  await runLanes(runs, (run) => qualify(run, commit));
+  const problems = objections(readResults(ROOT), names.length === 0 ? RUNS : runs);
+  for (const problem of problems) console.log(problem);
+  return problems.length === 0 ? 0 : 1;
+}
+
+if (import.meta.main) {
+  process.exitCode = await main(process.argv.slice(2)).catch((error: Error) => {
+    console.error(error.message);
+    // This also ends the suites that still run.
+    process.exit(2);
+  });
+}

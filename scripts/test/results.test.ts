@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Run } from "./long-runs.ts";
+import { objections, rowsOf, withRow } from "./results.ts";
+
+const A: Run = { name: "a", suite: "a", size: "ci", amount: "", lane: "shared" };
+const B: Run = { ...A, name: "a --shards 4", size: "full", amount: "--to 9" };
+const [GREEN, RED] = ["2 passed, 0 failed", "2 passed, 1 failed"];
+
+const add = (table: string, run: Run, output: string, exitCode: number | null = 0): string =>
+  withRow(table, run, "abc", { output, exitCode, wallSeconds: 7.2, cpuSeconds: 0 });
+const explain = (table: string, text: string): string =>
+  table.replace("1 failed. ", `1 failed. ${text} `);
+
+test("a row is green only if the suite ended well, and some scenario passed", () => {
+  const skipped = "3 skipped or expected to fail";
+  for (const [output, exitCode, result] of [
+    ["1 passed, 0 failed", 0, "green: 1 passed"],
+    [`${skipped}\n${GREEN}`, 0, `green: 2 passed, ${skipped}`],
+    [`${skipped}\n0 passed, 0 failed`, 0, `red: 0 passed, ${skipped}.`],
+    [RED, 1, "red: 2 passed, 1 failed."],
+    [GREEN, 1, "red: 2 passed, 1 failed."],
+    [GREEN, null, "red: 2 passed, timed out."],
+    ["", 0, "red: 0 passed, 1 failed."],
+  ] as const) {
+    const row = rowsOf(add("", A, output, exitCode)).get("a");
+    assert.equal(row, `| \`a\` | abc | \`ci\`, seed 1 | 7 s | ${result} | 0 |`);
+  }
+});
+
+test("the row of a simulation names the seeds that really ran", () => {
+  const table = add("", B, `a-sim: 12 seeds from 10, 5 s: kill 3\n${GREEN}`);
+  assert.match(table, /\| `full --to 9`, seeds 10 to 21 \|/);
+});
+
+test("repeats count the earlier runs of the suite, and the repeated scenarios of this run", () => {
+  let table = "";
+  for (const [output, repeats] of [
+    [`10 repeated\n${RED}`, "scenarios 10"],
+    [`1 repeated\n${GREEN}`, "suite 1, scenarios 1"],
+    [`0 repeated\n${GREEN}`, "suite 2"],
+  ] as const) {
+    table = add(table, A, output);
+    assert.ok(table.endsWith(`| ${repeats} |\n`), table);
+  }
+});
+
+test("a reason stays until its row is green", () => {
+  const table = add(explain(add("", A, RED), "Reason: x | y"), B, GREEN);
+  assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. Reason: x \| y \| suite 1 \|\n/);
+  assert.doesNotMatch(add(table, A, GREEN), /Reason: x/);
+});
+
+test("a release needs a row for each suite and variant, and a reason for each red row", () => {
+  const red = add(add("", B, GREEN), A, RED);
+  for (const [table, problem] of [
+    [add(red, A, GREEN), /^$/],
+    [explain(red, "Reason: x"), /^$/],
+    [red, /^a is red/],
+    [explain(red, "Reason: "), /^a is red/],
+    [explain(red, "green: x"), /^a is red/],
+    ["| `a` | green: |", /^a is red/],
+    [add("", A, GREEN), /^a --shards 4 has no row/],
+    ["", /^a has no row/],
+  ] as const) {
+    assert.match(objections(table, [A, B]).join(), problem);
+  }
+});

@@ -1,0 +1,97 @@
+/** The table in test/RESULTS.md, which `npm run qualify` writes and `npm run release` checks. */
+import { existsSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { countResults, type JobResult } from "./job.ts";
+import { type Run, SEED } from "./long-runs.ts";
+
+/** Path from the root. */
+export const RESULTS_FILE = "test/RESULTS.md";
+
+const HEAD = `# Test results
+
+\`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
+that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --size SIZE\`.
+
+- **Size:** \`full\` is the whole suite, and \`ci\` is a small sample of it. Further arguments
+  change that amount.
+- **Result:** a row is red if a scenario failed, or if none passed. A person adds \`Reason:\` and
+  the cause to a red result.
+- **Repeats:** \`suite 1\` means that this run replaced one earlier run. \`scenarios 1\` means that
+  the suite itself ran a failed scenario again.
+
+| suite | commit | size | time | result | repeats |
+|---|---|---|---|---|---|
+`;
+/** The result is written by hand in part, and may contain any character. */
+const ROW = /^\|(?:[^|]*\|){4}(?<result>.*)\|(?<repeats>[^|]*)\|\s*$/;
+const REASON = /Reason: *\S.*/;
+
+/** The text of the table; empty if there is none. */
+export function readResults(root: string): string {
+  const file = path.join(root, RESULTS_FILE);
+  return existsSync(file) ? readFileSync(file, "utf8") : "";
+}
+
+/** The lines of the table, by the name of their run. */
+export function rowsOf(text: string): Map<string, string> {
+  const rows = text.matchAll(/^\| *`([^`]+)`.*/gm);
+  return new Map(Array.from(rows, ([line, name]) => [name!, line]));
+}
+
+function cellOf(row: string | undefined, column: "result" | "repeats"): string {
+  return ROW.exec(row ?? "")?.groups![column]!.trim() ?? "";
+}
+
+function sizeCell({ size, amount }: Run, { output }: JobResult): string {
+  // A simulation stops early after failures, and adds seeds while a rare event is missing.
+  const [, count, from] = /^[\w-]+: (\d+) seeds from (\d+),/m.exec(output)?.map(Number) ?? [];
+  const seeds = from === undefined ? `seed ${SEED}` : `seeds ${from} to ${from + count! - 1}`;
+  return `\`${`${size} ${amount}`.trim()}\`, ${seeds}`;
+}
+
+function resultCell(job: JobResult, earlier: string | undefined): string {
+  const { passed, failed } = countResults(job);
+  const counts = [`${passed} passed`];
+  if (failed > 0) counts.push(job.exitCode === null ? "timed out" : `${failed} failed`);
+  counts.push(...(/^\d+ skipped or expected to fail$/m.exec(job.output) ?? []));
+  if (passed > 0 && failed === 0) return `green: ${counts.join(", ")}`;
+  return [`red: ${counts.join(", ")}.`, ...(REASON.exec(cellOf(earlier, "result")) ?? [])].join(
+    " ",
+  );
+}
+
+function repeatsCell({ output }: JobResult, earlier: string | undefined): string {
+  const before = Number(/suite (\d+)/.exec(cellOf(earlier, "repeats"))?.[1] ?? 0);
+  const scenarios = Number(/^(\d+) repeated$/m.exec(output)?.[1] ?? 0);
+  const counts = earlier === undefined ? [] : [`suite ${before + 1}`];
+  if (scenarios > 0) counts.push(`scenarios ${scenarios}`);
+  return counts.join(", ") || "0";
+}
+
+/** The table with a new row for `run`. A row keeps its reason for as long as it stays red. */
+export function withRow(text: string, run: Run, commit: string, job: JobResult): string {
+  const rows = rowsOf(text);
+  const earlier = rows.get(run.name);
+  const cells = [
+    `\`${run.name}\``,
+    commit,
+    sizeCell(run, job),
+    `${job.wallSeconds.toFixed(0)} s`,
+    resultCell(job, earlier),
+    repeatsCell(job, earlier),
+  ];
+  rows.set(run.name, `| ${cells.join(" | ")} |`);
+  const names = [...rows.keys()].sort();
+  return HEAD + names.map((name) => `${rows.get(name)}\n`).join("");
+}
+
+/** Why the table forbids a release: each run needs a green row, or a red one with a reason. */
+export function objections(text: string, runs: readonly Run[]): string[] {
+  const rows = rowsOf(text);
+  return runs.flatMap(({ name }) => {
+    if (!rows.has(name)) return `${name} has no row: run \`npm run qualify\``;
+    const result = cellOf(rows.get(name), "result");
+    if (result.startsWith("green:") || REASON.test(result)) return [];
+    return `${name} is red: fix it and qualify it again, or add "Reason: ..." to its result`;
+  });
+}
