@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { runSteps, stepsOf } from "./ci.ts";
 import { LONG_SUITES } from "./long-suites.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
@@ -18,6 +19,20 @@ test("only a listed suite that has timed out is repeated, once, and counted", as
   assert.deepEqual(runs, ["test", "abuse", "h2spec", "console", "kill", "h2spec"]);
   assert.ok(results.every(({ name, repeats }) => repeats === Number(name === "h2spec")));
   assert.equal(results.filter(({ failed }) => failed > 0).length, 5);
+});
+
+test("only simulations run beside the tests, and nothing runs beside abuse", async () => {
+  const log: string[] = [];
+  const names = ["test", "kill", "crash", "abuse", "power"];
+  const results = await runSteps(names, 2, async (name, isLowPriority) => {
+    log.push(isLowPriority ? `+low ${name}` : `+${name}`);
+    await setImmediate();
+    log.push(`-${name}`);
+    const times = { wallSeconds: 0, cpuSeconds: 0 };
+    return { name, passed: 1, failed: 0, ...times, hasTimedOut: false, repeats: 0 };
+  });
+  assert.equal(log.join(), "+test,+low crash,-test,-crash,+abuse,-abuse,+kill,+power,-kill,-power");
+  assert.deepEqual(results.map(({ name }) => name).sort(), names.toSorted());
 });
 
 test("of two consecutive seeds, exactly one runs a suite that alternates", () => {

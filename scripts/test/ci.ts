@@ -8,6 +8,7 @@ import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, mapConcurrently, runJob } from "./job.ts";
+import { RUNS } from "./long-runs.ts";
 import { LONG_SUITES } from "./long-suites.ts";
 import { EXIT_TIMED_OUT } from "./long.ts";
 
@@ -20,11 +21,8 @@ const JOBS = Math.min(8, 2 * availableParallelism());
 /** Lines shown from the end of a step that passed. A failed step is shown in full. */
 const TAIL_LINES = 25;
 
-/**
- * `test` uses all cores. `abuse` loads a member to its limits, and must see whether root is still
- * served, so no other step may take that member's CPU time.
- */
-const RUNS_ALONE: ReadonlySet<string> = new Set(["test", "abuse"]);
+/** No delay can change their outcome, so they may use the CPU time that `test` leaves. */
+const SIMULATIONS = RUNS.filter(({ lane }) => lane === "simulation").map(({ name }) => name);
 
 /** The only suites that CI repeats, and only if all their failures are `LongResult.timedOut`. */
 const REPEATED_AFTER_TIME_OUT: Readonly<Partial<Record<string, string>>> = {
@@ -64,12 +62,13 @@ export function stepsOf(seed: number): string[] {
   return ["test", ...suites];
 }
 
-async function runStep(name: string, seed: string): Promise<StepResult> {
+async function runStep(name: string, seed: string, isLowPriority: boolean): Promise<StepResult> {
   const suite = [process.execPath, "scripts/test/long.ts", name, "--seed", seed, "--size", "ci"];
   const result = await runJob({
     command: name === "test" ? ["npm", "test", "--", "--all", "--sample", seed] : suite,
     cwd: ROOT,
-    timeoutMs: name === "test" ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
+    timeoutMs: name === "test" || isLowPriority ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
+    isLowPriority,
   });
   const { passed, failed, output } = countResults(result);
   const { wallSeconds, cpuSeconds } = result;
@@ -81,15 +80,30 @@ async function runStep(name: string, seed: string): Promise<StepResult> {
   return { name, passed, failed, wallSeconds, cpuSeconds, hasTimedOut, repeats };
 }
 
+type RunStep = (name: string, isLowPriority?: boolean) => Promise<StepResult>;
+
+/** Runs `test`. Until it ends, one simulation after another runs beside it at low priority. */
+async function runTest(names: readonly string[], run: RunStep): Promise<StepResult[]> {
+  let hasEnded = false;
+  const test = run("test").finally(() => (hasEnded = true));
+  const results: StepResult[] = [];
+  for (const name of names) {
+    if (!hasEnded && SIMULATIONS.includes(name)) results.push(await run(name, true));
+  }
+  return [await test, ...results];
+}
+
 /** Runs the steps that need the whole machine, then the others, `jobs` at a time, then repeats. */
 export async function runSteps(
   names: readonly string[],
   jobs: number,
-  run: (name: string) => Promise<StepResult>,
+  run: RunStep,
 ): Promise<readonly StepResult[]> {
-  const alone = names.filter((name) => RUNS_ALONE.has(name));
-  const others = names.filter((name) => !RUNS_ALONE.has(name));
-  const results = await mapConcurrently(alone, 1, run);
+  const results = names.includes("test") ? await runTest(names, run) : [];
+  // `abuse` loads a member to its limits, and must see whether root is still served. So no other
+  // step may take that member's CPU time.
+  if (names.includes("abuse")) results.push(await run("abuse"));
+  const others = names.filter((name) => !results.some((result) => result.name === name));
   for (const result of await mapConcurrently(others, jobs, run)) {
     const reason = result.hasTimedOut ? REPEATED_AFTER_TIME_OUT[result.name] : undefined;
     if (reason !== undefined) console.log(`running ${result.name} again, alone: ${reason}`);
@@ -121,7 +135,7 @@ async function main(): Promise<number> {
     );
     return 2;
   }
-  const results = await runSteps(names, jobs, (name) => runStep(name, seed));
+  const results = await runSteps(names, jobs, (name, isLow = false) => runStep(name, seed, isLow));
   console.log();
   printRow("step", ["wall s", "CPU s", "passed", "failed", "repeats"]);
   for (const { name, wallSeconds, cpuSeconds, passed, failed, repeats } of results) {

@@ -24,13 +24,17 @@ import {
   oraclePath,
 } from "../../test/compat/oracles/oracles.ts";
 
+/** No test uses debug information, which takes much of the linker's time. */
+const FLAGS = ["-trimpath", "-ldflags=-w"];
+
 /** Runs the Go tool in the oracle's module and returns its standard output. */
 function go(oracle: OracleModule, args: readonly string[]): string {
   const { error, status, stdout } = spawnSync("go", args, {
     cwd: oracleModuleDir(oracle),
     stdio: ["ignore", "pipe", "inherit"],
     encoding: "utf8",
-    env: { ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
+    // With fewer garbage collections, the compiler and the linker need less CPU time.
+    env: { GOGC: "400", ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
   });
   if (error !== undefined)
     throw new Error(`cannot run go (${error.message}); install Go 1.26 or newer`);
@@ -43,7 +47,7 @@ function buildTests(oracle: OracleModule, from: string, dir: string): void {
   const packages = Object.keys(oracle.programs).map((name) =>
     path.posix.join(from, oracle.testsIn ?? "", path.parse(name).name),
   );
-  const flags = ["-c", "-trimpath", "-vet=off", "-tags=e2e", "-ldflags=-w"];
+  const flags = ["-c", ...FLAGS, "-vet=off", "-tags=e2e"];
   go(oracle, ["test", ...flags, "-o", `${dir}/`, ...packages]);
   const source = go(oracle, ["list", "-m", "-f", "{{.Dir}}", from]);
   if (!existsSync(path.join(source, "fixtures"))) return;
@@ -58,7 +62,7 @@ function build(oracle: OracleModule): void {
   const partial = `${target}.partial-${process.pid}`;
   rmSync(partial, { recursive: true, force: true });
   mkdirSync(partial, { recursive: true });
-  if (oracle.testsOf === undefined) go(oracle, ["build", "-trimpath", "-o", `${partial}/`, "tool"]);
+  if (oracle.testsOf === undefined) go(oracle, ["build", ...FLAGS, "-o", `${partial}/`, "tool"]);
   else buildTests(oracle, oracle.testsOf, partial);
   for (const [name, built] of Object.entries(oracle.programs)) {
     if (name !== built) renameSync(path.join(partial, built), path.join(partial, name));
