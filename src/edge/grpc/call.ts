@@ -38,6 +38,7 @@ export interface CallConnection {
   memoryUsedBytes: number;
   livenessCalls: number;
   scheduleFlush(): void;
+  makeRoom(bytes: number): void;
   chargeQueued(): void;
   suspendInput(isSuspended: boolean): void;
   refuse(streamId: number, ended: boolean, refusal: Refusal): void;

@@ -176,9 +176,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
       const bytes = h2.takeOutput(untilMs > 0 && socket.queuedBytes() === 0 ? untilMs : 0);
       if (bytes === null) break;
       left -= bytes.length;
-      this.#core.counters.sentBytes += bytes.length;
-      if (!socket.write(bytes)) this.#blocked = true;
-      this.#recycle();
+      this.#write(bytes);
       if (untilMs > 0) break;
     }
     this.#chargeOutput();
@@ -189,6 +187,24 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     if (this.#paused && this.held.length === 0 && !h2.congested()) this.#resume();
     if (this.#closing && !more) socket.end();
     return more;
+  }
+
+  /**
+   * Writes the finished frames now, if `bytes` more would fill the output. Otherwise a stream could
+   * send only one full output in each event-loop iteration, however fast its client reads.
+   */
+  makeRoom(bytes: number): void {
+    if (this.#ended || this.#blocked || this.backlogged) return;
+    if (this.h2.frameBytes() + bytes < OUTPUT_HIGH_WATER_BYTES) return;
+    const frames = this.h2.takeFrames();
+    if (frames !== null) this.#write(frames);
+    this.#socketBytes = this.#socket.queuedBytes();
+  }
+
+  #write(bytes: Uint8Array): void {
+    this.#core.counters.sentBytes += bytes.length;
+    if (!this.#socket.write(bytes)) this.#blocked = true;
+    this.#recycle();
   }
 
   /** Checks the time limits; called about once a second. */

@@ -93,6 +93,7 @@ export class Replies implements FrontEnd {
     const connection = call.connection as CallConnection;
     this.#openReply(call);
     this.#countSent(call, messages);
+    connection.makeRoom(end - start);
     const framed = this.#framed;
     framed.bytes = bytes;
     framed.start = start;

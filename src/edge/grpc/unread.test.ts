@@ -170,3 +170,18 @@ test("slabs do not pile up behind a socket that empties without a report", () =>
   for (let i = 1; i < 10; i++) ask(rig, client, id(i));
   assert.ok(slabsOut.size <= afterOne + 1, `${slabsOut.size} slabs, ${afterOne} at first`);
 });
+
+test("in one iteration a watch sends what its socket takes, and little more", () => {
+  const rig = new ServerRig();
+  const client = rig.client([4, WINDOW_BYTES]);
+  client.server.capacityBytes = KERNEL_BYTES;
+  client.send(windowUpdate(0, WINDOW_BYTES), headers(1, grpcBlock(PATHS.watch), false));
+  rig.settle();
+  const [callId, { calls }] = [rig.service.callIds[0]!, rig.server.core.dispatcher];
+  const message = grpcMessage("x".repeat(2 * REPLY_BYTES));
+  let bytes = 0;
+  while (bytes < 2 * KERNEL_BYTES && calls.sendFramed(callId, message, 0, message.length, 1)) {
+    bytes += message.length;
+  }
+  assert.ok(bytes > KERNEL_BYTES && bytes < 1.5 * KERNEL_BYTES, `${bytes} bytes`);
+});

@@ -157,7 +157,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (this.#isClosed) return true;
     if (!this.#hasCapacity) {
-      this.#parked.set(watcher as StreamWatcher, missedEvents(delivery));
+      // A stream's only watcher gets all that its catch-up reads, so nothing is scanned in vain.
+      const isAlone = this.#watchers.size === 1 && delivery.body !== null;
+      this.#parked.set(watcher as StreamWatcher, isAlone ? null : missedEvents(delivery));
       return false;
     }
     this.#sendEvents(watcher as StreamWatcher, delivery);

@@ -80,8 +80,13 @@ export class H2Connection {
    * `untilMs`, as much as there is time for until `nowMs` says so: from one frame to 256 KiB.
    */
   takeOutput(untilMs = 0): Uint8Array | null {
+    this.#core.sender.pump(untilMs);
+    return this.takeFrames();
+  }
+
+  /** Like `takeOutput`, but leaves the queues of the streams alone, and so calls no handler. */
+  takeFrames(): Uint8Array | null {
     const { sender, failed } = this.#core;
-    sender.pump(untilMs);
     if (!failed) this.#bandwidthPings.sending(sender.out.pending);
     return sender.out.take();
   }
@@ -99,6 +104,11 @@ export class H2Connection {
   /** True when so much output waits that the owner should stop reading. */
   congested(): boolean {
     return this.#core.sender.outputFull;
+  }
+
+  /** The bytes that `takeFrames` would return. */
+  frameBytes(): number {
+    return this.#core.sender.out.pending;
   }
 
   /**

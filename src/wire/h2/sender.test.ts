@@ -219,3 +219,24 @@ describe("output that is taken with time to spare", () => {
     assert.ok(small.buffer.byteLength <= 64 * KIB);
   });
 });
+
+test("the frames of a message skip the queue as far as the window and the output allow", () => {
+  for (const [size, window, queued] of [
+    [40_000, 1 << 20, 0],
+    [40_000, 20_000, 40_001 - 16_384],
+    [70_000, 1 << 20, 70_001],
+  ]) {
+    const { connection } = serverWith(1, window);
+    const bytes = Uint8Array.from({ length: size + 1 }, (_, at) => at % 251);
+    connection.sendHeaders(1, answer, false);
+    connection.sendMessage(1, { prefix: bytes.slice(0, 1), bytes, start: 1, end: size + 1 }, true);
+    assert.equal(connection.streamQueuedBytes(1), queued);
+    connection.receive(windowUpdate(1, size));
+    const frames = parseFrames(takeAll(connection)).filter(({ type }) => type === FrameType.data);
+    assert.ok(Buffer.concat(frames.map(({ payload }) => payload)).equals(bytes));
+    assert.equal(
+      frames.findIndex(({ flags }) => flags !== 0),
+      frames.length - 1,
+    );
+  }
+});

@@ -139,6 +139,14 @@ export class Sender {
       }
       return true;
     }
+    const cut = parts.start + this.frameMaxBytes - parts.prefix.length;
+    const hasRoom = this.out.pending + size <= this.#limits.outputHighWaterBytes;
+    if (cut < parts.end && hasRoom && this.#fits(stream, this.frameMaxBytes)) {
+      // The frames that fit are spared a copy into the queue.
+      const { prefix, bytes, start, end } = parts;
+      this.data(stream, { prefix, bytes, start, end: cut }, false);
+      return this.data(stream, { prefix: NOTHING, bytes, start: cut, end }, endStream);
+    }
     this.#queueBytes(stream, parts, size, endStream);
     this.#wake(stream);
     if (stream.queuedBytes <= this.#limits.streamHighWaterBytes) return true;

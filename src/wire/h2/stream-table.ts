@@ -26,12 +26,14 @@ export class StreamTable {
   #closedIds = new Int32Array(SLOTS_MIN);
   #closedHow = new Uint8Array(SLOTS_MIN);
   readonly #elsewhere = new IdMap<H2Stream>();
+  /** Spares each new stream a lookup in the map, where a watch stays for as long as it lives. */
+  #elsewhereIdMax = 0;
   readonly #spare: H2Stream[] = [];
 
   get(id: number): H2Stream | undefined {
     const stream = this.#slots[(id >>> 1) & this.#mask];
     if (stream !== undefined && stream.id === id) return stream;
-    return this.#elsewhere.size === 0 ? undefined : this.#elsewhere.get(id);
+    return id > this.#elsewhereIdMax ? undefined : this.#elsewhere.get(id);
   }
 
   /** Adds a stream; its id must not be in the table. */
@@ -41,7 +43,7 @@ export class StreamTable {
     if (this.live >= this.#mask && this.#mask + 1 < SLOTS_MAX) this.#grow();
     const place = (id >>> 1) & this.#mask;
     const settled = this.#slots[place];
-    if (settled !== undefined) this.#elsewhere.set(settled.id, settled);
+    if (settled !== undefined) this.#moveAside(settled);
     this.#slots[place] = stream;
     this.live++;
     return stream;
@@ -89,6 +91,11 @@ export class StreamTable {
     return this.all().sort((a, b) => a.id - b.id);
   }
 
+  #moveAside(stream: H2Stream): void {
+    this.#elsewhere.set(stream.id, stream);
+    this.#elsewhereIdMax = Math.max(this.#elsewhereIdMax, stream.id);
+  }
+
   #grow(): void {
     const live = this.sorted();
     const ids = this.#closedIds;
@@ -103,7 +110,7 @@ export class StreamTable {
     for (const stream of live) {
       const place = (stream.id >>> 1) & this.#mask;
       const settled = this.#slots[place];
-      if (settled !== undefined) this.#elsewhere.set(settled.id, settled);
+      if (settled !== undefined) this.#moveAside(settled);
       this.#slots[place] = stream;
     }
   }

@@ -49,6 +49,11 @@ export class CatchUp {
     this.#far.forget(watcher);
   }
 
+  /** Like `step`, only for the watchers that were not far behind. */
+  stepNear(nowMs: number): boolean {
+    return this.#near.step(nowMs);
+  }
+
   /** Runs one step, alternating between the lanes. Returns false if there is no work. */
   step(nowMs: number): boolean {
     this.#isFarNext = !this.#isFarNext;

@@ -5,6 +5,7 @@ import { utf8 } from "../../../base/testing/bytes.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { openStore } from "../store/kv-store.ts";
 import type { KvStore } from "../store/store.ts";
+import { NEAR_REVISIONS } from "./catch-up.ts";
 import { WatchHub } from "./hub.ts";
 import { type Delivery, WatchFlag, Watcher, type WatchOwner } from "./watcher.ts";
 
@@ -58,6 +59,18 @@ test("a watcher that is slightly behind does not wait for a long replay", () => 
     assert.ok(steps < 200, "it waits");
   }
   assert.ok(reader.revisions.get(far)! < 20_000);
+});
+
+test("the time that live watchers leave goes to those slightly behind, not to long replays", () => {
+  const { store, hub, put } = newWorld();
+  for (let i = 0; i < NEAR_REVISIONS + 2; i += 1) put("k", "v");
+  const spec = { key: utf8("k"), end: null, flags: 0 };
+  const [far, near] = [new Watcher(new Reader(), spec), new Watcher(new Reader(), spec)];
+  hub.add(far, 2);
+  hub.add(near, store.currentRevision - 10);
+  hub.stepOthers(0);
+  while (hub.stepLive(0));
+  assert.deepEqual([far.state, near.state], ["waiting", "live"]);
 });
 
 test("large values end a response with their revision", () => {

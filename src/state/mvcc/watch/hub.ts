@@ -189,7 +189,8 @@ export class WatchHub {
     while (due.size > 0 && !live.isFlushing && due.peek()!.revision <= this.position) {
       due.shift()!.done(this.position);
     }
-    return isBusy;
+    // A watcher that was full for a moment keeps its share. With less it would never catch up.
+    return isBusy || this.#catchUp.stepNear(nowMs);
   }
 
   /** Runs one step of assignment, catch-up, resumption or removal. Returns false if idle. */

@@ -201,10 +201,12 @@ export class Slice implements Delivery {
     this.body = null;
     if (!subscription.isHeld) return;
     const arena = this.#arena.bytes;
-    const { firstLink } = subscription;
-    if (this.#nextLinks[firstLink] === -1) {
-      const event = this.#linkEvents[firstLink]!;
-      this.body = arena.subarray(this.#starts[event]!, this.#ends[event]!);
+    const { firstLink, lastLink } = subscription;
+    const start = this.#starts[this.#linkEvents[firstLink]!]!;
+    const end = this.#ends[this.#linkEvents[lastLink]!]!;
+    // No event of another subscription lies between these.
+    if (end - start === this.eventBytes) {
+      this.body = arena.subarray(start, end);
       return;
     }
     const joined = this.#joined;
