@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { copyOf, partOf } from "../../base/span.ts";
 
@@ -6,6 +7,8 @@ export const FRAME_BYTES_MAX = 512 * 1024 * 1024;
 /** Size of a length or count in a stream. */
 export const LENGTH_BYTES = 8;
 const TWO_32 = 2 ** 32;
+/** A part up to this size gets its memory before it has arrived. A peer may claim any size. */
+export const AWAITED_BYTES_MAX = 2 * 1024 * 1024;
 
 /** Writes a 64-bit length or count, big endian, and returns the end. */
 export function writeUint64(value: number, into: Uint8Array, at: number): number {
@@ -29,24 +32,46 @@ export class PartReader {
   #chunks: Uint8Array[] = [];
   #at = 0;
   #bytes = 0;
+  /** The part that `take` waits for, while it is the only chunk and has only `#bytes`. */
+  #awaited: Uint8Array | null = null;
 
   /** Adds a copy of `bytes[start, end)`. */
   push(bytes: Uint8Array, start: number, end: number): void {
-    if (end === start) return;
-    this.#chunks.push(copyOf(bytes, start, end));
+    const awaited = this.#awaited;
+    const cut = awaited === null ? start : Math.min(end, start + awaited.length - this.#bytes);
+    if (awaited !== null) copyBytes(bytes, start, cut, awaited, this.#bytes);
+    if (cut < end) this.#chunks.push(copyOf(bytes, cut, end));
     this.#bytes += end - start;
+    if (awaited !== null && this.#bytes >= awaited.length) this.#awaited = null;
   }
 
-  /** The next `count` bytes, which the caller may keep; null until all have arrived. */
+  /**
+   * The next `count` bytes, which the caller may keep. Null until all have arrived; the caller must
+   * then ask for the same bytes again.
+   */
   take(count: number): Uint8Array | null {
-    if (count > this.#bytes) return null;
+    if (count > this.#bytes) {
+      if (this.#awaited === null && count <= AWAITED_BYTES_MAX) this.#await(count);
+      return null;
+    }
     const first = this.#chunks[0];
     if (first !== undefined && first.length - this.#at >= count) {
       const part = partOf(first, this.#at, this.#at + count);
       this.#skip(count);
       return part;
     }
-    const part = new Uint8Array(count);
+    return this.#moveTo(new Uint8Array(count), count);
+  }
+
+  /** Lets the rest of a part be copied once, into its place. */
+  #await(count: number): void {
+    const arrived = this.#bytes;
+    this.#awaited = this.#moveTo(new Uint8Array(count), arrived);
+    this.#chunks.push(this.#awaited);
+    this.#bytes = arrived;
+  }
+
+  #moveTo(part: Uint8Array, count: number): Uint8Array {
     let done = 0;
     while (done < count) {
       const chunk = this.#chunks[0]!;
@@ -81,6 +106,7 @@ export class PartReader {
   }
 
   #skip(count: number): void {
+    assert(this.#awaited === null, "transport: bytes were taken from an incomplete part");
     this.#bytes -= count;
     this.#at += count;
     if (this.#chunks[0]?.length !== this.#at) return;

@@ -4,8 +4,8 @@ import { requestIdHigh, requestIdLow } from "./request-id.ts";
 import { encodeRequestHeaderToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
 
-/** One allocation serves many entries; freed when the last of them is applied. */
-const SLAB_BYTES = 256 * 1024;
+/** One allocation serves many entries. From 128 KiB on, malloc would map new pages for each. */
+const SLAB_BYTES = 120 * 1024;
 /** Larger entries get memory of their own, so that a slab is never mostly waste. */
 const SLAB_ENTRY_BYTES_MAX = 32 * 1024;
 /** Tag, length, inner tag and the longest id of InternalRaftRequest.header. */

@@ -1,7 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { ChunkedBody, COPIED_BYTES_MAX, type Wire } from "./chunked-body.ts";
+import {
+  ChunkedBody,
+  COPIED_BYTES_MAX,
+  KEPT_BYTES_MAX,
+  SMALL_FLUSHES_MAX,
+  type Wire,
+} from "./chunked-body.ts";
 import { Http1Reader } from "./message-reader.ts";
 
 const HEAD = Buffer.from("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -85,4 +91,25 @@ test("megabytes to a connection that keeps up leave no garbage", () => {
     body.flush();
   }
   assert.equal(wire.buffers.size, 1);
+});
+
+test("a large buffer is reused while large flushes go on, and a huge one never", () => {
+  const wire = new LateWire(true);
+  const body = new ChunkedBody(wire);
+  const sent: Buffer[] = [];
+  const flush = (...sizes: number[]): void => {
+    for (const size of sizes) body.write(sent[sent.push(Buffer.alloc(size, sent.length)) - 1]!);
+    body.flush();
+  };
+  for (let round = 0; round < 2; round += 1) {
+    flush(COPIED_BYTES_MAX + 1);
+    for (let count = 0; count < SMALL_FLUSHES_MAX; count += 1) flush(1);
+  }
+  assert.ok(wire.buffers.size === 1 && body.bytes.length > COPIED_BYTES_MAX);
+  flush(1);
+  assert.ok(body.bytes.length < COPIED_BYTES_MAX);
+  flush(9, KEPT_BYTES_MAX, KEPT_BYTES_MAX + 1);
+  assert.ok(body.bytes.length < COPIED_BYTES_MAX);
+  body.end();
+  assert.ok(wire.received().equals(Buffer.concat(sent)));
 });

@@ -15,6 +15,10 @@ export interface Wire {
 
 /** Maximum bytes coalesced into one write. Above this, copying costs more than another write. */
 export const COPIED_BYTES_MAX = 256 * 1024;
+/** The largest buffer that is reused. A leader under load sends this much in one iteration. */
+export const KEPT_BYTES_MAX = 2 * 1024 * 1024;
+/** A large buffer is dropped after so many flushes that did not need it. */
+export const SMALL_FLUSHES_MAX = 256;
 /** Minimum buffer size, so that small chunks share a buffer even if it cannot be reused. */
 const BUFFER_BYTES_MIN = 16 * 1024;
 /** Space reserved before a chunk: eight hexadecimal size digits and CRLF. */
@@ -38,6 +42,7 @@ export class ChunkedBody {
   /** Chunks that are complete and wait for `flush`. */
   readonly #sealed: Uint8Array[] = [];
   readonly #wire: Wire;
+  #smallFlushes = 0;
 
   constructor(wire: Wire) {
     this.#wire = wire;
@@ -45,6 +50,9 @@ export class ChunkedBody {
 
   /** Reserves `count` bytes and returns their offset in `bytes`. Fill them before the next call. */
   append(count: number): number {
+    const isFlushed = this.#start === this.#end && this.#sealed.length === 0;
+    // TLS takes the bytes only after the flush.
+    if (isFlushed && mayReuseBuffers(this.#wire)) this.#start = this.#end = HEAD_BYTES;
     if (this.#end + count + TAIL_BYTES > this.bytes.length) this.#ensureCapacity(count);
     const at = this.#end;
     this.#end += count;
@@ -64,9 +72,11 @@ export class ChunkedBody {
     if (sealed.length === 0) return;
     for (const chunk of sealed) this.#wire.write(chunk);
     sealed.length = 0;
-    const isHuge = this.bytes.length > HEAD_BYTES + COPIED_BYTES_MAX + TAIL_BYTES;
-    if (isHuge) this.bytes = new Uint8Array(BUFFER_BYTES_MIN);
-    if (isHuge || mayReuseBuffers(this.#wire)) this.#start = this.#end = HEAD_BYTES;
+    this.#smallFlushes = this.#end > COPIED_BYTES_MAX ? 0 : this.#smallFlushes + 1;
+    const keptBytes = this.#smallFlushes > SMALL_FLUSHES_MAX ? COPIED_BYTES_MAX : KEPT_BYTES_MAX;
+    if (this.bytes.length <= HEAD_BYTES + keptBytes + TAIL_BYTES) return;
+    this.bytes = new Uint8Array(BUFFER_BYTES_MIN);
+    this.#start = this.#end = HEAD_BYTES;
   }
 
   /** Bytes that were flushed, but not taken by the network yet. */
@@ -83,10 +93,12 @@ export class ChunkedBody {
 
   /** Switches to a new buffer, because the connection may still be sending from the old one. */
   #ensureCapacity(count: number): void {
-    if (this.#end - this.#start + count > COPIED_BYTES_MAX) this.#seal();
+    const batchBytes = this.#end - this.#start + count;
+    if (batchBytes > COPIED_BYTES_MAX) this.#seal();
     const moved = this.bytes.subarray(this.#start, this.#end);
     const needed = moved.length + count;
-    const wanted = Math.min(Math.max(2 * needed, BUFFER_BYTES_MIN), COPIED_BYTES_MAX);
+    const wanted = Math.min(Math.max(2 * batchBytes, BUFFER_BYTES_MIN), KEPT_BYTES_MAX);
+    if (wanted > COPIED_BYTES_MAX) this.#smallFlushes = 0;
     this.bytes = new Uint8Array(HEAD_BYTES + Math.max(needed, wanted) + TAIL_BYTES);
     this.bytes.set(moved, HEAD_BYTES);
     this.#start = HEAD_BYTES;
