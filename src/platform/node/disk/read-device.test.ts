@@ -44,6 +44,27 @@ test("bytes are cached if all their pages before the end of the file are", CAN_A
   assert.ok(!cache.has(-1, 0, 1, 0));
 });
 
+test("under load a sample of regions is queried, until one has lost a page", CAN_ASK, (t) => {
+  const cases = [
+    { keptBytes: MIB / 2, sampleMs: 500, askedMs: 501, isAssumed: true },
+    { keptBytes: MIB / 2, sampleMs: 500, askedMs: 502, isAssumed: false },
+    { keptBytes: MIB / 2, sampleMs: 9999, askedMs: 10_000, isAssumed: false },
+    { keptBytes: 0, sampleMs: 500, askedMs: 501, isAssumed: false },
+  ];
+  for (const { keptBytes, sampleMs, askedMs, isAssumed } of cases) {
+    const [{ fd }, cache] = [sparseFile(t), openSystemCache()!];
+    // Page by page, so that the system can drop a part of what it has cached.
+    fs.ftruncateSync(fd, 0);
+    for (let at = 0; at < MIB; at += 4096) fs.writeSync(fd, new Uint8Array(4096), 0, 4096, at);
+    assert.ok(cache.has(fd, 0, MIB, 0));
+    fs.ftruncateSync(fd, keptBytes);
+    fs.ftruncateSync(fd, MIB);
+    assert.equal(cache.has(fd, 0, 1, sampleMs), keptBytes > 0);
+    assert.equal(cache.has(fd, MIB - 1, MIB, askedMs), isAssumed);
+    cache.forget(fd);
+  }
+});
+
 test(
   "a disk waits only for uncached bytes, and a closed file keeps no lock",
   CAN_ASK,
