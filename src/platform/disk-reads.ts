@@ -171,7 +171,12 @@ export class DiskReads {
       if (device.isCached(file, from, Math.min(at + blockBytes, end) - from)) continue;
       wait = this.#request({ file, offset: at }, this.#owner) ?? wait;
     }
-    if (wait === null) return;
+    if (wait !== null) this.waitFor(wait);
+  }
+
+  /** Gives up until `wait` is over. Outside `attempt` it does nothing. @throws DiskWait */
+  waitFor(wait: DiskWait): void {
+    if (this.#owner === null || wait.isOver) return;
     // oxlint-disable-next-line typescript/only-throw-error -- See DiskWait.
     throw wait;
   }

@@ -84,6 +84,12 @@ export interface FileScan {
   close(): void;
 }
 
+/** A thread that reads the values of long lists. `storage/bolt/copy` defines its jobs. */
+export interface Copier {
+  /** Runs the job in a `sharedBuffer`. Calls `done` later, or never if the device hangs. */
+  run(file: FileId, memory: ArrayBufferLike, done: () => void): void;
+}
+
 /**
  * Files. `submit` runs a list of operations on the member's disk thread. Lists run in the order of
  * submission, each until its first failure. Their callbacks are called on the caller's thread in
@@ -94,6 +100,8 @@ export interface FileScan {
 export interface Disk {
   /** Lets `readSync` give up instead of waiting for the device. */
   readonly reads: DiskReads;
+  /** Only with I/O threads, and not for encrypted files. */
+  readonly copier?: Copier | undefined;
   /** The bytes before each file's contents, which `reads` counts in its offsets. Default: 0. */
   readonly headerBytes?: number;
   /**

@@ -1,4 +1,6 @@
 import { availableParallelism } from "node:os";
+import type { Worker } from "node:worker_threads";
+import { startWorker } from "../../platform/node/assets.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import type { IoThreads } from "../../platform/node/io/io-threads.ts";
 import { defaultIoThreads } from "../../platform/node/io/thread-count.ts";
@@ -92,7 +94,7 @@ export async function runServer(
   const signal = nextStopSignal();
   const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
   const io = await startIoThreads(ioThreads, limitBytes, logger);
-  const platform = newPlatform(logger, undefined, io);
+  const platform = newPlatform(logger, undefined, io, io && startCopier);
   logMemoryBudget(logger, limitBytes, io?.reservedBytes ?? 0);
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
   const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
@@ -133,6 +135,10 @@ export async function runServer(
   platform.close();
   await logger.close();
   exitWithSignal(end);
+}
+
+function startCopier(): Worker {
+  return startWorker("src/cli/server/copier-worker.ts", { name: "copier" });
 }
 
 /** Starts the I/O threads, unless their number is 0. The failure of one ends the process. */

@@ -1,12 +1,14 @@
 import { NodeReadDevice } from "./disk/read-device.ts";
 import { DiskReads } from "../disk-reads.ts";
 import * as fs from "node:fs";
+import type { Worker } from "node:worker_threads";
 import { assert, unreachable } from "../../base/assert.ts";
 import { DiskError } from "../disk.ts";
 import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../disk.ts";
 import type { LockKind, OpenOptions } from "../disk.ts";
 import { DiskBuffers } from "./disk/buffers.ts";
 import { DiskChannel } from "./disk/channel.ts";
+import { NodeCopier } from "./disk/copier.ts";
 import { tryLock } from "./disk/lock.ts";
 import {
   allocate,
@@ -22,6 +24,13 @@ import {
 import { Code } from "./disk/ring.ts";
 import type { FailureMessage } from "./disk/ring.ts";
 import { NodeScan } from "./disk/scan.ts";
+
+export interface NodeDiskOptions {
+  /** See `DiskChannel`. */
+  readonly mayBlock?: boolean;
+  /** Starts the thread of `Disk.copier`, whose code belongs to a higher layer. */
+  readonly startCopier?: (() => Worker) | undefined;
+}
 
 interface OpenFile {
   readonly fd: number;
@@ -51,16 +60,18 @@ export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();
   readonly #channel: DiskChannel;
   readonly #buffers = new DiskBuffers((message) => this.#channel.sendBuffer(message));
-  readonly #device = new NodeReadDevice((file) => {
+  readonly #descriptorOf = (file: FileId): number => {
     const open = this.#files.get(file);
     return open === undefined || open.closing ? -1 : open.fd;
-  });
+  };
+  readonly #device = new NodeReadDevice(this.#descriptorOf);
+  readonly copier: NodeCopier | undefined;
   readonly reads = new DiskReads(this.#device);
   readonly #scanPool = { isInUse: false };
   #nextFile = 1;
 
-  /** For `mayBlock`, see `DiskChannel`. */
-  constructor({ mayBlock = true } = {}) {
+  constructor({ mayBlock = true, startCopier }: NodeDiskOptions = {}) {
+    this.copier = startCopier && new NodeCopier(startCopier, this.#descriptorOf);
     this.#channel = new DiskChannel(mayBlock);
   }
 
@@ -223,6 +234,7 @@ export class NodeDisk implements Disk {
    */
   close(closed: () => void): void {
     this.#device.close();
+    this.copier?.close();
     this.#channel.close(() => {
       for (const file of this.#files.keys()) this.#device.forget(file);
       for (const { fd } of this.#files.values()) fs.closeSync(fd);

@@ -5,7 +5,7 @@ import type { Logger } from "../logger.ts";
 import type { Platform } from "../platform.ts";
 import { NodeClock } from "./clock.ts";
 import { nodeCrypto } from "./crypto.ts";
-import { NodeDisk } from "./disk.ts";
+import { NodeDisk, type NodeDiskOptions } from "./disk.ts";
 import type { IoThreads } from "./io/io-threads.ts";
 import { openLogFile } from "./log-file.ts";
 import { NodeNetwork } from "./network.ts";
@@ -57,10 +57,15 @@ export function systemMemoryBytes(): number {
  * The platform of the operating system, for one member. `givenDisk` replaces the file system. With
  * `io`, sockets and TLS run in those threads.
  */
-export function nodePlatform(logger: Logger, givenDisk?: Disk, io?: IoThreads): NodePlatform {
+export function nodePlatform(
+  logger: Logger,
+  givenDisk?: Disk,
+  io?: IoThreads,
+  startCopier?: NodeDiskOptions["startCopier"],
+): NodePlatform {
   requireServerNode();
   // One wake-up by an I/O thread can bring many requests, so a busy loop would seem quiet.
-  const disk = givenDisk ?? new NodeDisk({ mayBlock: io === undefined });
+  const disk = givenDisk ?? new NodeDisk({ mayBlock: io === undefined, startCopier });
   const metrics = new MetricsRegistry();
   const clock = new NodeClock();
   registerProcessMetrics(metrics, clock);

@@ -27,6 +27,7 @@ import {
   TableWalk,
   WrittenFeed,
 } from "./range-source.ts";
+import { withCopier } from "./copier-feed.ts";
 import { endsBytes, rangeTail } from "./range-messages.ts";
 
 /** Keys looked at in one step: a fraction of a millisecond. */
@@ -143,7 +144,8 @@ export class LargeRange implements Task {
     this.#cursor.open(keyRangeOf(request), view.revision);
     if (this.#plan.isPlain) {
       const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
-      const feed = new CursorFeed(this.#cursor, this.#options.reader, request.keysOnly);
+      const direct = new CursorFeed(this.#cursor, this.#options.reader, request.keysOnly);
+      const feed = withCopier(store, direct, measure.kvs, bytes);
       return this.#send(feed, measure.kvs, bytes, measure.count > measure.kvs);
     }
     this.#table = new StateTable(request, this.#plan);

@@ -44,44 +44,45 @@ export interface EntryFeed {
   next(): boolean;
   /** Writes the current entry; may be called repeatedly. False if it was compacted. */
   write(out: EntryWriter): boolean;
+  release?(): void;
 }
 
 /** Entries in key order, straight from the store. */
 export class CursorFeed implements EntryFeed {
-  readonly #cursor: RangeCursor;
+  readonly cursor: RangeCursor;
   readonly #reader: RangeReader;
-  readonly #keysOnly: boolean;
+  readonly keysOnly: boolean;
 
   constructor(cursor: RangeCursor, reader: RangeReader, keysOnly: boolean) {
-    this.#cursor = cursor;
+    this.cursor = cursor;
     this.#reader = reader;
-    this.#keysOnly = keysOnly;
+    this.keysOnly = keysOnly;
     this.refill();
   }
 
   get isCompacted(): boolean {
-    return this.#cursor.isCompacted;
+    return this.cursor.isCompacted;
   }
 
   get isPaused(): boolean {
-    return this.#cursor.isPaused;
+    return this.cursor.isPaused;
   }
 
   refill(): void {
-    this.#cursor.skipsLeft = SKIPS_MAX;
+    this.cursor.skipsLeft = SKIPS_MAX;
   }
 
   copyFramed(copy: FramedCopy): void {
-    if (this.#keysOnly) this.#cursor.copyFramedKeys(copy);
-    else this.#cursor.copyFramed(copy);
+    if (this.keysOnly) this.cursor.copyFramedKeys(copy);
+    else this.cursor.copyFramed(copy);
   }
 
   next(): boolean {
-    return this.#cursor.next();
+    return this.cursor.next();
   }
 
   write(out: EntryWriter): boolean {
-    return this.#reader.writeEntry(this.#cursor, TAG_KVS, this.#keysOnly, out);
+    return this.#reader.writeEntry(this.cursor, TAG_KVS, this.keysOnly, out);
   }
 }
 
@@ -319,6 +320,7 @@ export class RangeSource implements ByteSource {
     if (this.#released) return;
     this.#released = true;
     this.#setFixed(NO_BYTES);
+    this.#options.feed.release?.();
     this.#options.view.close();
     this.#options.onRelease();
   }

@@ -18,6 +18,7 @@ import {
   RangeSource,
   type RangeSourceOptions,
 } from "./range-source.ts";
+import { withCopier } from "./copier-feed.ts";
 import { endsBytes } from "./range-messages.ts";
 
 /** Keys in the first chunk (etcd's). */
@@ -228,10 +229,11 @@ export class RangeStream implements Task {
     const head = new ByteWriter();
     head.byte(TAG_RANGE_RESPONSE);
     head.varint(bodyBytes);
+    const direct = new CursorFeed(this.#cursor, reader, this.#keysOnly);
     const source = new RangeSource({
       store,
       view: this.#chunkView,
-      feed: new CursorFeed(this.#cursor, reader, this.#keysOnly),
+      feed: withCopier(store, direct, chunk.keys, chunk.framedBytes),
       kvs: chunk.keys,
       head: head.bytes.slice(0, head.length),
       tail,

@@ -126,6 +126,24 @@ export function putFound(batch: ChangeBatch, i: number, found: ByteSpan): void {
   batch.ends[i] = found.end;
 }
 
+/** The space of a `ValueCopy`: about what a connection sends in one event-loop iteration. */
+export const COPY_BYTES_MAX = 320 * 1024;
+/** Its values. The main thread can read so many in a time slice, if the other thread has not. */
+export const COPY_VALUES_MAX = 256;
+
+/** Values that another thread reads into one buffer. Call its methods in this order. */
+export interface ValueCopy {
+  /** The caller may use the bytes between the values. */
+  readonly bytes: Uint8Array;
+  /** Asks for the value of a change in `bytes[start, end)`, which must be exactly its length. */
+  add(main: number, sub: number, start: number, end: number): void;
+  start(): void;
+  /** Reads what the thread has not. False if a change was deleted meanwhile. @throws DiskWait */
+  finish(): boolean;
+  /** Must be called once, and may come at any point. */
+  release(): void;
+}
+
 /** A point-in-time view, like a bbolt read transaction. Later writes do not affect it. */
 export interface BackendRoot extends BackendReader {
   /** Releases the state; the root and its cursors must not be used again. May be called twice. */
@@ -148,6 +166,8 @@ export interface BackendRoot extends BackendReader {
  */
 export interface Backend extends BackendReader {
   readonly reads: DiskReads;
+  /** Null if there is no copier thread, if it is stalled, or if all its buffers are in use. */
+  newCopy?(): ValueCopy | null;
   /** Does the part of `commit` that reads pages. Returns false if they are still being fetched. */
   prepareCommit?(): boolean;
   /** Copies key and value. An empty value is a value. */
@@ -161,8 +181,8 @@ export interface Backend extends BackendReader {
    * Asserts that (main, sub) is greater than every revision appended so far.
    */
   appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void;
-  /** Deletes a change; false when there was none. */
-  deleteChange(main: number, sub: number): boolean;
+  /** Deletes a change; false when there was none. A `cursor` that stands at it saves the search. */
+  deleteChange(main: number, sub: number, cursor?: ChangeCursor): boolean;
 
   /**
    * Closes the open batch and returns its number. Numbers rise by one; an empty batch has one, too.

@@ -31,12 +31,12 @@ export class ChecksummedDatabase {
 
   /** Opens it; as a program that knows nothing of checksums with `isChecksummed` false. */
   open(isChecksummed = true): BoltBackend {
-    const { disk } = this;
+    const { disk, clock } = this;
     const checksums = { path: CHECKSUMS, logger: this.#logger(), tuning: this.#tuning };
     const onFailure = (error: Error): never => {
       throw error;
     };
-    return openBolt({ disk, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
+    return openBolt({ disk, clock, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
   }
 
   /** Waits until all is durable, and closes it. */

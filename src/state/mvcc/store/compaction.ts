@@ -175,7 +175,7 @@ export class Compaction {
 
   #deleteDue(): void {
     if (!this.#isDeletionDue) return;
-    this.#backend.deleteChange(this.#changes.main, this.#changes.sub);
+    this.#backend.deleteChange(this.#changes.main, this.#changes.sub, this.#changes);
     this.#isDeletionDue = false;
     this.removedChanges += 1;
   }

@@ -7,6 +7,7 @@ import {
   CHANGE_READS_MAX,
   type ChangeId,
   newChangeBatch,
+  type ValueCopy,
 } from "../../../storage/backend/backend.ts";
 import type { Backend, ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
@@ -133,6 +134,10 @@ class IndexedStore implements KvStore, StoreData {
 
   readKeyValue(state: KeyState, out: ByteSpan): boolean {
     return this.backend.getChange(state.modRevision, state.sub, out);
+  }
+
+  newCopy(): ValueCopy | null {
+    return this.backend.newCopy?.() ?? null;
   }
 
   readChange(revision: number, sub: number, out: ByteSpan): "put" | "tombstone" | null {

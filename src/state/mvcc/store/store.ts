@@ -1,6 +1,11 @@
 import type { DiskReads } from "../../../platform/disk-reads.ts";
 import type { ByteSpan } from "../../../base/span.ts";
-import type { Backend, ChangeCursor, ChangeId } from "../../../storage/backend/backend.ts";
+import type {
+  Backend,
+  ChangeCursor,
+  ChangeId,
+  ValueCopy,
+} from "../../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import type { KeyLookup } from "./key-lookup.ts";
@@ -72,6 +77,8 @@ export interface KvStore {
    * the next call that writes or compacts. False only if compaction removed it since.
    */
   readKeyValue(state: KeyState, out: ByteSpan): boolean;
+  /** See `Backend.newCopy`. */
+  newCopy(): ValueCopy | null;
   /**
    * The stored bytes of one change: a KeyValue or, for a tombstone, a KeyValue with the key only.
    */

@@ -9,6 +9,8 @@ import {
 
 /** Longer leaves are rare, and take long enough to read that a second call does not matter. */
 const BYTES_MAX = 32 * 1024;
+/** Added to the sectors of a leaf that has one element. */
+const LONE = 0x80;
 
 /**
  * The lengths of the leaves that have a few overflow pages, as most Kubernetes objects need. Such a
@@ -31,7 +33,12 @@ export class LeafLengths {
 
   /** The bytes of leaf `id` that have to be read; 0 as for `get`. */
   usedBytes(id: number): number {
-    return id < this.#sectors.length ? this.#sectors[id]! * SECTOR_BYTES : 0;
+    return id < this.#sectors.length ? (this.#sectors[id]! & ~LONE) * SECTOR_BYTES : 0;
+  }
+
+  /** True if leaf `id` is known, and holds only one change. */
+  isLone(id: number): boolean {
+    return id < this.#sectors.length && this.#sectors[id]! >= LONE;
   }
 
   /**
@@ -40,9 +47,9 @@ export class LeafLengths {
    */
   set(id: number, leaf: Uint8Array | null): void {
     const isKept = leaf !== null && leaf.length > this.#pageBytes && leaf.length <= BYTES_MAX;
-    const sectors = isKept ? this.#usedSectors(leaf) : 0;
-    if (sectors * SECTOR_BYTES === this.usedBytes(id)) return;
+    const sectors = isKept ? this.#usedSectors(leaf) + (pageCount(leaf, 0) === 1 ? LONE : 0) : 0;
     if (id >= this.#sectors.length) {
+      if (sectors === 0) return;
       const grown = new Uint8Array(2 * id);
       grown.set(this.#sectors);
       this.#sectors = grown;

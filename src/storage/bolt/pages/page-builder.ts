@@ -1,3 +1,4 @@
+import { copyBytes } from "../../../base/byte-writer.ts";
 import {
   ELEMENT_BYTES,
   elementAt,
@@ -20,6 +21,8 @@ export interface PageAllocator {
 /** Reads, allocates and frees the pages of a tree that is being written. */
 export interface TreePages extends PageAllocator {
   page(id: number): Uint8Array;
+  /** The number of pages of leaf `id`, if it is known to hold only one change; otherwise 0. */
+  lonePages?(id: number): number;
   /** Frees `count` pages from `id` on, which the current tree no longer references. */
   free(id: number, count: number): void;
 }
@@ -105,7 +108,7 @@ export class LeafBuilder extends PageBuilder {
       runBytes += end - start;
       const source = sources[i]!;
       if (i + 1 < count && sources[i + 1] === source && keyStarts[i + 1] === end) continue;
-      page.set(source.subarray(runStart, end), at);
+      copyBytes(source, runStart, end, page, at);
       at += runBytes;
       runBytes = 0;
     }
@@ -175,7 +178,7 @@ export class BranchBuilder extends PageBuilder {
       writeU32(page, element, at - element);
       writeU32(page, element + 4, end - start);
       writeU64(page, element + 8, this.#children[i]!);
-      page.set(this.sources[i]!.subarray(start, end), at);
+      copyBytes(this.sources[i]!, start, end, page, at);
       at += end - start;
     }
     this.reset();

@@ -24,7 +24,7 @@ import {
 import { META_PAGE_BYTES } from "./meta.ts";
 import type { Meta } from "./meta.ts";
 import { pageProblem } from "./page.ts";
-import type { PageSource, ScanBuffer } from "./page.ts";
+import type { LeafInFile, PageSource, ScanBuffer } from "./page.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
 
@@ -92,8 +92,6 @@ export class PageFile implements PageSource {
   readonly #longFrames: readonly PageFrames[];
   readonly #leafIndex = new LeafIndex();
   readonly #leafLengths: LeafLengths;
-  /** The leaf that a scan has read last. A compaction asks for it again, to delete from it. */
-  readonly #scanned: { id: number; bytes: Uint8Array } = { id: -1, bytes: new Uint8Array(0) };
   readonly #parts: PartialReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
@@ -166,11 +164,23 @@ export class PageFile implements PageSource {
     const length = this.#leafLengths.get(id) * this.pageBytes;
     if (length === 0 || this.#cache.has(id) || this.#walked.has(id)) return this.page(id);
     if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
-    const bytes = buffer.bytes.subarray(0, length);
-    this.#scanned.id = -1;
+    const bytes = buffer.bytes.length === length ? buffer.bytes : buffer.bytes.subarray(0, length);
     this.#readLong(bytes, id);
-    this.#scanned.id = id;
-    return (this.#scanned.bytes = bytes);
+    return bytes;
+  }
+
+  /** How another thread can read and check a leaf. One of unknown length fails that check. */
+  leafInFile(id: number): LeafInFile {
+    const { pageBytes } = this;
+    const usedBytes = this.#leafLengths.usedBytes(id) || pageBytes;
+    const leafBytes = Math.ceil(usedBytes / pageBytes) * pageBytes;
+    const checksum = this.#checksums?.get(id) ?? UNKNOWN_CHECKSUM;
+    return { offset: id * pageBytes, usedBytes, leafBytes, checksum };
+  }
+
+  /** As in `TreePages`. */
+  lonePages(id: number): number {
+    return this.#leafLengths.isLone(id) ? this.#leafLengths.get(id) : 0;
   }
 
   /** Reads and checks a leaf that `#leafLengths` knows. The rest of `bytes` stays as it is. */
@@ -244,7 +254,7 @@ export class PageFile implements PageSource {
   }
 
   readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (this.#checksums === null) return false;
+    if (this.#checksums === null || this.#leafLengths.get(id) > 0) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
     // While there is space, the caller reads the whole page, which caches it.
@@ -267,7 +277,7 @@ export class PageFile implements PageSource {
     let end = 0;
     for (let i = 0; i < count; i++) {
       const id = leaves[i]!;
-      if (id < 0 || (i > 0 && leaves[i - 1] === id)) continue;
+      if (id < 0 || (i > 0 && leaves[i - 1] === id) || this.#leafLengths.get(id) > 0) continue;
       if (i + 1 === count || leaves[i + 1] !== id) {
         touched |= this.#leafIndex.prefetch(id) | this.#frames.prefetch(id);
       } else if (this.#isOnDiskOnly(id, unwritten)) {
@@ -343,7 +353,6 @@ export class PageFile implements PageSource {
     this.#frames.delete(id);
     for (const pool of this.#longFrames) pool.delete(id);
     this.#ahead.forget(id);
-    if (this.#scanned.id === id) this.#scanned.id = -1;
   }
 
   /**
@@ -425,8 +434,7 @@ export class PageFile implements PageSource {
     const pages = this.#leafLengths.get(id);
     const bytes = pages === 0 ? this.readRaw(id) : new Uint8Array(pages * this.pageBytes);
     if (pages === 0) this.#check(bytes, id);
-    else if (this.#scanned.id !== id) this.#readLong(bytes, id);
-    else bytes.set(this.#scanned.bytes.subarray(0, this.#leafLengths.usedBytes(id)));
+    else this.#readLong(bytes, id);
     return bytes;
   }
 

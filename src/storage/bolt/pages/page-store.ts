@@ -18,7 +18,7 @@ import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
 import { writeMark, writeMeta } from "./meta.ts";
 import type { PageFile } from "./page-file.ts";
 import type { TreePages } from "./page-builder.ts";
-import type { PageSource, ScanBuffer } from "./page.ts";
+import type { LeafInFile, PageSource, ScanBuffer } from "./page.ts";
 
 /** A staging buffer larger than this, as needed after the disk was slow, is released after use. */
 const STAGING_KEPT_BYTES = 16 * 1024 * 1024;
@@ -155,6 +155,15 @@ export class PageStore implements TreePages, PageSource {
 
   pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
     return this.#unwritten.has(id) ? this.page(id) : this.#file.pageForScan(id, buffer);
+  }
+
+  /** Null if the leaf is only in memory. */
+  leafInFile(id: number): LeafInFile | null {
+    return this.#unwritten.has(id) ? null : this.#file.leafInFile(id);
+  }
+
+  lonePages(id: number): number {
+    return this.#unwritten.has(id) ? 0 : this.#file.lonePages(id);
   }
 
   borrow(id: number, out: ByteSpan): void {

@@ -26,6 +26,14 @@ export interface ScanBuffer {
   bytes: Uint8Array;
 }
 
+/** The place of a leaf. Its bytes from `usedBytes` on are zeros. */
+export interface LeafInFile {
+  readonly offset: number;
+  readonly usedBytes: number;
+  readonly leafBytes: number;
+  readonly checksum: number;
+}
+
 /** Reads the pages of a database. */
 export interface PageSource {
   readonly pageBytes: number;

@@ -14,11 +14,11 @@ const SUB_LOW_AT = 13;
 const SEPARATOR = 0x5f;
 const TOMBSTONE_MARK = 0x74;
 
-/** Writes a revision into the first REVISION_BYTES of `target`. */
-export function writeRevisionKey(target: Uint8Array, main: number, sub: number): void {
-  writeU64BigEndian(target, 0, main);
-  target[8] = SEPARATOR;
-  writeU64BigEndian(target, 9, sub);
+/** Writes a revision into REVISION_BYTES of `target`, from `at` on. */
+export function writeRevisionKey(target: Uint8Array, main: number, sub: number, at = 0): void {
+  writeU64BigEndian(target, at, main);
+  target[at + 8] = SEPARATOR;
+  writeU64BigEndian(target, at + 9, sub);
 }
 
 /** Parses a key of the `key` bucket; null unless it is a revision below 2^53. */

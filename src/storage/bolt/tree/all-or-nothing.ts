@@ -14,6 +14,7 @@ export function allOrNothing<T>(pages: TreePages, write: (pages: TreePages) => T
     const result = write({
       pageBytes,
       page: (id) => pages.page(id),
+      lonePages: (id) => pages.lonePages?.(id) ?? 0,
       newPage: (bytes) => {
         const created = pages.newPage(bytes);
         made.push(created.id, created.page.length / pageBytes);

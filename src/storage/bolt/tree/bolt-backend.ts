@@ -18,11 +18,19 @@ import type {
   ChangeId,
   ChangeSink,
   PlainBucket,
+  ValueCopy,
 } from "../../backend/backend.ts";
-import { BucketTrees, getEach, KNOWN_BUCKETS, NO_TREE, readBuckets } from "./bucket-trees.ts";
-import { inlineBucket, pagedBucket } from "./bucket-trees.ts";
+import {
+  bucketHeaders,
+  BucketTrees,
+  getEach,
+  KNOWN_BUCKETS,
+  NO_TREE,
+  readBuckets,
+} from "./bucket-trees.ts";
 import { ChangeOverlay } from "./change-overlay.ts";
 import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
+import { ValueCopies } from "../copy/value-copies.ts";
 import { FileRoot } from "./file-root.ts";
 import { ChangeLeaves } from "./change-leaves.ts";
 import { type CheckReport, checkingDatabase } from "../pages/check.ts";
@@ -162,6 +170,7 @@ class FileBackend implements BoltBackend, BatchView {
   readonly #branches = new RevisionBranches();
   readonly #checksumFile: ChecksumFile | null;
   readonly #clock: Clock | null;
+  readonly #copies: ValueCopies | undefined;
   readonly #overlays = new Map<PlainBucket, PlainOverlay>();
   readonly immutablePages: WeakSet<Uint8Array>;
   readonly appended = new ChangeOverlay();
@@ -211,6 +220,10 @@ class FileBackend implements BoltBackend, BatchView {
     const hasAll = KNOWN_BUCKETS.every((name) => this.#trees.has(name));
     this.#isChanged = listPages > 0 || !hasAll;
     this.#readLastRevision();
+    const leafOf = (main: number, sub: number): number => this.stored.lookup.leafOf(main, sub);
+    const store = this.#store;
+    this.#copies =
+      clock && new ValueCopies({ disk, file, clock, leafOf, pages: store, reader: this });
   }
 
   get reads(): DiskReads {
@@ -278,6 +291,10 @@ class FileBackend implements BoltBackend, BatchView {
     return this.stored.getChanges(batch);
   }
 
+  newCopy(): ValueCopy | null {
+    return this.#copies?.take() ?? null;
+  }
+
   changes(): ChangeCursor {
     return new MergedChangeCursor(this);
   }
@@ -308,9 +325,9 @@ class FileBackend implements BoltBackend, BatchView {
     this.#wrote(REVISION_BYTES + valueBytes);
   }
 
-  deleteChange(main: number, sub: number): boolean {
+  deleteChange(main: number, sub: number, cursor?: ChangeCursor): boolean {
     this.#mergeIfDue();
-    if (!this.#removeChange(main, sub)) return false;
+    if (!this.#removeChange(main, sub, cursor)) return false;
     this.#wrote(REVISION_BYTES);
     return true;
   }
@@ -336,7 +353,7 @@ class FileBackend implements BoltBackend, BatchView {
     if (!this.#isChanged) return this.#store.commitNothing();
     this.#isChanged = false;
     const top = { page: this.#topPage };
-    this.#topPage = writeTree(this.#store, top, this.#bucketHeaders(), false);
+    this.#topPage = writeTree(this.#store, top, bucketHeaders(this.#trees), false);
     this.#store.nextVersion();
     return this.#store.commit(this.#topPage, (this.#clock?.monotonicMs() ?? 0) - beganMs);
   }
@@ -445,22 +462,11 @@ class FileBackend implements BoltBackend, BatchView {
     this.#trees = new Map(this.#trees).set(name, written);
   }
 
-  /** The roots of all buckets' trees, also of buckets that did not exist before. */
-  #bucketHeaders(): PlainOverlay {
-    const headers = new PlainOverlay(true);
-    for (const name of KNOWN_BUCKETS) {
-      const root = this.#trees.get(name) ?? NO_TREE;
-      // An inline leaf at an offset lies in its parent's page, and is unchanged since the open.
-      if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
-      else if (root.start === 0) headers.put(Buffer.from(name), inlineBucket(root.bytes));
-    }
-    return headers;
-  }
-
-  #removeChange(main: number, sub: number): boolean {
+  #removeChange(main: number, sub: number, cursor?: ChangeCursor): boolean {
     if (this.appended.removeAppended(main, sub) >= 0) return true;
     if (this.appended.isRemoved(main, sub)) return false;
-    const found = this.stored.copyChangeKey(main, sub);
+    const known = cursor instanceof MergedChangeCursor ? cursor.storedAt(this, main, sub) : null;
+    const found = known ?? this.stored.copyChangeKey(main, sub);
     if (found === null) return false;
     this.appended.removeStored(main, sub, found.key);
     this.#workSinceMerge += DELETE_WORK + Math.floor(found.leafBytes / WORK_BYTES);

@@ -9,6 +9,7 @@ import { PLAIN_BUCKETS, putFound } from "../../backend/backend.ts";
 import { BUCKET_HEADER_BYTES, writeU64 } from "../pages/format.ts";
 import type { PageSource } from "../pages/page.ts";
 import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
 import { RevisionBranches } from "./revision-branches.ts";
 import { RevisionLookup } from "./revision-lookup.ts";
@@ -67,7 +68,7 @@ export class BucketTrees implements BackendReader {
   readonly #source: PageSource;
   readonly #trees: ReadonlyMap<string, TreeRoot>;
   readonly #cursors = new Map<string, TreeCursor>();
-  readonly #lookup: RevisionLookup;
+  readonly lookup: RevisionLookup;
 
   /** `branches` caches branch pages of `source`; code that rewrites a page removes it there. */
   constructor(
@@ -77,7 +78,7 @@ export class BucketTrees implements BackendReader {
   ) {
     this.#source = source;
     this.#trees = trees;
-    this.#lookup = new RevisionLookup(source, trees.get(KEY_BUCKET) ?? NO_TREE, branches);
+    this.lookup = new RevisionLookup(source, trees.get(KEY_BUCKET) ?? NO_TREE, branches);
   }
 
   /** A cursor over any bucket, before its first key. It reads no page until it is used. */
@@ -97,11 +98,11 @@ export class BucketTrees implements BackendReader {
   }
 
   getChange(main: number, sub: number, out: ByteSpan): boolean {
-    return this.#lookup.find(main, sub, out);
+    return this.lookup.find(main, sub, out);
   }
 
   getChanges(batch: ChangeBatch): number {
-    return this.#lookup.findMany(batch);
+    return this.lookup.findMany(batch);
   }
 
   changes(): RevisionCursor {
@@ -180,6 +181,18 @@ function startsWith(key: ByteSpan, prefix: ByteSpan): boolean {
   return true;
 }
 
+/** The roots of all buckets' trees, also of buckets that did not exist before. */
+export function bucketHeaders(trees: ReadonlyMap<string, TreeRoot>): PlainOverlay {
+  const headers = new PlainOverlay(true);
+  for (const name of KNOWN_BUCKETS) {
+    const root = trees.get(name) ?? NO_TREE;
+    // An inline leaf at an offset lies in its parent's page, and is unchanged since the open.
+    if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
+    else if (root.start === 0) headers.put(Buffer.from(name), inlineBucket(root.bytes));
+  }
+  return headers;
+}
+
 /** The value of a bucket whose root is at `page`. */
 export function pagedBucket(page: number): Uint8Array {
   const bytes = new Uint8Array(BUCKET_HEADER_BYTES);
@@ -188,7 +201,7 @@ export function pagedBucket(page: number): Uint8Array {
 }
 
 /** Encodes an inline bucket: the header followed by its only leaf. */
-export function inlineBucket(leaf: Uint8Array): Uint8Array {
+function inlineBucket(leaf: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(BUCKET_HEADER_BYTES + leaf.length);
   bytes.set(leaf, BUCKET_HEADER_BYTES);
   return bytes;

@@ -23,6 +23,7 @@ interface Removed {
  * change.
  */
 export class ChangeOverlay implements TreeChanges {
+  readonly deletesOnlyStored = true;
   /** Number of changes that were appended and not deleted again. */
   liveCount = 0;
   /** Bytes that they will take in pages. */
@@ -65,7 +66,7 @@ export class ChangeOverlay implements TreeChanges {
     const keyBytes = REVISION_BYTES + (isTombstone ? 1 : 0);
     const start = this.#allocate(keyBytes + valueBytes);
     const chunk = this.#chunk;
-    writeRevisionKey(start === 0 ? chunk : chunk.subarray(start), main, sub);
+    writeRevisionKey(chunk, main, sub, start);
     if (isTombstone) chunk[start + REVISION_BYTES] = TOMBSTONE_MARK;
     const index = this.#appended;
     if (index === this.#mains.length) this.#grow();

@@ -2,7 +2,7 @@ import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { BucketCursor, ChangeCursor, PlainBucket } from "../../backend/backend.ts";
 import { copySpan } from "./bucket-trees.ts";
-import type { BucketTrees } from "./bucket-trees.ts";
+import type { BucketTrees, FoundChange } from "./bucket-trees.ts";
 import type { ChangeOverlay } from "./change-overlay.ts";
 import { compareAt } from "../pages/format.ts";
 import type { PlainOverlay } from "./plain-overlay.ts";
@@ -126,6 +126,15 @@ export class MergedChangeCursor implements ChangeCursor {
     if (index < 0) return false;
     appended.readAt(index, this, this.value);
     return this.#moved();
+  }
+
+  /** The change (main, sub), if the cursor stands at it in the present trees of `view`. */
+  storedAt(view: BatchView, main: number, sub: number): FoundChange | null {
+    const isCurrent =
+      this.#isAtStored && view === this.#view && view.generation === this.#generation;
+    if (!isCurrent || main !== this.main || sub !== this.sub) return null;
+    const { key } = this.#stored!;
+    return { key: copyOfSpan(key), leafBytes: key.bytes.length };
   }
 
   isImmutable(value: ByteSpan): boolean {

@@ -9,6 +9,7 @@ export class RevisionCursor implements ChangeCursor {
   main = 0;
   sub = 0;
   isTombstone = false;
+  readonly key: ByteSpan;
   readonly value: ByteSpan;
   readonly #tree: TreeCursor;
   readonly #pages: PageSource;
@@ -18,6 +19,7 @@ export class RevisionCursor implements ChangeCursor {
   constructor(tree: TreeCursor, pages: PageSource) {
     this.#tree = tree;
     this.#pages = pages;
+    this.key = tree.key;
     this.value = tree.value;
   }
 

@@ -70,9 +70,13 @@ export class RevisionLookup {
    */
   find(main: number, sub: number, out: ByteSpan): boolean {
     if (this.#findInLastLeaf(main, sub)) return this.#setSpan(out);
+    return this.#findAlone(this.leafOf(main, sub), main, sub, out);
+  }
+
+  /** The leaf where revision (main, sub) belongs; negative if the root is the only leaf. */
+  leafOf(main: number, sub: number): number {
     const parent = this.#leafParentOf(main, sub);
-    const leaf = parent === null ? ROOT_LEAF : parent.pageOf(parent.indexOf(main, sub));
-    return this.#findAlone(leaf, main, sub, out);
+    return parent === null ? ROOT_LEAF : parent.pageOf(parent.indexOf(main, sub));
   }
 
   /**

@@ -23,6 +23,8 @@ import type { TreeRoot } from "./tree-cursor.ts";
 /** Changes of one bucket in ascending order of their keys, each key once. */
 export interface TreeChanges {
   readonly count: number;
+  /** True if the tree has each key that is deleted, and all new keys are above those. */
+  readonly deletesOnlyStored?: boolean;
   /**
    * Sets `into` to change `index`; its value follows its key. The bytes must not change until the
    * tree is written.
@@ -167,6 +169,7 @@ class TreeWriter {
    * changes.
    */
   #node(id: number, height: number, limit: Limit | null): void {
+    if (height === 0 && this.#dropsLoneLeaf(id, limit)) return;
     const page = this.#pages.page(id);
     this.#pages.free(id, 1 + pageOverflow(page, 0));
     if (height === 0) {
@@ -188,6 +191,16 @@ class TreeWriter {
       const child = moves.has(old) ? movePage(this.#pages, old) : old;
       this.#keep(page, { start, end, child, height: height - 1 });
     }
+  }
+
+  /** Frees a leaf whose only element is deleted, without reading it. */
+  #dropsLoneLeaf(id: number, limit: Limit | null): boolean {
+    const isDeleted = this.#changes.deletesOnlyStored === true && this.#change.isDelete;
+    const count = isDeleted ? (this.#pages.lonePages?.(id) ?? 0) : 0;
+    if (count === 0) return false;
+    this.#pages.free(id, count);
+    while (this.#hasChange(limit)) this.#takeChange();
+    return true;
   }
 
   #mergeLeaf(page: Uint8Array, start: number, limit: Limit | null): void {
@@ -320,9 +333,9 @@ class TreeWriter {
   #flush(height: number): void {
     const builder = height === 0 ? this.#leaf : this.#branch(height);
     if (builder.count === 0) return;
-    const key = builder.firstKey();
+    const { bytes, start, end } = builder.firstKey();
     const child = builder.finish(this.#pages);
-    this.#addChild(height + 1, { ...key, child });
+    this.#addChild(height + 1, { bytes, start, end, child });
   }
 
   #addChild(height: number, child: BranchChild): void {
