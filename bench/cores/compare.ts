@@ -6,13 +6,22 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
+import { recordHeadline } from "../headline/record.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { checkOut } from "../recorded.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
 import { createCertificates, RECORDED_SKEIN, type StartOptions, versionOf } from "../servers.ts";
 import { startSubject, type Subject } from "./subject.ts";
-import { type Cost, NODE_MODEL, nodesCarried, type RowName, ROWS } from "./table.ts";
+import {
+  type Cost,
+  EIGHT_CORES_MODEL,
+  NODE_MODEL,
+  nodesCarried,
+  onEightCores,
+  type RowName,
+  ROWS,
+} from "./table.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const FULL_SIZE = { pods: 50_000, nodes: 10_000, connections: 1000 };
@@ -134,10 +143,21 @@ ${version}. They are medians of ${rounds} rounds after a warm-up, in which the c
 There are ${digits(size.nodes)} node leases of 500 B and ${digits(size.pods)} pods of 4 KiB, all in
 the system's cache. Updates are Kubernetes' transaction from etcd's Go client, 384 at a time over
 all members, with a \`prev_kv\` watcher on each. The other requests go to the leader. The rows
-with many connections have ${digits(size.connections)}.
+with many connections have ${digits(size.connections)}.`;
+}
 
-The main thread limits Skein, while etcd can use all cores. If etcd used eight cores perfectly, it
-would be faster in each row whose "main ÷ etcd" is above 0.125, or above 0.2 for updates.`;
+/** Uses the cluster with the last of the numbers of I/O threads. */
+function recordEightCores(results: Results, options: Options, argv: readonly string[]): void {
+  const skein = results.get(options["io-threads"].split(",").at(-1)!)!;
+  const rows = options.rows.map((row) => ({
+    label: ROWS[row].label.replace(/^./, (letter) => letter.toUpperCase()),
+    unit: "µs",
+    members: "3",
+    isKey: true,
+    ...onEightCores(row, skein.get(row)!, results.get(ETCD)!.get(row)!),
+  }));
+  const rates = "Eight cores: time per request, from CPU times, if etcd used all cores perfectly.";
+  recordHeadline("cores", { argv, dir: options.dir, rates, about: EIGHT_CORES_MODEL, rows });
 }
 
 /** Returns the exit code: 1 if a row misses its target with every number of I/O threads. */
@@ -161,6 +181,7 @@ export async function runCores(argv: readonly string[]): Promise<number> {
     const origin = `\`npm run bench -- ${argv.join(" ")}\`, ${date}, commit ${commitLine(ROOT)}.
 Machine: ${machineLine(options.dir)}.`;
     const parts = [origin, markdownTable(headings, lines), about(options), NODE_MODEL];
+    recordEightCores(results, options, argv);
     writeSection("CPU time by thread", [...parts, nodesOf(results)].join("\n\n"));
   }
   if (options.alone) return 0;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { costOf, nodesCarried } from "./table.ts";
+import { costOf, nodesCarried, onEightCores } from "./table.ts";
 
 const threads = (times: Record<number, number>) =>
   new Map(Object.entries(times).map(([id, us]) => [Number(id), us]));
@@ -20,4 +20,10 @@ test("the busiest thread limits the number of nodes, and a missing row gives no 
   assert.equal(Math.round(nodesCarried(costs(0.5))), 50_000);
   assert.equal(Math.round(nodesCarried(costs(2))), 25_000);
   assert.equal(nodesCarried(new Map([...costs(1)].slice(1))), NaN);
+});
+
+test("on eight cores the main thread or all cores limit Skein, and writes limit etcd", () => {
+  const cost = (main: number, all: number) => ({ main, busiestOther: 0, all });
+  assert.deepEqual(onEightCores("pod", cost(10, 40), cost(1, 80)), { skein: 10, etcd: 16 });
+  assert.deepEqual(onEightCores("connect", cost(10, 160), cost(1, 80)), { skein: 20, etcd: 10 });
 });

@@ -43,6 +43,25 @@ export function costOf(
   };
 }
 
+const CORES = 8;
+/** The part of etcd's CPU time for a write that cannot run in parallel. */
+const ETCD_SERIAL_WRITE = 1 / 5;
+
+/** The least time for a unit of a row on a saturated machine with eight cores, in µs. */
+export function onEightCores(row: RowName, skein: Cost, etcd: Cost) {
+  const isWrite = row === "lease" || row === "pod";
+  return {
+    skein: Math.max(skein.main, skein.all / CORES),
+    etcd: etcd.all * (isWrite ? ETCD_SERIAL_WRITE : 1 / CORES),
+  };
+}
+
+export const EIGHT_CORES_MODEL = `**These figures are calculated, not measured.** They follow from
+the [CPU times](#cpu-time-by-thread), and are the least time that a saturated leader needs for
+a request. For Skein, with I/O threads, that is the time of its main thread, or an eighth of all
+threads if that is more. For etcd it is an eighth of its CPU time, or a fifth for updates, which are
+partly serial. That favours etcd, which runs a compaction or a single list on about one core.`;
+
 const PODS_PER_NODE = 10;
 /** Kubernetes reports a node's status, compacts and verifies its caches about this often. */
 const PERIOD_SECONDS = 300;

@@ -65,7 +65,6 @@ function summaryOf(runs: Record<Benchmark, Run>): string[] {
     "## Summary",
     "Each number is Skein's cost divided by etcd's in the same run. Below 1, Skein is better.",
     markdownTable(["load", "figure", "1 member", "3 members"], lines),
-    "This has every figure of the next two sections in which etcd is better. Skein handles\n" +
-      "requests on one thread and etcd on all cores, so expect other ratios on a larger machine.",
+    "This has every figure of the next three sections in which etcd is better.",
   ];
 }

@@ -31,7 +31,11 @@ export interface Run {
   readonly rows: readonly Measured[];
 }
 
-export const TITLES = { kubernetes: "A large Kubernetes cluster", everyday: "Everyday load" };
+export const TITLES = {
+  kubernetes: "A large Kubernetes cluster",
+  everyday: "Everyday load",
+  cores: "On eight cores, calculated",
+};
 export type Benchmark = keyof typeof TITLES;
 export const HEADLINE_FILE = path.join(import.meta.dirname, "runs.json");
 

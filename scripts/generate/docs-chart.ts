@@ -105,7 +105,6 @@ export function chart(): string {
   }
   const notes = [
     `Logarithmic scale. All members and the load generator shared ${distinct("cores")} cores.`,
-    "Skein handles requests on one thread. etcd uses all cores, and gains more from a large host.",
     ...runs.map(({ rates }) => rates),
   ];
   const height = y + 20 + 16 * notes.length;
