@@ -67,9 +67,12 @@ function write(stores: readonly KvStore[], prng: Prng): void {
 }
 
 function* checking(store: KvStore, model: KvStore, seed: number): Sliced<void> {
+  const reader = READERS[seed % READERS.length]!;
+  // The start of a hash can wait, and its revision must be chosen after that.
+  if (reader.name === "hash")
+    yield* retrying(() => store.newHash(store.currentRevision, 0).close());
   const [revision, oldest] = [store.currentRevision, Math.max(1, store.compactRevision)];
   const view = store.openView(oldest, 0) as ReadView;
-  const reader = READERS[seed % READERS.length]!;
   const expected = inOneGo(reader(model, new Prng(seed), revision, oldest));
   const steps = reader(store, new Prng(seed), revision, oldest);
   // The first step of a hash must see the same compact revision as the model did.
