@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
+import { Client } from "../../src/client/index.ts";
 import { spawnServer, withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
 
@@ -47,3 +48,25 @@ for (const [rule, signal] of [
     }),
   );
 }
+
+test("a long list goes through the copier thread, and has the right values", (t) =>
+  withTempDir(async (dir) => {
+    const [url, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
+    const spy = `process.on("worker", w => w.once("message", () => console.error(w.threadName)));`;
+    writeFileSync(`${dir}/spy.cjs`, spy);
+    const urls = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`];
+    const env = { ETCD_IO_THREADS: "1", NODE_OPTIONS: `--require=${dir}/spy.cjs` };
+    const server = spawnServer([`--data-dir=${dir}/a`, `--listen-peer-urls=${peer}`, ...urls], env);
+    t.after(() => server.kill("SIGKILL"));
+    await server.saw(/ready to serve client requests/);
+    using client = new Client({ endpoints: [url], timeoutMs: 60_000 });
+    const values = Array.from({ length: 400 }, (_, at) => `${at},`.repeat(4 * at));
+    await Promise.all(values.map((value, at) => client.kv.put(`k${1000 + at}`, value)));
+    await client.maintenance.defragment();
+    for (let round = 0; round < 3; round += 1) {
+      assert.deepEqual(Object.values(await client.kv.getAllText("k")), values);
+      await server.saw(/^copier$/m);
+    }
+    server.kill("SIGTERM");
+    assert.equal((await server.exited).signal, "SIGTERM");
+  }));

@@ -53,6 +53,7 @@ export class WatchService implements Handler {
     this.memory = memory;
     this.hub = newHub({
       store,
+      clock,
       hashSeed: random.uint32(),
       onWork: () => {
         scheduler.add(this.#deliverLive, "watch");

@@ -9,6 +9,8 @@ import type { Watcher } from "./watcher.ts";
 export const NEAR_REVISIONS = 10_000;
 /** Groups per lane: one running, and one for watchers that need revisions it has already passed. */
 const GROUPS_PER_LANE = 2;
+/** Groups that wait for the disk do not count, up to this many in all. Each can hold some MiB. */
+export const GROUPS_PER_LANE_MAX = 8;
 /** Watchers that are moved in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
 
@@ -86,7 +88,7 @@ class Lane {
 
   add(watcher: Watcher): void {
     for (const { isActive, group } of this.#runs) {
-      if (isActive && group.canTake(watcher.from)) {
+      if (isActive && group.wait === null && group.canTake(watcher.from)) {
         group.join(watcher);
         return;
       }
@@ -112,6 +114,8 @@ class Lane {
 
   /** Starts a group for the waiting watchers. Returns false if all groups are busy. */
   #start(nowMs: number): boolean {
+    const working = this.#runs.filter(({ isActive, group }) => isActive && group.wait === null);
+    if (working.length >= GROUPS_PER_LANE) return false;
     const run = this.#runs.find(({ isActive }) => !isActive) ?? this.#newRun();
     if (run === null) return false;
     const { compactRevision } = this.#store;
@@ -133,7 +137,7 @@ class Lane {
   }
 
   #newRun(): Run | null {
-    if (this.#runs.length === GROUPS_PER_LANE) return null;
+    if (this.#runs.length === GROUPS_PER_LANE_MAX) return null;
     const group = new WatcherGroup(
       {
         store: this.#options.store,

@@ -2,11 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
 import { utf8 } from "../../../base/testing/bytes.ts";
+import { DiskWait } from "../../../platform/disk-reads.ts";
+import { VirtualClock } from "../../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { openStore } from "../store/kv-store.ts";
 import type { KvStore } from "../store/store.ts";
-import { NEAR_REVISIONS } from "./catch-up.ts";
-import { WatchHub } from "./hub.ts";
+import { GROUPS_PER_LANE_MAX, NEAR_REVISIONS } from "./catch-up.ts";
+import { SHARED_WAIT_MS, WatchHub } from "./hub.ts";
 import { type Delivery, WatchFlag, Watcher, type WatchOwner } from "./watcher.ts";
 
 /** What watchers were given. */
@@ -30,10 +32,14 @@ class Reader implements WatchOwner {
   }
 }
 
-function newWorld(): { store: KvStore; hub: WatchHub; put: (key: string, value: string) => void } {
+function newWorld(clock = new VirtualClock()): {
+  store: KvStore;
+  hub: WatchHub;
+  put: (key: string, value: string) => void;
+} {
   const backend = openMemoryBackend();
   const store = openStore({ backend, hashSeed: 1, onPublish: () => hub.published(0) });
-  const hub = new WatchHub({ store, hashSeed: 1, onWork: () => {} });
+  const hub = new WatchHub({ store, clock, hashSeed: 1, onWork: () => {} });
   const put = (key: string, value: string): void => {
     store.begin();
     store.put(newSpan(utf8(key)), newSpan(utf8(value)), 0n);
@@ -112,4 +118,39 @@ test("events of one revision for many watchers are held up to 4 MiB in all", () 
   }
   assert.equal(reader.deliveries, 400, "nobody is forgotten");
   assert.equal(reader.notHeld, 400 - Math.floor((4 * 1024 * 1024) / 100_020));
+});
+
+test("a prev_kv on a stalled disk delays other watchers only briefly, and no event is lost", () => {
+  const [clock, wait, reader] = [new VirtualClock(), new DiskWait(), new Reader()];
+  const { store, hub, put } = newWorld(clock);
+  const readKeyValue = store.readKeyValue.bind(store);
+  store.readKeyValue = (state, out) => {
+    store.reads.waitFor(wait);
+    return readKeyValue(state, out);
+  };
+  const watch = (key: string, flags: number, from = store.currentRevision + 1): Watcher => {
+    const watcher = new Watcher(reader, { key: utf8(key), end: null, flags });
+    hub.add(watcher, from);
+    return watcher;
+  };
+  const hasAllAfter = (ms: number, watcher: Watcher): boolean => {
+    clock.runFor(ms);
+    while (hub.stepLive(0) || hub.stepOthers(0));
+    return reader.revisions.get(watcher) === store.currentRevision;
+  };
+  for (let count = 1; count <= GROUPS_PER_LANE_MAX; count += 1) {
+    const key = `k${count}`;
+    put(key, "old");
+    const [cold, plain] = [watch(key, WatchFlag.prevKv), watch(key, 0)];
+    put(key, "new");
+    const seen = [0, SHARED_WAIT_MS - 1, 1].map((ms) => hasAllAfter(ms, plain));
+    assert.deepEqual([seen, cold.state], [[false, false, true], "behind"]);
+    put(`later${count}`, "");
+    const resumed = watch(`later${count}`, 0, store.currentRevision);
+    assert.equal(hasAllAfter(0, resumed), count < GROUPS_PER_LANE_MAX);
+  }
+  wait.end();
+  while (hub.stepLive(0) || hub.stepOthers(0));
+  const counts = [reader.revisions.size, reader.deliveries, reader.liveWatchers];
+  assert.deepEqual(counts, [hub.watchers, hub.watchers, hub.watchers]);
 });

@@ -1,5 +1,7 @@
 import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
+import type { Clock } from "../../../platform/clock.ts";
+import type { DiskWait } from "../../../platform/disk-reads.ts";
 import type { KvStore } from "../store/store.ts";
 import { CatchUp } from "./catch-up.ts";
 import { WatcherGroup } from "./watcher-group.ts";
@@ -9,6 +11,8 @@ import { setState, type Watcher, type WatcherState, type WatchOwner } from "./wa
 const WATCHERS_PER_STEP = 64;
 /** Kinds of work that `stepOthers` runs round-robin. */
 const OTHER_WORK = 4;
+/** All live watchers share a wait for a prev_kv for this long. A healthy disk needs far less. */
+export const SHARED_WAIT_MS = 100;
 
 export interface WatchHubOptions {
   readonly store: KvStore;
@@ -16,6 +20,8 @@ export interface WatchHubOptions {
   readonly hashSeed: number;
   /** Called whenever there is work for `stepLive` or `stepOthers`. */
   readonly onWork: () => void;
+  /** Without it, live watchers share a wait for the disk to its end. */
+  readonly clock?: Pick<Clock, "startTimer">;
 }
 
 /** What streams need of a hub. A sharded cluster has another one, which reads other members. */
@@ -49,11 +55,15 @@ export class WatchHub {
   };
   /** The calls of `whenDelivered` that wait, oldest first. */
   readonly #due = new Queue<{ readonly revision: number; readonly done: OnDelivered }>();
+  readonly #clock: WatchHubOptions["clock"];
+  /** The wait of the live group for which a timer runs. */
+  #timedWait: DiskWait | null = null;
   #nextWork = 0;
   #watchers = 0;
   #slow = 0;
 
-  constructor({ store, hashSeed, onWork }: WatchHubOptions) {
+  constructor({ store, hashSeed, onWork, clock }: WatchHubOptions) {
+    this.#clock = clock;
     this.#store = store;
     this.#onWork = onWork;
     const groupOptions = {
@@ -184,6 +194,7 @@ export class WatchHub {
     let isBusy = false;
     if (live.isEmpty && live.isIdle) live.close();
     else isBusy = live.step(this.#store.currentRevision, nowMs);
+    if (live.wait !== null && live.wait !== this.#timedWait) this.#limitWait(live.wait);
     const due = this.#due;
     // A watcher that has just got newer events must not be told of an older revision.
     while (due.size > 0 && !live.isFlushing && due.peek()!.revision <= this.position) {
@@ -191,6 +202,17 @@ export class WatchHub {
     }
     // A watcher that was full for a moment keeps its share. With less it would never catch up.
     return isBusy || this.#catchUp.stepNear(nowMs);
+  }
+
+  /** If the disk stalls, the watchers that need it go on waiting in catch-up. */
+  #limitWait(wait: DiskWait): void {
+    this.#timedWait = wait;
+    this.#clock?.startTimer(SHARED_WAIT_MS, () => {
+      if (this.#live.wait !== wait) return;
+      this.#timedWait = null;
+      this.#onWork();
+      for (const watcher of this.#live.dropWaiting()) this.#arrive(watcher);
+    });
   }
 
   /** Runs one step of assignment, catch-up, resumption or removal. Returns false if idle. */

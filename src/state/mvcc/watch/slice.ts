@@ -62,6 +62,7 @@ export class Slice implements Delivery {
   #subscriptionAt = 0;
   #watcherAt = 0;
   #lastRevision = 0;
+  #awaitsPrev = false;
 
   constructor(store: KvStore, subscriptions: Subscriptions) {
     this.encoder = new EventEncoder(store);
@@ -80,6 +81,7 @@ export class Slice implements Delivery {
     this.last = 0;
     this.revisions = this.bytes = 0;
     this.#lastRevision = 0;
+    this.#awaitsPrev = false;
     this.#subscriptionAt = this.#watcherAt = 0;
     this.#arena.reset();
     this.#starts.length = this.#ends.length = 0;
@@ -95,11 +97,9 @@ export class Slice implements Delivery {
     if (found.length === 0) return;
     const unwanted = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
     // The read comes before the first link, because it may give up.
-    for (const { spec } of found) {
-      if ((spec.flags & (unwanted | WatchFlag.prevKv)) !== WatchFlag.prevKv) continue;
-      encoder.loadPrev(cursor);
-      break;
-    }
+    this.#awaitsPrev = found.some(this.#needsPrev);
+    if (this.#awaitsPrev) encoder.loadPrev(cursor);
+    this.#awaitsPrev = false;
     for (let form = 0; form < FORMS; form += 1) {
       this.#forms[form] = -1;
       this.#sizes[form] = 0;
@@ -110,6 +110,17 @@ export class Slice implements Delivery {
         this.#link(subscription, (flags & WatchFlag.prevKv) === 0 ? 0 : 1);
     }
   }
+
+  /** The watchers for whose prev_kv the last `add` has given up. */
+  awaitingPrev(): Watcher[] {
+    const subscriptions = this.#awaitsPrev ? this.#found.filter(this.#needsPrev) : [];
+    return subscriptions.flatMap(({ watchers }) => watchers.filter((each) => each !== null));
+  }
+
+  readonly #needsPrev = ({ spec }: Subscription): boolean => {
+    const unwanted = this.encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
+    return (spec.flags & (unwanted | WatchFlag.prevKv)) === WatchFlag.prevKv;
+  };
 
   #link(subscription: Subscription, form: number): void {
     const { encoder } = this;

@@ -92,6 +92,29 @@ export class WatcherGroup implements GroupHandle {
     return this.#state === "idle";
   }
 
+  /** The read that the group waits for, if any. */
+  get wait(): DiskWait | null {
+    return this.isGathering && this.#wait?.isOver === false ? this.#wait : null;
+  }
+
+  /** Gives up the `wait`, and removes the watchers whose prev_kv it was for. Returns them. */
+  dropWaiting(): Watcher[] {
+    const watchers = this.#slice.awaitingPrev().filter(({ group }) => group === this);
+    this.#abandon();
+    for (const watcher of watchers) {
+      watcher.from = this.position + 1;
+      this.leave(watcher);
+    }
+    return watchers;
+  }
+
+  #abandon(): void {
+    if (this.isGathering) this.#slice.abandon();
+    this.#state = "idle";
+    this.#cursorAt = -1;
+    this.#wait = null;
+  }
+
   /** True if the group has neither active nor scheduled watchers. */
   get isEmpty(): boolean {
     return this.#subscriptions.watchers === 0 && this.#scheduled.size === 0;
@@ -174,9 +197,7 @@ export class WatcherGroup implements GroupHandle {
    */
   checkHistoryLost(): boolean {
     if (this.#view === null || !this.#view.isCancelled || this.#state === "flushing") return false;
-    if (this.#state === "gathering") this.#slice.abandon();
-    this.#state = "idle";
-    this.#cursorAt = -1;
+    this.#abandon();
     this.#view = null;
     return this.position + 1 < this.#options.store.compactRevision;
   }
