@@ -256,3 +256,18 @@ test("a reply that waits for the disk is not polled, and continues afterwards", 
   assert.match(client.text, /leader changed/u);
   assertFreed();
 });
+
+test("a valid token gives a connection its user's share before the body has arrived", (t) => {
+  const { dispatcher, memory, connect } = setUp();
+  dispatcher.partyOf = ({ address }, token) => ({
+    user: token === "valid" ? "ann" : null,
+    address,
+  });
+  const { mock } = t.mock.method(memory.clients, "identify");
+  for (const header of ["", "Authorization: forged\r\n", "Authorization: valid\r\n"])
+    connect(post("kv/put", "{}", header).slice(0, -2));
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments),
+    [["client:1", "ann"]],
+  );
+});

@@ -7,6 +7,7 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
+import type { ClientTable } from "../../platform/sched/client-table.ts";
 import { FairShare } from "../../platform/sched/fair-share.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -38,6 +39,7 @@ export interface GatewayOptions extends Resources {
 /** Routes requests to methods. The `gateway` account bounds its memory. */
 export class Gateway {
   readonly #context: CallContext;
+  readonly #clients: ClientTable;
   readonly #methods = new Map<string, RpcMethod>();
   readonly #overWebSocket: GatewayOptions["overWebSocket"];
   readonly #streamsMax: number;
@@ -48,6 +50,7 @@ export class Gateway {
 
   constructor(options: GatewayOptions) {
     const { clock, scheduler, dispatcher, counters, limits } = options;
+    this.#clients = options.memory.clients;
     this.#overWebSocket = options.overWebSocket;
     this.#streamsMax = limits.maxConcurrentStreams || Infinity;
     this.#context = {
@@ -97,7 +100,12 @@ export class Gateway {
     if (request.method !== "POST") return refuse(Code.unimplemented, "Method Not Allowed");
     const fault = headerFault(request.headers);
     if (fault !== null) return refuse(Code.invalidArgument, fault);
-    return new GatewayCall(context, method, request, response, cors);
+    const call = new GatewayCall(context, method, request, response, cors);
+    // The service sees the token only after the body. Until then, a connection without a user would
+    // wait behind an anonymous flood, and its unparsed body would make it the first to be closed.
+    const { user, address } = call.party;
+    if (user !== null) this.#clients.identify(address, user);
+    return call;
   }
 
   #admit(call: GatewayCall): void {
