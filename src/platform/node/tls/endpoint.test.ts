@@ -356,8 +356,6 @@ both("stalled handshakes are evicted or time out, and established connections st
   assert.ok(await echoes(client));
   await Promise.all(closed.slice(0, 2));
   assert.match(rig.warnings.join(), /too many handshakes/);
-  // An I/O thread has a real clock.
-  if (t.io !== undefined) return;
   rig.advance(HANDSHAKE_TIMEOUT_MS);
   await Promise.all(closed);
   assert.match(rig.warnings.join(), /too many handshakes.*timed out/);

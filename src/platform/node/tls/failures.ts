@@ -6,6 +6,8 @@ import type { LogFields, Logger } from "../../logger.ts";
 
 /** The remote side closed the connection. TCP health checks do so, so it is no warning. */
 export const EOF = "EOF";
+/** The handshake has taken too long. */
+export const TIMED_OUT = "tls: handshake timed out";
 /** The remote side speaks plaintext. */
 export const NOT_TLS = "tls: first record does not look like a TLS handshake";
 /** A certificate was required but not sent. */

@@ -22,7 +22,7 @@ import type { TlsUse } from "../../network.ts";
 import type { TlsEndpointOptions } from "../../tls.ts";
 import type { NodeSocket, SystemSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
-import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
+import { EOF, errorText, NO_CERTIFICATE, NOT_TLS, TIMED_OUT } from "./failures.ts";
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
@@ -86,9 +86,7 @@ export class Handshake {
     this.#done = done;
     // A dual-stack listener reports IPv4 clients in IPv6 notation.
     this.host = raw.stream.remoteAddress?.replace(/^::ffff:(?=.*\.)/u, "") ?? "@";
-    this.#timer = context.clock.startTimer(HANDSHAKE_TIMEOUT_MS, () =>
-      this.fail("tls: handshake timed out"),
-    );
+    this.#timer = context.clock.startTimer(HANDSHAKE_TIMEOUT_MS, () => this.fail(TIMED_OUT));
     raw.stream.on("end", () => this.fail(EOF)).on("close", () => this.fail(EOF));
   }
 
