@@ -60,6 +60,10 @@ export class Sniffer implements SocketHandler, ClientConnection {
     this.#target?.onDrain();
   }
 
+  onSent(): void {
+    this.#target?.onSent?.();
+  }
+
   onEnd(): void {
     if (this.#target !== null) this.#target.onEnd();
     else this.drop();

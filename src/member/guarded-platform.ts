@@ -139,6 +139,10 @@ class GuardedHandler implements SocketHandler {
     }
   }
 
+  onSent(): void {
+    this.#guard.run(() => this.#handler.onSent?.());
+  }
+
   onEnd(): void {
     try {
       this.#handler.onEnd();

@@ -37,6 +37,11 @@ export interface SocketHandler {
   onData(chunk: Uint8Array): void;
   /** The queue is empty again, after `write` has returned false. */
   onDrain(): void;
+  /**
+   * The queue is empty again, and no `onDrain` was due. Only sockets of I/O threads report this,
+   * because they queue output even if the peer reads at once.
+   */
+  onSent?(): void;
   /** The peer will send no more. */
   onEnd(): void;
   /** The socket is closed. `error` is a short text, or null when nothing went wrong. */

@@ -28,6 +28,11 @@ export interface Platform {
   readonly memoryLimitBytes?: number;
   /** Memory that the platform's threads take, which the memory budget must leave to them. */
   readonly reservedMemoryBytes?: number;
+  /**
+   * True while output piles up because the platform's threads cannot send it fast enough. A client
+   * that does not read never causes this. Absent if a write does its work before it returns.
+   */
+  readonly isNetworkBehind?: (() => boolean) | undefined;
   /** Loads certificates. Absent if there is no TLS. @throws TlsFileError by rejection. */
   readonly openTls?: (options: TlsEndpointOptions) => Promise<TlsEndpoint>;
   readonly resolver: Resolver;

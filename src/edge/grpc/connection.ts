@@ -438,6 +438,10 @@ export class ConnectionSocketSide implements SocketHandler {
     this.#connection.drained();
   }
 
+  onSent(): void {
+    this.#connection.drained();
+  }
+
   /** A client that has closed its sending side counts as gone, as for grpc-go. */
   onEnd(): void {
     this.#connection.close();

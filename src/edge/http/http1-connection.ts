@@ -111,6 +111,10 @@ export class Http1Connection implements SocketHandler {
     this.#finishOutput();
   }
 
+  onSent(): void {
+    this.charge();
+  }
+
   onEnd(): void {
     this.#hasClientEnded = true;
     this.#updateInput();
@@ -135,7 +139,7 @@ export class Http1Connection implements SocketHandler {
     this.owner.forget(this);
   }
 
-  /** Updates the memory account. A socket that was never full does not report becoming empty. */
+  /** Updates the memory account. A socket that was never full may not report becoming empty. */
   charge(): void {
     if (this.#state === "closed") return;
     const { memory } = this.owner;

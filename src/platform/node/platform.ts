@@ -86,6 +86,7 @@ export function nodePlatform(
       io?.network("client", clientsMax) ?? new NodeNetwork({ maxConnections: clientsMax }),
     memoryLimitBytes: systemMemoryBytes(),
     reservedMemoryBytes: io?.reservedBytes ?? 0,
+    isNetworkBehind: io?.isBehind,
     openTls: async (options) => {
       const { NodeTls } = await import("./tls/endpoint.ts");
       tls ??= new NodeTls({ clock, logger, metrics, newHandshaker: io?.newHandshaker });

@@ -25,7 +25,8 @@ export function withResources(platform: Platform, memoryLimitBytes = 0): Process
   const establishedMax = Math.floor(clientConnectionsMax * ESTABLISHED_FRACTION);
   memory.clients.connectionsMax = Math.min(memory.clients.connectionsMax, establishedMax);
   memory.registerMetrics(platform.metrics);
-  return { ...platform, scheduler: new Scheduler(platform.clock), memory };
+  const scheduler = new Scheduler(platform.clock, platform.isNetworkBehind);
+  return { ...platform, scheduler, memory };
 }
 
 /** The same platform with new scopes of both resources. End them with `releaseResources`. */

@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Sliced } from "../../base/sliced.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { GROWN_SLICE_MS_MAX, Scheduler, SLICE_MS, type Task } from "./scheduler.ts";
+import {
+  GROWN_SLICE_MS_MAX,
+  PACE_MS_MAX,
+  type Priority,
+  Scheduler,
+  SLICE_MS,
+  type Task,
+} from "./scheduler.ts";
 
 function newRig() {
   const clock = new BusyClock();
@@ -146,3 +153,19 @@ test("a throttled scope pauses between slices while writes are in flight", () =>
   clock.runFor(1000);
   assert.equal(iterate(), "tt");
 });
+
+for (const behindMs of [0, 7, Infinity]) {
+  test(`work that makes output waits, within a bound, for a network ${behindMs} ms behind`, () => {
+    const clock = new BusyClock();
+    const startMs = clock.monotonicMs();
+    const elapsedMs = (): number => clock.monotonicMs() - startMs;
+    const scheduler = new Scheduler(clock, () => elapsedMs() < behindMs).scope();
+    const priorities = Object.keys(SLICE_MS) as Priority[];
+    const ranMs: Record<string, number> = {};
+    for (const priority of priorities)
+      scheduler.add({ step: () => ((ranMs[priority] = elapsedMs()), true) }, priority);
+    clock.runFor(2 * PACE_MS_MAX);
+    const paced = priorities.map((priority) => [priority, Math.min(behindMs, PACE_MS_MAX)]);
+    assert.deepEqual(ranMs, { ...Object.fromEntries(paced), apply: 0, liveness: 0 });
+  });
+}

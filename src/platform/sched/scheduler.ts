@@ -44,6 +44,11 @@ export const GROWN_SLICE_MS_MAX = 3;
 /** Ends a slice in the simulator, whose time stands still meanwhile. Real time runs out first. */
 const SLICE_STEPS_MAX = 4096;
 
+/** These priorities produce little output, and never wait for the network to catch up. */
+const UNPACED: readonly Priority[] = ["apply", "liveness"];
+/** A slice waits this long at most for the network, so one hung I/O thread cannot stop all work. */
+export const PACE_MS_MAX = 100;
+
 /** The kind of a piece of work, which decides its share of each event-loop iteration. */
 export type Priority = keyof typeof SLICE_MS;
 
@@ -129,10 +134,13 @@ export class Scheduler {
   #parent: Scheduler | null = null;
   #isStopped = false;
 
-  constructor(clock: Clock) {
+  /** See `Platform.isNetworkBehind`. While it returns true, most slices begin later. */
+  constructor(clock: Clock, isNetworkBehind?: () => boolean) {
     this.#clock = clock;
+    const paced = isNetworkBehind && pacedDefer(clock, isNetworkBehind);
     for (const priority of Object.keys(SLICE_MS) as Priority[]) {
-      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority], SHARE_OF_WAIT[priority]);
+      const defer = UNPACED.includes(priority) ? undefined : paced;
+      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority], SHARE_OF_WAIT[priority], defer);
     }
   }
 
@@ -225,6 +233,18 @@ export class Scheduler {
     this.#queues.set(priority, tasks);
     return tasks;
   }
+}
+
+/** Like `clock.defer`, but first waits for the network, which it asks once a millisecond. */
+function pacedDefer(clock: Clock, isNetworkBehind: () => boolean): (slice: () => void) => void {
+  const defer = (slice: () => void, untilMs?: number): void => {
+    if (!isNetworkBehind()) return clock.defer(slice);
+    const nowMs = clock.monotonicMs();
+    const endMs = untilMs ?? nowMs + PACE_MS_MAX;
+    if (nowMs >= endMs) clock.defer(slice);
+    else clock.startTimer(1, () => defer(slice, endMs));
+  };
+  return defer;
 }
 
 function newOwnerQueue({ queue, owners }: ScopeQueue, owner: unknown): RunQueue {

@@ -4,8 +4,11 @@ import net from "node:net";
 import { test, type TestContext } from "node:test";
 import { MetricsRegistry } from "../../../base/metrics/registry.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
+import type { Disk } from "../../disk.ts";
 import type { Logger } from "../../logger.ts";
 import type { ByteSocket, Listener } from "../../network.ts";
+import { withResources } from "../../sched/resources.ts";
+import { nodePlatform } from "../platform.ts";
 import { attach } from "../testing/tls-rig.ts";
 import { CHECK_MS, HUNG_CHECKS, IoThreads, SLOW_CHECKS } from "./io-threads.ts";
 
@@ -29,7 +32,7 @@ function start(t: TestContext, count: number) {
     for (let i = 0; i < times; i++) clock.step(clock.monotonicMs() + CHECK_MS);
     return lines.splice(0);
   };
-  return { io, lines, check };
+  return { io, clock, logger, lines, check };
 }
 
 test("accepted and dialled connections spread over the threads, and are forgotten", async (t) => {
@@ -87,4 +90,20 @@ test("a thread that ends is a failure, unless the threads were closed", async (t
   const { worker } = ended.io.links[0]!;
   await Promise.all([once(worker, "exit"), worker.terminate(), closed.io.close()]);
   assert.deepEqual([ended.lines, closed.lines], [["the I/O thread io-0 has ended"], []]);
+});
+
+test("the scheduler of a process waits for a single thread that takes no output", async (t) => {
+  const { io, clock, logger } = start(t, 2);
+  await io.close();
+  const { scheduler } = withResources({ ...nodePlatform(logger, {} as Disk, io), clock });
+  const runsAtOnce = (): boolean => {
+    let hasRun = false;
+    scheduler.add({ step: () => (hasRun = true) }, "watch");
+    clock.runFor(0);
+    return hasRun;
+  };
+  assert.equal(runsAtOnce(), true);
+  const event = new Uint8Array(50_000);
+  for (let id = 0; id < 100; id++) io.links[1]!.addSocket({ id, remoteAddress: "@" }).write(event);
+  assert.equal(runsAtOnce(), false);
 });

@@ -81,6 +81,9 @@ export class IoThreads {
     return this.links.length * IO_THREAD_BYTES;
   }
 
+  /** See `Platform.isNetworkBehind`. */
+  readonly isBehind = (): boolean => this.links.some((link) => link.isBehind());
+
   /** A network that closes new connections at once while `max` accepted ones are open. */
   network(network: NetworkName, max = Infinity): Network {
     return {

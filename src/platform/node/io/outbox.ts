@@ -2,8 +2,13 @@ import { Queue } from "../../../base/queue.ts";
 import { Kind, type RecordSink } from "./protocol.ts";
 import type { RingWriter } from "./ring.ts";
 
+/** The output that may wait for a full ring before its producers are slowed: one more ringful. */
+export const BACKLOG_BYTES_MAX = 2 * 1024 * 1024;
+
 /** A connection with data that did not fit into the ring. */
 export interface WaitingWriter {
+  /** The bytes that it could send now if the ring had space. */
+  sendableBytes(): number;
   /** Tries to send one record, and returns whether it did. */
   sendNext(): boolean;
 }
@@ -37,6 +42,17 @@ export class ThreadOutbox implements RecordSink {
   /** Gives `writer` turns in `retry`, until it has nothing that it may send. */
   wait(writer: WaitingWriter): void {
     this.#writers.add(writer);
+  }
+
+  /** True if much output waits for the thread, as opposed to waiting for its receivers. */
+  isBehind(): boolean {
+    if (!this.#isFull) return false;
+    let bytes = 0;
+    for (const writer of this.#writers) {
+      bytes += writer.sendableBytes();
+      if (bytes > BACKLOG_BYTES_MAX) return true;
+    }
+    return false;
   }
 
   /** Sends what waits. Call this whenever the reader may have made space. */

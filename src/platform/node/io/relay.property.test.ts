@@ -47,7 +47,7 @@ test("in any schedule, bytes are counted and bounded, and each connection finish
       one.setPaused(false);
       rig.settle();
       assert.deepEqual([system.sentBytes, one.receivedBytes], [one.writtenBytes, system.readBytes]);
-      assert.deepEqual([socket.queuedBytes(), one.events], [0, ["end"]]);
+      assert.deepEqual([socket.queuedBytes(), one.chargedBytes, one.events], [0, 0, ["end"]]);
       assert.ok(system.isEnded && !system.isPaused && !one.isBlocked);
     }
     assert.equal(rig.context.readAheadBytes, 0);

@@ -56,6 +56,11 @@ export class ThreadLink {
     sendMessage(this.#outbox, command);
   }
 
+  /** See `ThreadOutbox.isBehind`. */
+  isBehind(): boolean {
+    return this.#outbox.isBehind();
+  }
+
   /** Makes the socket for a connection that the thread has reported. */
   addSocket({ id, remoteAddress }: { id: number; remoteAddress: string }): ThreadSocket {
     const socket = new ThreadSocket(this.#outbox, IMMEDIATES, id, remoteAddress);

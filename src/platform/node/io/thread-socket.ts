@@ -39,6 +39,8 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
   #unackedBytes = 0;
   #isStalled = false;
   #owesDrain = false;
+  /** True if `queuedBytes()` has been above 0 since the last `onDrain` or `onSent`. */
+  #hasQueued = false;
 
   /** Input that has arrived during a pause. Null if there is none. */
   #held: Queue<Uint8Array | "end"> | null = null;
@@ -81,7 +83,9 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
       this.#unsentBytes += part.length;
       this.outbox.wait(this);
     }
-    this.#owesDrain ||= this.queuedBytes() > WRITE_HIGH_WATER_BYTES;
+    const queuedBytes = this.queuedBytes();
+    this.#hasQueued ||= queuedBytes > 0;
+    this.#owesDrain ||= queuedBytes > WRITE_HIGH_WATER_BYTES;
     return !this.#owesDrain;
   }
 
@@ -119,6 +123,10 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     this.#dropOutput();
     this.#held = null;
     this.#deliverLater();
+  }
+
+  sendableBytes(): number {
+    return Math.min(this.#unsentBytes, Math.max(0, WRITE_WINDOW_BYTES - this.#unackedBytes));
   }
 
   sendNext(): boolean {
@@ -171,7 +179,10 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
   }
 
   #reportDrain(): void {
-    if (!this.#owesDrain || this.queuedBytes() > 0) return;
+    const hadQueued = this.#hasQueued;
+    this.#hasQueued = this.queuedBytes() > 0;
+    if (this.#hasQueued || !hadQueued) return;
+    if (!this.#owesDrain) return this.#handler?.onSent?.();
     this.#owesDrain = false;
     this.#handler?.onDrain();
   }

@@ -90,6 +90,9 @@ class RigConnection implements SocketHandler {
   writtenBytes = 0;
   receivedBytes = 0;
   isBlocked = false;
+  /** `queuedBytes()` at the last write or event, as a memory account would have it. */
+  chargedBytes = 0;
+  sentEvents = 0;
   #isPaused = false;
 
   constructor(socket: ThreadSocket) {
@@ -101,6 +104,7 @@ class RigConnection implements SocketHandler {
     const bytes = Buffer.from(bytesAt(this.writtenBytes, length));
     this.writtenBytes += length;
     if (!this.socket.write(bytes)) this.isBlocked = true;
+    this.chargedBytes = this.socket.queuedBytes();
     if (this.socket.hasCopiedAll() || this.socket.queuedBytes() === 0) bytes.fill(0);
   }
 
@@ -119,6 +123,13 @@ class RigConnection implements SocketHandler {
   onDrain(): void {
     assert.ok(this.isBlocked && this.socket.queuedBytes() === 0, "a drain at the wrong time");
     this.isBlocked = false;
+    this.chargedBytes = 0;
+  }
+
+  onSent(): void {
+    assert.ok(!this.isBlocked && this.socket.queuedBytes() === 0, "onSent at the wrong time");
+    this.sentEvents++;
+    this.chargedBytes = 0;
   }
 
   onEnd(): void {
@@ -137,7 +148,7 @@ export class RelayRig {
   readonly #threadReader = new RingReader(this.#toThread);
   readonly #threadWriter = new RingWriter(this.#toMain);
   readonly #mainReader = new RingReader(this.#toMain);
-  readonly #outbox = new ThreadOutbox(new RingWriter(this.#toThread), () => this.#activity++);
+  readonly outbox = new ThreadOutbox(new RingWriter(this.#toThread), () => this.#activity++);
   readonly #relays = new Map<number, Relay>();
   readonly #sockets: ThreadSocket[] = [];
   readonly #callbacks: (() => void)[] = [];
@@ -161,7 +172,7 @@ export class RelayRig {
   open(): RigConnection {
     const id = this.#sockets.length;
     const connection = new RigConnection(
-      new ThreadSocket(this.#outbox, this.context.clock, id, "@"),
+      new ThreadSocket(this.outbox, this.context.clock, id, "@"),
     );
     this.#sockets.push(connection.socket);
     this.#relays.set(id, new Relay(this.context, id, connection.system));
@@ -183,7 +194,7 @@ export class RelayRig {
         ? receiveMessage(record)
         : this.#sockets[record.id]!.receive(record),
     );
-    this.#outbox.retry();
+    this.outbox.retry();
   }
 
   /** Runs the timers and deferred callbacks of both sides. */

@@ -1,0 +1,47 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WRITE_HIGH_WATER_BYTES } from "../shared-input.ts";
+import { RelayRig } from "../testing/relay-rig.ts";
+import { BACKLOG_BYTES_MAX } from "./outbox.ts";
+import { PAYLOAD_BYTES_MAX } from "./protocol.ts";
+import { UNCOUNTED_BYTES_MAX, WRITE_WINDOW_BYTES } from "./thread-socket.ts";
+
+/** Leaves one record waiting for the ring. */
+function fillRing(rig: RelayRig): void {
+  const filler = rig.open();
+  while (filler.socket.hasCopiedAll()) filler.write(PAYLOAD_BYTES_MAX);
+}
+
+for (const [what, bytes, isRingFull, sentEvents] of [
+  ["that never counted needs no event", UNCOUNTED_BYTES_MAX, false, 0],
+  ["that counted is reported as sent", UNCOUNTED_BYTES_MAX + 1, false, 1],
+  ["that waited for the ring is reported as sent", 1, true, 1],
+  ["that blocked its writer gets only a drain", WRITE_HIGH_WATER_BYTES + 1, false, 0],
+] as const) {
+  test(`output ${what}`, () => {
+    const rig = new RelayRig();
+    const one = rig.open();
+    if (isRingFull) fillRing(rig);
+    one.write(bytes);
+    rig.settle();
+    assert.deepEqual([one.chargedBytes, one.sentEvents], [0, sentEvents]);
+  });
+}
+
+test("a thread is behind while much waits for its ring; stalled readers do not count", () => {
+  const rig = new RelayRig();
+  const [stalled, first, second] = [rig.open(), rig.open(), rig.open()];
+  stalled.system.isStalled = true;
+  stalled.write(1);
+  stalled.write(WRITE_WINDOW_BYTES);
+  rig.settle();
+  fillRing(rig);
+  stalled.write(BACKLOG_BYTES_MAX + 1);
+  first.write(2 * WRITE_WINDOW_BYTES);
+  second.write(BACKLOG_BYTES_MAX - WRITE_WINDOW_BYTES - PAYLOAD_BYTES_MAX);
+  assert.equal(rig.outbox.isBehind(), false);
+  second.write(1);
+  assert.equal(rig.outbox.isBehind(), true);
+  rig.settle();
+  assert.equal(rig.outbox.isBehind(), false);
+});
