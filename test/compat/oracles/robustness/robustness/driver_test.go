@@ -6,6 +6,8 @@ package robustness
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"sync"
 	"testing"
 	"time"
@@ -29,6 +31,8 @@ const (
 	undisturbedTime = 2 * time.Second
 	// A member that is really cut off falls behind within a few seconds.
 	lagTimeout = 10 * time.Second
+	// Covers the time-out of a broken peer connection, an election, and the copy of the shards.
+	recoveryTimeout = 20 * time.Second
 	// The search for a linearization usually takes under a second.
 	validationTimeout = time.Minute
 )
@@ -52,6 +56,44 @@ func (b boundedBlackhole) Inject(
 		err = nil
 	}
 	return history, err
+}
+
+// withElections ends a fault when every member serves again. etcd's framework checks gRPC health
+// once, directly after the fault. An etcd member passes that check without a leader, whereas a
+// sharded member fails it until one of its shards has a leader.
+type withElections struct{ failpoint.Failpoint }
+
+func (w withElections) Inject(
+	ctx context.Context, t *testing.T, log *zap.Logger,
+	cluster *e2e.EtcdProcessCluster, start time.Time, ids identity.Provider,
+) ([]report.ClientReport, error) {
+	history, err := w.Failpoint.Inject(ctx, t, log, cluster, start, ids)
+	if err != nil {
+		return nil, err
+	}
+	healed := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	for _, member := range cluster.Procs {
+		for !isReady(ctx, member) {
+			if ctx.Err() != nil {
+				return nil, fmt.Errorf("%s is not ready after %v", member.Config().Name, recoveryTimeout)
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+	t.Logf("all members were ready %v after the fault", time.Since(healed).Round(time.Millisecond))
+	return history, nil
+}
+
+func isReady(ctx context.Context, member e2e.EtcdProcess) bool {
+	request, _ := http.NewRequestWithContext(ctx, "GET", member.EndpointsHTTP()[0]+"/readyz", nil)
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.StatusCode == http.StatusOK
 }
 
 // dropProxyErrors keeps a member's peer proxy running. The proxy stops accepting connections once
@@ -140,6 +182,9 @@ func recordHistory(
 	fault := scenario.Failpoint
 	if fault == failpoint.BlackholeUntilSnapshot {
 		fault = boundedBlackhole{fault}
+	}
+	if isSharded(cluster) {
+		fault = withElections{fault}
 	}
 	var injection report.FailpointReport
 	stopTraffic := make(chan report.FailpointInjection, 1)
