@@ -1,4 +1,12 @@
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 
@@ -71,6 +79,8 @@ export async function withMutant<T>(mutant: Mutant, use: (root: string) => Promi
   try {
     for (const each of COPIED)
       cpSync(path.join(ROOT, each), path.join(copy, each), { recursive: true });
+    // A seed that failed for lack of a library would count as having found the mutant.
+    symlinkSync(path.join(ROOT, "node_modules"), path.join(copy, "node_modules"));
     for (const [file, text] of texts) writeFileSync(path.join(copy, file), text);
     return await use(copy);
   } finally {

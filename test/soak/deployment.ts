@@ -106,10 +106,10 @@ export class Deployment {
     });
   }
 
-  /** Kills the backup once it has `revision`. Returns the oldest revision that it still has. */
-  async endBackup(revision: number): Promise<number> {
+  /** Kills all processes once the backup has `revision`. Returns the backup's oldest revision. */
+  async killAll(revision: number): Promise<number> {
     await this.#target.reached(revision);
-    await this.parts.at(-1)!.kill();
+    await Promise.all(this.parts.map((part) => part.kill()));
     return (await this.#target.backups())[0]!.start.revision;
   }
 

@@ -177,7 +177,7 @@ class Soak {
   }
 
   async #restores(last: number): Promise<Listing[]> {
-    const oldest = await this.#deployment.endBackup(last);
+    const oldest = await this.#deployment.killAll(last);
     await this.#deployment.skeinutl("verify");
     const listings: Listing[] = [];
     for (const revision of [last, this.#prng.between(oldest, last)]) {
