@@ -15,7 +15,8 @@ import { SimMember } from "./sim-member.ts";
 
 const SEED = 20261122;
 const READY_LIMIT_MS = 60_000;
-const LOAD_MS = 3500;
+/** The power fails after the file of one of the first snapshots was created, within this time. */
+const CRASH = { snapshotsMax: 3, withinMs: 1000 };
 const DB = "data/member/snap/db";
 
 /**
@@ -25,8 +26,12 @@ const DB = "data/member/snap/db";
  */
 function liveAndCrash(seed: number, fault: Fault | null): VirtualDisk {
   const clock = new VirtualClock();
-  const disk = new VirtualDisk({ clock, seed, latencyMs: { min: 5, max: 60 } });
   const prng = new Prng(seed);
+  let snapshotsLeft = 1 + prng.below(CRASH.snapshotsMax);
+  const beforeChange = (op: string, path: string): void => {
+    if (op === "open" && path.includes(".snap")) snapshotsLeft -= 1;
+  };
+  const disk = new VirtualDisk({ clock, seed, latencyMs: { min: 5, max: 60 }, beforeChange });
   let isOver = false;
   const member = new SimMember({
     clock,
@@ -42,7 +47,8 @@ function liveAndCrash(seed: number, fault: Fault | null): VirtualDisk {
   if (fault !== null) disk.faults.add(fault);
   const ledger = new Ledger();
   new Clients({ member, ledger, prng, clients: 8, isOver: () => isOver }).start();
-  clock.runFor(prng.below(LOAD_MS));
+  assert.ok(clock.runUntil(() => isOver || snapshotsLeft <= 0, READY_LIMIT_MS));
+  clock.runFor(prng.below(CRASH.withinMs));
   member.die();
   const left = disk.crash("power");
   left.faults.clear();
