@@ -127,6 +127,11 @@ export interface Disk {
    */
   readSync(file: FileId, target: Uint8Array, offset: number, start?: number, end?: number): number;
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void;
+  /**
+   * Makes the blocking reads now that appends from `offset` on would make otherwise. Any bytes
+   * after `offset` must be zero, or be truncated before the next write.
+   */
+  prepareAppendSync?(file: FileId, offset: number): void;
   syncSync(file: FileId): void;
   truncateSync(file: FileId, lengthBytes: number): void;
   allocateSync(file: FileId, lengthBytes: number): void;

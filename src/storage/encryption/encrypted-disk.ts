@@ -147,6 +147,10 @@ export class EncryptedDisk implements Disk {
     this.#changeSync({ op: "write", file, bytes, start: 0, end: bytes.length, offset });
   }
 
+  prepareAppendSync(file: FileId, offset: number): void {
+    this.#writable(file).prepareAppend(offset);
+  }
+
   truncateSync(file: FileId, lengthBytes: number): void {
     this.#changeSync({ op: "truncate", file, lengthBytes });
   }

@@ -48,7 +48,9 @@ interface WriterState {
   sizeMin: number;
   /** The contents are zero from here on, and later blocks are zero on the disk. */
   dataEnd: number;
-  hasWrittenHeader: boolean;
+  /** Blocks from here on are taken for zero, and not read. Invariant: readEnd <= dataEnd. */
+  readEnd: number;
+  header: "untouched" | "attempted" | "written";
   /** The plaintext of the last block that was written in part. Saves a read in each append. */
   lastBlock: { readonly start: number; readonly bytes: Uint8Array } | null;
 }
@@ -87,10 +89,19 @@ export class EncryptedFile {
 
   /** Adds the operations that carry out `change` to `plan`. Call `settle` when they are over. */
   plan(change: Change, plan: Plan): void {
-    const writer = (this.#writer ??= this.#beginWriting(change));
+    const isEmptied = change.op === "truncate" && change.lengthBytes === 0;
+    const writer = (this.#writer ??= this.#beginWriting(isEmptied));
     if (change.op === "write") this.#planWrite(writer, change, plan);
     else if (change.op === "truncate") this.#planTruncate(writer, change.lengthBytes, plan);
     else plan.ops.push(this.#resize("allocate", change.lengthBytes));
+  }
+
+  /** See `Disk.prepareAppendSync`. */
+  prepareAppend(offset: number): void {
+    const writer = (this.#writer ??= this.#beginWriting(false));
+    const start = blockStart(offset);
+    writer.lastBlock = { start, bytes: this.#block(writer, start) };
+    writer.readEnd = Math.min(writer.readEnd, offset);
   }
 
   /** Forgets the operations of `plan`. After a failure, the next change looks at the disk again. */
@@ -115,6 +126,7 @@ export class EncryptedFile {
     bytes.set(write.bytes.subarray(write.start, write.end), offset - start);
     writer.lastBlock = last < end ? { start: last, bytes: bytes.slice(last - start) } : null;
     writer.dataEnd = Math.max(writer.dataEnd, end);
+    writer.readEnd = Math.max(writer.readEnd, end);
     cipher.encrypt(bytes, start);
     this.#planBlocks(plan, start, bytes);
     if (end > writer.sizeMin && this.#pending.every((each) => each.bytes !== null)) {
@@ -135,6 +147,7 @@ export class EncryptedFile {
       this.#encodeEnd(writer, length, bytes);
       this.#planBlocks(plan, start, bytes);
       writer.dataEnd = length;
+      writer.readEnd = Math.min(writer.readEnd, length);
       writer.lastBlock = null;
     }
     writer.sizeMin = Math.min(writer.sizeMin, length);
@@ -165,7 +178,7 @@ export class EncryptedFile {
   #block(writer: WriterState, start: number): Uint8Array {
     if (writer.lastBlock?.start === start) return writer.lastBlock.bytes;
     const block = new Uint8Array(BLOCK_BYTES);
-    if (start >= writer.dataEnd) return block;
+    if (start >= writer.readEnd) return block;
     const newest = this.#pending.findLast(
       (each) => each.start <= start && start < each.start + (each.bytes?.length ?? Infinity),
     );
@@ -177,15 +190,21 @@ export class EncryptedFile {
     return block;
   }
 
-  #beginWriting(change: Change): WriterState {
+  #beginWriting(isEmptied: boolean): WriterState {
     const disk = this.#disk;
     if (!this.#loadKey()) {
       // A temporary file is emptied and used again, whatever it contained.
-      if (change.op !== "truncate" || change.lengthBytes > 0) throw this.#noKey("encrypt");
+      if (!isEmptied) throw this.#noKey("encrypt");
       disk.truncateSync(this.#file, 0);
     }
     const size = this.size();
-    const writer = { sizeMin: size, dataEnd: size, hasWrittenHeader: false, lastBlock: null };
+    const writer: WriterState = {
+      sizeMin: size,
+      dataEnd: size,
+      readEnd: size,
+      header: "untouched",
+      lastBlock: null,
+    };
     const diskBytes = disk.sizeSync(this.#file);
     // Now, because a queued allocation would fill the header with zeros while we write it.
     if (diskBytes < HEADER_BYTES) disk.allocateSync(this.#file, HEADER_BYTES);
@@ -231,12 +250,13 @@ export class EncryptedFile {
    * Invariant: the data key of a file with a readable header never changes.
    */
   #writeHeader(writer: WriterState): BlockCipher {
-    if (writer.hasWrittenHeader) return this.#key!.cipher;
+    if (writer.header === "written") return this.#key!.cipher;
     // A failed attempt may have written one copy of the header, with a key that must be kept.
-    this.#loadKey();
+    if (writer.header === "attempted") this.#loadKey();
+    writer.header = "attempted";
     const dataKey = this.#key?.bytes ?? this.#keys().newDataKey();
     this.#disk.writeSync(this.#file, this.#keys().encodeHeader(dataKey), 0);
-    writer.hasWrittenHeader = true;
+    writer.header = "written";
     return this.#useKey(dataKey);
   }
 

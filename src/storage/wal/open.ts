@@ -164,6 +164,7 @@ function* openLocked(
     if (ending === "torn") throw reader.refuse("torn", "the log is torn again after its repair");
   } else zeroTail(disk, file, reader.endOffset);
   makeDurable(options, file, content.syncedOffset, reader.endOffset);
+  disk.prepareAppendSync?.(file, reader.endOffset);
   const wal = new WalWriter(options, {
     metadata: content.metadata,
     hardState: content.hardState,

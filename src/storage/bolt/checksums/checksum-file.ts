@@ -111,6 +111,12 @@ export class ChecksumFile {
       this.#current = { ...loaded, hasTail: true };
       this.#mark = last.mark;
       this.#txid = last.txid;
+      try {
+        disk.prepareAppendSync?.(loaded.file, loaded.endBytes);
+      } catch (error) {
+        // The first commit makes the same calls again, and handles their failure.
+        if (!(error instanceof DiskError)) throw error;
+      }
     }
   }
 
