@@ -114,7 +114,8 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
 test("segments are reclaimed only when the log is twice what it needs, and one segment", () => {
   const { dir, put, run } = rig(10 * KIB);
   const files = [1, 2, 3, 4, 5].map(() => (put(0, 10 * KIB), run(), dir.list("log").join("")));
-  assert.deepEqual(files, ["1", "12", "123", "234", "345"]);
+  // The last file is empty.
+  assert.deepEqual(files, ["12", "123", "1234", "2345", "3456"]);
 });
 
 test("reclaiming after a small batch rewrites about a megabyte at once", () => {
@@ -129,7 +130,7 @@ test("reclaiming after a small batch rewrites about a megabyte at once", () => {
     .map((it) => disk.sizeSync(disk.openSync(dir.pathOf(it, "log"), {})));
   assert.deepEqual(
     sizes.map((bytes) => Math.round(bytes / KIB)),
-    [1024, 1024],
+    [1024, 1024, 0],
   );
 });
 
@@ -176,4 +177,16 @@ test("a power loss before any operation of the disk keeps what was acknowledged"
   assert.equal(allowed.flat().length, 3, "all changes are acknowledged");
   assert.ok(dir.list("log")[0]! > 10, "the idle group pins no segment");
   assert.doesNotMatch(operations, /unlink(?! syncDir)/, "segments are deleted one by one");
+});
+
+test("the first write to a segment makes no blocking call on a disk that has begun to hang", () => {
+  const { disk, put, run } = rig(KIB);
+  put(0, KIB);
+  run();
+  const endHang = disk.faults.hang();
+  put(1);
+  run();
+  assert.deepEqual(disk.faults.blockedCalls, []);
+  endHang();
+  assert.match(run(), /write sync syncDir done:1/);
 });

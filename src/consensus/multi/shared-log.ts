@@ -141,8 +141,7 @@ export class SharedLog {
   #write(frame: Uint8Array): DiskOp[] {
     const segment = this.#segments.at(-1)!;
     const { number, bytes: offset } = segment;
-    const path = this.#dir.pathOf(number, "log");
-    const file = (this.#file ??= this.#dir.disk.openSync(path, { write: true, create: true }));
+    const file = this.#lastFile();
     sealFrame(frame, number, offset);
     const ops: DiskOp[] = [
       { op: "write", file, bytes: frame, start: 0, end: frame.length, offset },
@@ -158,7 +157,15 @@ export class SharedLog {
     return ops;
   }
 
+  #lastFile(): FileId {
+    if (this.#file !== null) return this.#file;
+    const path = this.#dir.pathOf(this.#segments.at(-1)!.number, "log");
+    return (this.#file = this.#dir.disk.openSync(path, { write: true, create: true }));
+  }
+
   #synced(batch: Batch, bytes: number): void {
+    // Creating the next segment is a blocking call, so it follows a sign that the disk works.
+    if (this.#isClosed || this.#dir.attempt(() => this.#lastFile()) === undefined) return;
     const waiters = batch.waiters!;
     batch.waiters = null;
     this.#reclaim(Math.max(RECLAIM_BYTES, 2 * bytes));

@@ -2,8 +2,9 @@
 // sender waits for the acknowledgement of each block. That bounds the memory on both sides, and
 // heartbeats never queue behind more than one block.
 
+import { copyOf } from "../../base/span.ts";
 import { DiskWait } from "../../platform/disk-reads.ts";
-import { isStalled } from "../../platform/disk.ts";
+import { beforeCreating, isStalled } from "../../platform/disk.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Context } from "./context.ts";
 import type { Base } from "./group-log.ts";
@@ -168,15 +169,23 @@ export class GroupSnapshotReceiver {
   }
 
   receive(node: bigint, route: Route, block: Block): void {
-    const { transfer, serial, term, position, data } = block;
-    const { links, snapshots } = this.#context;
+    const { transfer, serial } = block;
+    const { links, snapshots, dir } = this.#context;
     const answer = (isAccepted: boolean): void =>
       links.send(node, reversed(route), { kind: Kind.blockAck, transfer, isAccepted });
-    if (serial === 0) {
-      if (isStalled(this.#context.dir.disk)) return answer(false);
-      this.#discard(node);
-      this.#receipts.set(node, { transfer, writer: snapshots.create(), serial, idleTicks: 0 });
-    }
+    if (serial > 0) return this.#write(node, route, block, answer);
+    if (isStalled(dir.disk)) return answer(false);
+    this.#discard(node);
+    const receipt = { transfer, writer: snapshots.create(), serial, idleTicks: 0 };
+    this.#receipts.set(node, receipt);
+    const own = { ...block, data: copyOf(block.data) };
+    beforeCreating(dir.disk, dir.pathOf(receipt.writer.number, "snap"), () => {
+      if (this.#receipts.get(node) === receipt) this.#write(node, route, own, answer);
+    });
+  }
+
+  #write(node: bigint, route: Route, block: Block, answer: (isAccepted: boolean) => void): void {
+    const { transfer, serial, term, position, data } = block;
     const receipt = this.#receipts.get(node);
     if (receipt?.transfer !== transfer || receipt.serial !== serial) return answer(false);
     receipt.serial += 1;

@@ -2,7 +2,8 @@ import { crc32cUpdate } from "../../base/crc32c.ts";
 import { decodeMessage } from "./message-codec.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { PartReader, readUint64 } from "./frames.ts";
-import { type Disk, DiskError, type DiskOp, type FileId, isStalled } from "../../platform/disk.ts";
+import { beforeCreating, DiskError, isStalled } from "../../platform/disk.ts";
+import type { Disk, DiskOp, FileId } from "../../platform/disk.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
@@ -85,6 +86,8 @@ export class SnapshotReceiver {
   readonly #spare: Uint8Array[] = [];
   /** Writes that the disk has not reported yet. */
   #writing = 0;
+  /** Those of them that wait for the file to be created. */
+  readonly #earlyWrites: ((file: FileId) => void)[] = [];
   #checksum = 0;
   #hasEnded = false;
   #isOver = false;
@@ -149,7 +152,7 @@ export class SnapshotReceiver {
     this.#keep(rest, 0, rest.length);
   }
 
-  /** Creates the file. False if space is short or the disk fails; the leader then retries. */
+  /** Has the file created. False if space is short or the disk fails; the leader then retries. */
   #open(index: number): boolean {
     const { disk, dir, serial, bodyBytes } = this.#options;
     this.#temporary = `${dir}/${TEMPORARY_PREFIX}-${snapDatabaseName(index)}.${serial}`;
@@ -164,14 +167,27 @@ export class SnapshotReceiver {
         this.#finish(NO_SPACE);
         return false;
       }
-      this.#file = disk.openSync(this.#temporary, { write: true, create: true });
-      disk.truncateSync(this.#file, 0);
+      beforeCreating(disk, this.#temporary, () => this.#create());
       return true;
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       this.#finish(error.code);
       return false;
     }
+  }
+
+  #create(): void {
+    const { disk, connection } = this.#options;
+    const options = { write: true, create: true, exclusive: true };
+    try {
+      if (!this.#isOver) this.#file = disk.openSync(this.#temporary, options);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#finish(error.code);
+    }
+    // A paused connection never reports its close.
+    if (this.#file === null) connection.resume();
+    else for (const write of this.#earlyWrites.splice(0)) write(this.#file);
   }
 
   #keep(bytes: Uint8Array, start: number, end: number): void {
@@ -188,7 +204,6 @@ export class SnapshotReceiver {
   #write(): void {
     if (this.#isOver) return;
     const { disk, connection } = this.#options;
-    const file = this.#file!;
     const [bytes, end, offset] = [this.#piece, this.#filled, this.#offset];
     this.#offset += end;
     if (this.#offset > this.#availableBytes) {
@@ -200,12 +215,16 @@ export class SnapshotReceiver {
     this.#writing += 1;
     // Backpressure: reading resumes when a write completes.
     if (this.#writing >= PIECES_MAX) connection.pause();
-    const ops: DiskOp[] = [{ op: "write", file, bytes, start: 0, end, offset }];
-    if (this.#offset % SYNC_BYTES === 0) ops.push({ op: "sync", file });
-    disk.submit(ops, (error) => {
-      this.#spare.push(bytes);
-      this.#written(error);
-    });
+    const write = (file: FileId): void => {
+      const ops: DiskOp[] = [{ op: "write", file, bytes, start: 0, end, offset }];
+      if ((offset + end) % SYNC_BYTES === 0) ops.push({ op: "sync", file });
+      disk.submit(ops, (error) => {
+        this.#spare.push(bytes);
+        this.#written(error);
+      });
+    };
+    if (this.#file === null) this.#earlyWrites.push(write);
+    else write(this.#file);
   }
 
   #written(error: DiskError | null): void {

@@ -37,7 +37,7 @@ class Rig extends LogRig {
     this.disk.mkdirSync(DIR);
   }
 
-  /** Begins to receive a snapshot at `index`. */
+  /** Begins to receive a snapshot at `index`, and gives the disk the time to create its file. */
   begin(index: number, { bodyBytes = 0, ...flow }: Sender = {}): SnapshotReceiver {
     this.#serial += 1;
     const receiver = new SnapshotReceiver({
@@ -53,6 +53,7 @@ class Rig extends LogRig {
     message.snapshot = { data: NO_DATA, metadata };
     const head = lengthFramed(encodeMessage(message));
     receiver.onBody(head, 0, head.length);
+    this.clock.runFor(1);
     return receiver;
   }
 
@@ -303,4 +304,23 @@ test("a second process on the directory takes no snapshot away from the first", 
   assert.ok(rig.disk.tryLockSync(owned, "flock"));
   adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
   assert.ok(rig.disk.existsSync(`${DIR}/${snapDatabaseName(7)}`));
+});
+
+test("a receiver creates its file only once the disk has answered, and not after an abort", () => {
+  for (const isAborted of [false, true]) {
+    const rig = new Rig();
+    const endHang = rig.disk.faults.hang();
+    let isPaused = false;
+    const flow = { pause: () => void (isPaused = true), resume: () => void (isPaused = false) };
+    const receiver = rig.begin(7, flow);
+    const body = new Uint8Array(8 * 1024 * 1024);
+    receiver.onBody(body, 0, body.length);
+    if (isAborted) receiver.abort();
+    else receiver.onEnd();
+    rig.clock.runFor(100);
+    assert.deepEqual([rig.disk.faults.blockedCalls, isPaused], [[], true]);
+    endHang();
+    rig.clock.runUntilIdle();
+    assert.deepEqual([rig.paths(), isPaused], [isAborted ? [] : [rig.received()], false]);
+  }
 });

@@ -295,3 +295,19 @@ for (const trouble of ["none", "a damaged backlog", "a follower that stands stil
     assert.deepEqual([snapshots(), world.files(1n, ".snap")], [trouble === "none" ? 1 : 2, []]);
   });
 }
+
+test("a snapshot makes no blocking call on an idle disk that has just begun to hang", () => {
+  const world = worldOf(1, { options: { logBytes: 2000 } });
+  world.machine(3n).crash("kill");
+  world.clock.runFor(5000);
+  for (let id = 1; id <= 5; id += 1) outcomeOf(world, proposal(world, 1n, 0, id, 2000));
+  world.clock.runFor(500);
+  world.machine(3n).start();
+  const { faults } = diskOf(world, 3n);
+  const endHang = faults.hang();
+  world.clock.runFor(5000);
+  assert.deepEqual(faults.blockedCalls, []);
+  endHang();
+  world.clock.runFor(5000);
+  assert.deepEqual(world.node(3n).stateMachine(0)!.ids, [1, 2, 3, 4, 5]);
+});
