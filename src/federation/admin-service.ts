@@ -5,7 +5,7 @@ import * as pb from "../proto/gen/skeinpb.ts";
 import { alarmName, AlarmType } from "../state/membership/alarms.ts";
 import { rangeProblem } from "./admission.ts";
 import type { Context } from "./context.ts";
-import { readReport } from "./divergence.ts";
+import { listReports, readReport } from "./divergence.ts";
 import { founding, type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import type { Fencing } from "./fencing.ts";
 import { explain, type Links } from "./links.ts";
@@ -336,8 +336,11 @@ export class AdminService {
   }
 
   #divergence({ epoch, offset }: pb.DivergenceRequest, reply: Reply): void {
-    const data = readReport(this.#context, epoch, offset);
-    if (data === null) reply(`this member has no report about epoch ${epoch}; try the others`);
-    else reply(pb.encodeDivergenceResponseToBytes({ data }));
+    const report = listReports(this.#context).findLast((each) => each.epoch === epoch);
+    if (!report) return reply(`this member has no report about epoch ${epoch}; try the others`);
+    readReport(this.#context.platform, report.path, offset, (data) => {
+      if (data instanceof Uint8Array) reply(pb.encodeDivergenceResponseToBytes({ data }));
+      else reply(`this member cannot read its report (${data.message}); try the others`);
+    });
   }
 }

@@ -1,5 +1,8 @@
 /** Reports of the changes that a cluster had applied, and that the promoted cluster lacks. */
 import type { Sliced } from "../base/sliced.ts";
+import { DiskError } from "../platform/disk.ts";
+import { DiskWait } from "../platform/disk-reads.ts";
+import type { Platform } from "../platform/platform.ts";
 import { decodeKeyValue } from "../proto/gen/mvccpb.ts";
 import type { DivergenceReport } from "../proto/gen/skeinpb.ts";
 import { toBase64 } from "../proto/json/base64.ts";
@@ -127,17 +130,32 @@ export function listReports({ platform, host }: Files): DivergenceReport[] {
   return reports.sort((a, b) => a.epoch - b.epoch || a.lastRevision - b.lastRevision);
 }
 
-/** A part of the report about `epoch`; null if there is none. @throws DiskError. */
-export function readReport(files: Files, epoch: number, offset: number): Uint8Array | null {
-  const report = listReports(files).findLast((each) => each.epoch === epoch);
-  if (report === undefined) return null;
-  const { disk } = files.platform;
-  const file = disk.openSync(report.path, {});
-  try {
-    const leftBytes = offset < 0 ? 0 : Math.max(0, disk.sizeSync(file) - offset);
-    const part = new Uint8Array(Math.min(PART_BYTES, leftBytes));
-    return part.length === 0 ? part : part.subarray(0, disk.readSync(file, part, offset));
-  } finally {
+/**
+ * Passes a part of the report at `path` to `done`, or the error of the disk. `done` is called later
+ * if the part is not cached. @throws DiskError if the file cannot be opened.
+ */
+export function readReport(
+  { disk, clock }: Pick<Platform, "disk" | "clock">,
+  path: string,
+  offset: number,
+  done: (part: Uint8Array | DiskError) => void,
+): void {
+  const file = disk.openSync(path, {});
+  const read = (): Uint8Array | DiskError => {
+    try {
+      const leftBytes = offset < 0 ? 0 : Math.max(0, disk.sizeSync(file) - offset);
+      const part = new Uint8Array(Math.min(PART_BYTES, leftBytes));
+      return part.length === 0 ? part : part.subarray(0, disk.readSync(file, part, offset));
+    } catch (error) {
+      if (error instanceof DiskError) return error;
+      throw error;
+    }
+  };
+  const attempt = (): void => {
+    const part = disk.reads.attempt(read);
+    if (part instanceof DiskWait) return part.listen(() => clock.defer(attempt));
     disk.closeSync(file);
-  }
+    done(part);
+  };
+  attempt();
 }
