@@ -12,6 +12,8 @@ export interface StateMachine {
   apply(entries: readonly Entry[], from: number): number;
   /** True when nothing can be applied for now, because the disk is too far behind. */
   readonly isBlocked: boolean;
+  /** Set while the next entry waits for values that are not cached. `apply` must wait too. */
+  readonly wait?: DiskWait | null;
   /** Applied entries up to this index are not sent to followers: they get a Raft snapshot. */
   readonly replayBarrier?: number;
 }

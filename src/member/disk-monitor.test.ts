@@ -13,7 +13,7 @@ import { VirtualDisk } from "../sim/world/disk.ts";
 import { DiskMonitor } from "./disk-monitor.ts";
 
 /** A monitor of a disk that has just been given `count` operations of `operationMs` each. */
-function monitored(operationMs: number, count = 1) {
+function monitored(operationMs: number, count = 1, applyWaitMs = () => 0) {
   const clock = new VirtualClock();
   const latencyMs = { min: operationMs, max: operationMs };
   const disk = new VirtualDisk({ clock, seed: 1, latencyMs });
@@ -24,6 +24,7 @@ function monitored(operationMs: number, count = 1) {
   const handOvers: (() => void)[] = [];
   const monitor = new DiskMonitor({ clock, disk, logger, metrics }, dispatcher, {
     isBehind: () => false,
+    applyWaitMs,
     handOver: (done) => void handOvers.push(done),
   });
   disk.mkdirSync("data");
@@ -119,4 +120,15 @@ test("a hung read is logged and counted once, refuses nothing, and lets later re
   assert.match(metrics.expose(), /^skein_disk_fetched_blocks_total 2$/mu);
   clock.runFor(3000);
   assert.deepEqual(lines.slice(1), ["reads of the disk make progress again"]);
+});
+
+test("a read that holds up apply counts as a hung disk", () => {
+  let waitMs = DISK_HUNG_MS - 1;
+  const { clock, isReported, refuses, handOvers } = monitored(1, 1, () => waitMs);
+  const state = () => (clock.runFor(2000), [isReported(), refuses("Put"), handOvers.length]);
+  assert.deepEqual(state(), [false, false, 0]);
+  waitMs += 1;
+  assert.deepEqual(state(), [true, true, 1]);
+  waitMs = 0;
+  assert.deepEqual(state(), [false, false, 1]);
 });

@@ -31,6 +31,8 @@ const REFUSED_METHODS: ReadonlySet<string> = new Set<MethodPath>([
 export interface MonitoredReplica {
   /** True if linearizable reads wait for committed entries that are not applied yet. */
   isBehind(): boolean;
+  /** For how long apply has been waiting for one read, in ms; 0 if it is not waiting. */
+  applyWaitMs(): number;
   /** Passes the leadership to another member, if this one leads. Always calls `done`. */
   handOver(done: () => void): void;
 }
@@ -96,14 +98,19 @@ export class DiskMonitor {
   }
 
   #isHung(): boolean {
-    return this.#state !== "working" && this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
+    return this.#state !== "working" && this.#ageMs() >= DISK_HUNG_MS;
+  }
+
+  /** The age of the oldest operation that holds up all writes. */
+  #ageMs(): number {
+    return Math.max(this.#platform.disk.operationAgeMs(), this.#replica.applyWaitMs());
   }
 
   readonly #check = (): void => {
-    const { clock, disk, logger } = this.#platform;
+    const { clock, logger } = this.#platform;
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
     this.#checkReads();
-    const ageMs = disk.operationAgeMs();
+    const ageMs = this.#ageMs();
     // `StuckDisk` acts sooner, but only on writes of the Raft log, and not after an earlier hang.
     if (this.#isHung() && !this.#isHandingOver) {
       this.#isHandingOver = true;
@@ -127,7 +134,7 @@ export class DiskMonitor {
     }
   };
 
-  /** A hung read is no reason to refuse anything: only its own callers wait. */
+  /** Outside apply, a hung read is no reason to refuse anything: only its own callers wait. */
   #checkReads(): void {
     const { disk, logger } = this.#platform;
     disk.reads.dispatch();

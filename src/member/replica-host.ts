@@ -68,6 +68,7 @@ export class ReplicaHost {
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),
+      applyWaitMs: () => (this.isOpen ? this.replica.applier.waitMs : 0),
       handOver: (done) =>
         this.isServing && !this.#isStopping
           ? this.replica.service.cluster.leader.handOver(done)

@@ -82,7 +82,7 @@ interface Fetch extends Block {
 /**
  * Lets reads of one disk give up instead of blocking. Inside `attempt`, a `readSync` of bytes that
  * the operating system has not cached throws a DiskWait. A thread then brings the bytes into that
- * cache, and the reader tries again. Outside `attempt`, as in apply, reads block.
+ * cache, and the reader tries again. Outside `attempt`, as in a write, reads block.
  *
  * Invariant: no bytes come back from the thread, so a fetch can never return stale data.
  */

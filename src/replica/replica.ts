@@ -125,6 +125,7 @@ export class Replica implements Stores {
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
+  readonly applier: Applier;
   readonly history: TermHistory;
   readonly forks: Peers["forks"];
   readonly lateHeartbeats: LateHeartbeats;
@@ -185,7 +186,8 @@ export class Replica implements Stores {
     const serviceOptions = this.#serviceOptions(options);
     const shared = new SharedParts(serviceOptions, () => this.service);
     const observers = requestMetrics(platform, shared, config.warningApplyDurationMs);
-    this.group = this.#newGroup(this.#newApplier(shared, observers.applyTimes));
+    this.applier = this.#newApplier(shared, observers.applyTimes);
+    this.group = this.#newGroup(this.applier);
 
     // The key space needs all of the above, and the handlers need the key space.
     const host = this.#keySpaceHost(options.dispatcher, shared, observers.observeRequest);
@@ -490,6 +492,7 @@ export class Replica implements Stores {
     const { store, backend, committer, quota } = this.storage;
     return new Applier({
       store,
+      reads: store.reads,
       backend,
       committer,
       quota,

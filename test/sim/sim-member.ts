@@ -94,8 +94,8 @@ class SimSink implements FrontEnd {
       else
         this.#settle(callId, {
           ok: false,
-          code: 13,
-          text: `source ended at ${at} of ${totalBytes}`,
+          code: source.failure?.code ?? 13,
+          text: source.failure?.message ?? `source ended at ${at} of ${totalBytes}`,
         });
     };
     source.wakeWith?.(() => this.#clock.defer(pull));
@@ -121,7 +121,8 @@ class SimSink implements FrontEnd {
       }
       source.release();
       if (at === totalBytes) this.streams.get(callId)?.(message);
-      if (count < 0) this.finish(callId, 13, "the source failed");
+      const { code, message: text } = source.failure ?? { code: 13, message: "the source failed" };
+      if (count < 0) this.finish(callId, code, text);
       else this.writable(callId);
     };
     source.wakeWith?.(() => this.#clock.defer(pull));

@@ -74,7 +74,8 @@ export class ApplyQueue implements Task {
       return;
     }
     this.#isWaiting = true;
-    if (stateMachine.isBlocked) clock.startTimer(POLL_MS.disk, () => this.step());
+    if (stateMachine.wait) stateMachine.wait.listen(() => scheduler.add(this, "apply"));
+    else if (stateMachine.isBlocked) clock.startTimer(POLL_MS.disk, () => this.step());
     else scheduler.add(this, "apply");
   }
 

@@ -3,16 +3,16 @@ import type { Sliced } from "../../base/sliced.ts";
 import { ANONYMOUS, type AuthInfo, type AuthStore } from "../auth/auth-store.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import { AlarmType, type Alarms } from "../membership/alarms.ts";
+import type { Alarms } from "../membership/alarms.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { StateMachine } from "../../consensus/state-machine.ts";
 import type { Lessor } from "../lease/lessor.ts";
 import type { Prefetch } from "../mvcc/index/prefetch.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { DiskReads, type DiskWait } from "../../platform/disk-reads.ts";
 import { SLICE_MS } from "../../platform/sched/scheduler.ts";
 import {
-  type AlarmRequest,
   decodeInternalRaftRequest,
   type DeleteRangeRequest,
   type InternalRaftRequest,
@@ -24,10 +24,10 @@ import { v2DataObstacle } from "../../base/old-etcd.ts";
 import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
-import { removeAlarm, writeAlarm } from "../../storage/schema/alarms.ts";
 import { isLowerVersion, parseVersion } from "../../storage/schema/version.ts";
 import { writeClusterVersion, writeDowngrade } from "../../storage/schema/cluster-info.ts";
 import { writeMember } from "../../storage/schema/members.ts";
+import { applyAlarm } from "./alarm-entries.ts";
 import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
 import type { Committer } from "./committer.ts";
 import { putCost, refusedByAlarm, requestCost } from "../kv/gate.ts";
@@ -49,12 +49,12 @@ import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Entry, type V2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
 import { applySettingsChange } from "./settings-entries.ts";
+import { comparesValues, planReadsValues, ValueFetcher } from "./value-fetcher.ts";
 
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
 /** Entries whose keys are prefetched together. Without it a put takes six cache misses in a row. */
 const PREFETCH_ENTRIES = 32;
-const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
 /** Entries that change no state: reads, and etcd's test entry. */
 const WITHOUT_EFFECT: ReadonlySet<string> = new Set(["range", "downgradeVersionTest"]);
@@ -64,6 +64,8 @@ export interface ApplierOptions {
   readonly memberId: bigint;
   readonly clock: Clock;
   readonly store: KvStore;
+  /** The reads of the store, if the caller of `apply` heeds `wait`. Otherwise all reads block. */
+  readonly reads?: DiskReads;
   /** The database below the store, for everything that is not a key. */
   readonly backend: Backend;
   readonly committer: Committer;
@@ -106,8 +108,9 @@ export class Applier implements StateMachine {
   readonly #putReader: PutEntryReader;
   readonly #putEntry = newPutEntry();
   readonly #prefetch: Prefetch;
+  readonly #values: ValueFetcher;
   readonly #key = newSpan();
-  /** The unfinished delete, transaction or revoke, to be resumed in the next time slice. */
+  /** The unfinished entry, to be resumed in the next time slice. */
   #long: Sliced<void> | null = null;
   /** The current entry is a put that read the previous value, which may be large. */
   #hasReadValue = false;
@@ -124,6 +127,18 @@ export class Applier implements StateMachine {
     this.#members = new MembershipEntries(options);
     this.#putReader = new PutEntryReader(options.memberId);
     this.#prefetch = options.store.newPrefetch();
+    const { clock, store, reads = new DiskReads(), results, memberId } = options;
+    const wants = (id: bigint): boolean => results.wants(ownId(memberId, id));
+    this.#values = new ValueFetcher({ clock, store, reads, wants });
+  }
+
+  get wait(): DiskWait | null {
+    return this.#values.wait;
+  }
+
+  /** The age of `wait` in ms; 0 if there is none. */
+  get waitMs(): number {
+    return this.#values.waitMs;
   }
 
   get isBlocked(): boolean {
@@ -153,6 +168,7 @@ export class Applier implements StateMachine {
       const isDue = isLarge || (at - from) % CLOCK_EVERY_ENTRIES === 0;
       if (isDue && clock.monotonicMs() >= deadlineMs) break;
     }
+    if (this.wait !== null) this.#values.fetchAhead(entries, at + 1);
     this.#times?.sliceEnded(startMs, this.#long === null);
     committer.hasPartialEntry = this.#store.pendingChanges > 0;
     committer.isMidEntry = this.#long !== null;
@@ -239,7 +255,11 @@ export class Applier implements StateMachine {
         this.#applyCompaction(requestId, inner.value.revision);
         return;
       case "alarm":
-        this.#applyAlarm(requestId, inner.value);
+        this.#results.alarms(
+          requestId,
+          this.#store.currentRevision,
+          applyAlarm(this.#options, inner.value),
+        );
         return;
       case "leaseGrant":
         this.#applyGrant(requestId, inner.value, cost);
@@ -258,19 +278,27 @@ export class Applier implements StateMachine {
   }
 
   #applyPut(requestId: number, request: PutRequest, user: AuthInfo): void {
-    const { alarms, authorizer, quota } = this.#options;
+    const { alarms, authorizer } = this.#options;
     const cost = putCost(request.key.length, request.value.length);
     const error =
       refusedByAlarm(alarms, "put", cost) ??
       authorizer.checkPut(user, request) ??
       this.#checker.checkPut(request);
-    if (error !== null) {
-      this.#fail(requestId, error);
-      return;
-    }
-    const hasCapacity = quota.hasCapacity(cost);
+    if (error !== null) this.#fail(requestId, error);
+    else if (readsFirst(request)) this.#long = this.#fetchAndPut(requestId, request, cost);
+    else this.#put(requestId, request, cost, false);
+  }
+
+  *#fetchAndPut(requestId: number, value: PutRequest, cost: number): Sliced<void> {
+    const isWanted = this.#results.wants(requestId);
+    yield* this.#values.fetching({ case: "requestPut", value }, isWanted);
+    this.#put(requestId, value, cost, isWanted);
+  }
+
+  #put(requestId: number, request: PutRequest, cost: number, wantsPrevKv: boolean): void {
+    const hasCapacity = this.#options.quota.hasCapacity(cost);
     this.#store.begin();
-    const prevKv = this.#executor.put(request, true);
+    const prevKv = this.#executor.put(request, wantsPrevKv);
     if (readsFirst(request)) this.#store.counts.txns += 1;
     this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
@@ -278,7 +306,7 @@ export class Applier implements StateMachine {
     else this.#overQuota(requestId);
   }
 
-  /** Resumes a long entry. Returns false if the time slice ends before the entry does. */
+  /** Resumes a long entry. Returns false if the time slice ends first, or the entry has to wait. */
   #resume(long: Sliced<void>, deadlineMs: number): boolean {
     const { clock } = this.#options;
     do {
@@ -286,24 +314,28 @@ export class Applier implements StateMachine {
         this.#long = null;
         return true;
       }
-    } while (clock.monotonicMs() < deadlineMs);
+    } while (this.wait === null && clock.monotonicMs() < deadlineMs);
     return false;
   }
 
   *#applyTxn(requestId: number, request: TxnRequest, cost: number): Sliced<void> {
     const store = this.#store;
+    const isLong = request instanceof LongTxn;
+    const isWanted = this.#results.wants(requestId);
+    const fetchesFirst = !isLong && comparesValues(request);
+    if (fetchesFirst)
+      yield* this.#values.fetching({ case: "requestTxn", value: request }, isWanted);
     const plan = yield* planTxn(request, this.#comparer, store.currentRevision);
     // For the metrics: etcd uses one store transaction for the compares and one for the writes.
     if (request.compare.length > 1) store.counts.txns += 1;
-    const isLong = request instanceof LongTxn;
     const error = isLong ? yield* this.#checker.checkInSteps(plan) : this.#checker.check(plan);
-    if (error !== null) {
-      this.#fail(requestId, error);
-      return;
+    if (error !== null) return this.#fail(requestId, error);
+    if (!isLong && !fetchesFirst && planReadsValues(plan, isWanted)) {
+      yield* this.#values.fetching({ case: "requestTxn", value: request }, isWanted);
     }
     const hasCapacity = this.#options.quota.hasCapacity(cost);
     store.begin();
-    const run = this.#executor.newRun(this.#results.wants(requestId));
+    const run = this.#executor.newRun(isWanted);
     const result = yield* this.#executor.runInSteps(plan, run);
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
@@ -327,6 +359,7 @@ export class Applier implements StateMachine {
 
   *#applyDelete(requestId: number, request: DeleteRangeRequest): Sliced<void> {
     const prevKvs = request.prevKv && this.#results.wants(requestId) ? new ChunkWriter() : null;
+    if (prevKvs) yield* this.#values.fetching({ case: "requestDeleteRange", value: request }, true);
     this.#store.begin();
     const deleted = yield* this.#executor.deleteInSteps(request, prevKvs);
     const revision = this.#store.end();
@@ -359,26 +392,6 @@ export class Applier implements StateMachine {
     }
     this.#options.events.onCompaction();
     this.#results.compacted(requestId, this.#store.currentRevision);
-  }
-
-  #applyAlarm(requestId: number, request: AlarmRequest): void {
-    const { alarms, backend } = this.#options;
-    const { action, memberID, alarm } = request;
-    const revision = this.#store.currentRevision;
-    if (action === AlarmAction.get) {
-      this.#results.alarms(requestId, revision, alarms.list(alarm));
-    } else if (action === AlarmAction.activate) {
-      const raised = alarm === AlarmType.none ? [] : [alarms.activate(memberID, alarm)];
-      // Negative types are not alarms in any etcd version, so they are not persisted.
-      for (const each of raised) if (each.type > 0) writeAlarm(backend, each);
-      this.#results.alarms(requestId, revision, raised);
-    } else if (action === AlarmAction.deactivate) {
-      const cleared = alarms.deactivate(memberID, alarm);
-      if (cleared !== undefined && cleared.type > 0) removeAlarm(backend, cleared);
-      this.#results.alarms(requestId, revision, cleared === undefined ? [] : [cleared]);
-    } else {
-      this.#results.alarms(requestId, revision, []);
-    }
   }
 
   #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {

@@ -30,7 +30,8 @@ export const TTL_MIN_S = 2;
 const NO_QUOTA = -1;
 
 const ignore = (): void => {};
-const NO_RESULTS: ApplyResults = {
+/** Discards all results. */
+export const NO_RESULTS: ApplyResults = {
   wants: () => false,
   put: ignore,
   deleted: ignore,
@@ -44,7 +45,8 @@ const NO_RESULTS: ApplyResults = {
   failed: ignore,
   overQuota: ignore,
 };
-const NO_EVENTS: ApplyEvents = {
+/** Ignores all events. */
+export const NO_EVENTS: ApplyEvents = {
   onCompaction: ignore,
   onOverQuota: ignore,
   onClusterChange: ignore,

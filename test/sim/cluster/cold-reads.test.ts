@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
 import { probe } from "../probe.ts";
-import { shardedWorld } from "../shards/world.ts";
+import type { Outcome } from "../sim-member.ts";
+import { groupsOf, shardedWorld } from "../shards/world.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 const KEYS = 60;
@@ -37,6 +39,7 @@ const READS: readonly Read[] = [
   ["a get of a leased key only", "Range", range({ ...ONE, ...LEASED_KEYS })],
   ["a small range", "Range", range(FEW)],
   ["a large range", "Range", range({ ...ALL, revision: KEYS + 10 })],
+  ["a page", "Range", range({ ...ALL, limit: 20, revision: KEYS + 10 })],
   ["leased keys only", "Range", range({ ...ALL, ...LEASED_KEYS })],
   ["a sort by value", "Range", range({ ...ALL, sortTarget: 4, sortOrder: 1 })],
   ["a sort by key", "Range", range({ ...ALL, sortOrder: 2 })],
@@ -104,30 +107,37 @@ function makeCold(world: ClusterWorld, machine: Machine): string[] {
   assert.equal(world.get(machine, "warm"), "value");
   const blocked: string[] = [];
   machine.disk.cache.drop();
-  machine.disk.cache.onBlocked = (path) => {
-    const { stack = "" } = new Error(path);
-    // The first write to an encrypted file reads the block that it continues.
-    if (!stack.includes("EncryptedFile.plan")) blocked.push(stack);
-  };
+  machine.disk.cache.onBlocked = (path) => void blocked.push(new Error(path).stack!);
   return blocked;
 }
 
 /** Starts a read. The returned function gives all that it has received so far. */
-function begin({ member }: Machine, [, method, request]: Read): () => Buffer {
+function begin(
+  { member }: Machine,
+  [, method, request]: Read,
+  onEnd = (outcome: Outcome): void => assert.equal(outcome.ok ? "" : outcome.text, ""),
+): () => Buffer {
   const parts: Uint8Array[] = [];
   if (method === "Watch/Watch") {
     // The events are the same, but the responses may divide them differently.
-    const callId = member!.open(method, (bytes) => {
-      for (const { kv, prevKv } of pb.decodeWatchResponse(bytes, 0, bytes.length).events) {
-        parts.push(kv!.key, kv!.value, prevKv?.value ?? NO_BYTES);
-      }
-    });
+    const callId = member!.open(
+      method,
+      (bytes) => {
+        for (const { kv, prevKv } of pb.decodeWatchResponse(bytes, 0, bytes.length).events) {
+          parts.push(kv!.key, kv!.value, prevKv?.value ?? NO_BYTES);
+        }
+      },
+      onEnd,
+    );
     member!.send(callId, request);
   } else {
     member!.call(
       method,
       request,
-      (outcome) => (outcome.ok ? parts.push(outcome.message) : assert.equal(outcome.text, "")),
+      (outcome) => {
+        if (outcome.ok) parts.push(outcome.message);
+        onEnd(outcome);
+      },
       (bytes) => parts.push(bytes),
     );
   }
@@ -225,3 +235,110 @@ for (const kind of ["plain", "encrypted", "shards"]) {
     assertHasValues(answerOf(world, behind, ["", "Range", range(ALL)]), 1);
   });
 }
+
+/** The stores that hold the member's keys. Installing a Raft snapshot replaces one. */
+function storesOf(kind: string, { member }: Machine): object[] {
+  return kind === "shards" ? [...groupsOf(member!).values()] : [member!.replica.store];
+}
+
+/** Cuts a follower off until it needs Raft snapshots, and runs until an install begins. */
+function beginInstall(world: ClusterWorld, kind: string, machine: Machine): void {
+  const others = world.machines.filter((each) => each !== machine);
+  const [old, names] = [storesOf(kind, machine), others.map(({ name }) => name)];
+  world.network.partition([machine.name], names);
+  for (let at = 0; at < 20; at += 1) {
+    assert.ok(world.put(others[0]!, `w${at}`, "x".repeat(40_000)).ok);
+  }
+  world.clock.runFor(1500);
+  // The entries in the buffers of the connections are lost.
+  for (const name of names) world.network.reset(machine.name, name);
+  world.network.heal();
+  const hasBegun = (): boolean =>
+    !machine.member!.host.isOpen || storesOf(kind, machine).some((each) => !old.includes(each));
+  assert.ok(world.clock.runUntil(hasBegun, 5000), "a Raft snapshot is installed");
+}
+
+for (const kind of ["plain", "encrypted", "shards"]) {
+  test(`${kind}: a read that waits during an install is answered, or may be retried`, () => {
+    // On shards only the groups get snapshots. That of the control group ends calls as usual.
+    const config = kind === "shards" ? {} : { snapshotCatchupEntries: 2, snapshotCount: 10 };
+    const world = newWorld(kind, 3, config);
+    const machine = world.machines.findLast((each) => each !== world.leader)!;
+    fill(world, world.leader!);
+    const reads = [...READS, ...(kind === "shards" ? [] : UNSHARDED_READS), SNAPSHOT];
+    const answers = (): Buffer[] => {
+      const received = reads.map((read) => begin(machine, read));
+      world.clock.runFor(2000);
+      return received.map((each) => each());
+    };
+    let before = answers();
+    // The device answers while the old file is still open, or long after it was closed.
+    for (const stallMs of [0, 1000]) {
+      makeCold(world, machine);
+      const endStall = machine.disk.cache.stall();
+      const codes: Code[] = [];
+      const received = reads.map((read, at) =>
+        begin(machine, read, (outcome) => (codes[at] = outcome.ok ? Code.ok : outcome.code)),
+      );
+      world.clock.runFor(50);
+      // Apply waits too. This transaction changes nothing.
+      if (kind !== "shards") machine.member!.call("Txn", update({ target: 3 }), () => {});
+      world.clock.runFor(50);
+      assert.deepEqual(codes, []);
+      beginInstall(world, kind, machine);
+      world.clock.runFor(stallMs);
+      endStall();
+      world.clock.runFor(5000);
+      const after = answers();
+      for (const [at, [name, method]] of reads.entries()) {
+        const bytes = received[at]!();
+        const mustContinue = kind === "shards" || method === "Watch/Watch";
+        if (codes[at] === Code.unavailable && !mustContinue) continue;
+        assert.equal(codes[at], method === "Watch/Watch" ? undefined : Code.ok, name);
+        assert.ok(bytes.equals(before[at]!) || bytes.equals(after[at]!), name);
+      }
+      assert.deepEqual([world.fatal, machine.disk.reads.pendingBlocks], [[], 0]);
+      before = after;
+    }
+    assertHasValues(answerOf(world, machine, ["", "Range", range(ALL)]), 1);
+  });
+}
+
+const putOf = (fields: Partial<pb.PutRequest>) => ({ ...pb.createPutRequest(), ...ONE, ...fields });
+/** Kubernetes' update: it puts the key if the compare holds, and reads the key otherwise. */
+function update(compared: Partial<pb.Compare>): Uint8Array {
+  return pb.encodeTxnRequestToBytes({
+    compare: [{ ...pb.createCompare(), ...ONE, ...compared }],
+    success: [{ request: { case: "requestPut", value: putOf({}) } }],
+    failure: [{ request: { case: "requestRange", value: rangeOf(ONE) } }],
+  });
+}
+
+test("a leader whose apply waits for the device keeps the leases, says so, and hands over", () => {
+  const world = newWorld("plain", 3);
+  const machine = world.machines.find((each) => each !== world.leader)!;
+  fill(world, machine);
+  const blocked = makeCold(world, machine);
+  const member = machine.member!;
+  const move = pb.encodeMoveLeaderRequestToBytes({ targetID: member.replica.start.memberId });
+  assert.ok(world.call(world.leader!, "Maintenance/MoveLeader", move).ok);
+  world.call(machine, "Lease/LeaseGrant", pb.encodeLeaseGrantRequestToBytes({ id: 8n, ttl: 2 }));
+  const endStall = machine.disk.cache.stall();
+  member.call("Txn", update({ target: 2 }), () => {});
+  member.call("Put", pb.encodePutRequestToBytes(putOf({ value: utf8("later") })), () => {});
+  const ttls: number[] = [];
+  const callId = member.open("Lease/LeaseKeepAlive", (bytes) => {
+    ttls.push(pb.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl);
+  });
+  for (let at = 0; at < 16; at += 1) {
+    member.send(callId, pb.encodeLeaseKeepAliveRequestToBytes({ id: 8n }));
+    world.clock.runFor(500);
+    assert.deepEqual(ttls.splice(0), [2], `renewal ${at}`);
+  }
+  assert.equal(world.get(machine, "warm", true), "value");
+  assert.equal(member.dispatcher.refusals()[0]?.name, "DISK_HUNG");
+  assert.ok(world.put(world.newLeader(machine), "new", "value").ok);
+  endStall();
+  assert.equal(world.get(machine, "k/21"), "later");
+  assert.deepEqual([blocked, world.fatal, member.dispatcher.refusals()], [[], [], []]);
+});

@@ -38,15 +38,16 @@ export class Comparer {
       this.#store.counts.ranges += 1;
       let holds: boolean;
       if (compare.rangeEnd.length > 0) holds = yield* this.#holdsForRange(compare, revision);
-      else if (!readsEntry(compare)) holds = this.#holdsForKey(compare, revision);
-      else holds = yield* retrying(() => this.#holdsForKey(compare, revision));
+      else if (!readsEntry(compare)) holds = this.holdsForKey(compare, revision);
+      else holds = yield* retrying(() => this.holdsForKey(compare, revision));
       if (!holds) return false;
       if (compare.rangeEnd.length > 0 || this.#counter.isDue() || this.#hasReadEnough()) yield;
     }
     return true;
   }
 
-  #holdsForKey(compare: Compare, revision: number): boolean {
+  /** Evaluates the compare of one key, and does not count it in the metrics. */
+  holdsForKey(compare: Compare, revision: number): boolean {
     const found = this.#store.find(newSpan(compare.key), revision, this.#state);
     return found ? this.#holdsFor(compare, this.#state) : holdsForNothing(compare);
   }
@@ -113,7 +114,7 @@ export class Comparer {
 }
 
 /** False if the index has all that the compare needs. */
-function readsEntry({ target }: Compare): boolean {
+export function readsEntry({ target }: Compare): boolean {
   return target === Target.value || target === Target.lease;
 }
 
