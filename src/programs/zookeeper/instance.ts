@@ -259,7 +259,7 @@ export function explain(error: Error): string {
   }
   if (!(error instanceof EtcdError && error.code === "NoSpace")) return error.message;
   return (
-    `${error.message}; compact and defragment the cluster. If that frees little space, restart ` +
-    "its members with a higher --quota-backend-bytes. Then run `skeinctl alarm disarm`"
+    `${error.message}; compact and defragment the cluster, then run \`skeinctl alarm disarm\`. ` +
+    "If the alarm returns, raise the members' --quota-backend-bytes, and disarm it again"
   );
 }
