@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { socketPair } from "../../../platform/memory-socket.ts";
 import { MemoryBudget } from "../../../platform/sched/memory-budget.ts";
 import { Code, Op, REQUEST_BYTES_MAX } from "../protocol/codes.ts";
-import { create, type Field, jute, multi } from "../testing/peer.ts";
+import { create, type Field, jute, multi, ZkPeer } from "../testing/peer.ts";
 import { PortRig } from "../testing/port-rig.ts";
 
 const GET = [Op.getData, "/a", false];
@@ -286,4 +287,32 @@ test("wrong passwords are counted, and after ten the logins of their host wait",
   rig.clock.runFor(59_000);
   rig.confirm();
   assert.deepEqual(rig.codes(rig.connect(), LOGIN), [0]);
+});
+
+test("a client with a certificate is admitted, and its memory counts for its subject", () => {
+  const rig = new PortRig(GUARDED);
+  const [client, server] = socketPair(rig.clock, "10.0.0.1:1");
+  rig.port.accept(Object.assign(server, { tls: { commonName: "a", subject: "CN=a" } }));
+  assert.deepEqual(rig.codes(new ZkPeer(client).connect(), GET), [Code.noNode]);
+  assert.equal([...rig.port.connections][0].channel.user, "x509:CN=a");
+});
+
+test("the refusal of a SASL request has a token, and that of addauth has none", () => {
+  const rig = new PortRig();
+  const [sasl, auth] = [rig.connect(), rig.connect()];
+  const frame = jute(-4, Op.auth, 0, "other", "");
+  auth.socket.write(Buffer.concat([jute(frame.length), frame]));
+  assert.equal(rig.ask(sasl, [Op.sasl, ""])[0].body.data(), null);
+  assert.deepEqual([rig.ask(auth)[0].body.isAtEnd, rig.port.counts.sent], [true, 4]);
+});
+
+test("a fault in a read behind a write closes only its connection", (t) => {
+  const rig = new PortRig();
+  const [peer, other] = [rig.connect(), rig.connect()];
+  const log = t.mock.method(rig.port.platform.logger, "log", () => {});
+  t.mock.method(rig.service.watches, "add", () => {
+    throw new TypeError("a bug");
+  });
+  rig.ask(peer, create("/a"), [Op.exists, "/a", true]);
+  assert.deepEqual([peer.isClosed, log.mock.callCount(), rig.codes(other, GET)], [true, 1, [0]]);
 });

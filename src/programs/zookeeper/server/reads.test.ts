@@ -164,3 +164,15 @@ test("a multiRead sets no watch, and only exists refuses a path with a zero byte
   const codes = rig.codes(peer, reads, [Op.exists, "/\0", true], [Op.getData, "/\0", true]);
   assert.deepEqual([codes, rig.service.watches.count], [[0, Code.badArguments, Code.noNode], 0]);
 });
+
+test("the reply to addWatch has a code as its body", () => {
+  assert.equal(setUp().body([Op.addWatch, "/", 0]).int(), Code.ok);
+});
+
+test("a list of ephemeral nodes is counted before it is built", () => {
+  const { rig, writer } = setUp(create("/".padEnd(9000, "a"), 1));
+  writer.send(set("/"));
+  writer.send([Op.getEphemerals, "/"]);
+  rig.clock.runFor(0);
+  assert.ok([...rig.port.connections][1].pendingBytes > 9000);
+});
