@@ -123,3 +123,13 @@ test("buffers are limited, and reused only when the reader and the copier are bo
   assert.ok(backend.newCopy!()?.bytes === first.bytes);
   assert.equal(backend.newCopy!(), null);
 });
+
+test("the values of an overdue job that are not cached are fetched together", () => {
+  const { database, start, attempt, assertHas } = opened();
+  const copy = start(3, 7, 11);
+  database.disk.cache.drop();
+  database.clock.runFor(OVERDUE_MS);
+  assert.ok(attempt(copy) instanceof DiskWait);
+  database.clock.runUntilIdle();
+  assertHas(copy, 3, 7, 11);
+});

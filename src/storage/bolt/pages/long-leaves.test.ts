@@ -68,15 +68,15 @@ test("a long leaf that is deleted at a cursor is freed whole, and is not read ag
   assert.deepEqual(found, [true, false, true]);
 });
 
-test("a change that is appended while the last leaf is deleted is kept", () => {
-  const { backend, span } = opened();
-  for (const main of [10, 11]) {
-    if (main === 10) assert.ok(backend.deleteChange(9, 0));
-    backend.appendChange({ main, sub: 0, isTombstone: false }, 1300, span);
+test("an append keeps the last leaf, unless that is deleted in the same batch", () => {
+  for (const isDeleted of [false, true]) {
+    const { backend, span } = opened();
+    if (isDeleted) assert.ok(backend.deleteChange(9, 0));
+    backend.appendChange({ main: 10, sub: 0, isTombstone: false }, 1300, span);
     backend.commit();
+    const found = [8, 9, 10].map((main) => backend.getChange(main, 0, span));
+    assert.deepEqual(found, [true, !isDeleted, true]);
   }
-  const found = [8, 9, 10, 11].map((main) => backend.getChange(main, 0, span));
-  assert.deepEqual(found, [true, false, true, true]);
 });
 
 test("a long leaf is lone only while it has one change; those of etcd have two", () => {
