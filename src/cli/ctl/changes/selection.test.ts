@@ -5,13 +5,13 @@ import { CHANGES } from "./changes.ts";
 import { readsBackup } from "./from-backup.ts";
 import { selectionOf } from "./selection.ts";
 
-/** `line` has flags as `name=value`, and arguments. The time is 01:00 on the epoch's first day. */
-function select(line: string) {
+/** `line` has flags as `name=value`, and arguments. */
+function select(line: string, nowMs = 3_600_000) {
   const flags = new FlagSet(CHANGES.flags!);
   const words = line.split(" ").map((word) => word.split("="));
   for (const [name, value] of words) if (value !== undefined) flags.set(name!, value);
   readsBackup(flags);
-  return selectionOf(words.filter((word) => word.length === 1).flat(), flags, 3_600_000);
+  return selectionOf(words.filter((word) => word.length === 1).flat(), flags, nowMs);
 }
 
 test("a span includes both of its ends", () => {
@@ -61,4 +61,38 @@ test("a selection that cannot be answered is refused", () => {
     ["from-revision=6 to-revision=5", /greater/],
   ] as const)
     assert.throws(() => select(line), message);
+});
+
+test("an end without a date takes it from the other end", () => {
+  const at = (time: string): number => Date.parse(`2026-01-${time}`);
+  for (const [since, until, first, last] of [
+    ["16:00", "18:00", "20T16:00", "20T18:00:59.999"],
+    ["17:00", "18:00", "19T17:00", "19T18:00:59.999"],
+    ["23:00", "01:00", "19T23:00", "20T01:00:59.999"],
+    ["16:00:59.999", "16:00", "20T16:00:59.999", "20T16:00:59.999"],
+    ["1h", "18:00", "20T15:25", "20T18:00:59.999"],
+    ["16:00", "1h", "19T16:00", "20T15:25"],
+    ["2026-01-05T03:00", "04:00", "05T03:00", "05T04:00:59.999"],
+    ["03:00", "2026-01-05T04:00", "05T03:00", "05T04:00:59.999"],
+    ["03:00", "2026-01-25", "20T03:00", "25T23:59:59.999"],
+    ["2026-01-05", "2026-01-05", "05T00:00", "05T23:59:59.999"],
+  ] as const) {
+    const { span } = select(`from=b since=${since} until=${until}`, at("20T16:25"));
+    assert.deepEqual([span.sinceMs, span.untilMs], [at(first), at(last)], `${since} ${until}`);
+  }
+});
+
+test("any two times of day, in any zones, give the latest such span that has begun", () => {
+  const dayMs = 86_400_000;
+  const times = ["00:00", "11:59", "12:00", "23:59"].flatMap((clock) =>
+    ["Z", "+14:00", "-12:00"].map((zone) => clock + zone),
+  );
+  const lines = times.flatMap((a) => times.map((b) => `from=b since=${a} until=${b}`));
+  for (const nowMs of [9 * dayMs, 9.5 * dayMs, 10 * dayMs - 1]) {
+    for (const line of lines) {
+      const { sinceMs, untilMs } = select(line, nowMs).span;
+      for (const endMs of [nowMs, untilMs])
+        assert.ok(sinceMs <= endMs && endMs < sinceMs + dayMs, line);
+    }
+  }
 });

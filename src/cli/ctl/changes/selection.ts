@@ -10,7 +10,7 @@ import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import type { Span } from "../../utl/backup/span.ts";
 import { boundedFlag } from "../command/key-args.ts";
 import { byteText } from "../print/simple.ts";
-import { parsePeriod } from "./times.ts";
+import { lacksDate, parsePeriod, type Period } from "./times.ts";
 
 function text(name: string, usage: string, fallback = ""): FlagSpec {
   return { name, type: "string", fallback, usage };
@@ -18,7 +18,7 @@ function text(name: string, usage: string, fallback = ""): FlagSpec {
 
 /** The flags that `selectionOf` reads, apart from `--from`. */
 export const SELECTION_FLAGS: readonly FlagSpec[] = [
-  text("at", "with --from: only this minute or second, such as 03:12 or 2026-01-02T03:12:30Z"),
+  text("at", "with --from: only this day, minute or second, such as 03:12 or 2026-01-02T03:12:30Z"),
   text("since", "with --from: the first time to show, or an age such as 10m"),
   text("until", "with --from: the last time to show, or an age"),
   { name: "from-revision", type: "int64", fallback: "0", usage: "the first revision to show" },
@@ -40,20 +40,29 @@ function refuse(message: string): never {
   throw new ToolError(Exit.badArgs, message);
 }
 
-function spanOf(flags: FlagSet, nowMs: number): Span {
+/** An end that has no date takes it from the other end. */
+function periodOf(flags: FlagSet, nowMs: number): Period {
   const [at, since, until] = ["at", "since", "until"].map((name) => {
     if (!flags.changed(name)) return undefined;
     if (!flags.changed("from")) {
       const remedy = "Add --from with the target of a skein backup, or use --from-revision.";
       refuse(`--${name} needs a backup, because a cluster stores no times. ${remedy}`);
     }
-    const forms = "a time such as 03:12 or 2026-01-02T03:12:30Z, or an age such as 10m";
+    const forms = "a time such as 03:12 or 2026-01-02T03:12:30Z, a day, or an age such as 10m";
     return parsePeriod(flags.text(name), nowMs) ?? refuse(`--${name} must be ${forms}`);
   });
   if (at && (since || until)) refuse("give either --at, or --since and --until");
-  if (at && at[0] === at[1]) refuse("--at takes a minute or a second; for an age, use --since");
-  const [sinceMs, untilMs] = at ?? [since?.[0] ?? 0, until?.[1] ?? Infinity];
-  if (sinceMs > untilMs) refuse("--since is later than --until; give both with a date");
+  if (at && at[0] === at[1]) refuse("--at takes a time or a day; for an age, use --since");
+  if (!since || !until) return at ?? [since?.[0] ?? 0, until?.[1] ?? Infinity];
+  const [first, last] = [flags.text("since"), flags.text("until")];
+  const byMs = lacksDate(last) ? nowMs : Math.min(nowMs, until[1]);
+  const [fromMs] = parsePeriod(first, nowMs, { byMs })!;
+  return [fromMs, parsePeriod(last, nowMs, { fromMs })![1]];
+}
+
+function spanOf(flags: FlagSet, nowMs: number): Span {
+  const [sinceMs, untilMs] = periodOf(flags, nowMs);
+  if (sinceMs > untilMs) refuse("--since is later than --until; swap them");
   const fromRevision = boundedFlag(flags, "from-revision", 0);
   const toRevision = boundedFlag(flags, "to-revision", 0) || Infinity;
   if (fromRevision > toRevision) refuse("--from-revision is greater than --to-revision");

@@ -19,7 +19,13 @@ test("a time means its whole last unit, on the latest day on which it has begun"
     const startMs = Date.parse(`2026-${start}`);
     assert.deepEqual(parsePeriod(text, NOW), [startMs, startMs + lengthMs - 1], text);
   }
-  const days = ["2026-02-30T01:00", "2026-13-01T01:00", "2026-01-01T01:61"];
+  const days = [
+    "2026-02-30",
+    "2026-02",
+    "2026-02-30T01:00",
+    "2026-13-01T01:00",
+    "2026-01-01T01:61",
+  ];
   for (const text of ["", "12", "-1m", "25:00", "03:12 pm", ...days])
     assert.equal(parsePeriod(text, NOW), null, text);
 });

@@ -14,22 +14,47 @@ function dayOf(timeMs: number): string | undefined {
   return Number.isNaN(timeMs) ? undefined : new Date(timeMs).toISOString().split("T")[0];
 }
 
+/** Date.parse alone would turn February 30 into a day of March. */
+function isDay(text: string): boolean {
+  return dayOf(Date.parse(text)) === text;
+}
+
+/** The first and the last millisecond. */
+export type Period = readonly [number, number];
+
+/** Where a time without a date lies: the last that begins by `byMs`, or the first from `fromMs`. */
+type Anchor = { readonly byMs: number } | { readonly fromMs: number };
+
+/** True for a time of day, such as `03:12`. */
+export function lacksDate(text: string): boolean {
+  return TIME.test(text) && TIME.exec(text)![1] === undefined;
+}
+
 /**
- * The first and last millisecond that a text means: `03:12` is a whole minute, the last one of that
- * name that has begun. `10m` is the instant ten minutes ago. Null if the text is invalid.
+ * The period that a text means: `03:12` is a whole minute, `2026-01-02` a whole day, and `10m` the
+ * instant ten minutes ago. Null if the text is invalid.
  */
-export function parsePeriod(text: string, nowMs: number): [number, number] | null {
+export function parsePeriod(
+  text: string,
+  nowMs: number,
+  anchor: Anchor = { byMs: nowMs },
+): Period | null {
   const age = parseFlagDurationMs(text, text);
   if ("value" in age) return age.value < 0 ? null : [nowMs - age.value, nowMs - age.value];
+  if (isDay(text)) return [Date.parse(`${text}T00:00`), Date.parse(`${text}T24:00`) - 1];
   const [, day, minutes, seconds = "", fraction = "", zone = ""] = TIME.exec(text) ?? [];
-  // Date.parse turns February 30 into a day of March.
-  if (minutes === undefined || (day !== undefined && dayOf(Date.parse(day)) !== day)) return null;
+  if (minutes === undefined || (day !== undefined && !isDay(day))) return null;
   const clock = `T${minutes.padStart(5, "0")}${seconds}${fraction}${zone}`;
-  // The day in another zone differs from that in UTC by at most one.
-  const recent = [1, 0, -1, -2].map((days) => Date.parse(dayOf(nowMs + days * DAY_MS) + clock));
-  const startMs = day === undefined ? recent.find((ms) => ms <= nowMs) : Date.parse(day + clock);
-  if (startMs === undefined || Number.isNaN(startMs)) return null;
   const lengthMs = fraction !== "" ? 1 : seconds !== "" ? SECOND_MS : MINUTE_MS;
+  // The day in another zone differs from that in UTC by at most one.
+  const around = (timeMs: number): number[] =>
+    [-2, -1, 0, 1, 2].map((days) => Date.parse(dayOf(timeMs + days * DAY_MS) + clock));
+  const anchored =
+    "byMs" in anchor
+      ? around(anchor.byMs).findLast((ms) => ms <= anchor.byMs)
+      : around(anchor.fromMs).find((ms) => ms + lengthMs > anchor.fromMs);
+  const startMs = day === undefined ? anchored : Date.parse(day + clock);
+  if (startMs === undefined || Number.isNaN(startMs)) return null;
   return [startMs, startMs + lengthMs - 1];
 }
 
