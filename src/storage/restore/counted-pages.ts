@@ -1,4 +1,6 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
+import { PageFlag, pageFlags } from "../bolt/pages/format.ts";
+import { reserved, type ScanBuffer } from "../bolt/pages/page.ts";
 import { PageFile } from "../bolt/pages/page-file.ts";
 import { loadChecksums } from "../bolt/checksums/load-checksums.ts";
 import { PageChecksums } from "../bolt/checksums/page-checksums.ts";
@@ -40,10 +42,28 @@ export class CountedPages extends PageFile {
     this.#pagesRead = 0;
   }
 
-  override viewRaw(id: number): Uint8Array {
-    const bytes = super.viewRaw(id);
+  override viewRaw(id: number, buffer?: ScanBuffer): Uint8Array {
+    const bytes = super.viewRaw(id, buffer);
     this.#pagesRead += bytes.length / this.pageBytes;
     this.#onProgress(Math.min(this.#pagesRead, this.endPage), this.endPage);
     return bytes;
+  }
+}
+
+/**
+ * For one pass over all changes: a cursor gets each leaf in its own buffer, and not from a cache.
+ * V8 lets some 150 MiB of dropped leaves pile up before it frees them.
+ */
+export class ScannedPages extends CountedPages {
+  override pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
+    const view = this.viewRaw(id, buffer);
+    const problem = this.problem(id, view);
+    if (problem !== null) throw this.damaged(id, problem);
+    // A cursor keeps the branches of its path.
+    if (pageFlags(view, 0) === PageFlag.branch) return view.slice();
+    if (view.length > this.pageBytes) return view;
+    const leaf = reserved(buffer, view.length);
+    leaf.set(view);
+    return leaf;
   }
 }

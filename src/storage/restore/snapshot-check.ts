@@ -1,3 +1,4 @@
+import { newSpan } from "../../base/span.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { BackendReader, ChangeId } from "../backend/backend.ts";
@@ -9,7 +10,7 @@ import { KEY_BUCKET, readRevisionKey } from "../bolt/pages/revision-key.ts";
 import { TreeCursor } from "../bolt/tree/tree-cursor.ts";
 import { SchemaError } from "../schema/error.ts";
 import { readSchema } from "../schema/open-schema.ts";
-import { CountedPages } from "./counted-pages.ts";
+import { CountedPages, ScannedPages } from "./counted-pages.ts";
 import {
   type SnapshotScan,
   snapshotShape,
@@ -77,7 +78,7 @@ export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
   try {
     const found = checkDatabase(new CountedPages(disk, file, path, at("pages")));
     problems.push(...found.problems);
-    const contents = new Contents(new CountedPages(disk, file, path, at("contents")));
+    const contents = new Contents(new ScannedPages(disk, file, path, at("contents")));
     if (found.problems.length === 0) contents.read(check.compactedOf);
     problems.push(...contents.problems);
     const { pages, freePages, pairs } = found;
@@ -119,7 +120,7 @@ class Contents {
       const backend = new ReadOnlyBackend(this.#pages);
       this.#compacted = compactedOf(backend);
       const root = readBuckets(this.#pages, this.#pages.meta.rootPage).get(KEY_BUCKET);
-      if (root !== undefined) this.#readChanges(new TreeCursor(this.#pages, root));
+      if (root !== undefined) this.#readChanges(new TreeCursor(this.#pages, root, newSpan()));
       readSchema(backend);
     } catch (error) {
       if (error instanceof SchemaError) {

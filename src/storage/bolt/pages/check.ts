@@ -82,6 +82,7 @@ export function checkingDatabase(file: PageFile, visitor: LeafVisitor | null): S
 
 class Check {
   readonly #file: PageFile;
+  readonly #buffer = { bytes: new Uint8Array(0) };
   readonly #visitor: LeafVisitor | null;
   readonly #uses: Uint8Array;
   readonly #problems: string[] = [];
@@ -155,7 +156,7 @@ class Check {
 
   #read(id: number): Uint8Array | null {
     try {
-      const bytes = this.#file.viewRaw(id);
+      const bytes = this.#file.viewRaw(id, this.#buffer);
       const problem = this.#file.problem(id, bytes);
       if (problem === null) return isPlainLeaf(bytes) ? bytes : bytes.slice();
       this.#report(id, problem);

@@ -23,7 +23,7 @@ import {
 } from "./format.ts";
 import { META_PAGE_BYTES } from "./meta.ts";
 import type { Meta } from "./meta.ts";
-import { pageProblem } from "./page.ts";
+import { pageProblem, reserved } from "./page.ts";
 import type { LeafInFile, PageSource, ScanBuffer } from "./page.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
@@ -163,8 +163,7 @@ export class PageFile implements PageSource {
   pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
     const length = this.#leafLengths.get(id) * this.pageBytes;
     if (length === 0 || this.#cache.has(id) || this.#walked.has(id)) return this.page(id);
-    if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
-    const bytes = buffer.bytes.length === length ? buffer.bytes : buffer.bytes.subarray(0, length);
+    const bytes = reserved(buffer, length);
     this.#readLong(bytes, id);
     return bytes;
   }
@@ -365,15 +364,18 @@ export class PageFile implements PageSource {
     return bytes.length === this.pageBytes ? copyOf(bytes) : bytes;
   }
 
-  /** As `readRaw`, but the next call may change the bytes. Fast for pages in ascending order. */
-  viewRaw(id: number): Uint8Array {
+  /**
+   * As `readRaw`, but the next call may change the bytes. Fast for pages in ascending order. A page
+   * with overflow is read into `buffer`.
+   */
+  viewRaw(id: number, buffer?: ScanBuffer): Uint8Array {
     const { pageBytes } = this;
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
     const first = this.#ahead.view(id, this.endPage);
     const pages = 1 + pageOverflow(first, 0);
     if (pages === 1) return first;
     if (id + pages > this.endPage) throw this.damaged(id, `page claims ${pages} pages`);
-    const all = new Uint8Array(pages * pageBytes);
+    const all = buffer ? reserved(buffer, pages * pageBytes) : new Uint8Array(pages * pageBytes);
     this.#read(all, id);
     return all;
   }

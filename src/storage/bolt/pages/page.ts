@@ -34,6 +34,12 @@ export interface LeafInFile {
   readonly checksum: number;
 }
 
+/** The first `length` bytes of `buffer`, with any contents. */
+export function reserved(buffer: ScanBuffer, length: number): Uint8Array {
+  if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
+  return buffer.bytes.length === length ? buffer.bytes : buffer.bytes.subarray(0, length);
+}
+
 /** Reads the pages of a database. */
 export interface PageSource {
   readonly pageBytes: number;
