@@ -6,8 +6,12 @@ import { json, secret, TERMINATING } from "../../../programs/keyspace/testing/ob
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 
-async function cluster(t: TestContext) {
-  const member = await startMember({ inMemory: true, listenClientUrls: ["http://127.0.0.1:0"] });
+async function cluster(t: TestContext, quotaBytes = 0) {
+  const member = await startMember({
+    inMemory: true,
+    listenClientUrls: ["http://127.0.0.1:0"],
+    flags: { "quota-backend-bytes": quotaBytes },
+  });
   t.after(() => member.close());
   const { kv, maintenance } = member.client();
   const flags = [`--endpoints=${member.clientUrls[0]}`, "--command-timeout=60s", "--yes"];
@@ -21,7 +25,7 @@ async function cluster(t: TestContext) {
     for await (const { blob } of maintenance.snapshot()) appendFileSync(path, blob);
     return path;
   };
-  return { kv, undo, save };
+  return { kv, maintenance, undo, save };
 }
 
 test("a file is a source at any of its revisions, and a foreign one needs consent", async (t) => {
@@ -102,4 +106,16 @@ test("objects deleted before their namespace, and a stale file, are pointed out"
     await undo(`--namespace a --dry-run${from}`, 0, /changed.\nWarning: .*a\/db .*revision 3.\n$/);
   }
   await undo(`--namespace a --from ${stale}`, 0, /later revision 11.*leave out --from/);
+});
+
+test("in a full cluster, the remedy keeps the history before it frees space", async (t) => {
+  const { kv, maintenance, undo, save } = await cluster(t, 500_000);
+  await kv.put("/registry/namespaces/a", json("n"));
+  await kv.delete("/registry/namespaces/a");
+  await assert.rejects(kv.put("large", new Uint8Array(500_001)), { code: "NoSpace" });
+  await undo("--namespace a", 1, /after 0 keys.*First .* snapshot save FILE.*doctor.*--from FILE/s);
+  const file = await save();
+  await kv.compact(3);
+  await maintenance.alarmDisarm({ memberID: 0n, alarm: 0 });
+  await undo(`--namespace a --from ${file}`, 0, /Put back 1 key/);
 });

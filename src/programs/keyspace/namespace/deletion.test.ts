@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { json, TERMINATING } from "../testing/objects.ts";
-import { namespaceGoal, type Version } from "./deletion.ts";
+import { deletedByHand, namespaceGoal, type Version } from "./deletion.ts";
 
 const VALUES: Record<string, string> = {
   a: json("n"),
@@ -44,4 +44,27 @@ test("the goal is the revision before the newest deletion began", () => {
 
 test("the deletion of an encrypted namespace is not guessed", () => {
   assert.throws(() => namespaceGoal(versions("aex")), /encrypted.* 10, 20, 30\. Add --to-revision/);
+});
+
+test("a deletion by hand is named with the last revision at which the object was whole", () => {
+  const cases: [path: string, value: string, before: number | null][] = [
+    ["secrets/shop/a", json("o"), 19],
+    ["secrets/shop/a", "k8s:enc:", 19],
+    ["secrets/shop/a", json("o", TERMINATING), 9],
+    ["pods/shop/a", json("o", { ownerReferences: [] }), 19],
+    ["pods/shop/a", json("o", { ownerReferences: [{ uid: "owner" }] }), null],
+    ["services/specs/shop/a", json("o"), 19],
+    ["services/endpoints/shop/a", json("o"), null],
+    ["events/shop/a", json("o"), null],
+    ["leases/shop/a", json("o"), null],
+    ["secrets/shop-2/a", json("o"), null],
+    ["minions/shop", json("o"), null],
+    ["health", "", null],
+  ];
+  for (const [path, value, before] of cases) {
+    const key = `/k/${path}`;
+    const kv = { key, value, createRevision: 5, modRevision: 10, version: 2, lease: null };
+    const expected = before === null ? [] : [{ key, before }];
+    assert.deepEqual(deletedByHand([{ kv, revision: 20 }], "/k/", "shop"), expected, path + value);
+  }
 });
