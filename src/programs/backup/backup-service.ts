@@ -220,10 +220,11 @@ export class BackupService {
       return snapshot && this.#store(session, member, snapshot, previous);
     });
     if (stored === null && withoutStream.length > 0) {
-      logger.log("info", "the cluster runs etcd; following a watch", { limits: WATCH_LIMITS });
       const store = async (session: Session, member: Member): Promise<StoredSnapshot> =>
         this.#store(session, member, await openEtcdSnapshot(session), previous);
       stored = await this.#onAnyMember("snapshot", store, withoutStream);
+      if (stored !== null)
+        logger.log("info", "the cluster runs etcd; following a watch", { limits: WATCH_LIMITS });
     }
     if (stored === null) return false;
     const { backup, next } = stored;
