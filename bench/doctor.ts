@@ -5,10 +5,12 @@ import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { mapConcurrently } from "../scripts/test/job.ts";
 import type { Report } from "../src/cli/ctl/doctor/report.ts";
 import { type Client, ops } from "../src/client/index.ts";
 import { Clinic } from "../test/integration/doctor/clinic.ts";
 import { cleanEnv, Program, ROOT } from "../test/integration/program.ts";
+import { buildPackage } from "./package.ts";
 import { commitLine, machineLine } from "./proc.ts";
 import { aligned, markdownTable, writeSection } from "./report.ts";
 
@@ -16,6 +18,8 @@ const TARGET = { seconds: 60, mib: 300 } as const;
 /** Two such keys fill a page, so that a million make a database of 2 GiB. */
 const VALUE = new Uint8Array(1850);
 const KEYS_PER_TXN = 100;
+/** Enough to keep etcd busy while the client encodes and the disk syncs. */
+const TXNS_IN_FLIGHT = 8;
 const CULPRIT = {
   key: "/registry/example.com/reports/shop/sales",
   bytes: 278_000,
@@ -35,7 +39,11 @@ const HEADINGS = [
 ];
 
 async function fill({ kv }: Client, keys: number): Promise<void> {
-  for (let first = 0; first < keys; first += KEYS_PER_TXN) {
+  const firsts = Array.from(
+    { length: Math.ceil(keys / KEYS_PER_TXN) },
+    (_, at) => at * KEYS_PER_TXN,
+  );
+  await mapConcurrently(firsts, TXNS_IN_FLIGHT, async (first) => {
     const success = Array.from({ length: KEYS_PER_TXN }, (_, at) => {
       const name = (Math.imul(first + at, 0x9e3779b1) >>> 0).toString(36);
       return ops.put(`/registry/${at % 4 ? "pods" : "configmaps"}/team-${at}/web-${name}`, VALUE);
@@ -44,7 +52,7 @@ async function fill({ kv }: Client, keys: number): Promise<void> {
       .txn()
       .then(...success)
       .commit();
-  }
+  });
   for (let count = 0; count < CULPRIT.puts; count++) {
     await kv.put(CULPRIT.key, new Uint8Array(CULPRIT.bytes));
   }
@@ -80,8 +88,8 @@ async function during(clinic: Clinic, work: Promise<unknown>, pid?: number): Pro
   return [(performance.now() - startMs) / 1000, ...peaks, ...quantiles];
 }
 
-async function examine(clinic: Clinic, keys: number, flag: string): Promise<number[]> {
-  const command = [process.execPath, "src/cli/ctl/main.ts", "doctor", "--write-out=json", flag];
+async function examine(clinic: Clinic, keys: number, ctl: string, flag: string): Promise<number[]> {
+  const command = [process.execPath, ctl, "doctor", "--write-out=json", flag];
   const program = new Program(command, cleanEnv(), ROOT);
   const figures = await during(clinic, program.exited, program.child.pid);
   const { space } = JSON.parse(program.stdout || assert.fail(program.stderr)) as Report;
@@ -101,16 +109,17 @@ export async function runDoctor(argv: readonly string[]): Promise<number> {
   } as const;
   const { values } = parseArgs({ args: [...argv], options });
   const keys = Number(values.keys);
+  const ctl = `${await buildPackage()}/dist/skeinctl.cjs`;
   await using clinic = await Clinic.start(["etcd"], {
     flags: [`--quota-backend-bytes=${2 ** 33}`],
   });
   await fill(clinic.client, keys);
   const { dbSize, version } = await clinic.client.maintenance.status();
   const idle = await during(clinic, sleep(IDLE_MS));
-  const cluster = await examine(clinic, keys, clinic.flags);
+  const cluster = await examine(clinic, keys, ctl, clinic.flags);
   const path = `${clinic.member(0).dataDir}.db`;
   await clinic.paste(`skeinctl snapshot save ${path} ${clinic.flags}`);
-  const file = await examine(clinic, keys, `--snapshot=${path}`);
+  const file = await examine(clinic, keys, ctl, `--snapshot=${path}`);
   const rows = Object.entries({
     "no doctor": idle,
     doctor: cluster,
@@ -122,7 +131,8 @@ export async function runDoctor(argv: readonly string[]): Promise<number> {
   const about = `\`npm run bench -- doctor\`, commit ${commitLine(ROOT)}:
 one member of etcd ${version} with ${keys} keys in ${Math.round(dbSize / 2 ** 20)} MiB. One key has
 ${CULPRIT.puts} versions of ${CULPRIT.bytes} bytes. A client puts a key every ${PUT_PAUSE_MS} ms.
-All programs share the machine. Memory figures are peaks; etcd's RSS includes its mapped file.
+The doctor is that of the npm package. All programs share the machine.
+Memory figures are peaks; etcd's RSS includes its mapped file.
 
 - Machine: ${machineLine(tmpdir())}`;
   console.log(`${about}\n\n${aligned([HEADINGS, ...rows])}`);

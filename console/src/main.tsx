@@ -19,6 +19,7 @@ import { Locks } from "./views/locks.tsx";
 import { Operations } from "./views/operations.tsx";
 import { Overview } from "./views/overview.tsx";
 import { Services } from "./views/services.tsx";
+import { SnapshotOverview } from "./views/snapshot.tsx";
 import { Watch } from "./views/watch.tsx";
 
 /** In the order of the navigation. `shortcut` is the key that follows `g`. */
@@ -36,11 +37,12 @@ const VIEWS = [
 
 /** A snapshot file has keys, but no members and no traffic. */
 function shownViews() {
-  return VIEWS.filter(({ name }) => !isSnapshot.value || name === "keys");
+  return VIEWS.filter(({ name }) => !isSnapshot.value || name === "overview" || name === "keys");
 }
 
 effect(() => {
-  if (isSnapshot.value && view.value !== "keys") location.replace(link("keys"));
+  const isShown = shownViews().some(({ name }) => name === view.value);
+  if (isSnapshot.value && !isShown) location.replace(link("overview"));
 });
 
 let lastKey = "";
@@ -144,7 +146,9 @@ function Sidebar() {
       <footer>
         <p class="muted">
           <span class={`dot ${isConnected.value ? "good" : "bad"}`} />
-          {server.value?.snapshot ?? server.value?.endpoints?.join(" ") ?? location.host}
+          {server.value?.snapshot?.database.name ??
+            server.value?.endpoints?.join(" ") ??
+            location.host}
         </p>
         <div class="tools">
           <strong class="grow">{currentUser.value}</strong>
@@ -201,6 +205,8 @@ function Content() {
   const title = current === undefined ? t("There is no such page") : t(current.title);
   useEffect(() => void (document.title = `${title} · Skein`), [title]);
   if (current === undefined) return <Empty icon="warning" title={title} />;
+  const file = server.value?.snapshot;
+  if (file && current.View === Overview) return <SnapshotOverview file={file} />;
   if (status.value !== null) return <current.View />;
   if (statusDenial.value !== null) {
     const needsStatus = current.View === Overview || current.View === Operations;

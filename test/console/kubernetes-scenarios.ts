@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import type { Page } from "playwright-core";
 import { appendFile } from "node:fs/promises";
 import { parse } from "yaml";
+import { humanBytes } from "../../src/base/units.ts";
 import { withTempDir } from "../integration/program.ts";
 import { pod, secret } from "../../src/programs/keyspace/testing/objects.ts";
 import { lookTwice } from "./undo-scenarios.ts";
@@ -129,7 +130,9 @@ async function snapshotFile(world: World, file: string): Promise<void> {
   await client.kv.delete(key);
   const browse = async (): Promise<void> => {
     const page = await world.open("overview");
-    await page.waitForURL(/#\/keys/);
+    await see(page, `Space: ${humanBytes(statSync(file).size - 32)}`);
+    for (const text of ["Largest keys", "Busiest writers"]) await see(page, text);
+    await world.look(page, "snapshot-overview");
     await see(page, file);
     await go(page, `keys?key=${key}&tab=history`);
     await page.locator("del").getByText("image: web:1").waitFor();

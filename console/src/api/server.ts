@@ -1,5 +1,6 @@
 /** What serves the page: a member, or `skeinctl console`. */
 import { computed, signal } from "@preact/signals";
+import type { ExaminedFile } from "../../../src/programs/doctor/diagnosis.ts";
 
 /** A member sets none of the fields. */
 export interface Server {
@@ -10,8 +11,8 @@ export interface Server {
   readonly isReadOnly?: boolean;
   /** True if it reads a backup, which has the times of changes. */
   readonly hasTimes?: boolean;
-  /** The name of the file that skeinctl reads instead of a cluster. */
-  readonly snapshot?: string;
+  /** The file that skeinctl reads instead of a cluster. */
+  readonly snapshot?: ExaminedFile;
 }
 
 /** Null until the first heartbeat. */

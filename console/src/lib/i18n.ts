@@ -1,5 +1,6 @@
 /** Language and theme, and the formats of numbers. */
 import { effect, signal, type Signal } from "@preact/signals";
+import { humanBytes } from "../../../src/base/units.ts";
 import chinese from "./zh.json" with { type: "json" };
 
 /** An English text. The compiler refuses one that has no translation. */
@@ -47,9 +48,9 @@ export function number(value: number): string {
   return (value < 10 ? Number(value.toPrecision(2)) : Math.round(value)).toLocaleString("en");
 }
 
+/** As skeinctl prints a size. A rate can be a fraction of a byte. */
 export function size(bytes: number): string {
-  const power = Math.min(4, Math.max(0, Math.floor(Math.log2(bytes) / 10)));
-  return `${number(bytes / 1024 ** power)} ${[t("B"), "KiB", "MiB", "GiB", "TiB"][power]}`;
+  return bytes < 1000 ? `${number(bytes)} ${t("B")}` : humanBytes(bytes);
 }
 
 export function duration(seconds: number): string {

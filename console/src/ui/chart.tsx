@@ -1,6 +1,6 @@
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import { size, theme, timeOfDay } from "../lib/i18n.ts";
+import { theme, timeOfDay } from "../lib/i18n.ts";
 import { Card } from "./parts.tsx";
 
 export interface ChartOptions {
@@ -14,8 +14,6 @@ export interface ChartOptions {
 const HEIGHT_PX = 136;
 /** A chart spans at least this many seconds, so that the first points do not fill it. */
 const SPAN_LEAST_S = 60;
-/** Steps of an axis in bytes, which give round labels in KiB and MiB. */
-const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
 /** From the first point until now, in seconds since the epoch. */
 function timeRange(firstS = Infinity): [number, number] {
@@ -62,7 +60,6 @@ function plotOptions({ labels, format }: ChartOptions, width: number): uPlot.Opt
       {
         ...axis,
         size: 72,
-        ...(format === size && { incrs: POWERS_OF_TWO }),
         grid: { stroke: color("--border"), width: 1 },
         values: (_, at) => at.map(format),
       },

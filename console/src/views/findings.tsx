@@ -13,6 +13,7 @@ import {
   type Values,
 } from "../../../src/programs/doctor/texts.ts";
 import { login } from "../api/gateway.ts";
+import { isSnapshot } from "../api/server.ts";
 import { size, t, type Text, translated } from "../lib/i18n.ts";
 import { Notice } from "../ui/parts.tsx";
 
@@ -55,7 +56,8 @@ export function Findings(props: FindingsProps) {
   const findings = props.diagnosis.findings.filter(({ id }) => !SHOWN_ELSEWHERE.includes(id));
   const commands = findings.map((finding) => commandText(props, finding));
   return findings.map(({ id, severity, values }, at) => {
-    if (id === "no-space") return null;
+    // For a cluster, the notice of the alarm has these commands.
+    if (id === "no-space" && !isSnapshot.value) return null;
     const isRepeated = commands.slice(0, at).some((earlier) => earlier.includes(commands[at]!));
     return (
       <Notice tone={severity === "critical" ? "bad" : "warn"} title={say(FINDINGS[id][0], values)}>

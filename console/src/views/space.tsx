@@ -1,5 +1,6 @@
 /** The picture of the space: what fills the database, and who writes to it. */
 import { signal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import {
   databasesOf,
@@ -187,9 +188,23 @@ export function SpacePicture({ facts, result, measure }: Measurement & { facts: 
       <MeasureButton measure={measure} />
     </>
   );
+  const title = t("Space: {size} on {name}", { size: size(fileBytes), name });
+  const note = space && coverageText(space);
+  return <SpaceCards title={title} parts={parts} space={space} tools={tools} note={note} />;
+}
+
+/** The bar of a database, and the tables of its keys if they were measured. */
+export function SpaceCards(props: {
+  title: string;
+  parts: Parts;
+  space: Space | null;
+  tools?: ComponentChildren;
+  note?: string | null;
+}) {
+  const { title, parts, space, tools, note } = props;
   return (
     <div class="space insight stack">
-      <Card title={t("Space: {size} on {name}", { size: size(fileBytes), name })} tools={tools}>
+      <Card title={title} tools={tools}>
         <Bar parts={parts} whole={Object.values(parts).reduce((a, b) => a + b)} />
         <div class="legend">
           {(Object.entries(parts) as [keyof Parts, number][]).map(([part, bytes]) => (
@@ -199,7 +214,7 @@ export function SpacePicture({ facts, result, measure }: Measurement & { facts: 
               <strong>{size(bytes)}</strong>
             </span>
           ))}
-          <small class="muted">{space && coverageText(space)}</small>
+          <small class="muted">{note}</small>
         </div>
       </Card>
       {space && space.keys.length > 0 && (

@@ -26,8 +26,8 @@ export interface ConsoleSettings extends Pick<ConsoleRoutesOptions, "examiner" |
   readonly client: ClientOptions;
   readonly listenAddress: string;
   readonly isReadOnly: boolean;
-  /** The name of the file that `client` reads, if it reads no cluster. */
-  readonly snapshot: string | undefined;
+  /** The file that `client` reads, if it reads no cluster. */
+  readonly snapshot: ConsoleRoutesOptions["snapshot"];
   readonly findTime?: ConsoleRoutesOptions["findTime"];
   /** The text of `--memory-limit`. */
   readonly memoryLimit: string;

@@ -33,7 +33,7 @@ function machine(changes = rig.someChanges(60)) {
   return { disk, warnings, open, bytes: rig.bytesOf(disk, "/snap") };
 }
 
-test("a file gives every change, and says which ones are live", async () => {
+test("a file gives every change, and the keys at each revision", async () => {
   const values = [
     ["a", "1"],
     ["b", "2"],
@@ -42,13 +42,10 @@ test("a file gives every change, and says which ones are live", async () => {
   ] as const;
   const { open, warnings, bytes } = machine(values.map(([key, value]) => ({ key, value })));
   using file = await open();
-  const rows = Array.from(file.changes(), ({ kv, isDeletion, storedBytes }) =>
-    [kv.modRevision, text(kv.key), isDeletion, file.isLive(kv), storedBytes].join(" "),
+  const rows = Array.from(file.changes(), ({ kv, isDeletion }) =>
+    [kv.modRevision, text(kv.key), isDeletion, text(kv.value)].join(" "),
   );
-  assert.equal(
-    rows.join(),
-    "2 a false false 12,3 b false false 12,4 a false true 12,5 b true false 3",
-  );
+  assert.equal(rows.join(), "2 a false 1,3 b false 2,4 a false 3,5 b true ");
   assert.deepEqual(
     Array.from(storedRange(file.store(), ALL, 3), (kv) => text(kv.value)),
     ["1", "2"],
@@ -85,7 +82,7 @@ test("damage gives a clear error; without a digest, the file may stay readable",
     const end = { truncated: Math.min(at, bytes.length - 33), database: -32 }[kind];
     try {
       using file = await open(bytes.with(at, bytes[at]! ^ mask).slice(0, end));
-      for (const { kv } of file.changes()) file.isLive(kv);
+      assert.ok([...file.changes()].length <= file.changeCount);
       Array.from(storedRange(file.store(), ALL, file.revision));
       assert.equal(kind, "database");
     } catch (error) {

@@ -8,9 +8,9 @@ import { readOrigin } from "../../shards/store/origin.ts";
 import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { FIRST_REVISION, newKeyState } from "../../state/mvcc/types.ts";
+import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { META_PAGE_BYTES, readMeta } from "../../storage/bolt/pages/meta.ts";
-import { CountedPages } from "../../storage/restore/counted-pages.ts";
+import { CountedPages, ScannedPages } from "../../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
 import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
@@ -27,8 +27,6 @@ const LOCK_TIMEOUT_MS = 1000;
 /** One stored put or deletion. */
 export interface StoredChange {
   readonly isDeletion: boolean;
-  /** The size of the encoded key and value. */
-  readonly storedBytes: number;
   /** A deletion has only `key` and `modRevision`. */
   readonly kv: KeyValue;
 }
@@ -42,7 +40,7 @@ export function* storedChanges(
     const kv = decodeKeyValue(bytes, start, end);
     kv.modRevision = cursor.main;
     // A change of the empty key only marks a revision, as after `--bump-revision`.
-    if (kv.key.length > 0) yield { isDeletion: cursor.isTombstone, storedBytes: end - start, kv };
+    if (kv.key.length > 0) yield { isDeletion: cursor.isTombstone, kv };
   }
 }
 
@@ -94,6 +92,8 @@ export class SnapshotFile implements Disposable {
   /** `sizeBytes` without the free pages. */
   readonly sizeInUseBytes: number;
   readonly revision: number;
+  /** `changes` yields at most this many. */
+  readonly changeCount: number;
   /** −1 if the history was never compacted. */
   readonly compactRevision: number;
   readonly schema: SchemaState;
@@ -101,7 +101,6 @@ export class SnapshotFile implements Disposable {
   readonly #file: FileId;
   readonly #pages: CountedPages;
   readonly #backend: ReadOnlyBackend;
-  readonly #state = newKeyState();
   #indexing: ProgressBar | null = null;
   #store: KvStore | undefined;
 
@@ -143,6 +142,7 @@ export class SnapshotFile implements Disposable {
     this.sizeInUseBytes = this.sizeBytes - report.freePages * pages.pageBytes;
     this.compactRevision = readCompactionMarks(this.#backend).scheduled;
     this.revision = Math.max(FIRST_REVISION, report.revision, this.compactRevision);
+    this.changeCount = report.changes;
     this.schema = readSchema(this.#backend);
   }
 
@@ -163,15 +163,8 @@ export class SnapshotFile implements Disposable {
 
   /** See `storedChanges`. It needs no index, so its memory does not grow with the file. */
   changes(): Generator<StoredChange> {
-    return storedChanges(this.#backend.changes());
-  }
-
-  /** True if `kv` is the value of its key at the file's last revision. @throws as `store`. */
-  isLive({ key, modRevision }: Pick<KeyValue, "key" | "modRevision">): boolean {
-    const state = this.#state;
-    return (
-      this.store().find(newSpan(key), this.revision, state) && state.modRevision === modRevision
-    );
+    const pages = new ScannedPages(this.#world.disk, this.#file, this.path);
+    return storedChanges(new ReadOnlyBackend(pages).changes());
   }
 
   [Symbol.dispose](): void {

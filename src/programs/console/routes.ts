@@ -15,6 +15,7 @@ import type { Code } from "../../rpc/rpc.ts";
 import { jsonReply, notFound } from "../../wire/http1/reply.ts";
 import { type FindTime, TIME_PATH, timeReply } from "./time-route.ts";
 import type { ConnectionFlags } from "../doctor/commands.ts";
+import type { ExaminedFile } from "../doctor/diagnosis.ts";
 import type { Facts } from "../doctor/facts.ts";
 import type { Examiner } from "../doctor/node/examiner.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
@@ -50,8 +51,8 @@ export interface ConsoleRoutesOptions {
   readonly isReadOnly: boolean;
   /** Only with a backup. */
   readonly findTime?: FindTime | undefined;
-  /** The name of the snapshot file that stands in for the cluster. */
-  readonly snapshot?: string | undefined;
+  /** The snapshot file that stands in for the cluster. */
+  readonly snapshot?: ExaminedFile | undefined;
 }
 
 /**

@@ -20,6 +20,14 @@ export interface Diagnosis {
   readonly unchecked: readonly Unchecked[];
 }
 
+/** What is known about a snapshot file. The name of its database is its path. */
+export interface ExaminedFile {
+  readonly diagnosis: Diagnosis;
+  readonly facts: null;
+  readonly database: Database & { readonly name: string };
+  readonly space: Space;
+}
+
 /** By severity, and then in the order of the table of texts. */
 function worstFirst(findings: readonly Finding[]): Finding[] {
   const ids = Object.keys(FINDINGS);

@@ -5,6 +5,7 @@ import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { logOutages } from "../../common/outage.ts";
+import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
 import { FieldsPrinter } from "../print/fields.ts";
@@ -27,6 +28,8 @@ export interface Session {
   readonly timeoutMs: number;
   /** The options of `client`, for a command that makes its own connections. */
   readonly clientOptions: ClientOptions;
+  /** The file of `--snapshot`, which the clients read instead of a cluster. */
+  readonly file?: SnapshotFile | undefined;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
    * With `logsInNow: false`, it logs in at its first call instead, and the caller shows outages.
@@ -119,13 +122,14 @@ export async function withSession(
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
   if (flags.flag("debug")) dumpSettings(flags, io);
-  using file = flags.changed("snapshot")
+  using served = flags.changed("snapshot")
     ? await (await import("../snapshot/serve.ts")).serveSnapshot(invocation)
     : null;
   const { endpoints, access } =
-    file === null
+    served === null
       ? await clusterOf(invocation)
-      : { endpoints: ["snapshot"], access: file.clientOptions };
+      : { endpoints: ["snapshot"], access: served.clientOptions };
+  const file = served?.file;
   const valueOnly = options.valueOnly ?? false;
   const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
   const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
@@ -162,7 +166,7 @@ export async function withSession(
   const timeoutMs = flags.durationMs("command-timeout");
   let exitCode: number = Exit.error;
   try {
-    exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client });
+    exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client, file });
     return exitCode;
   } catch (error) {
     if (hasConnected) logNoAnswer(error, io);

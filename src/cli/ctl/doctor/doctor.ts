@@ -80,7 +80,11 @@ async function print(invocation: Invocation, examine: () => Promise<Examination>
 function runDoctor(invocation: Invocation): Promise<number> {
   if (invocation.flags.changed("snapshot")) {
     applyEnvironment(invocation.flags, invocation.io);
-    return print(invocation, async () => (await import("./file.ts")).examineFile(invocation));
+    return print(invocation, async () => {
+      const { openSnapshotFile } = await import("../snapshot/open.ts");
+      using file = await openSnapshotFile(invocation, invocation.flags.text("snapshot"));
+      return (await import("./file.ts")).examineFile(file, invocation.io);
+    });
   }
   return withSession(
     invocation,

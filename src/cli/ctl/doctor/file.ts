@@ -1,35 +1,34 @@
 // `skeinctl doctor --snapshot FILE`. A file is read completely, so nothing is estimated.
 
-import { diagnoseFile } from "../../../programs/doctor/diagnosis.ts";
+import { diagnoseFile, type ExaminedFile } from "../../../programs/doctor/diagnosis.ts";
 import { changeOf } from "../../../programs/doctor/node/client-source.ts";
+import { KeySums } from "../../../programs/doctor/space/key-sums.ts";
 import { SpaceTally } from "../../../programs/doctor/space/tally.ts";
 import { Writers, WRITERS_REVISIONS } from "../../../programs/doctor/space/writers.ts";
 import { ProgressBar } from "../../common/progress.ts";
-import type { Invocation } from "../io.ts";
-import { ALARM_NAMES } from "../print/simple.ts";
-import { openSnapshotFile } from "../snapshot/open.ts";
-import type { Examination } from "./report.ts";
+import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import type { Io } from "../io.ts";
+import { ALARM_NAMES, byteText } from "../print/simple.ts";
 
-/** @throws ToolError if the file is damaged. */
-export async function examineFile(invocation: Invocation): Promise<Examination> {
-  using file = await openSnapshotFile(invocation, invocation.flags.text("snapshot"));
-  const { revision, sizeBytes: fileBytes, sizeInUseBytes: inUseBytes } = file;
+/** Reads the file twice, with a progress bar. */
+export function examineFile(file: SnapshotFile, io: Io): ExaminedFile {
+  const { revision, sizeBytes: fileBytes, sizeInUseBytes: inUseBytes, changeCount } = file;
   const oldestRevision = Math.max(1, file.compactRevision);
-  const [tally, writers] = [new SpaceTally(), new Writers()];
-  const progress = new ProgressBar(invocation.io);
-  let [readBytes, readHistoryBytes] = [0, 0];
-  // Building the index moves through the file too, so it must not happen during the loop.
-  file.store();
-  for (const { kv, isDeletion } of file.changes()) {
-    const change = changeOf(kv);
-    const { key, bytes } = change;
+  const [sums, tally, writers] = [new KeySums(changeCount), new SpaceTally(), new Writers()];
+  const progress = new ProgressBar(io);
+  let [done, readHistoryBytes] = [0, 0];
+  for (const { kv } of file.changes()) {
+    progress.show("measuring", ++done, 2 * changeCount);
+    sums.add(kv.key, kv.key.length + kv.value.length);
     if (kv.modRevision > Math.max(oldestRevision, revision - WRITERS_REVISIONS))
-      writers.add(change);
-    const keys = Number(!isDeletion && file.isLive(kv));
-    const historyBytes = (1 - keys) * bytes;
-    tally.add(key, { keys, liveBytes: keys * bytes, oldVersions: 1 - keys, historyBytes });
-    readHistoryBytes += historyBytes;
-    progress.show("measuring", (readBytes += bytes), inUseBytes);
+      writers.add(changeOf(kv));
+  }
+  for (const { kv, isDeletion } of file.changes()) {
+    progress.show("measuring", ++done, 2 * changeCount);
+    const usage = sums.take(kv.key, kv.key.length + kv.value.length, isDeletion);
+    if (usage === null) continue;
+    tally.add(byteText(kv.key), usage);
+    readHistoryBytes += usage.historyBytes;
   }
   progress.end();
   const readRevisions = revision - oldestRevision;

@@ -14,7 +14,8 @@ async function runConsole(invocation: Invocation): Promise<number> {
   // Other local users can read the command line, which may contain a password or a token.
   process.title = "skeinctl console";
   return withSession(invocation, async (session) => {
-    const snapshot = fromByteString(flags.text("snapshot")) || undefined;
+    const { file } = session;
+    const snapshot = file && (await import("../doctor/file.ts")).examineFile(file, io);
     if (snapshot === undefined) await checkConnection(session);
     // `skeinctl help` loads this file, and should not load a server.
     const { serveConsole } = await import("../../programs/console.ts");

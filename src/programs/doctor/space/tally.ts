@@ -71,11 +71,12 @@ class UsageTable {
   }
 }
 
-/** Takes keys in any order, also in parts, and needs bounded memory. */
+/** Takes each key once, in any order, and needs bounded memory. */
 export class SpaceTally {
   readonly #total = noUsage();
   readonly #levels = Array.from({ length: PREFIX_LEVELS }, () => new UsageTable());
-  readonly #keys = new UsageTable();
+  /** The largest so far, in descending order. */
+  readonly #keys: Row[] = [];
   readonly #resources = new UsageTable();
   readonly #namespaces = new UsageTable();
   /** The keys of a directory belong to the same rows, so they are added up first. */
@@ -83,7 +84,11 @@ export class SpaceTally {
 
   add(key: Bytes, usage: Usage): void {
     addUsage(this.#total, usage);
-    this.#keys.add(key, usage);
+    const rank = this.#keys.findLastIndex((row) => totalBytes(row) >= totalBytes(usage)) + 1;
+    if (rank < ROWS_MAX) {
+      this.#keys.splice(rank, 0, { name: key, ...usage });
+      this.#keys.splice(ROWS_MAX);
+    }
     const directory = key.slice(0, key.lastIndexOf("/") + 1);
     const sum = this.#pending.get(directory);
     if (sum !== undefined) return addUsage(sum, usage);
@@ -113,7 +118,7 @@ export class SpaceTally {
       coverage,
       total: this.#total,
       prefixes: prefixes.sort(bySize).slice(0, ROWS_MAX),
-      keys: this.#keys.largest(),
+      keys: this.#keys,
       resources: this.#resources.largest(),
       namespaces: this.#namespaces.largest(),
       writes: writers.writes,
