@@ -7,6 +7,7 @@ import { startMember } from "../../src/embed/embedded-member.ts";
 import { testCluster } from "../../src/embed/testing.ts";
 import type { Process } from "../compat/cluster/processes.ts";
 import { spawnServer, withTempDir } from "../integration/program.ts";
+import { hideLatency } from "./latency.ts";
 import {
   base64,
   confirm,
@@ -19,7 +20,6 @@ import {
   see,
   submit,
   VIEWS,
-  WELL,
   type World,
 } from "./world.ts";
 
@@ -57,7 +57,8 @@ async function seeRole(page: Page, member: Process, role: string): Promise<void>
 
 async function overview(world: World, isFull: boolean): Promise<void> {
   const page = await world.open("overview");
-  await see(page, WELL);
+  await hideLatency(page);
+  await see(page, "Healthy");
   const writes = page.locator(".u-series").filter({ hasText: "Writes" }).first();
   await eventually(async () => {
     await world.put("load", "v");
@@ -169,7 +170,8 @@ async function leaderLoss(world: World): Promise<void> {
   // The restart makes the token invalid, so this also shows that the console renews it.
   for (const member of [leader, other, world.home]) world.cluster.launch(member);
   await page.getByText("Disconnected").waitFor({ state: "detached" });
-  await see(page, WELL);
+  await hideLatency(page);
+  await see(page, "Healthy");
 }
 
 async function freshStart(world: World): Promise<void> {
@@ -246,7 +248,8 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   const title = await page.locator("td.shard-cells i").first().getAttribute("title");
   assert.match(title!, /^Group 0, shards 0–\d+: \d+ key/u);
   await page.setViewportSize({ width: 1280, height: 1200 });
-  await see(page, WELL);
+  await hideLatency(page);
+  await see(page, "Healthy");
   if (isFull) await page.locator("td i.follower").first().waitFor();
   await world.look(page, "shards");
   await new Mutex(cluster.client, "sharded", { ttl: 600 }).lock();

@@ -11,6 +11,7 @@ import { install, PACKAGES } from "../compat/programs/install.ts";
 import { KUBECONFIG, startApiServer } from "../compat/programs/kubernetes.ts";
 import { withTempDir } from "../integration/program.ts";
 import { compareWithKubectl } from "./kubernetes-scenarios.ts";
+import { fixExamination } from "./latency.ts";
 import {
   confirm,
   eventually,
@@ -23,7 +24,6 @@ import {
   see,
   VIEWS,
   WAIT_MS,
-  WELL,
   type World,
 } from "./world.ts";
 
@@ -36,8 +36,16 @@ export type Deployment = (
 
 /** Every view loads without an error. */
 async function everyView(world: World, isFull: boolean): Promise<Page> {
-  const page = await world.open("overview");
-  await see(page, WELL);
+  const page = await world.open("keys");
+  if (isFull) {
+    await fixExamination(page, 500);
+    await go(page, "overview");
+    for (const text of [/^Slow$/, "a sync takes 500 ms"]) await see(page, text);
+    await go(page, "keys");
+  }
+  await fixExamination(page, 1);
+  await go(page, "overview");
+  await see(page, "Healthy");
   await see(page, /^Measured at/);
   await see(page, "WAL sync");
   for (const view of VIEWS) {
@@ -45,10 +53,10 @@ async function everyView(world: World, isFull: boolean): Promise<Page> {
     if (view === "watch") await page.getByText("Live", { exact: true }).waitFor();
     await eventually(async () => assert.equal(await page.locator(".loading").count(), 0, view));
     if (isFull) await world.look(page, `view-${view}`);
-    // A probe that has timed out on a busy machine shows as a finding until the next one.
-    const errors = page.locator(".unavailable strong, .notice.bad");
-    await eventually(async () => assert.deepEqual(await errors.allTextContents(), [], view));
+    const errors = await page.locator(".unavailable strong, .notice.bad").allTextContents();
+    assert.deepEqual(errors, [], view);
   }
+  await page.unrouteAll();
   return page;
 }
 

@@ -246,9 +246,6 @@ export async function logIn(page: Page, user: string, password: string): Promise
   await page.keyboard.press("Enter");
 }
 
-/** The badge of a cluster without a fault. A busy test machine can really make it slow. */
-export const WELL = /^(Healthy|Slow)$/;
-
 export async function see(page: Page, text: string | RegExp): Promise<void> {
   await page.getByText(text).first().waitFor();
 }

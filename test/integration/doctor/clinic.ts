@@ -49,11 +49,6 @@ export async function doctor(flags: string, env: Record<string, string> = {}): P
   return report;
 }
 
-/** The findings without `slow-disk`, which other programs on a test machine can make true. */
-export function ownFindings({ findings }: Report): Report["findings"] {
-  return findings.filter(({ id }) => id !== "slow-disk");
-}
-
 export class Clinic implements AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly client: Client;
@@ -92,11 +87,10 @@ export class Clinic implements AsyncDisposable {
     return this.paste(`skeinctl move-leader m${at} --endpoints=${endpoints}`);
   }
 
-  /** Waits until the doctor has exactly these findings, in this order, apart from `slow-disk`. */
+  /** Waits until the doctor has exactly these findings, in this order. */
   expect(...ids: Finding["id"][]): Promise<Report> {
     return eventually(async () => {
-      const whole = await doctor(this.flags, this.env);
-      const report = { ...whole, findings: ownFindings(whole) };
+      const report = await doctor(this.flags, this.env);
       const found = report.findings.map(({ id }) => id);
       assert.deepEqual(found, ids, `expected [${ids.join()}]: ${JSON.stringify(report.findings)}`);
       return report;

@@ -8,7 +8,7 @@ import { install, PACKAGES } from "../../compat/programs/install.ts";
 import { KUBECONFIG, startApiServer } from "../../compat/programs/kubernetes.ts";
 import { go, launchChromium, see, WAIT_MS, World } from "../../console/world.ts";
 import { cleanEnv, Program } from "../program.ts";
-import { doctor, MAIN, ownFindings, shell } from "./clinic.ts";
+import { doctor, MAIN, shell } from "./clinic.ts";
 
 const KEY = "/registry/example.com/reports/shop/sales";
 const SCHEMA = {
@@ -80,7 +80,7 @@ export async function kubernetes(maker: Maker, screenshots?: string): Promise<vo
   };
   const rewrite = await deploy(harness);
   const healthy = await doctor("", env);
-  assert.deepEqual([ownFindings(healthy), healthy.unchecked], [[], []]);
+  assert.deepEqual([healthy.findings, healthy.unchecked], [[], []]);
   assert.ok(healthy.space!.writers.some(({ manager }) => manager === "helm"));
   await rewrite(200);
   const { space, findings } = await doctor("", env);
@@ -95,7 +95,7 @@ export async function kubernetes(maker: Maker, screenshots?: string): Promise<vo
   const commands = await visitConsole(endpoints[0]!, pki, screenshots);
   assert.equal(commands.split(/(?<!&&)\n/).length, findings[0]!.commands.length);
   assert.equal((await shell(`set -e; cd ${pki}\n${commands}`)).code, 0);
-  assert.deepEqual(ownFindings(await doctor("", env)), []);
+  assert.deepEqual((await doctor("", env)).findings, []);
 }
 
 /** Starts the console in the directory `pki`, and returns the commands of its first finding. */

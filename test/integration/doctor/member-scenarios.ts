@@ -56,9 +56,11 @@ export async function mixtures(maker: Maker): Promise<void> {
   clinic.flags += `,${other.member(0).endpoint}`;
   const list = await clinic.follow(await clinic.expect("other-cluster"));
   assert.ok(list.includes(other.member(0).peerUrl));
+  clinic.flags = `--endpoints=${clinic.member(0).endpoint}`;
+  await clinic.expect();
 }
 
-/** A value is changed in the file of one etcd member. */
+/** A value is changed in the file of one of three etcd members, and then in one of two. */
 export async function corruption(maker: Maker): Promise<void> {
   await using clinic = await Clinic.start([maker, maker, maker], {
     flags: ["--corrupt-check-time=3s"],
@@ -66,13 +68,22 @@ export async function corruption(maker: Maker): Promise<void> {
   await clinic.lead(0);
   await clinic.client.kv.put("a", "the right value");
   await clinic.expect();
-  await clinic.cluster.end(clinic.member(2), "SIGTERM");
-  const file = `${clinic.member(2).dataDir}/member/snap/db`;
-  writeFileSync(file, readFileSync(file, "latin1").replaceAll("the right", "the wrong"), "latin1");
-  await clinic.restart(2);
+  const replace = async (at: number, before: string, after: string): Promise<void> => {
+    await clinic.cluster.end(clinic.member(at), "SIGTERM");
+    const file = `${clinic.member(at).dataDir}/member/snap/db`;
+    writeFileSync(file, readFileSync(file, "latin1").replaceAll(before, after), "latin1");
+    await clinic.restart(at);
+  };
+  await replace(2, "the right", "the wrong");
   await clinic.follow(await clinic.expect("corrupt"));
   await clinic.expect("two-voters");
   await clinic.client.kv.put("a", "accepted again");
+  await replace(1, "the right", "the wrong");
+  const hashes = await clinic.follow(await clinic.expect("corrupt-cluster", "two-voters"));
+  assert.equal(new Set(hashes.match(/(?<=:\d+, )\d+/g)).size, 2, hashes);
+  await replace(1, "the wrong", "the right");
+  await clinic.paste(`skeinctl alarm disarm ${clinic.flags}`);
+  await clinic.expect("two-voters");
 }
 
 /** Writes some hundred keys a second until it is disposed. */
@@ -116,7 +127,7 @@ export async function slowDisk(maker: Maker): Promise<void> {
     using _slow = slowSyncs(clinic, 2, "80ms");
     assert.match(await clinic.follow(await among(clinic, "slow-disk")), /Leadership transferred/);
   }
-  await eventually(async () => assert.deepEqual((await doctor(clinic.flags)).findings, []));
+  await clinic.expect();
 }
 
 /** Moves a member's peer listener behind a relay. `delayOf` gets the HTTP request. */

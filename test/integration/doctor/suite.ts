@@ -1,4 +1,5 @@
 /** Causes each finding of the doctor on real servers, pastes its commands, and sees it go. */
+import { tmpdir } from "node:os";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { Maker } from "../../compat/cluster/processes.ts";
@@ -30,6 +31,10 @@ const SCENARIOS: readonly (readonly [typeof kubernetes, readonly Maker[]])[] = [
 export async function run({ size, args }: LongOptions): Promise<LongResult> {
   const options = { only: { type: "string" }, screenshots: { type: "string" } } as const;
   const { only = "", screenshots } = parseArgs({ args: [...args], options }).values;
+  // The members keep their data in memory, because other programs can really make a disk slow.
+  const usual = tmpdir();
+  process.env["TMPDIR"] = "/dev/shm";
+  using _ = { [Symbol.dispose]: () => void (process.env["TMPDIR"] = usual) };
   const result = { passed: 0, failed: 0 };
   for (const [scenario, makers] of SCENARIOS) {
     for (const maker of size === "full" ? makers : makers.slice(0, 1)) {
