@@ -91,6 +91,8 @@ const VERDICTS: [resource: string, value: string, RegExp, past?: Values, now?: V
   ["replicasets", replicaSet("1"), CREATE, deployment(false)],
   ["replicasets", replicaSet("2"), CREATE, deployment(true)],
   ["replicasets", replicaSet("2", "Rollout"), CREATE, deployment(false)],
+  ["replicasets", replicaSet("2"), CREATE, { "/deployments/specs/d": json("d") }],
+  ["replicasets", owned("Deployment", "d"), CREATE, deployment(false)],
   ["endpointslices", owned("Service", "s"), AGAIN],
   ["replicasets", replicaSet("2"), /owner Deployment d is gone/],
   ["roles", owned("Unknown", "u"), CREATE],
@@ -155,6 +157,10 @@ test("each object comes back, is left to its controller, or is reported", async 
     const { plan, verdicts, cautions } = await planOf(store);
     const [, verdict] = [...verdicts].find(([{ kv }]) => kv.key === key)!;
     assert.match([JSON.stringify(verdict), ...cautions].join(), expected, `${key} ${value}`);
+    assert.equal(
+      plan.counts.create,
+      [...verdicts.values()].filter((each) => each === "create").length,
+    );
     await apply(plan);
     assert.equal(store.values[key], verdict === "create" ? value : now?.[key]);
   }
