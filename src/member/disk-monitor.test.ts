@@ -132,3 +132,13 @@ test("a read that holds up apply counts as a hung disk", () => {
   waitMs = 0;
   assert.deepEqual(state(), [false, false, 1]);
 });
+
+test("a read that is old because the process was paused is no hang", (t) => {
+  const { clock, disk, lines } = monitored(1);
+  clock.runFor(1500);
+  const age = t.mock.getter(disk.reads, "ageMs", () => 60_000);
+  clock.runFor(1000);
+  age.mock.restore();
+  clock.runFor(3000);
+  assert.deepEqual(lines, []);
+});

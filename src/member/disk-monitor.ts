@@ -50,6 +50,8 @@ export class DiskMonitor {
   #state: "working" | "stalled" | "logged" = "working";
   #isHandingOver = false;
   #isReadHung = false;
+  /** For reads, what the state `stalled` is for other operations. */
+  #isReadStalled = false;
   #timer: number;
 
   constructor(
@@ -139,7 +141,8 @@ export class DiskMonitor {
     const { disk, logger } = this.#platform;
     disk.reads.dispatch();
     const { ageMs, pendingBlocks } = disk.reads;
-    const isHung = ageMs >= DISK_HUNG_MS;
+    const isHung = this.#isReadStalled && ageMs >= DISK_HUNG_MS;
+    this.#isReadStalled = ageMs >= DISK_STALLED_MS;
     if (isHung === this.#isReadHung) return;
     this.#isReadHung = isHung;
     if (!isHung) return logger.log("info", "reads of the disk make progress again");

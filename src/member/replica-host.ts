@@ -68,7 +68,7 @@ export class ReplicaHost {
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),
-      applyWaitMs: () => (this.isOpen ? this.replica.applier.waitMs : 0),
+      applyWaitMs: () => this.#applyWaitMs(),
       handOver: (done) =>
         this.isServing && !this.#isStopping
           ? this.replica.service.cluster.leader.handOver(done)
@@ -201,6 +201,13 @@ export class ReplicaHost {
     if (!this.isOpen) return true;
     const { group } = this.replica;
     return !group.readNow() && group.appliedIndex < group.commitIndex;
+  }
+
+  #applyWaitMs(): number {
+    if (!this.isOpen) return 0;
+    const { applier, storage } = this.replica;
+    const { committer, backend } = storage;
+    return committer.isBehind && committer.isFree ? backend.reads.ageMs : applier.waitMs;
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {

@@ -126,6 +126,7 @@ export class ReplicaStorage {
       ops: config.backendBatchLimitOps,
       earlyCommits: EARLY_COMMITS,
       openBytesMax: this.#batchMemory.capBytes,
+      waitsForPages: true,
     });
     const { store, committer } = this;
     this.#snapshotter = new Snapshotter({

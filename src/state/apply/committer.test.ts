@@ -77,3 +77,18 @@ test("entries without effect are covered, too, once there are as many", () => {
   committer.tick(9000);
   assert.equal(backend.durableBatch, 1);
 });
+
+test("a full batch waits for its pages, then holds up apply, and blocks at twice the limit", () => {
+  for (const waitsForPages of [true, false]) {
+    const cold = { awaitsPages: true, prepareCommit: () => false };
+    const backend = Object.assign(openMemoryBackend(), cold);
+    const limits = { intervalMs: 0, ops: 1, openBytesMax: 2000, waitsForPages };
+    const committer = new Committer(backend, { index: 0, term: 0 }, limits);
+    const states = [1, 2, 3, 4].map((main) => {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, 1000, newSpan());
+      committer.advance(main, 1);
+      return committer.isBehind ? "behind" : committer.durable.index;
+    });
+    assert.deepEqual(states, waitsForPages ? [0, "behind", "behind", 4] : [1, 2, 3, 4]);
+  }
+});

@@ -28,6 +28,8 @@ export interface CommitLimits {
   readonly earlyCommits?: number;
   /** Apply pauses when the open batch reaches this size during a commit. Default: no limit. */
   readonly openBytesMax?: number;
+  /** A full batch stays open while pages of its commit are not cached. By default, it blocks. */
+  readonly waitsForPages?: boolean;
 }
 
 const LIMITS_DEFAULT: CommitLimits = { intervalMs: 0, ops: COMMIT_OPS_MAX };
@@ -99,7 +101,9 @@ export class Committer {
 
   /** Backpressure: true when apply must pause until the disk catches up. */
   get isBehind(): boolean {
-    return this.#backend.pendingBytes >= this.#openBytesMax && !this.isFree;
+    const backend = this.#backend;
+    if (backend.pendingBytes < this.#openBytesMax) return false;
+    return !this.isFree || backend.awaitsPages === true;
   }
 
   /** Call when an entry is completely applied. */
@@ -112,7 +116,10 @@ export class Committer {
     const backend = this.#backend;
     const { pendingOps, pendingBytes } = backend;
     const isDue = pendingOps >= this.#limits.ops || pendingBytes >= this.#commitBytes;
-    if (isDue && this.isFree) this.commit();
+    if (!isDue || !this.isFree) return;
+    // Each entry that is applied between two waits may need further pages, so there is a bound.
+    if (this.#limits.waitsForPages && pendingBytes < 2 * this.#openBytesMax) this.tryCommit();
+    else this.commit();
   }
 
   /** Commits the batch if it is due. Call it periodically, between entries. */

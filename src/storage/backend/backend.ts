@@ -170,6 +170,8 @@ export interface Backend extends BackendReader {
   newCopy?(): ValueCopy | null;
   /** Does the part of `commit` that reads pages. Returns false if they are still being fetched. */
   prepareCommit?(): boolean;
+  /** True while pages that the next commit needs are being fetched. */
+  readonly awaitsPages?: boolean;
   /** Copies key and value. An empty value is a value. */
   put(bucket: PlainBucket, key: Uint8Array, value: Uint8Array): void;
   /** Returns false when there was no such key. */

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
+import { PageStore } from "../../../src/storage/bolt/pages/page-store.ts";
 import { probe } from "../probe.ts";
 import type { Outcome } from "../sim-member.ts";
 import { groupsOf, shardedWorld } from "../shards/world.ts";
@@ -341,4 +342,28 @@ test("a leader whose apply waits for the device keeps the leases, says so, and h
   endStall();
   assert.equal(world.get(machine, "k/21"), "later");
   assert.deepEqual([blocked, world.fatal, member.dispatcher.refusals()], [[], [], []]);
+});
+
+test("puts fill the batch while its pages are not cached, then wait with a reason", (t) => {
+  const world = newWorld("plain", 1, { memoryLimitBytes: 256 * 1024 * 1024 });
+  const machine = world.machines[0]!;
+  fill(world, machine);
+  const blocked = makeCold(world, machine);
+  const endStall = machine.disk.cache.stall();
+  const { replica, dispatcher } = machine.member!;
+  // The member's own cache keeps all pages of so small a tree, so the test adds the miss.
+  const file = machine.disk.openSync("data/member/snap/db", {});
+  const page = Reflect.get(PageStore.prototype, "page");
+  t.mock.method(PageStore.prototype, "page", function (this: PageStore, id: number) {
+    machine.disk.readSync(file, new Uint8Array(1), 0);
+    return page.call(this, id);
+  });
+  for (let at = 0; at < 100 && !replica.storage.committer.isBehind; at += 1) {
+    assert.ok(world.put(machine, "large", "x".repeat(200_000)).ok);
+  }
+  world.clock.runFor(7000);
+  assert.deepEqual([blocked, dispatcher.refusals()[0]?.name], [[], "DISK_HUNG"]);
+  endStall();
+  world.clock.runFor(100);
+  assert.ok(world.put(machine, "new", "value").ok);
 });

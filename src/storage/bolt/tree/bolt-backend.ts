@@ -186,7 +186,7 @@ class FileBackend implements BoltBackend, BatchView {
   #pendingOps = 0;
   #pendingBytes = 0;
   #workSinceMerge = 0;
-  /** What the last `prepareCommit` has given up for. */
+  /** What the last merge has given up for. */
   #mergeWait: DiskWait | null = null;
   /** True when the trees differ from those of the last commit. */
   #isChanged = false;
@@ -332,8 +332,12 @@ class FileBackend implements BoltBackend, BatchView {
     return true;
   }
 
+  get awaitsPages(): boolean {
+    return this.#mergeWait?.isOver === false;
+  }
+
   prepareCommit(): boolean {
-    if (this.#mergeWait?.isOver === false) return false;
+    if (this.awaitsPages) return false;
     this.#mergeWait = this.reads.attempt(() => {
       this.#merge();
       // A commit also rewrites the consistent index and the root bucket.
@@ -384,9 +388,7 @@ class FileBackend implements BoltBackend, BatchView {
       rootPage: (name) => this.#rootPage(name),
       isAppendOnly: (name) => name === KEY_BUCKET,
       rework: (name, rework, pages) => this.#rework(name, rework, pages),
-      touch: () => {
-        this.#isChanged = true;
-      },
+      touch: () => void (this.#isChanged = true),
     };
     return new Defragmentation(this.#store, trees);
   }
@@ -404,7 +406,10 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   #mergeIfDue(): void {
-    if (this.#workSinceMerge >= MERGE_WORK) this.#merge();
+    if (this.#workSinceMerge < MERGE_WORK) return;
+    // An offline tool has no clock, and may block. In a member, a later write tries again.
+    if (this.#clock === null || this.reads.isAttempting) this.#merge();
+    else if (!this.awaitsPages) this.#mergeWait = this.reads.attempt(() => this.#merge()) ?? null;
   }
 
   /** Merges the open batch into the trees, in memory. It may give up between two buckets. */
