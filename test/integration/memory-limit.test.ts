@@ -69,7 +69,10 @@ for (const [i, { line, dir, hard, soft, none }] of CGROUPS.entries()) {
 
 test("30,000 puts of 1 KiB fit in a limit of 128 MiB", { skip: process.platform !== "linux" }, () =>
   withTempDir(async (dir) => {
-    const server = await ServerProcess.start(dir, await freePort(), ["--memory-limit", "128MiB"]);
+    const server = await ServerProcess.start(dir, await freePort(), [
+      "--memory-limit=128MiB",
+      "--io-threads=0",
+    ]);
     const client = new Client({ endpoints: [server.endpoint] });
     try {
       const value = new Uint8Array(1024);

@@ -10,7 +10,7 @@ function withServer(
   use: (client: Client, server: ServerProcess) => Promise<void>,
 ): Promise<void> {
   return withTempDir(async (dir) => {
-    const server = await ServerProcess.start(dir, await freePort(), [flag]);
+    const server = await ServerProcess.start(dir, await freePort(), [flag, "--io-threads=0"]);
     const client = new Client({ endpoints: [server.endpoint], maxSendBytes: 2 ** 26 });
     try {
       await use(client, server);

@@ -95,8 +95,8 @@ export const MUTANTS: readonly Mutant[] = [
   mutant(
     "filters that leave out the other kind",
     "state/mvcc/watch/slice.ts",
-    "encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut",
-    "encoder.isDelete ? WatchFlag.noPut : WatchFlag.noDelete",
+    "= encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut",
+    "= encoder.isDelete ? WatchFlag.noPut : WatchFlag.noDelete",
   ),
   mutant(
     "the first event missed by who watches from the past",
