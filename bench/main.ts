@@ -85,7 +85,7 @@ npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, 
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
-npm run bench -- large [options]: restarts and a cold list; 2,300,000 keys are about 10 GiB
+npm run bench -- large [options]: restarts and a cold list; 1,300,000 keys are about 10 GiB
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- maintenance [options]: puts during a snapshot, a compaction and a defragmentation
 npm run bench -- maintenance-pinned [options]: the same, with server and load on separate cores
