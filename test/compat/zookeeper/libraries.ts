@@ -20,17 +20,18 @@ const KAZOO_LEFT_OUT = ["TestReconfig", "TestReadOnlyMode", "GSSAPI", "gevent", 
 /** The tests mostly sleep, so these lists run side by side, each on its own tree. */
 const CURATOR_CLASSES = [
   ["imps.TestFramework", "imps.TestTransactionsNew", "imps.TestCreate"],
-  ["imps.TestTtlNodes"],
   ["imps.TestWatchesBuilder"],
   ["recipes.cache.TestCuratorCache", "recipes.cache.TestTreeCache"],
   ["recipes.locks.TestInterProcessMutex", "recipes.locks.TestInterProcessReadWriteLock"],
   ["recipes.leader.TestLeaderSelector", "recipes.barriers.TestDistributedBarrier"],
   ["recipes.nodes.TestPersistentEphemeralNode", "recipes.atomic.TestDistributedAtomicLong"],
 ];
+/** This class waits only milliseconds for a node to expire, so nothing runs beside it. */
+const CURATOR_TTL_CLASS = "imps.TestTtlNodes";
 /** These classes set how often their own server removes containers and TTL nodes. */
 const CHECK_INTERVALS: Readonly<Record<string, string>> = {
   "imps.TestFramework": "1s",
-  "imps.TestTtlNodes": "1ms",
+  [CURATOR_TTL_CLASS]: "1ms",
   "recipes.locks.TestInterProcessMutex": "1s",
 };
 
@@ -80,20 +81,21 @@ export async function kazoo(scene: Scene, tests: readonly string[]): Promise<voi
 /** Classes of Curator's tests. `tests` are names such as `imps.TestCreate#testCreate`. */
 export async function curator(scene: Scene, tests: readonly string[]): Promise<void> {
   const java = javaWith(ARTIFACTS.curator, "curator/TestingServer.java");
-  const runs = (tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES).map(
-    async (names, at) => {
-      const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
-      const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
-      const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
-      const command = [
-        ...[...java, `-Dtarget.port=${port}`, `-Dtarget.login=${SUPER_LOGIN}`],
-        ...["org.junit.platform.console.ConsoleLauncher", "execute", "--fail-if-no-tests"],
-        ...names.map(
-          (name) => `-${name.includes("#") ? "m" : "c"}=org.apache.curator.framework.${name}`,
-        ),
-      ];
-      return passes(scene, command, /MethodSource|=> |tests (successful|failed)/);
-    },
-  );
-  assert.ok((await Promise.all(runs)).every(Boolean));
+  const run = async (names: readonly string[], at: number): Promise<boolean> => {
+    const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
+    const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
+    const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
+    const command = [
+      ...[...java, `-Dtarget.port=${port}`, `-Dtarget.login=${SUPER_LOGIN}`],
+      ...["org.junit.platform.console.ConsoleLauncher", "execute", "--fail-if-no-tests"],
+      ...names.map(
+        (name) => `-${name.includes("#") ? "m" : "c"}=org.apache.curator.framework.${name}`,
+      ),
+    ];
+    return passes(scene, command, /MethodSource|=> |tests (successful|failed)/);
+  };
+  const lists = tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES;
+  const results = await Promise.all(lists.map(run));
+  if (tests.length === 0) results.push(await run([CURATOR_TTL_CLASS], lists.length));
+  assert.ok(results.every(Boolean));
 }

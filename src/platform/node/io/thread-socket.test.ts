@@ -45,3 +45,19 @@ test("a thread is behind while much waits for its ring; stalled readers do not c
   rig.settle();
   assert.equal(rig.outbox.isBehind(), false);
 });
+
+test("a write does not overtake queued output when the window has just opened", () => {
+  const rig = new RelayRig();
+  const one = rig.open();
+  one.system.isStalled = true;
+  one.write(WRITE_WINDOW_BYTES + 1);
+  rig.settle();
+  assert.equal(one.socket.hasCopiedAll(), false);
+  one.system.isStalled = false;
+  one.system.send(Infinity);
+  // The request arrives in one batch with the acknowledgement, and is answered at once.
+  one.system.read(1);
+  one.onData = () => one.write(1);
+  rig.settle();
+  assert.equal(one.system.sentBytes, WRITE_WINDOW_BYTES + 2);
+});

@@ -62,6 +62,8 @@ export class Slice implements Delivery {
   #subscriptionAt = 0;
   #watcherAt = 0;
   #lastRevision = 0;
+  /** The flag with which a watcher leaves out the current event. */
+  #filter = 0;
   #awaitsPrev = false;
 
   constructor(store: KvStore, subscriptions: Subscriptions) {
@@ -95,7 +97,7 @@ export class Slice implements Delivery {
     const found = this.#found;
     this.#subscriptions.match(encoder.key, found);
     if (found.length === 0) return;
-    const unwanted = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
+    this.#filter = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
     // The read comes before the first link, because it may give up.
     this.#awaitsPrev = found.some(this.#needsPrev);
     if (this.#awaitsPrev) encoder.loadPrev(cursor);
@@ -106,7 +108,7 @@ export class Slice implements Delivery {
     }
     for (const subscription of found) {
       const { flags } = subscription.spec;
-      if ((flags & unwanted) === 0)
+      if ((flags & this.#filter) === 0)
         this.#link(subscription, (flags & WatchFlag.prevKv) === 0 ? 0 : 1);
     }
   }
@@ -117,10 +119,8 @@ export class Slice implements Delivery {
     return subscriptions.flatMap(({ watchers }) => watchers.filter((each) => each !== null));
   }
 
-  readonly #needsPrev = ({ spec }: Subscription): boolean => {
-    const unwanted = this.encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
-    return (spec.flags & (unwanted | WatchFlag.prevKv)) === WatchFlag.prevKv;
-  };
+  readonly #needsPrev = ({ spec }: Subscription): boolean =>
+    (spec.flags & (this.#filter | WatchFlag.prevKv)) === WatchFlag.prevKv;
 
   #link(subscription: Subscription, form: number): void {
     const { encoder } = this;
