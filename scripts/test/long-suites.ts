@@ -407,13 +407,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   kill: {
     module: "test/integration/kill/suite.ts",
-    what: "load, kill -9, restart: every acknowledged write is there",
+    what: "load, kill -9, restart: no write is lost, and bbolt accepts the file; --rounds N",
     inCi: true,
-  },
-  "kill-file": {
-    module: "test/integration/kill/file-suite.ts",
-    what: "the same with the state in a database file, which bbolt checks after each kill",
-    inCi: "alternate",
   },
   power: {
     module: "test/sim/power/suite.ts",
