@@ -36,24 +36,35 @@ public class TestingServer implements Closeable {
     if (directory == null) {
       try (ZooKeeper client = new ZooKeeper("127.0.0.1:" + TARGET, 30_000, event -> {})) {
         client.addAuthInfo("digest", System.getProperty("target.login").getBytes());
-        deleteChildren(client, "");
+        deleteAll(client);
         client.setACL("/", ZooDefs.Ids.OPEN_ACL_UNSAFE, -1);
       }
     }
     start();
   }
 
-  private static void deleteChildren(ZooKeeper client, String parent) throws Exception {
+  /** The deletions are pipelined, because one test leaves more than 64,000 nodes behind. */
+  private static void deleteAll(ZooKeeper client) throws Exception {
+    // A session's requests run in order, so each listing sees the deletions before it.
+    for (List<String> paths; !(paths = descendants(client, "")).isEmpty(); ) {
+      for (String path : paths) client.delete(path, -1, (code, deleted, context) -> {}, null);
+    }
+  }
+
+  /** The paths below `parent`, each after its own descendants. */
+  private static List<String> descendants(ZooKeeper client, String parent) throws Exception {
+    List<String> paths = new ArrayList<>();
     for (String name : client.getChildren(parent.isEmpty() ? "/" : parent, false)) {
       String path = parent + "/" + name;
       if (path.equals("/zookeeper")) continue;
       try {
-        deleteChildren(client, path);
-        client.delete(path, -1);
+        paths.addAll(descendants(client, path));
+        paths.add(path);
       } catch (KeeperException.NoNodeException gone) {
         // The server has removed an ephemeral node or a container meanwhile.
       }
     }
+    return paths;
   }
 
   private interface Work {
