@@ -15,6 +15,8 @@ const STEP_MS = 120_000;
 const RETRY_MS = 500;
 /** How much of each log a failure shows. */
 const TAIL_CHARS = 1500;
+/** How many different outputs of a repeated command a failure shows. */
+const ATTEMPTS_SHOWN = 5;
 
 const { values, positionals: pages } = parseArgs({
   options: { install: { type: "boolean" } },
@@ -27,6 +29,8 @@ const replies = createInterface(shell.stdout)[Symbol.asyncIterator]();
 const backgrounds = new Map<string, string>();
 let scriptCount = 0;
 let lastLog = "/dev/null";
+/** The outputs of the present step's failed attempts. The first often explains the others. */
+const attemptOutputs = new Set<string>();
 
 /** Returns the shell's answer to `line`, or undefined if the shell has exited. */
 async function ask(line: string): Promise<string | undefined> {
@@ -61,8 +65,10 @@ async function succeeds(step: Step): Promise<boolean> {
     case "command":
       while (!(await printsExpected(step))) {
         if (!step.retries) return false;
+        attemptOutputs.add(tail(lastLog));
         await sleep(RETRY_MS);
       }
+      attemptOutputs.clear();
       return true;
     case "background":
       // Job control gives the block its own process group, and leaves SIGINT enabled. With the
@@ -86,11 +92,17 @@ async function succeeds(step: Step): Promise<boolean> {
   }
 }
 
+function tail(file: string): string {
+  return readFileSync(file, "utf8").slice(-TAIL_CHARS);
+}
+
 function fail(page: string, step: Step, why: string): never {
-  const tail = (file: string): string => readFileSync(file, "utf8").slice(-TAIL_CHARS);
   for (const [name, log] of backgrounds) console.error(`--- background ${name}\n${tail(log)}`);
   console.error(`--- ${page}:${step.line} ${why}\n${step.text}`);
   if (step.kind === "command") console.error(`--- expected\n${step.expected}`);
+  for (const output of [...attemptOutputs].slice(0, ATTEMPTS_SHOWN)) {
+    console.error(`--- an earlier attempt\n${output}`);
+  }
   console.error(`--- last output\n${tail(lastLog)}`);
   process.exit(1);
 }
