@@ -32,8 +32,10 @@ const STEPS = {
   /** Leaves entries in the log that were refused when they were applied. */
   refused: (old: OldCluster) =>
     old.call(async ({ cluster }) => {
+      // A member's id is a hash of its URL and the present second, and a removed id is refused.
+      const host = `127.0.1.${old.nextSerial()}`;
       const add = (port: number) =>
-        cluster.memberAdd([`http://127.0.0.1:${port}`], { isLearner: true });
+        cluster.memberAdd([`http://${host}:${port}`], { isLearner: true });
       const { member } = await add(1);
       await assert.rejects(add(1), /already exist/u);
       await assert.rejects(add(2), /too many learner/u);
@@ -60,6 +62,16 @@ export function randomSteps(random: Prng): Step[] {
   ];
 }
 
+/** etcd's own way up leads through the last 3.5, which repairs the database for 3.6. */
+async function passThroughLast35(old: OldCluster): Promise<void> {
+  await old.start("etcd-3.5");
+  for (const { endpoint } of old.members) {
+    const version = async () => (await fetch(`http://${endpoint}/version`)).text();
+    await until("version 3.5", async () => (await version()).includes('"3.5.0"'));
+  }
+  await old.stop();
+}
+
 /** Runs `steps` on the old etcd. Then all members move to Skein, and back. */
 export async function moveAfter(
   old: OldCluster,
@@ -75,16 +87,24 @@ export async function moveAfter(
   await compare(old.maker);
   await old.stop(old.members, signal);
   await old.onCopies(async () => {
-    // etcd's own way up leads through the last 3.5, which repairs the database for 3.6.
-    await old.start("etcd-3.5");
-    for (const { endpoint } of old.members) {
-      const version = async () => (await fetch(`http://${endpoint}/version`)).text();
-      await until("version 3.5", async () => (await version()).includes('"3.5.0"'));
-    }
+    // etcd 3.4 stores its consistent index only with a key. The last 3.5 applies the membership
+    // changes after that index again, and meanwhile records later members as removed. etcd 3.6
+    // would believe that.
+    await old.start(old.maker);
+    await until("put", () => old.call(({ kv }) => kv.put("not compared", "")));
+    await compare(old.maker);
     await old.stop();
+    await passThroughLast35(old);
     await old.start("etcd-3.6");
     await compare("etcd 3.6");
   });
+  if (old.maker !== "etcd-3.5") {
+    await old.onCopies(async () => {
+      await passThroughLast35(old);
+      await old.start("skein");
+      await compare("Skein, after the last 3.5");
+    });
+  }
   await old.start("skein");
   await compare("Skein");
   await old.put();

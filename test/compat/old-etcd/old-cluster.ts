@@ -118,9 +118,14 @@ export class OldCluster {
     return ask(member, CALL_MS, what);
   }
 
+  /** 1, 2, 3 and so on, for names that must differ within one scenario. */
+  nextSerial(): number {
+    return (this.#serial += 1);
+  }
+
   async put(count = 1): Promise<void> {
     for (let at = 0; at < count; at += 1) {
-      const key = `k${(this.#serial += 1)}`;
+      const key = `k${this.nextSerial()}`;
       await until("put", () => this.call(({ kv }) => kv.put(key, "v")));
     }
   }
@@ -168,7 +173,7 @@ export class OldCluster {
     await this.stop(this.members, "SIGKILL");
     this.members = this.members.slice(0, size);
     this.#nameMembers();
-    const token = `--initial-cluster-token=restored-${(this.#serial += 1)}`;
+    const token = `--initial-cluster-token=restored-${this.nextSerial()}`;
     for (const { id, dataDir, peerUrl, initialCluster } of this.members) {
       rmSync(dataDir, { recursive: true });
       const own = [`--name=${id}`, `--initial-advertise-peer-urls=${peerUrl}`];
