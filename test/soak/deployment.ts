@@ -2,8 +2,11 @@
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { connect } from "node:net";
 import { Client, type TlsOptions } from "../../src/client/index.ts";
+import { LISTENER_COPIES } from "../../src/platform/node/network.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { type Process, ProcessCluster, type StartOptions } from "../compat/cluster/processes.ts";
 import { ask, CALL_MS, leaderOf, until } from "../compat/cluster/raft-snapshots.ts";
@@ -29,6 +32,20 @@ export interface Part {
   kill(): Promise<void>;
   /** Resolves when the process has caught up. */
   restart(): Promise<unknown>;
+}
+
+/**
+ * A listener copies its descriptor once, after a number of connections. The load would reach that
+ * number in the middle of the run, where the step looks like a leak.
+ */
+async function warmUpListeners({ endpoint, peerUrl }: Process): Promise<void> {
+  for (const { hostname, port } of [new URL(`https://${endpoint}`), new URL(peerUrl)]) {
+    for (let count = 0; count < LISTENER_COPIES.afterConnections; count++) {
+      const socket = connect(Number(port), hostname);
+      await once(socket, "connect");
+      socket.destroy();
+    }
+  }
 }
 
 /** All connections use mutual TLS, whose certificates name the users. All files are encrypted. */
@@ -160,8 +177,11 @@ export class Deployment {
     const makers = Array.from({ length }, () => "skein" as const);
     const cluster = await ProcessCluster.start(makers, options);
     this.#stops.push(() => cluster.stop());
-    const serves = (member: Process): Promise<unknown> =>
-      ask(member, CALL_MS, ({ kv }) => until(`read at ${name} ${member.id}`, () => kv.range("a")));
+    const serves = async (member: Process): Promise<void> => {
+      const what = `read at ${name} ${member.id}`;
+      await ask(member, CALL_MS, ({ kv }) => until(what, () => kv.range("a")));
+      await warmUpListeners(member);
+    };
     for (const member of cluster.members) {
       this.parts.push({
         name: `${name} ${member.id}`,

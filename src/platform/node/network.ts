@@ -15,7 +15,7 @@ const LISTEN_BACKLOG = 4096;
  * a minute for a full backlog. A listener that has had `afterConnections` gets `max` copies of its
  * descriptor, but only one for each `connectionsPerCopy` that the limit of open files allows.
  */
-const LISTENER_COPIES = { afterConnections: 256, max: 31, connectionsPerCopy: 128 } as const;
+export const LISTENER_COPIES = { afterConnections: 256, max: 31, connectionsPerCopy: 128 } as const;
 const F_DUPFD_CLOEXEC = 1030;
 /** Connect timeout, in ms. The OS alone would keep retrying for minutes. */
 const CONNECT_MS = 5000;
