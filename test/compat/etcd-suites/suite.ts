@@ -23,6 +23,8 @@ const CI_TEST_SECONDS_MAX = 30;
 /** Tests that assert a latency, or race against a sleep, a TTL or an election. Never in CI. */
 const TIMING_SENSITIVE =
   /Delay|Timeout|Expire|Lease|MaxStreams|Graceful|Failover|Corrupt|Recover|Leader|Concurrent|Consisten|NoQuorum|NoErrorLogs|Issue|Reproduce|V3Elect|V3Lock|Campaign|Reconfig|MemberRe|MemberDown|Upgrade|common\/Test(Watch|MemberAdd)/;
+/** Tests that need most of a core to meet their own time limit, so nothing runs beside them. */
+const CPU_BOUND = ["e2e/TestCtlV3AuthCertCNWithWithConcurrentOperation"];
 /** Lines from the end of a failed test's log that CI prints, as its files are not kept. */
 const CI_LOG_LINES = 60;
 
@@ -60,7 +62,11 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const sandbox = new Sandbox(values.etcd ? "etcd" : "skein");
   try {
     const runOne = (test: string): Promise<Result> => runTest(sandbox, test, timeoutMs);
-    const results = await mapConcurrently(tests, jobs, runOne);
+    const { alone = [], together = [] } = Object.groupBy(tests, (test) =>
+      CPU_BOUND.includes(test) ? "alone" : "together",
+    );
+    const results = await mapConcurrently(alone, 1, runOne);
+    results.push(...(await mapConcurrently(together, jobs, runOne)));
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
     const flaky = parseList(readFileSync(FLAKY_TESTS, "utf8"), all);
