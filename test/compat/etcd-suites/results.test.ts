@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isCutOff, isUnexpected, outcomeOf, parseList, sample } from "./results.ts";
+import { hasLostRace, isCutOff, isUnexpected, outcomeOf, parseList, sample } from "./results.ts";
 
 test("the outcome comes from the result lines of the innermost tests", () => {
   const outcome = (...lines: string[]): string =>
@@ -42,4 +42,13 @@ test("only the runner's time limit cuts a test off, and only before its first fa
   assert.ok(!isCutOff(1, "etcdserver: request timed out"));
   assert.ok(!isCutOff(null, "    --- FAIL: TestA/first (0.1s)"));
   assert.ok(!isCutOff(null, "Error Trace: a_test.go:12"));
+});
+
+test("a race excuses only the one failure that it causes", () => {
+  const lost = "Error Trace: a_test.go:12\nchecked 0 times\n";
+  assert.ok(hasLostRace(lost, "checked 0 times"));
+  assert.ok(!hasLostRace(lost, undefined));
+  assert.ok(!hasLostRace("Error Trace: a_test.go:9\nchecked 3 times", "checked 0 times"));
+  assert.ok(!hasLostRace(`Error Trace: a_test.go:9\n${lost}`, "checked 0 times"));
+  assert.ok(!hasLostRace("checked 0 times\npanic: oops", "checked 0 times"));
 });

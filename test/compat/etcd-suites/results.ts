@@ -23,6 +23,11 @@ export function isCutOff(exitCode: number | null, output: string): boolean {
   return exitCode === null && !/--- FAIL: |Error Trace:/.test(output);
 }
 
+/** True if a test has printed the `sign` of its race, and exactly one of its checks has failed. */
+export function hasLostRace(output: string, sign: string | undefined): boolean {
+  return sign !== undefined && output.includes(sign) && output.split("Error Trace:").length === 2;
+}
+
 /** True when an outcome fails the run: an unlisted test failed, or a listed test did not. */
 export function isUnexpected(outcome: Outcome, isListedAsFailing: boolean): boolean {
   return (outcome === "failed") !== isListedAsFailing;

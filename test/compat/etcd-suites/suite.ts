@@ -4,7 +4,15 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { mapConcurrently } from "../../../scripts/test/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { isCutOff, isUnexpected, type Outcome, outcomeOf, parseList, sample } from "./results.ts";
+import {
+  hasLostRace,
+  isCutOff,
+  isUnexpected,
+  type Outcome,
+  outcomeOf,
+  parseList,
+  sample,
+} from "./results.ts";
 import { listTests, Sandbox } from "./sandbox.ts";
 
 const EXPECTED_FAILURES = path.join(import.meta.dirname, "expected-failures.txt");
@@ -42,7 +50,8 @@ interface Result {
   readonly test: string;
   readonly outcome: Outcome;
   readonly seconds: number;
-  readonly wasCutOff: boolean;
+  /** Why a failure may be repeated; null if it may not. */
+  readonly excuse: string | null;
 }
 
 /** Counts the tests that passed, and as failures those that contradict expected-failures.txt. */
@@ -53,6 +62,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   if (values.etcd && values.record) throw new Error("--record is for Skein; leave out --etcd");
   const all = listTests();
   const expected = parseList(values.etcd ? "" : readFileSync(EXPECTED_FAILURES, "utf8"), all);
+  const races = parseList(readFileSync(FLAKY_TESTS, "utf8"), all);
   const isSample = size === "ci" && values.only === undefined;
   const tests = (isSample ? sample(readDurations(all), CI_SAMPLE_SECONDS, seed) : all)
     .filter((test) => new RegExp(values.only ?? "").test(test))
@@ -61,7 +71,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
 
   const sandbox = new Sandbox(values.etcd ? "etcd" : "skein");
   try {
-    const runOne = (test: string): Promise<Result> => runTest(sandbox, test, timeoutMs);
+    const runOne = (test: string): Promise<Result> =>
+      runTest(sandbox, test, timeoutMs, races.get(test));
     const { alone = [], together = [] } = Object.groupBy(tests, (test) =>
       CPU_BOUND.includes(test) ? "alone" : "together",
     );
@@ -69,13 +80,11 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     results.push(...(await mapConcurrently(together, jobs, runOne)));
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
-    const flaky = parseList(readFileSync(FLAKY_TESTS, "utf8"), all);
     let repeats = 0;
-    for (const [at, { test, outcome, wasCutOff }] of results.entries()) {
+    for (const [at, { test, outcome, excuse }] of results.entries()) {
       if (outcome !== "failed" || expected.has(test) || values["no-retry"]) continue;
-      const reason = wasCutOff ? "it ran into the time limit" : flaky.get(test);
-      if (reason === undefined) continue;
-      console.log(`running ${test} again, alone: ${reason}`);
+      if (excuse === null) continue;
+      console.log(`running ${test} again, alone: ${excuse}`);
       repeats += 1;
       results[at] = await runOne(test);
     }
@@ -95,7 +104,12 @@ function logFile(test: string): string {
   return path.join(LOG_DIR, `${test}.log`);
 }
 
-async function runTest(sandbox: Sandbox, test: string, timeoutMs: number): Promise<Result> {
+async function runTest(
+  sandbox: Sandbox,
+  test: string,
+  timeoutMs: number,
+  signOfRace: string | undefined,
+): Promise<Result> {
   const { output, exitCode, wallSeconds, cpuSeconds } = await sandbox.run(test, timeoutMs);
   const outcome = outcomeOf(output);
   if (outcome === "failed") {
@@ -104,7 +118,10 @@ async function runTest(sandbox: Sandbox, test: string, timeoutMs: number): Promi
   }
   const times = `${wallSeconds.toFixed(1)} s, CPU ${cpuSeconds.toFixed(1)} s`;
   console.log(`${outcome.padEnd(7)} ${test} (${times})`);
-  return { test, outcome, seconds: wallSeconds, wasCutOff: isCutOff(exitCode, output) };
+  let excuse: string | null = null;
+  if (isCutOff(exitCode, output)) excuse = "it ran into the time limit";
+  else if (hasLostRace(output, signOfRace)) excuse = `it printed "${signOfRace}"`;
+  return { test, outcome, seconds: wallSeconds, excuse };
 }
 
 function report(results: readonly Result[], expected: ReadonlyMap<string, string>): LongResult {
