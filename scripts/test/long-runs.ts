@@ -114,7 +114,7 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
   },
   // These use both cores, or have time limits that a starved server would miss.
   alone: {
-    "etcd-suites": "full --jobs 4",
+    "etcd-suites": "full",
     abuse: "full --program member",
     "abuse --program cluster-with-shards": "ci",
     "kubernetes-storage": "full",

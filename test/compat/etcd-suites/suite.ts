@@ -1,5 +1,6 @@
 /** Runs etcd's own black-box tests against this checkout. README.md explains the options. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { mapConcurrently } from "../../../scripts/test/job.ts";
@@ -20,8 +21,11 @@ const FLAKY_TESTS = path.join(import.meta.dirname, "flaky-tests.txt");
 const CI_TESTS = path.join(import.meta.dirname, "ci-tests.txt");
 const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/etcd-suites");
 
-/** Tests at a time. They mostly wait; in CI, other suites run beside them. */
-const JOBS = { ci: 1, full: 3 } as const;
+/**
+ * Tests at a time. Each needs a core: many have a time limit of their own, and use half of it as
+ * CPU time. In CI, other suites run beside them.
+ */
+const JOBS = { ci: 1, full: availableParallelism() } as const;
 /** Time limit of a test. The slowest need 200 s; a wait for a missing log line never ends. */
 const TIMEOUT_SECONDS = { ci: 120, full: 400 } as const;
 /** Sum of the recorded durations in CI's sample. */
@@ -31,8 +35,6 @@ const CI_TEST_SECONDS_MAX = 30;
 /** Tests that assert a latency, or race against a sleep, a TTL or an election. Never in CI. */
 const TIMING_SENSITIVE =
   /Delay|Timeout|Expire|Lease|MaxStreams|Graceful|Failover|Corrupt|Recover|Leader|Concurrent|Consisten|NoQuorum|NoErrorLogs|Issue|Reproduce|V3Elect|V3Lock|Campaign|Reconfig|MemberRe|MemberDown|Upgrade|common\/Test(Watch|MemberAdd)/;
-/** Tests that need most of a core to meet their own time limit, so nothing runs beside them. */
-const CPU_BOUND = ["e2e/TestCtlV3AuthCertCNWithWithConcurrentOperation"];
 /** Lines from the end of a failed test's log that CI prints, as its files are not kept. */
 const CI_LOG_LINES = 60;
 
@@ -73,11 +75,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   try {
     const runOne = (test: string): Promise<Result> =>
       runTest(sandbox, test, timeoutMs, races.get(test));
-    const { alone = [], together = [] } = Object.groupBy(tests, (test) =>
-      CPU_BOUND.includes(test) ? "alone" : "together",
-    );
-    const results = await mapConcurrently(alone, 1, runOne);
-    results.push(...(await mapConcurrently(together, jobs, runOne)));
+    const results = await mapConcurrently(tests, jobs, runOne);
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
     let repeats = 0;
