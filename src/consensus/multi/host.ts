@@ -12,7 +12,13 @@ import { damaged, Directory, StateLostError } from "./files.ts";
 import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
 import { Incarnations, UNKNOWN } from "./incarnations.ts";
 import { NodeLinks } from "./links.ts";
-import { firstMembership, hasRemoved, type Membership, replicaOn } from "./membership.ts";
+import {
+  FIRST_ADDED_ID,
+  firstMembership,
+  hasRemoved,
+  type Membership,
+  replicaOn,
+} from "./membership.ts";
 import { Kind, type Notice, type Packet, reversed, type Route } from "./packets.ts";
 import { GroupReplica, type ReplicaEvents } from "./replica.ts";
 import { SharedLog } from "./shared-log.ts";
@@ -290,8 +296,19 @@ export class Host implements ReplicaEvents {
     }
     if (body.kind === Kind.block) this.#receiver.receive(node, packet, body);
     else if (replica?.id === to) replica.receive(node, packet);
-    else if (body.kind === Kind.invite && this.#isNew(packet)) {
-      this.#answerInvitation(node, packet, body.message);
+    else if (this.#isNew(packet)) this.#receiveWithoutReplica(node, packet);
+  }
+
+  /** Handles a packet for a replica of which this directory has no record. */
+  #receiveWithoutReplica(node: bigint, packet: Packet): void {
+    const { group, to, body } = packet;
+    if (body.kind === Kind.invite) return this.#answerInvitation(node, packet, body.message);
+    if (body.kind !== Kind.raft && body.kind !== Kind.sleep) return;
+    // An added replica gets only invitations until it has acknowledged an entry. A replica of a new
+    // group may still await `create`, unless a heartbeat commits what it has acknowledged.
+    const { type, commit } = body.message;
+    if (to >= FIRST_ADDED_ID || (type === MessageType.heartbeat && commit > 0)) {
+      this.onStateLost(`it has had replica ${to} of group ${group}`);
     }
   }
 

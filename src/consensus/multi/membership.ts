@@ -20,6 +20,11 @@ import { quorumOf } from "../../raft/quorum/vote-result.ts";
 import { type ConfState, NO_CONF_STATE, NONE } from "../../raft/types.ts";
 import { Reader, writeNodeId, written } from "./encoding.ts";
 
+/** Voters of a group. More only slow it down, and the size of a `state` record relies on this. */
+export const VOTERS_MAX = 9;
+/** The replicas of a new group have lower ids, so an id shows whether a move has added it. */
+export const FIRST_ADDED_ID = BigInt(VOTERS_MAX + 1);
+
 /** Replicated state of the library itself. Every value that exists was committed. */
 export interface Membership {
   /** Rises with every change. */
@@ -46,7 +51,7 @@ export function firstMembership(nodes: readonly bigint[]): Membership {
   const voters = target.map((_, at) => BigInt(at + 1));
   return {
     version: 1,
-    nextId: BigInt(voters.length + 1),
+    nextId: FIRST_ADDED_ID,
     conf: { ...NO_CONF_STATE, voters },
     nodes: new Map(voters.map((id, at) => [id, target[at]!])),
     target,
@@ -60,7 +65,7 @@ export function replicaOn({ nodes }: Membership, node: bigint): bigint {
   return NONE;
 }
 
-/** True if replica `id` was a member once, and is none any more. */
+/** True if replica `id` is no member, and will never become one. */
 export function hasRemoved({ nextId, nodes }: Membership, id: bigint): boolean {
   return id < nextId && !nodes.has(id);
 }

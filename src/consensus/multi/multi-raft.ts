@@ -3,7 +3,7 @@ import { NONE } from "../../raft/types.ts";
 import { Payload } from "./context.ts";
 import { written } from "./encoding.ts";
 import { Host } from "./host.ts";
-import { ascending, isMoving, replicaOn, writeNodes } from "./membership.ts";
+import { ascending, isMoving, replicaOn, VOTERS_MAX, writeNodes } from "./membership.ts";
 import { Kind } from "./packets.ts";
 import type { GroupReplica } from "./replica.ts";
 import {
@@ -21,8 +21,6 @@ import {
 const MIB = 1024 * 1024;
 /** The default size of a segment of the shared log. */
 export const SEGMENT_BYTES = 16 * MIB;
-/** Voters of a group. More only slow it down, and the size of a `state` record relies on this. */
-const VOTERS_MAX = 9;
 /** With fewer ticks, a single late ping would make a node count as down. */
 const ELECTION_TICKS_MIN = 3;
 

@@ -475,8 +475,9 @@ export class GroupReplica implements Task {
   #deliver(message: Message): void {
     if (message.to === this.id) return void this.node.step(message);
     const peer = this.node.core.tracker.progress(message.to);
-    const isNew = this.isLeader && peer !== undefined && peer.isLearner && peer.match === 0;
-    this.send(message.to, { kind: isNew ? Kind.invite : Kind.raft, message });
+    // The role does not matter: this replica may have stepped down since it made the message.
+    const mayBeNew = peer === undefined || (peer.isLearner && peer.match === 0);
+    this.send(message.to, { kind: mayBeNew ? Kind.invite : Kind.raft, message });
   }
 
   #membershipChanged(before: Membership): void {
