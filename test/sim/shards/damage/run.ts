@@ -18,6 +18,8 @@ import { DAMAGE_FAULTS, DamageNemesis, isSound, raftOf } from "./nemesis.ts";
 /** How long faults happen, in virtual ms. */
 export const TROUBLE_MS = 12_000;
 const SHARDS = 6;
+/** Reads go on while a shard takes no writes, so a rush needs a limit. */
+const RUSH_READS_MAX = 200;
 const CHECK_INTERVAL_MS = 1000;
 const CONVERGENCE_MS = 60_000;
 /** The numbers of members and of replicas. */
@@ -83,8 +85,11 @@ class DamageSimulation {
     }
     this.#until("start", () => isSound(cluster));
     const shared = { clock, tally, calls: this.#calls, checker: this.#checker };
-    const loads = [Clients, Bank].map((Load) => new Load({ ...shared, prng: prng.fork() }));
+    const clients = new Clients({ ...shared, prng: prng.fork() });
+    const loads = [clients, new Bank({ ...shared, prng: prng.fork() })];
     for (const load of loads) load.start(1);
+    // Only a rush reads single keys, which one shard answers alone.
+    clock.startTimer(TROUBLE_MS / 2, () => clients.rush(RUSH_READS_MAX));
     const endMs = clock.monotonicMs() + Math.min(TROUBLE_MS, this.#plan.troubleMsMax);
     while (clock.monotonicMs() < endMs) this.#round();
     for (const load of loads) load.stop();
