@@ -19,8 +19,11 @@ import { output } from "../package/programs.ts";
 export const PREFIX = "/registry/";
 /** Ten seconds of the load, so that a member needs a Raft snapshot after a long outage. */
 const SNAPSHOT_ENTRIES = 1000;
-/** The retention is no multiple of the interval, so that the number of kept backups is steady. */
-const BACKUP_SECONDS = { "snapshot-interval": 120, retention: 180, "hash-interval": 60 };
+/**
+ * Three backups are kept, unless a snapshot is so late that its predecessor alone covers the
+ * retention. Snapshots are never early, so a retention of nearly two intervals is the steadiest.
+ */
+const BACKUP_SECONDS = { "snapshot-interval": 120, retention: 234, "hash-interval": 60 };
 
 /** A process that the test kills and measures. */
 export interface Part {
