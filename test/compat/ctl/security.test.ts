@@ -111,7 +111,7 @@ test("skeinctl prompts twice for a new password, and logs TLS failures", OPTIONS
   const run = async (line: string, stdin = ""): Promise<string> => {
     const { stdout, stderr } = await runTool(
       skeinctl(),
-      withLongTimeouts(step(line, { stdin })),
+      withLongTimeouts(step(line, { stdin, ownEndpoints: line.includes("--endpoints") })),
       identity,
       0,
     );
