@@ -27,6 +27,8 @@ const BLOCK_BYTES_MIN = 640;
  */
 export const CRC_BLOCKS = {
   inHardware: null as ((block: Uint8Array, crc: number) => number) | null,
+  /** The same library's CRC-32 of IEEE 802.3, for `valueChecksum`. */
+  ieeeInHardware: null as ((block: Uint8Array) => number) | null,
   /** Counts the bytes of the blocks for which the tables were used. */
   softwareBytes: 0,
 };
@@ -70,6 +72,40 @@ export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end:
   }
   for (; i < end; i++) c = T0[(c ^ bytes[i]) & 0xff] ^ (c >>> 8);
   return ~c >>> 0;
+}
+
+/** Element k is x^(8 * 2^k) modulo the polynomial: it moves a checksum past 2^k bytes. */
+const SHIFTS = buildShifts();
+
+function buildShifts(): Int32Array {
+  const shifts = new Int32Array(32);
+  // In the reflected form, the highest bit is x^0.
+  shifts[0] = 1 << (31 - 8);
+  for (let k = 1; k < shifts.length; k++) shifts[k] = multiply(shifts[k - 1], shifts[k - 1]);
+  return shifts;
+}
+
+/** The product of two polynomials over GF(2), modulo the polynomial of the CRC. */
+function multiply(a: number, b: number): number {
+  let product = 0;
+  let shifted = b | 0;
+  for (let bits = a | 0; bits !== 0; bits <<= 1) {
+    product ^= shifted & (bits >> 31);
+    shifted = (shifted >>> 1) ^ (POLYNOMIAL & -(shifted & 1));
+  }
+  return product;
+}
+
+/**
+ * Continues `crc` over a block of which only the checksum and the length (below 2^32) are known.
+ * The result is that of `crc32cUpdate` over the block's bytes, because a CRC is linear.
+ */
+export function crc32cCombine(crc: number, blockCrc: number, blockBytes: number): number {
+  let shifted = crc;
+  for (let k = 0, rest = blockBytes; rest !== 0; k++, rest >>>= 1) {
+    if ((rest & 1) === 1) shifted = multiply(SHIFTS[k], shifted);
+  }
+  return (shifted ^ blockCrc) >>> 0;
 }
 
 /**

@@ -104,6 +104,11 @@ export class Slab {
     return this.#segments[location >>> this.#indexShift]!.bytes;
   }
 
+  /** A 32-bit view of `bytes(location)`. */
+  words(location: number): Uint32Array {
+    return this.#segments[location >>> this.#indexShift]!.words;
+  }
+
   start(location: number): number {
     return (location & this.#unitMask) << this.#unitShift;
   }

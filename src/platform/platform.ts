@@ -28,6 +28,8 @@ export interface Platform {
   readonly memoryLimitBytes?: number;
   /** Memory that the platform's threads take, which the memory budget must leave to them. */
   readonly reservedMemoryBytes?: number;
+  /** For tests; see `BufferPool.overwrites`. */
+  readonly overwritesBuffers?: boolean;
   /**
    * True while output piles up because the platform's threads cannot send it fast enough. A client
    * that does not read never causes this. Absent if a write does its work before it returns.

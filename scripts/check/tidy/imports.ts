@@ -112,6 +112,8 @@ const NODE_HOMES = [
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
 const SOCKET_MODULES = ["node:events", "node:net"];
+/** This file takes a pure function from Node, which does not reach the outside world. */
+const CHECKSUM_HOME = "src/storage/bolt/checksums/value-checksum.ts";
 /** Packages of the registry are for programs and for the real platform. */
 const PACKAGE_HOMES = NODE_HOMES;
 
@@ -156,6 +158,7 @@ function nodeProblem(file: string, specifier: string): string | undefined {
   const isSocket = SOCKET_HOMES.some((home) => home.test(file));
   if (!isSocket && isNodeHome(file)) return undefined;
   if (isSocket && SOCKET_MODULES.includes(specifier)) return undefined;
+  if (file === CHECKSUM_HOME && specifier === "node:zlib") return undefined;
   return `${specifier} is for platform/node, cli and socket adapters only`;
 }
 

@@ -27,7 +27,8 @@ test("the thread copies a value from a real file, and survives a closed one", as
   const copyFrom = async (id: number): Promise<number[]> => {
     const job = new CopyJob(disk.sharedBuffer(JOB_BYTES).buffer);
     job.count = 1;
-    for (const field of [Field.offset, Field.usedBytes, Field.leafBytes]) job.set(0, field, 512);
+    for (const field of [Field.offset, Field.readBytes]) job.set(0, field, 512);
+    job.set(0, Field.isLeaf, 1);
     job.set(0, Field.end, 3);
     job.set(0, Field.checksum, pageChecksum(page));
     await new Promise<void>((done) => disk.copier!.run(id, job.memory, done));

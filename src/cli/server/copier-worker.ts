@@ -3,6 +3,7 @@
 import { readSync } from "node:fs";
 import { parentPort } from "node:worker_threads";
 import type { CopierInput } from "../../platform/node/disk/copier.ts";
+import { useHardwareCrc } from "../../platform/node/hardware-crc.ts";
 import { CopyJob, LEAF_BYTES_MAX, type ReadLeaf } from "../../storage/bolt/copy/copy-job.ts";
 
 function serve(port: NonNullable<typeof parentPort>): void {
@@ -20,4 +21,5 @@ function serve(port: NonNullable<typeof parentPort>): void {
   });
 }
 
+useHardwareCrc();
 serve(parentPort!);

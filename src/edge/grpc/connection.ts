@@ -105,7 +105,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
         streamHighWaterBytes: STREAM_HIGH_WATER_BYTES,
         pingRule: pings,
         headerBudget: core.headerBudget,
-        slabs: core.slabs,
+        buffers: core.buffers,
         ...(ownPings ? { keepalive } : {}),
         ...(limits.maxConcurrentStreams === undefined
           ? {}

@@ -1,3 +1,4 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { HttpHandler } from "../../platform/http.ts";
@@ -15,7 +16,6 @@ import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
-import { SlabPool } from "../../wire/h2/output.ts";
 import { HttpDate } from "../../wire/http1/head.ts";
 import { Admission } from "./admission.ts";
 import { GrpcCall, type CallConnection } from "./call.ts";
@@ -64,7 +64,7 @@ export class ServerCore {
   readonly blocks = new StatusBlocks();
   readonly headerBudget: MemoryAccount;
   readonly scheduler: Scheduler;
-  readonly slabs = new SlabPool();
+  readonly buffers: BufferPool;
   /** Counts queued replies, calls, requests and metadata of all connections. */
   readonly memory: MemoryAccount;
   readonly admission: Admission;
@@ -85,6 +85,7 @@ export class ServerCore {
     const { connectionMemoryBytes, maxMessageBytes } = options.limits;
     const memory = options.memory.account("connections");
     this.memory = memory;
+    this.buffers = options.memory.buffers;
     this.clients = options.memory.clients;
     this.#share = new FairShare(clock, holdings, () => memory.usedBytes);
     const partyOf = (call: GrpcCall): Party => options.dispatcher.partyOfCall(call.callId);
@@ -98,7 +99,7 @@ export class ServerCore {
     this.plain = options.plain ?? null;
     this.methods = new MethodPaths(options.dispatcher.methods);
     this.counters = new GrpcCounters(options.dispatcher.methods);
-    const intake = new Intake(scheduler, options.memory.limitBytes * UNPARSED_FRACTION);
+    const intake = new Intake(scheduler, this.buffers, options.memory.limitBytes * UNPARSED_FRACTION);
     this.intake = intake;
     this.flusher = new Flusher(clock, scheduler, () => {
       intake.endIteration();

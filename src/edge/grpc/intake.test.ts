@@ -1,3 +1,4 @@
+import { overwritingPool } from "../../base/testing/overwriting-pool.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
@@ -43,7 +44,7 @@ class Source implements InputSource {
 
 class Rig {
   readonly clock = new BusyClock();
-  readonly intake = new Intake(new Scheduler(this.clock));
+  readonly intake = new Intake(new Scheduler(this.clock), overwritingPool());
   readonly order: string[] = [];
 
   source(name: string, costMs: number): Source {

@@ -1,5 +1,5 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
 import { Queue } from "../../base/queue.ts";
-import { copyOf } from "../../base/span.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { INTAKE_SLICE_BYTES, THROTTLED_SLICE_BYTES, THROTTLED_ITERATIONS } from "./limits.ts";
 
@@ -56,6 +56,7 @@ class ClientQueues {
  */
 export class Intake implements Task {
   readonly #scheduler: Scheduler;
+  readonly #buffers: BufferPool;
   /** Connections with waiting input, in round-robin order. */
   readonly #waiting = new ClientQueues();
   /** Connections that had no waiting input before a short one arrived. */
@@ -72,7 +73,8 @@ export class Intake implements Task {
   readonly #heldBytesMax: number;
   #heldBytes = 0;
 
-  constructor(scheduler: Scheduler, heldBytesMax = Infinity) {
+  constructor(scheduler: Scheduler, buffers: BufferPool, heldBytesMax = Infinity) {
+    this.#buffers = buffers;
     this.#heldBytesMax = heldBytesMax;
     this.#scheduler = scheduler;
   }
@@ -105,7 +107,7 @@ export class Intake implements Task {
     }
     if (connection.held.length > 0) {
       this.#heldBytes += chunk.length;
-      connection.held.push(new Uint8Array(chunk));
+      connection.held.push(this.#buffers.copy(chunk));
       connection.heldChanged();
       return;
     }
@@ -119,7 +121,7 @@ export class Intake implements Task {
     }
     if (at === chunk.length) return;
     this.#heldBytes += chunk.length - at;
-    connection.held.push(copyOf(chunk, at));
+    connection.held.push(this.#buffers.copy(chunk, at));
     (chunk.length <= SHORT_INPUT_BYTES ? this.#short : this.#waiting).push(connection);
     this.#scheduler.add(this, "input");
     connection.heldChanged();
@@ -153,6 +155,7 @@ export class Intake implements Task {
     if (isWhole) held.shift();
     else held[0] = first.subarray(sliceBytes);
     connection.process(isWhole ? first : first.subarray(0, sliceBytes));
+    if (isWhole) this.#buffers.give(first);
     if (held.length > 0) this.#waiting.push(connection);
     connection.heldChanged();
     return this.#isIdle;

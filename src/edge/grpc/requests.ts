@@ -1,4 +1,3 @@
-import { copyOf } from "../../base/span.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { unreadableRequest } from "../../rpc/errors.ts";
 import type { Lane } from "../../rpc/method-table/columns.ts";
@@ -248,9 +247,10 @@ export class Requests implements MessageHandler {
   #feed(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {
     const core = this.#core;
     const { callId } = call;
-    const reader = (call.reader ??= new MessageReader(core.limits.maxMessageBytes));
-    const before = reader.bufferedBytes;
     const exemptBytes = core.admission.exemptBytes(call.connection as CallConnection);
+    call.reader ??= new MessageReader(core.limits.maxMessageBytes, exemptBytes, core.buffers);
+    const { reader } = call;
+    const before = reader.bufferedBytes;
     reader.preallocBytes = exemptBytes;
     this.#current = call;
     this.#currentCallId = callId;
@@ -279,8 +279,7 @@ export class Requests implements MessageHandler {
       return;
     }
     if (call.request === null) {
-      // Not `slice`: the bytes may be a Buffer, whose `slice` does not copy.
-      call.request = copyOf(bytes, start, end);
+      call.request = call.reader!.keep(bytes, start, end);
       this.#core.charge(call, call.chargedBytes + end - start);
     } else if (call.kind === "serverStream") {
       const text =
@@ -339,7 +338,8 @@ export class Requests implements MessageHandler {
     if (request !== null) {
       call.request = null;
       this.#core.admission.dispatched(call, request.length);
-      return this.#dispatch(call, request, 0, request.length);
+      this.#dispatch(call, request, 0, request.length);
+      return this.#core.buffers.give(request);
     }
     if (unary) return this.#fail(call, Code.unknown, "EOF");
     const text = "cardinality violation: received no request message from non-client-streaming RPC";

@@ -134,6 +134,7 @@ export class GrpcServer implements ConnectionOwner {
     this.#ticking = null;
     const nowMs = this.core.clock.monotonicMs();
     for (const connection of [...this.#connections]) connection.tick(nowMs);
+    this.core.buffers.trim(nowMs);
     if (this.#connections.size > 0) this.#ticking = this.core.clock.startTimer(TICK_MS, this.#tick);
   };
 }

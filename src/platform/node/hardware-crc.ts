@@ -13,7 +13,7 @@ export function useHardwareCrcUnderLoad(clock: Pick<NodeClock, "observe" | "mono
     if (hasTried) return;
     if (CRC_BLOCKS.softwareBytes >= BYTES_PER_SECOND_MIN) {
       hasTried = true;
-      CRC_BLOCKS.inHardware = loadLibrary();
+      useHardwareCrc();
     } else if (clock.monotonicMs() >= secondEndsMs) {
       secondEndsMs = clock.monotonicMs() + 1000;
       CRC_BLOCKS.softwareBytes = 0;
@@ -21,11 +21,18 @@ export function useHardwareCrcUnderLoad(clock: Pick<NodeClock, "observe" | "mono
   });
 }
 
-function loadLibrary(): typeof CRC_BLOCKS.inHardware {
+interface Library {
+  readonly crc32c: typeof CRC_BLOCKS.inHardware;
+  readonly crc32: typeof CRC_BLOCKS.ieeeInHardware;
+}
+
+/** Lets the optional library checksum the large blocks of this thread, if it can be loaded. */
+export function useHardwareCrc(): void {
   try {
-    return (loadModule("@node-rs/crc32") as { crc32c: typeof CRC_BLOCKS.inHardware }).crc32c;
+    const library = loadModule("@node-rs/crc32") as Library;
+    CRC_BLOCKS.inHardware = library.crc32c;
+    CRC_BLOCKS.ieeeInHardware = library.crc32;
   } catch {
     // The library has no binary for this platform, or this is the single executable.
-    return null;
   }
 }

@@ -1,3 +1,4 @@
+import { overwritesBuffers } from "./io/ring-buffers.ts";
 import { totalmem } from "node:os";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Disk } from "../disk.ts";
@@ -85,6 +86,7 @@ export function nodePlatform(
     clientNetwork:
       io?.network("client", clientsMax) ?? new NodeNetwork({ maxConnections: clientsMax }),
     memoryLimitBytes: systemMemoryBytes(),
+    overwritesBuffers: overwritesBuffers(),
     reservedMemoryBytes: io?.reservedBytes ?? 0,
     isNetworkBehind: io?.isBehind,
     openTls: async (options) => {

@@ -1,5 +1,6 @@
 // Bounds the memory that load can make a process hold. See docs/reference/memory.md.
 
+import { BufferPool } from "../../base/buffer-pool.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { ClientTable } from "./client-table.ts";
 
@@ -14,6 +15,8 @@ const TOTAL_BYTES_MIN = 16 * MIB;
 const TOTAL_BYTES_MAX = 1024 * MIB;
 /** An account can use this part of its cap even if other accounts have used up the total. */
 const GUARANTEED_FRACTION = 1 / 8;
+/** Beside the accounts, the buffer pool may keep this part of the budget for a few seconds. */
+const POOLED_FRACTION = 1 / 8;
 /** Client connections: more than etcd's tests of scale use. */
 const CONNECTIONS_MAX = 40_000;
 /** Of the memory limit. An idle connection takes a fifth of this, outside the budget. */
@@ -118,13 +121,16 @@ function addTo(byCall: Map<number, number>, callId: number, bytes: number): void
 
 /** One component's handle on an account. All handles of the same name share the account's cap. */
 export class MemoryAccount {
+  /** See `MemoryBudget.buffers`. */
+  readonly buffers: BufferPool;
   #account: Balance;
   #total: Total;
   #heldBytes = 0;
   readonly #byCall = new Map<number, number>();
 
   /** Use `MemoryBudget.account`. */
-  constructor(account: Balance, total: Total) {
+  constructor(account: Balance, total: Total, buffers: BufferPool) {
+    this.buffers = buffers;
     this.#account = account;
     this.#total = total;
   }
@@ -226,6 +232,7 @@ export class MemoryBudget {
   readonly limitBytes: number;
   #total: Total;
   #clients: ClientTable;
+  #buffers: BufferPool;
   #accounts = new Map<AccountName, Balance>();
   readonly #handles: MemoryAccount[] = [];
 
@@ -241,6 +248,7 @@ export class MemoryBudget {
     this.limitBytes = limitBytes;
     const totalBytes = budgetBytesOf(limitBytes - reservedBytes);
     this.#total = newBalance(totalBytes);
+    this.#buffers = new BufferPool(totalBytes * POOLED_FRACTION);
     const connectionsMax = Math.ceil(limitBytes / LIMIT_BYTES_PER_CONNECTION);
     this.#clients = new ClientTable(Math.min(CONNECTIONS_MAX, connectionsMax));
     for (const name of Object.keys(ACCOUNTS) as AccountName[]) {
@@ -253,6 +261,11 @@ export class MemoryBudget {
   /** The client connections of the process. The memory limit bounds their number. */
   get clients(): ClientTable {
     return this.#clients;
+  }
+
+  /** The buffer pool of the process. A buffer that is in use counts in its owner's account. */
+  get buffers(): BufferPool {
+    return this.#buffers;
   }
 
   /** Sets what `MemoryAccount.tryTakeFor` asks when an account is full, in all scopes. */
@@ -282,7 +295,7 @@ export class MemoryBudget {
 
   /** Opens a handle that lives as long as this scope: one per component, not per request. */
   account(name: AccountName): MemoryAccount {
-    const handle = new MemoryAccount(this.#accounts.get(name)!, this.#total);
+    const handle = new MemoryAccount(this.#accounts.get(name)!, this.#total, this.#buffers);
     this.#handles.push(handle);
     return handle;
   }
@@ -293,6 +306,7 @@ export class MemoryBudget {
     child.#total = this.#total;
     child.#accounts = this.#accounts;
     child.#clients = this.#clients;
+    child.#buffers = this.#buffers;
     return child;
   }
 

@@ -24,6 +24,7 @@ export function withResources(platform: Platform, memoryLimitBytes = 0): Process
   const { clientConnectionsMax = Infinity } = platform;
   const establishedMax = Math.floor(clientConnectionsMax * ESTABLISHED_FRACTION);
   memory.clients.connectionsMax = Math.min(memory.clients.connectionsMax, establishedMax);
+  memory.buffers.overwrites = platform.overwritesBuffers === true;
   memory.registerMetrics(platform.metrics);
   const scheduler = new Scheduler(platform.clock, platform.isNetworkBehind);
   return { ...platform, scheduler, memory };

@@ -1,4 +1,4 @@
-import { UNIT_BYTES } from "../../state/mvcc/store/revision-key.ts";
+import { UNIT_BYTES, UNREAD_BYTES_MIN } from "../../state/mvcc/store/revision-key.ts";
 import { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
@@ -148,7 +148,7 @@ export class CompactionDriver implements Task {
   /** All writes so far, in the units of `compactStep`. */
   #writtenWork(): number {
     const { puts, deletes, putBytes } = this.#options.store.counts;
-    return puts + deletes + putBytes / UNIT_BYTES;
+    return puts + deletes + Math.min(putBytes, puts * UNREAD_BYTES_MIN) / UNIT_BYTES;
   }
 
   #report({ index, database }: SpentMs): void {

@@ -200,7 +200,8 @@ function boltOptions({ platform, config, wal, onCommit }: StorageOptions): BoltO
   const path = databasePath(config);
   const checksums = { path: checksumsPathOf(path), logger };
   const frameBytesMax = reservePageCache(memory.account("pageCache"));
-  return { disk, clock, scheduler, path, checksums, frameBytesMax, onCommit, onFailure };
+  const { buffers } = memory;
+  return { disk, clock, scheduler, path, checksums, frameBytesMax, buffers, onCommit, onFailure };
 }
 
 function databasePath({ dataDir }: MemberConfig): string {

@@ -216,7 +216,8 @@ export class ReplicaStorage {
     this.#walMemory.set(this.wal.pendingBytes());
     this.#batchMemory.set(this.backend.pendingBytes);
     if (this.store.pendingChanges > 0) return;
-    const { clock } = this.#platform;
+    const { clock, memory } = this.#platform;
+    memory.buffers.trim(clock.monotonicMs());
     this.#version.tick(clock.monotonicMs(), this.#snapshotter.durableIndex);
     this.#snapshotter.tick();
     this.committer.tick(clock.monotonicMs());

@@ -1,3 +1,4 @@
+import { copyBytes } from "../../base/byte-writer.ts";
 import { DiskWait, readingAhead } from "../../platform/disk-reads.ts";
 import type { StateTable } from "../../state/kv/range/state-table.ts";
 import { type EntryWriter, type RangeReader, TAG_KVS } from "../../state/kv/range/range-reader.ts";
@@ -326,6 +327,7 @@ export class RangeSource implements ByteSource {
   }
 
   #setFixed(bytes: Uint8Array): void {
+    if (this.#keptBytes > 0) this.#options.keptEntries.buffers.give(this.#fixed);
     this.#fixed = bytes;
     this.#fixedAt = 0;
     this.#options.keptEntries.release(this.#keptBytes);
@@ -335,7 +337,7 @@ export class RangeSource implements ByteSource {
   #takeFixed(into: Uint8Array, to: number, limit: number): number {
     const count = Math.min(this.#fixed.length - this.#fixedAt, limit - to);
     if (count === 0) return to;
-    into.set(this.#fixed.subarray(this.#fixedAt, this.#fixedAt + count), to);
+    copyBytes(this.#fixed, this.#fixedAt, this.#fixedAt + count, into, to);
     this.#fixedAt += count;
     if (this.#fixedAt === this.#fixed.length) this.#setFixed(NO_BYTES);
     return to + count;
@@ -373,9 +375,9 @@ export class RangeSource implements ByteSource {
     const shareBytes = Math.floor((limitBytes - usedBytes) * KEPT_FREE_FRACTION);
     const bytes = usedBytes === 0 ? restBytes : Math.min(restBytes, shareBytes);
     if (bytes < KEPT_ENTRY_BYTES_LEAST) return;
-    const rest = new Uint8Array(bytes);
+    const rest = keptEntries.buffers.take(bytes);
     this.#part.open(rest, 0, bytes, this.#partAt);
-    this.#options.feed.write(this.#part);
+    if (!this.#options.feed.write(this.#part)) return;
     keptEntries.take(bytes);
     this.#setFixed(rest);
     this.#keptBytes = bytes;

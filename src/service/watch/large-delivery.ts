@@ -133,6 +133,8 @@ export class LargeDelivery implements Task {
     this.#isStopped = true;
     this.#options.drop(this);
     this.#view.close();
+    this.#reader.release();
+    this.#lookahead?.release();
   }
 
   step(): boolean | DiskWait {

@@ -38,5 +38,6 @@ export function readMissed(
     if (store.reads.attempt(() => scan.next()) !== "event") return null;
     at += scan.copyPart(0, { into, at, maxBytes: eventBytes - at });
   }
+  scan.release();
   return into;
 }

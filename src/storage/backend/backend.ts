@@ -30,10 +30,25 @@ export const COMMIT_OPS_MAX = 10_000;
 /** The open batch is committed at this size, as a commit needs about five times as much memory. */
 export const COMMIT_BYTES_MAX = 2 * 1024 * 1024;
 
-/**
- * A value that was read from the `key` bucket stays valid for this many further reads of values.
- */
+/** The most revisions that one `ChangeBatch` may have. */
 export const CHANGE_READS_MAX = 128;
+/**
+ * A value that was read from the `key` bucket stays valid while this many further values are read.
+ * An event with its previous value needs one, and so does a comparison of two values.
+ */
+export const VALID_READS = 2;
+
+/** Keeps a value valid; see `Backend.hold`. */
+export interface ValueHold {
+  /** May be called twice. A hold that is never released only makes garbage. */
+  release(): void;
+}
+
+/** What a backend knows of a value without reading it. */
+export interface ValueDigest {
+  readonly bytes: number;
+  readonly crc32c: number;
+}
 
 /**
  * Walks one plain bucket in key order. After `next` returned true, `key` and `value` are those of
@@ -53,7 +68,7 @@ export interface BucketCursor {
 
 /**
  * Walks the `key` bucket in revision order. After `next` returned true the fields are those of the
- * change; `value` stays valid until the cursor moves or the backend is written to or maintained.
+ * change; `value` stays valid until the cursor moves, and no longer than one from `getChange`.
  */
 export interface ChangeCursor {
   readonly main: number;
@@ -62,12 +77,10 @@ export interface ChangeCursor {
   readonly value: ByteSpan;
   /** Makes `next` go to the first revision ≥ (main, sub). */
   seek(main: number, sub: number): void;
-  next(): boolean;
-  /**
-   * True if `value`, read from this cursor's backend in any way, stays valid for as long as it is
-   * referenced. That holds for large values read from disk, which are costly to read again.
-   */
-  isImmutable?(value: ByteSpan): boolean;
+  /** The cursor may leave a value of at least `unreadBytesMin` unread. It then sets `unread`. */
+  next(unreadBytesMin?: number): boolean;
+  /** If this is set, it stands in for `value`. */
+  readonly unread?: ValueDigest | null;
 }
 
 /** Read access to a backend's current state, or to a `BackendRoot`. */
@@ -82,12 +95,12 @@ export interface BackendReader {
   /**
    * Sets `out` to the value of the change (main, sub) in the `key` bucket; false and `out`
    * unchanged when there is none. The value is valid until the next write or `maintain`, and for no
-   * more than CHANGE_READS_MAX further reads of values.
+   * more than VALID_READS further reads of values.
    */
   getChange(main: number, sub: number, out: ByteSpan): boolean;
   /**
    * Batched `getChange` for the first `batch.count` revisions; faster than separate calls. Stops at
-   * the first missing revision and returns the number found.
+   * the first missing revision and returns the number found. The batch counts as one read.
    */
   getChanges(batch: ChangeBatch): number;
   /** A cursor before the first revision. */
@@ -168,6 +181,11 @@ export interface Backend extends BackendReader {
   readonly reads: DiskReads;
   /** Null if there is no copier thread, if it is stalled, or if all its buffers are in use. */
   newCopy?(): ValueCopy | null;
+  /**
+   * Keeps the value that was read last valid across any reads and writes. Returns null for a value
+   * that is cheap to read again.
+   */
+  hold?(value: ByteSpan): ValueHold | null;
   /** Does the part of `commit` that reads pages. Returns false if they are still being fetched. */
   prepareCommit?(): boolean;
   /** True while pages that the next commit needs are being fetched. */

@@ -1,6 +1,6 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { PageFlag, pageFlags } from "../bolt/pages/format.ts";
-import { reserved, type ScanBuffer } from "../bolt/pages/page.ts";
+import { reserved, type ScanBuffer } from "../bolt/pages/scan-buffer.ts";
 import { PageFile } from "../bolt/pages/page-file.ts";
 import { loadChecksums } from "../bolt/checksums/load-checksums.ts";
 import { PageChecksums } from "../bolt/checksums/page-checksums.ts";

@@ -1,3 +1,5 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
+
 /**
  * Size of the message prefix: a flag byte and a four-byte length (gRPC over HTTP/2,
  * "Length-Prefixed-Message").
@@ -14,6 +16,7 @@ export interface MessageHandler {
   /**
    * Called with each complete message, `bytes[start, end)`. It is valid only during the call,
    * unless it is all of `bytes`: then it was collected from pieces, and the handler may keep it.
+   * If the reader has a pool, the handler must use `MessageReader.keep` instead.
    * `flag` is the first byte of the prefix (1: compressed). Return false to drop the rest of the
    * bytes that were fed.
    */
@@ -35,12 +38,16 @@ export class MessageReader {
   #prefixHave = 0;
   #body: Uint8Array | null = null;
   #bodyHave = 0;
+  readonly #buffers: BufferPool | null;
+  /** The collected message that the handler has now, unless the handler has kept it. */
+  #delivered: Uint8Array | null = null;
 
   /**
    * `maxBytes` is the largest allowed message, inclusive. Up to `preallocBytes` are allocated as
    * soon as the prefix announces the length.
    */
-  constructor(maxBytes: number, preallocBytes = FIRST_BUFFER_BYTES) {
+  constructor(maxBytes: number, preallocBytes = FIRST_BUFFER_BYTES, buffers: BufferPool | null = null) {
+    this.#buffers = buffers;
     this.#maxBytes = maxBytes;
     this.preallocBytes = preallocBytes;
   }
@@ -73,6 +80,16 @@ export class MessageReader {
     this.#prefixHave = 0;
     this.#body = null;
     this.#bodyHave = 0;
+  }
+
+  /**
+   * For the handler of a reader with a pool: returns a message in a buffer of that pool, which the
+   * handler now owns. A message that was collected from pieces is not copied for that.
+   */
+  keep(bytes: Uint8Array, start: number, end: number): Uint8Array {
+    if (bytes !== this.#delivered) return this.#buffers!.copy(bytes, start, end);
+    this.#delivered = null;
+    return bytes;
   }
 
   /** Reads `bytes[start, end)`. */
@@ -120,15 +137,23 @@ export class MessageReader {
     if (this.#bodyHave < length) return end;
     const flag = this.#prefix[0] as number;
     this.reset();
-    return handler.onMessage(flag, body, 0, length) ? at + take : end;
+    this.#delivered = body;
+    const goesOn = handler.onMessage(flag, body, 0, length);
+    if (this.#delivered === body) this.#buffers?.give(body);
+    this.#delivered = null;
+    return goesOn ? at + take : end;
   }
 
   #ensureCapacity(needBytes: number, lengthBytes: number): Uint8Array {
     const old = this.#body;
     if (old !== null && old.length >= needBytes) return old;
     const doubled = Math.max(needBytes, this.preallocBytes, old === null ? 0 : 2 * old.length);
-    const body = new Uint8Array(Math.min(doubled, lengthBytes));
-    if (old !== null) body.set(old.subarray(0, this.#bodyHave));
+    const length = Math.min(doubled, lengthBytes);
+    const body = this.#buffers?.take(length) ?? new Uint8Array(length);
+    if (old !== null) {
+      body.set(old.subarray(0, this.#bodyHave));
+      this.#buffers?.give(old);
+    }
     this.#body = body;
     return body;
   }

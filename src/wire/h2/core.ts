@@ -1,7 +1,7 @@
+import { BufferPool } from "../../base/buffer-pool.ts";
 import { FloodGuard } from "./flood.ts";
 import { FRAME_BYTES_LEAST, INITIAL_WINDOW_BYTES, Setting } from "./frames.ts";
 import * as limits from "./limits.ts";
-import { SlabPool } from "./output.ts";
 import { Sender, type SenderOwner } from "./sender.ts";
 import type { H2Stream } from "./stream.ts";
 import { ClosedHow, StreamTable } from "./stream-table.ts";
@@ -31,7 +31,7 @@ export interface H2Config {
   readonly streamHighWaterBytes: number;
   readonly autoCredit: boolean;
   readonly headerBudget: HeaderBudget | undefined;
-  readonly slabs: SlabPool;
+  readonly buffers: BufferPool;
 }
 
 function fillIn(options: H2Options): H2Config {
@@ -54,7 +54,7 @@ function fillIn(options: H2Options): H2Config {
     streamHighWaterBytes: options.streamHighWaterBytes ?? limits.STREAM_HIGH_WATER_BYTES,
     autoCredit: options.autoCredit ?? true,
     headerBudget: options.headerBudget,
-    slabs: options.slabs ?? new SlabPool(),
+    buffers: options.buffers ?? new BufferPool(),
   };
 }
 

@@ -1,3 +1,5 @@
+import { BufferPool } from "../../base/buffer-pool.ts";
+import { copyBytes } from "../../base/byte-writer.ts";
 import { ErrorCode } from "./types.ts";
 import { CLIENT_PREFACE, FRAME_HEADER_BYTES, readUint31 } from "./frames.ts";
 
@@ -27,6 +29,7 @@ export interface FrameSink {
 
 /** A buffer up to this size is kept for the next frame that arrives in pieces. */
 const KEPT_CARRY_BYTES = 4096;
+const NO_BYTES = new Uint8Array(0);
 
 /**
  * Cuts a stream of bytes into frames (RFC 9113 §4.1). A frame that arrives in one piece is passed
@@ -34,17 +37,19 @@ const KEPT_CARRY_BYTES = 4096;
  */
 export class FrameParser {
   readonly #sink: FrameSink;
+  readonly #buffers: BufferPool;
   readonly #frameMaxBytes: number;
   /**
    * Number of characters of the client's preface that have arrived; its whole length when no
    * preface is expected.
    */
   #prefaceAt: number;
-  #carry: Uint8Array = new Uint8Array(0);
+  #carry: Uint8Array = NO_BYTES;
   #carried = 0;
   readonly #frame = new Frame();
 
-  constructor(sink: FrameSink, frameMaxBytes: number, awaitPreface: boolean) {
+  constructor(sink: FrameSink, frameMaxBytes: number, awaitPreface: boolean, buffers = new BufferPool()) {
+    this.#buffers = buffers;
     this.#sink = sink;
     this.#frameMaxBytes = frameMaxBytes;
     this.#prefaceAt = awaitPreface ? 0 : CLIENT_PREFACE.length;
@@ -122,19 +127,22 @@ export class FrameParser {
     if (this.#carried < total) return -1;
     const carry = this.#carry;
     this.#carried = 0;
-    if (carry.length > KEPT_CARRY_BYTES) this.#carry = new Uint8Array(0);
-    return this.#deliver(carry, 0, total) ? at : -1;
+    const isKept = carry.length <= KEPT_CARRY_BYTES;
+    if (!isKept) this.#carry = NO_BYTES;
+    const goesOn = this.#deliver(carry, 0, total);
+    if (!isKept) this.#buffers.give(carry);
+    return goesOn ? at : -1;
   }
 
   /** Keeps more bytes, until there are `total` or the chunk ends. @returns where it stopped. */
   #append(chunk: Uint8Array, at: number, total: number): number {
     const end = Math.min(chunk.length, at + total - this.#carried);
     if (this.#carry.length < total) {
-      const bigger = new Uint8Array(Math.max(total, 256));
-      bigger.set(this.#carry.subarray(0, this.#carried), 0);
+      const bigger = this.#buffers.take(Math.max(total, 256));
+      copyBytes(this.#carry, 0, this.#carried, bigger, 0);
       this.#carry = bigger;
     }
-    this.#carry.set(chunk.subarray(at, end), this.#carried);
+    copyBytes(chunk, at, end, this.#carry, this.#carried);
     this.#carried += end - at;
     return end;
   }

@@ -24,7 +24,7 @@ export class Inbound implements FrameSink {
   constructor(core: H2Core, control: ControlFrames, blocks: HeaderBlocks) {
     const { config } = core;
     this.#core = core;
-    this.#parser = new FrameParser(this, config.maxFrameBytes, core.isServer);
+    this.#parser = new FrameParser(this, config.maxFrameBytes, core.isServer, config.buffers);
     this.#assembly = new HeaderAssembly(config.maxHeaderListBytes, config.headerBudget);
     this.#blocks = blocks;
     this.#control = control;

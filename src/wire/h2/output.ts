@@ -1,3 +1,4 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { Flag, FRAME_HEADER_BYTES, FrameType, writeUint32 } from "./frames.ts";
 
@@ -14,34 +15,8 @@ const SLAB_BYTES_MOST = 64 * 1024;
 const LARGE_SLAB_BYTES = 160 * 1024;
 /** Slab size for a burst of frames that is sent in one write; see `Sender.pump`. */
 export const BURST_SLAB_BYTES = 288 * 1024;
-/** Slab size for a queued 32 KiB snapshot message with its framing. */
-const PIECE_BYTES = 36 * 1024;
-/** Sizes of slabs that are used again, ascending. */
-const POOLED_BYTES = [PIECE_BYTES, SLAB_BYTES_MOST, LARGE_SLAB_BYTES, BURST_SLAB_BYTES];
-/** Free slabs kept of each size, 17 MiB in all. One event-loop iteration can use that many. */
-const SPARE_MAX = 32;
-
-/**
- * Memory that can be used again. If large replies allocated new buffers all the time, V8 would
- * collect the whole heap many times a second (measured: every 6 MB, ten times a second during a
- * snapshot).
- */
-export class SlabPool {
-  readonly #spare: readonly Uint8Array[][] = POOLED_BYTES.map(() => []);
-
-  /** A buffer of at least `bytes`; its contents are arbitrary. */
-  take(bytes: number): Uint8Array {
-    const size = POOLED_BYTES.findIndex((each) => bytes <= each);
-    if (size === -1 || bytes < POOLED_BYTES[0]! / 2) return Buffer.allocUnsafeSlow(bytes);
-    return this.#spare[size]!.pop() ?? Buffer.allocUnsafeSlow(POOLED_BYTES[size]!);
-  }
-
-  /** Returns `slab` to the pool. It must not be read afterwards. */
-  give(slab: Uint8Array): void {
-    const spare = this.#spare[POOLED_BYTES.indexOf(slab.length)];
-    if (spare !== undefined && spare.length < SPARE_MAX) spare.push(slab);
-  }
-}
+/** The most full slabs that are remembered for the pool. One event-loop iteration can use so many. */
+const LENT_MAX = 32;
 
 /**
  * Output on its way to the socket, in slabs. Bytes that were taken are never overwritten, so the
@@ -60,11 +35,11 @@ export class OutputBuffer {
    * A view from the start of the slab. Replies of the same length, one after the other, share it.
    */
   #lastTaken: Uint8Array = NOTHING;
-  readonly #pool: SlabPool;
+  readonly #pool: BufferPool;
   /** Full slabs that the socket may still be using. */
   readonly #lent: Uint8Array[] = [];
 
-  constructor(pool: SlabPool = new SlabPool()) {
+  constructor(pool: BufferPool) {
     this.#pool = pool;
   }
 
@@ -212,7 +187,7 @@ export class OutputBuffer {
     if (held > 0) slab.set(bytes.subarray(start, end), 0);
     // If no bytes of the slab were taken, the socket has no reference to it.
     if (start === 0) this.#pool.give(bytes);
-    else if (bytes.length >= SLAB_BYTES_MOST && this.#lent.length < SPARE_MAX)
+    else if (bytes.length >= SLAB_BYTES_MOST && this.#lent.length < LENT_MAX)
       this.#lent.push(bytes);
     this.bytes = slab;
     this.#lastTaken = NOTHING;
@@ -223,9 +198,9 @@ export class OutputBuffer {
   #slabFor(bytes: number): Uint8Array {
     const isLarge = bytes > SLAB_BYTES_MOST || this.#slabBytes === LARGE_SLAB_BYTES;
     if (isLarge && bytes <= BURST_SLAB_BYTES)
-      return this.#pool.take(Math.max(bytes, LARGE_SLAB_BYTES));
+      return this.#pool.take(bytes <= LARGE_SLAB_BYTES ? LARGE_SLAB_BYTES : BURST_SLAB_BYTES);
     const size = Math.max(this.#slabBytes, Math.ceil(bytes * 1.25));
     this.#slabBytes = Math.min(2 * this.#slabBytes, SLAB_BYTES_MOST);
-    return size === SLAB_BYTES_MOST ? this.#pool.take(size) : Buffer.allocUnsafeSlow(size);
+    return this.#pool.take(size);
   }
 }

@@ -1,3 +1,4 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { FloodGuard } from "./flood.ts";
 import {
@@ -15,7 +16,7 @@ import {
   SMALL_MESSAGE_BYTES,
   QUANTUM_BYTES,
 } from "./limits.ts";
-import { BURST_SLAB_BYTES, OutputBuffer, type SlabPool } from "./output.ts";
+import { BURST_SLAB_BYTES, OutputBuffer } from "./output.ts";
 import { type H2Stream, ItemKind, SendItem, StreamList } from "./stream.ts";
 import type { MessageParts, ReplyParts, SourceParts } from "./types.ts";
 
@@ -41,7 +42,7 @@ export interface SenderLimits {
   readonly nowMs: () => number;
   readonly outputHighWaterBytes: number;
   readonly streamHighWaterBytes: number;
-  readonly slabs: SlabPool;
+  readonly buffers: BufferPool;
 }
 
 /**
@@ -87,7 +88,7 @@ export class Sender {
     this.#owner = owner;
     this.#guard = guard;
     this.#limits = limits;
-    this.out = new OutputBuffer(limits.slabs);
+    this.out = new OutputBuffer(limits.buffers);
   }
 
   /** Memory of the queues of all streams, bytes. */
@@ -326,7 +327,7 @@ export class Sender {
       // Spare capacity is allocated only once a second message is queued.
       const isShared = item?.kind === ItemKind.bytes && size < PIECE_BYTES_LEAST / 2;
       const space = isShared ? PIECE_BYTES_LEAST : size;
-      item = new SendItem(ItemKind.bytes, this.#limits.slabs.take(space));
+      item = new SendItem(ItemKind.bytes, this.#limits.buffers.take(space));
       item.end = 0;
       this.#push(stream, item);
     }
@@ -442,7 +443,7 @@ export class Sender {
 
   #itemDone(stream: H2Stream, item: SendItem): void {
     this.#shift(stream);
-    if (item.kind === ItemKind.bytes) this.#limits.slabs.give(item.bytes);
+    if (item.kind === ItemKind.bytes) this.#limits.buffers.give(item.bytes);
     if (stream.queue.length > 0) this.#ready.push(stream);
     if (stream.wantsWritable && this.#isWritable(stream)) {
       stream.wantsWritable = false;

@@ -1,8 +1,9 @@
+import type { BufferPool } from "../../base/buffer-pool.ts";
+
 /**
  * Types of the HTTP/2 engine: the options of a connection, what it reports to its owner, header
  * fields and bodies. The engine has no I/O, clock or timers of its own.
  */
-import type { SlabPool } from "./output.ts";
 
 /** Error codes of RFC 9113 §7. */
 export const ErrorCode = {
@@ -222,6 +223,6 @@ export interface H2Options {
   readonly pingRule?: PingRule;
   readonly keepalive?: KeepaliveRule;
   readonly headerBudget?: HeaderBudget;
-  /** Memory for output that the connections of a server share. */
-  readonly slabs?: SlabPool;
+  /** Memory for frames that the connections of a server share. */
+  readonly buffers?: BufferPool;
 }

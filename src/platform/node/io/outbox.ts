@@ -1,5 +1,6 @@
 import { Queue } from "../../../base/queue.ts";
 import { Kind, type RecordSink } from "./protocol.ts";
+import { newRingBuffers } from "./ring-buffers.ts";
 import type { RingWriter } from "./ring.ts";
 
 /** The output that may wait for a full ring before its producers are slowed: one more ringful. */
@@ -18,6 +19,8 @@ export interface WaitingWriter {
  * data stays with its connection, where it counts as queued. Connections then take turns.
  */
 export class ThreadOutbox implements RecordSink {
+  /** For the input that waits in the paused connections of this thread. */
+  readonly buffers = newRingBuffers();
   readonly #ring: RingWriter;
   readonly #written: () => void;
   readonly #overflow = new Queue<Parameters<RingWriter["write"]>>();

@@ -1,9 +1,9 @@
+import type { BufferPool } from "../../../base/buffer-pool.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { Clock } from "../../clock.ts";
 import type { SocketHandler } from "../../network.ts";
 import type { SystemSocket } from "../network.ts";
 import type { HandshakeResult } from "../tls/handshaker.ts";
-import type { WriteBufferPool } from "./buffer-pool.ts";
 import {
   Kind,
   PAYLOAD_BYTES_MAX,
@@ -28,7 +28,7 @@ export const STALL_MS = 10;
 export interface RelayContext {
   readonly clock: Pick<Clock, "defer" | "startTimer">;
   readonly sink: RecordSink;
-  readonly buffers: WriteBufferPool;
+  readonly buffers: BufferPool;
   /** Unacknowledged input, without the first `READ_ACK_BYTES` of each connection. */
   readAheadBytes: number;
   /** Called when a connection has closed. It must get no more records. */

@@ -45,6 +45,8 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
 
   /** Input that has arrived during a pause. Null if there is none. */
   #held: ChunkQueue | null = null;
+  /** The chunks of `#held` that belong to the pool. */
+  #pooled: Set<Uint8Array> | null = null;
   /** True if the end of the input has arrived during a pause. It follows `#held`. */
   #isEndHeld = false;
   /** Input that the handler has got, and that is not acknowledged yet. */
@@ -165,9 +167,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     } else if (kind === Kind.end) {
       this.#isEndHeld = true;
     } else {
-      // The queue copies a small chunk, and keeps a large one.
-      const target = length < SMALL_CHUNK_BYTES ? firstBytes(length) : new Uint8Array(length);
-      (this.#held ??= new ChunkQueue()).push(record.copyTo(target));
+      this.#hold(record);
     }
   }
 
@@ -184,6 +184,15 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
 
   get #hasHeldInput(): boolean {
     return this.#held !== null || this.#isEndHeld;
+  }
+
+  #hold(record: RingRecord): void {
+    const held = (this.#held ??= new ChunkQueue());
+    // The queue copies a small chunk, and keeps a large one.
+    if (record.length < SMALL_CHUNK_BYTES) return held.push(record.copyTo(firstBytes(record.length)));
+    const chunk = record.copyTo(this.outbox.buffers.take(record.length));
+    held.push(chunk);
+    (this.#pooled ??= new Set()).add(chunk);
   }
 
   #trySend(part: Uint8Array): boolean {
@@ -218,6 +227,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
 
   #dropInput(): void {
     this.#held = null;
+    this.#pooled = null;
     this.#isEndHeld = false;
   }
 
@@ -245,6 +255,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
       const input = this.#held.shift()!;
       if (this.#held.bytes === 0) this.#held = null;
       this.#deliver(input);
+      if (this.#pooled?.delete(input)) this.outbox.buffers.give(input);
     }
     if (this.#isEndHeld && !this.#isPaused) {
       this.#isEndHeld = false;

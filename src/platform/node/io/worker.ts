@@ -1,6 +1,7 @@
 // An I/O thread. It runs the same sockets and handshakes as a member without threads, and does what
 // the main thread commands. An exception here ends the thread, and with it the process.
 
+import { newRingBuffers } from "./ring-buffers.ts";
 import { getHeapStatistics } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { parentPort, workerData } from "node:worker_threads";
@@ -12,7 +13,6 @@ import { Credentials, readerOf } from "../tls/credentials.ts";
 import type { HandshakeContext } from "../tls/handshake.ts";
 import { LocalHandshaker } from "../tls/handshaker.ts";
 import { Acceptor } from "./acceptor.ts";
-import { WriteBufferPool } from "./buffer-pool.ts";
 import {
   type Command,
   Kind,
@@ -37,7 +37,7 @@ const NO_LOG: Logger = { enabled: () => false, log: () => {}, with: () => NO_LOG
 class IoWorker implements RecordSink {
   readonly #clock = new NodeClock();
   readonly #dialler = new NodeNetwork();
-  readonly #buffers = new WriteBufferPool();
+  readonly #buffers = newRingBuffers();
   readonly #toMain: RingWriter;
   readonly #mainSignal: WakeSignal;
   readonly #networks: Record<NetworkName, { acceptor: Acceptor; context: RelayContext }>;

@@ -1,8 +1,8 @@
 // Both ends of the connections of an I/O thread, in one thread, so that a test can schedule them.
 
+import { BufferPool } from "../../../base/buffer-pool.ts";
 import assert from "node:assert/strict";
 import type { SocketHandler } from "../../network.ts";
-import { WriteBufferPool } from "../io/buffer-pool.ts";
 import { ThreadOutbox } from "../io/outbox.ts";
 import { Kind, messageReceiver, type Report } from "../io/protocol.ts";
 import { Relay, type RelayContext } from "../io/relay.ts";
@@ -173,7 +173,7 @@ export class RelayRig {
         while (!this.#threadWriter.write(kind, id, amount, payload)) this.runMain();
       },
     },
-    buffers: new WriteBufferPool(),
+    buffers: new BufferPool(),
     readAheadBytes: 0,
     forget: (id) => void this.#relays.delete(id),
   };

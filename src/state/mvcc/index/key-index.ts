@@ -281,6 +281,23 @@ export class KeyIndex {
     return this.history.has(records.older(record), main, sub);
   }
 
+  /** Calls `visit` for each change of the record up to `revision`, with its stored size. */
+  forEachUpTo(
+    record: number,
+    revision: number,
+    visit: (main: number, sub: number, sizeBytes: number) => void,
+  ): void {
+    const { records, history } = this;
+    const mod = records.mod(record);
+    if (mod <= revision) visit(mod, records.sub(record), records.size(record));
+    const place = this.#place;
+    if (!history.findAt(records.older(record), revision, place)) return;
+    do {
+      const { block, at } = place;
+      visit(history.main(block, at), history.sub(block, at), history.size(block, at));
+    } while (history.stepOlder(place));
+  }
+
   /**
    * Compacts one key at `revision`. Keeps all later changes, and the newest change at or below
    * `revision` unless it is a tombstone below `revision`. Removes the record if nothing is left.

@@ -1,4 +1,4 @@
-import { crc32cUpdate } from "../../../base/crc32c.ts";
+import { crc32cCombine, crc32cUpdate } from "../../../base/crc32c.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import { encodeRevision, KEY_BUCKET_NAME } from "./revision-key.ts";
 
@@ -76,11 +76,8 @@ export class CompactedHashes {
   }
 }
 
-function extend(checksum: number, key: Uint8Array, { value }: ChangeCursor): number {
-  return crc32cUpdate(
-    crc32cUpdate(checksum, key, 0, key.length),
-    value.bytes,
-    value.start,
-    value.end,
-  );
+function extend(checksum: number, key: Uint8Array, { value, unread }: ChangeCursor): number {
+  const withKey = crc32cUpdate(checksum, key, 0, key.length);
+  if (unread) return crc32cCombine(withKey, unread.crc32c, unread.bytes);
+  return crc32cUpdate(withKey, value.bytes, value.start, value.end);
 }

@@ -4,7 +4,8 @@ import type { Backend, BackendReader, ChangeCursor } from "../../../storage/back
 import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
 import { NEVER_COMPACTED } from "../types.ts";
-import { decodeMain, encodeRevision, workOf } from "./revision-key.ts";
+import { decodeMain, encodeRevision, UNREAD_BYTES_MIN, workOf } from "./revision-key.ts";
+import { RevisionSet } from "./revision-set.ts";
 import { CompactedHashes, CompactionHash } from "./compaction-hash.ts";
 import type { Views } from "./views.ts";
 
@@ -64,6 +65,8 @@ export class Compaction {
   readonly #views: Views;
   readonly #changes: ChangeCursor;
   readonly #key = newSpan();
+  /** The large changes up to the target that the index has kept. Their keys are not read. */
+  readonly #keptLarge = new RevisionSet();
   #phase: Phase = "idle";
   #scheduled: number;
   #finished: number;
@@ -148,7 +151,7 @@ export class Compaction {
     const { records } = this.#index;
     for (let left = keysMax; left > 0 && this.#record < records.top; this.#record++) {
       const isGone = records.keyLocation(this.#record) === 0;
-      if (!isGone) this.#index.compact(this.#record, this.#target);
+      if (!isGone) this.#compactRecord(this.#record);
       left -= isGone ? GONE_COST : KEY_COST;
     }
     // Records that were added meanwhile have no changes as old as the target.
@@ -157,16 +160,32 @@ export class Compaction {
     this.#changes.seek(0, 0);
   }
 
+  #compactRecord(record: number): void {
+    const index = this.#index;
+    index.compact(record, this.#target);
+    const isRemoved = index.records.keyLocation(record) === 0;
+    if (!isRemoved) index.forEachUpTo(record, this.#target, this.#noteKept);
+  }
+
+  readonly #noteKept = (main: number, sub: number, sizeBytes: number): void => {
+    if (sizeBytes >= UNREAD_BYTES_MIN) this.#keptLarge.add(main, sub);
+  };
+
+  #isKept({ main, sub, value, unread }: ChangeCursor): boolean {
+    if (unread) return this.#keptLarge.has(main, sub);
+    readKeyOf(value, this.#key);
+    return this.#index.has(this.#key, main, sub);
+  }
+
   #deleteStored(changesMax: number): void {
     const changes = this.#changes;
     this.#deleteDue();
     for (let left = changesMax; left > 0; left -= workOf(changes)) {
-      if (!changes.next() || changes.main > this.#target) {
+      if (!changes.next(UNREAD_BYTES_MIN) || changes.main > this.#target) {
         this.#finish();
         return;
       }
-      readKeyOf(changes.value, this.#key);
-      const isKept = this.#index.has(this.#key, changes.main, changes.sub);
+      const isKept = this.#isKept(changes);
       this.#hash?.add(changes, isKept);
       this.#isDeletionDue = !isKept;
       this.#deleteDue();
@@ -184,6 +203,7 @@ export class Compaction {
     // The write comes first, because it may give up.
     this.#backend.put("meta", META_FINISHED, encodeRevision(this.#target, 0, false));
     this.#phase = "idle";
+    this.#keptLarge.clear();
     this.#finished = this.#target;
     if (this.#hash !== null) this.hashes.add(this.#hash.finish(this.#target));
     this.#hash = null;

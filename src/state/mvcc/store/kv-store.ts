@@ -8,6 +8,7 @@ import {
   type ChangeId,
   newChangeBatch,
   type ValueCopy,
+  type ValueHold,
 } from "../../../storage/backend/backend.ts";
 import type { Backend, ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
@@ -134,6 +135,10 @@ class IndexedStore implements KvStore, StoreData {
 
   readKeyValue(state: KeyState, out: ByteSpan): boolean {
     return this.backend.getChange(state.modRevision, state.sub, out);
+  }
+
+  hold(value: ByteSpan): ValueHold | null {
+    return this.backend.hold?.(value) ?? null;
   }
 
   newCopy(): ValueCopy | null {

@@ -41,10 +41,14 @@ export const KEY_BUCKET_NAME = Uint8Array.from("key", (letter) => letter.charCod
 /** This many bytes of a value take as long to read and hash as the rest of a change. */
 export const UNIT_BYTES = 512;
 
+/** A compaction does not read a value of this size or more, if the backend has its digest. */
+export const UNREAD_BYTES_MIN = 1024;
+
 /**
  * How much work the current change of a cursor is, counted in small changes: a value of a megabyte
  * takes a millisecond, as long as two thousand small ones.
  */
-export function workOf({ value }: Pick<ChangeCursor, "value">): number {
-  return 1 + Math.floor((value.end - value.start) / UNIT_BYTES);
+export function workOf({ value, unread }: Pick<ChangeCursor, "value" | "unread">): number {
+  const bytes = unread ? UNREAD_BYTES_MIN : value.end - value.start;
+  return 1 + Math.floor(bytes / UNIT_BYTES);
 }

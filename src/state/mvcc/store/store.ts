@@ -4,7 +4,7 @@ import type {
   Backend,
   ChangeCursor,
   ChangeId,
-  ValueCopy,
+  ValueCopy, ValueHold,
 } from "../../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
@@ -74,9 +74,12 @@ export interface KvStore {
   find(key: ByteSpan, atRevision: number, out: KeyState): boolean;
   /**
    * The encoded mvccpb.KeyValue of a state that `find` or a cursor gave; fills `out`, valid until
-   * the next call that writes or compacts. False only if compaction removed it since.
+   * the next call that writes or compacts, and for VALID_READS further reads. False only if
+   * compaction removed it since.
    */
   readKeyValue(state: KeyState, out: ByteSpan): boolean;
+  /** See `Backend.hold`. */
+  hold(value: ByteSpan): ValueHold | null;
   /** See `Backend.newCopy`. */
   newCopy(): ValueCopy | null;
   /**

@@ -1,7 +1,7 @@
 import { DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
 import { ByteWriter, copyBytes, varintSize } from "../../../base/byte-writer.ts";
-import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
-import type { ChangeCursor } from "../../../storage/backend/backend.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
+import type { ChangeCursor, ValueHold } from "../../../storage/backend/backend.ts";
 import { newStoredFields, readKeyOf, readStored } from "../key-value.ts";
 import type { KvStore } from "../store/store.ts";
 import { newKeyState } from "../types.ts";
@@ -50,9 +50,14 @@ export class EventEncoder {
   #stored = newSpan();
   #isPrevKnown = false;
   #hasPrev = false;
+  readonly #holdsValues: boolean;
+  #storedHold: ValueHold | null = null;
+  #prevHold: ValueHold | null = null;
 
-  constructor(store: KvStore) {
+  /** With `holdsValues`, large values stay valid until the next `load` or `release`. */
+  constructor(store: KvStore, holdsValues = false) {
     this.#store = store;
+    this.#holdsValues = holdsValues;
   }
 
   /**
@@ -63,23 +68,36 @@ export class EventEncoder {
     this.main = cursor.main;
     this.sub = cursor.sub;
     this.isDelete = cursor.isTombstone;
-    this.#stored = cursor.value;
-    this.#isPrevKnown = false;
-    readKeyOf(cursor.value, this.key);
+    this.release();
+    this.#useValue(cursor);
   }
 
   /**
-   * Makes the loaded event valid again in a later time slice; false if it was compacted. Immutable
-   * values are kept, or each piece of a large event could read its whole leaf from disk.
+   * Makes the loaded event valid again in a later time slice; false if it was compacted. Values
+   * that are held are not read again, or each piece of a large event could read all of it.
    */
   reload(cursor: ChangeCursor): boolean {
-    if (cursor.isImmutable?.(this.#prev) !== true) this.#isPrevKnown = false;
-    if (cursor.isImmutable?.(this.#stored) === true || this.#stored !== cursor.value) return true;
+    if (this.#prevHold === null) this.#isPrevKnown = false;
+    if (this.#storedHold !== null) return true;
     cursor.seek(this.main, this.sub);
     if (!cursor.next() || cursor.main !== this.main || cursor.sub !== this.sub) return false;
-    // Seeking a tombstone can read the leaf before it, which may be large. Do that only once.
-    if (this.isDelete) this.#stored = newSpan(copyOfSpan(cursor.value));
+    this.#useValue(cursor);
     return true;
+  }
+
+  /** Lets go of the values. The event is valid again only after `reload`. */
+  release(): void {
+    this.#storedHold?.release();
+    this.#prevHold?.release();
+    this.#storedHold = null;
+    this.#prevHold = null;
+    this.#isPrevKnown = false;
+  }
+
+  #useValue({ value }: ChangeCursor): void {
+    this.#stored = value;
+    readKeyOf(value, this.key);
+    if (this.#holdsValues) this.#storedHold = this.#store.hold(value);
   }
 
   /**
@@ -183,6 +201,7 @@ export class EventEncoder {
       store.find(this.key, this.main - 1, this.#state) &&
       store.readKeyValue(this.#state, this.#prev);
     this.#isPrevKnown = true;
+    if (this.#hasPrev && this.#holdsValues) this.#prevHold = store.hold(this.#prev);
     return this.#hasPrev;
   }
 

@@ -34,7 +34,7 @@ export class EventScan {
 
   constructor(store: KvStore, { key, end, flags }: WatchSpec, revisions: ScannedRevisions) {
     const { first, last, firstSub = 0, prevFrom } = revisions;
-    this.#encoder = new EventEncoder(store);
+    this.#encoder = new EventEncoder(store, true);
     this.#encoder.prevFrom = prevFrom;
     this.#cursor = store.newChangeCursor();
     this.#cursor.seek(first, firstSub);
@@ -66,6 +66,8 @@ export class EventScan {
     for (let left = CHANGES_PER_CALL; left > 0; left -= 1) {
       if (!cursor.next() || cursor.main > this.#last) return "end";
       this.#encoder.load(cursor);
+      // Each KiB of a value takes as long to read as a small change.
+      left -= (cursor.value.end - cursor.value.start) >>> 10;
       if (!this.#isWanted()) continue;
       if (this.#withPrev) this.#encoder.loadPrev(cursor);
       return "event";
@@ -86,6 +88,11 @@ export class EventScan {
   /** Reloads the current event in a later time slice. Returns false if it was compacted. */
   again(): boolean {
     return this.#encoder.reload(this.#cursor);
+  }
+
+  /** Call when the scan is not needed any more, so that the memory of its values is reused. */
+  release(): void {
+    this.#encoder.release();
   }
 
   #isWanted(): boolean {

@@ -260,7 +260,7 @@ export class WatcherGroup implements GroupHandle {
       const before = slice.bytes;
       slice.add(cursor);
       // A value of a megabyte is as much work as a thousand small ones, as it has to be read.
-      left -= (slice.bytes - before) >>> 10;
+      left -= Math.max(slice.bytes - before, cursor.value.end - cursor.value.start) >>> 10;
     }
   };
 

@@ -1,4 +1,5 @@
-import { copyOf } from "../../../base/span.ts";
+import { newSpan } from "../../../base/span.ts";
+import { reserved, type ScanBuffer } from "../pages/scan-buffer.ts";
 import { type FileScan, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
 import { pageOverflow } from "../pages/format.ts";
 import { pageChecksum } from "../checksums/page-checksum.ts";
@@ -16,7 +17,7 @@ export interface PageScanOptions {
    */
   readonly unwritten: ReadonlySet<number>;
   /** The fallback: a blocking page read that reports corruption. */
-  readonly readUncached: (id: number) => Uint8Array;
+  readonly readUncached: (id: number, buffer: ScanBuffer) => Uint8Array;
 }
 
 /**
@@ -53,11 +54,11 @@ export class PageScan {
 
   /**
    * Returns page `id` with its overflow pages. A page without overflow is valid only until the next
-   * call on this scan; a longer one stays valid.
+   * call on this scan; a longer one until `buffer` is used again.
    * @throws BoltError if it is corrupt; DiskError.
    */
-  readUncached(id: number): Uint8Array {
-    const page = this.#scanned(id) ?? this.#options.readUncached(id);
+  readUncached(id: number, buffer: ScanBuffer = newSpan()): Uint8Array {
+    const page = this.#scanned(id, buffer) ?? this.#options.readUncached(id, buffer);
     this.#wasLong = page.length > SCAN_BYTES_MAX;
     return page;
   }
@@ -66,7 +67,7 @@ export class PageScan {
     this.#scan?.close();
   }
 
-  #scanned(id: number): Uint8Array | null {
+  #scanned(id: number, buffer: ScanBuffer): Uint8Array | null {
     const { pageBytes, checksums, unwritten } = this.#options;
     const window = this.#window;
     const start = (id - this.#first) * pageBytes;
@@ -75,6 +76,9 @@ export class PageScan {
     if (end > window.length) return null;
     const page = window.subarray(start, end);
     if (pageChecksum(page) !== checksums.get(id)) return null;
-    return page.length === pageBytes ? page : copyOf(page);
+    if (page.length === pageBytes) return page;
+    const copy = reserved(buffer, page.length);
+    copy.set(page);
+    return copy;
   }
 }

@@ -26,39 +26,34 @@ const SCRATCH: Record<"sectors" | "words", Int32Array> = {
  * padded with zeros to a multiple of 16 bytes; 0 becomes 1. A CRC would take several times as long
  * (decision 0006), and this is computed for every page that is read. Damage within one aligned word
  * of four bytes is always noticed; other damage is missed in one of 2^32 cases. The length of
- * `page` must be a multiple of 16 bytes. The sectors from `usedBytes` on count as zeros.
+ * `page` must be a multiple of 16 bytes.
  */
-export function pageChecksum(page: Uint8Array, usedBytes = page.length): number {
+export function pageChecksum(page: Uint8Array): number {
   const { buffer, byteOffset, length } = page;
-  if (byteOffset % 4 !== 0) return pageChecksum(new Uint8Array(page), usedBytes);
+  if (byteOffset % 4 !== 0) return pageChecksum(new Uint8Array(page));
   if (SCRATCH.words.buffer !== buffer)
     SCRATCH.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
   return wordsChecksum(
     SCRATCH.words,
     byteOffset >>> 2,
     (byteOffset + length) >>> 2,
-    (byteOffset + usedBytes) >>> 2,
   );
 }
 
-const ZERO_SECTOR_CHECKSUM = sectorChecksum(new Int32Array(SECTOR_WORDS), 0, SECTOR_WORDS);
-
-/** `pageChecksum` of the words [start, end). Sectors from word `zerosFrom` on count as zeros. */
+/** `pageChecksum` of the words [start, end). */
 export function wordsChecksum(
   words: Int32Array,
   start: number,
   end: number,
-  zerosFrom = end,
 ): number {
   const count = Math.ceil((end - start) / SECTOR_WORDS);
   const filled = Math.ceil(count / LANES) * LANES;
   if (filled > SCRATCH.sectors.length) SCRATCH.sectors = new Int32Array(filled * 2);
   const { sectors } = SCRATCH;
   let sector = 0;
-  for (let at = start; at < zerosFrom; at += SECTOR_WORDS, sector += 1) {
+  for (let at = start; at < end; at += SECTOR_WORDS, sector += 1) {
     sectors[sector] = sectorChecksum(words, at, Math.min(at + SECTOR_WORDS, end));
   }
-  for (; sector < count; sector += 1) sectors[sector] = ZERO_SECTOR_CHECKSUM;
   for (; sector < filled; sector += 1) sectors[sector] = 0;
   const sum = sectorChecksum(sectors, 0, filled) >>> 0;
   return sum === 0 ? 1 : sum;
@@ -86,12 +81,6 @@ export function sectorChecksum(words: Int32Array, start: number, end: number): n
 /** Copies the first `count` sector checksums of the most recently checksummed page. */
 export function copySectorChecksums(into: Int32Array, at: number, count: number): void {
   for (let i = 0; i < count; i++) into[at + i] = SCRATCH.sectors[i]!;
-}
-
-/** True if the sectors [from, to) of the most recently checksummed page are zeros. */
-export function wereZeroSectors(from: number, to: number): boolean {
-  for (let at = from; at < to; at++) if (SCRATCH.sectors[at] !== ZERO_SECTOR_CHECKSUM) return false;
-  return true;
 }
 
 /** Mixes one word into a lane. */

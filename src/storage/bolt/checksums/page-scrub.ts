@@ -1,4 +1,5 @@
 import { admitRead, type Disk, type FileId } from "../../../platform/disk.ts";
+import { WRONG_CHECKSUM } from "../pages/error.ts";
 import { META_PAGES, pageOverflow, readU32 } from "../pages/format.ts";
 import type { PageFile } from "../pages/page-file.ts";
 import { pageChecksum } from "./page-checksum.ts";
@@ -57,7 +58,7 @@ export class PageScrub {
         ? pageBytes
         : (unwritten.get(id)?.length ?? this.#intact(id, buffer));
       if (bytes === 0 && isAtBoundary && checksums.get(id) !== UNKNOWN_CHECKSUM) {
-        throw pages.damaged(id, "page does not match its checksum");
+        throw pages.damaged(id, WRONG_CHECKSUM);
       }
       isAtBoundary = bytes > 0;
       if (isAtBoundary) passed = id;

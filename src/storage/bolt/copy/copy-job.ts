@@ -1,13 +1,15 @@
 // What the main thread and the copier thread share: a list of values, and the space for them.
 //
-//   | count | main sub start end offset usedBytes leafBytes checksum isCopied | … | values |
+//   | count | main sub start end offset readBytes isLeaf checksum isCopied | … | values |
 //
 // Nothing pins the leaves, so the thread may read a reused page, or even another file.
-// Invariant: it copies a value only if the leaf's checksum, the revision and the length all match.
+// Invariant: it copies a value only if the checksum and the length match. In a leaf that it reads
+// whole, the revision must match too.
 
 import { copyBytes } from "../../../base/byte-writer.ts";
 import { COPY_BYTES_MAX, COPY_VALUES_MAX } from "../../backend/backend.ts";
 import { pageChecksum } from "../checksums/page-checksum.ts";
+import { valueChecksum } from "../checksums/value-checksum.ts";
 import {
   elementAt,
   leafKeyBytes,
@@ -24,10 +26,11 @@ export const Field = {
   /** The value's place in `CopyJob.bytes`. */
   start: 2,
   end: 3,
-  /** The leaf's place in the file. `usedBytes` leaves out its padding; 0 skips the value. */
+  /** The part of the file to read; 0 bytes skip the value. */
   offset: 4,
-  usedBytes: 5,
-  leafBytes: 6,
+  readBytes: 5,
+  /** 1 if that part is a leaf of one page, and 0 if it is the value alone. */
+  isLeaf: 6,
   checksum: 7,
   isCopied: 8,
 } as const;
@@ -72,34 +75,40 @@ export class CopyJob {
 
   /** The copier's work. It leaves any problem to the main thread, which reads the value again. */
   run(read: ReadLeaf, scratch: Uint8Array): void {
-    let leaf = scratch;
-    let [heldOffset, heldChecksum] = [-1, -1];
+    let part = scratch;
+    let heldOffset = -1;
+    let heldChecksum = -1;
     for (let value = 0; value < this.count; value += 1) {
-      const usedBytes = this.get(value, Field.usedBytes);
-      const leafBytes = this.get(value, Field.leafBytes);
-      if (usedBytes === 0 || leafBytes > scratch.length) continue;
+      const readBytes = this.get(value, Field.readBytes);
+      if (readBytes === 0 || readBytes > scratch.length) continue;
+      const isLeaf = this.get(value, Field.isLeaf) === 1;
       if (this.get(value, Field.offset) !== heldOffset) {
         heldOffset = this.get(value, Field.offset);
-        if (leaf.length !== leafBytes) leaf = scratch.subarray(0, leafBytes);
-        read(leaf, usedBytes, heldOffset);
-        heldChecksum = pageChecksum(leaf, usedBytes);
+        if (part.length !== readBytes) part = scratch.subarray(0, readBytes);
+        read(part, readBytes, heldOffset);
+        heldChecksum = isLeaf ? pageChecksum(part) : valueChecksum(part);
       }
-      if (heldChecksum === this.get(value, Field.checksum)) this.#copy(value, leaf);
+      if (heldChecksum !== this.get(value, Field.checksum)) continue;
+      if (isLeaf) this.#copyFromLeaf(value, part);
+      else this.#copy(value, part, 0, part.length);
     }
   }
 
-  #copy(value: number, leaf: Uint8Array): void {
-    const start = this.get(value, Field.start);
-    const length = this.get(value, Field.end) - start;
+  #copyFromLeaf(value: number, leaf: Uint8Array): void {
     for (let index = 0; index < pageCount(leaf, 0); index += 1) {
       const element = elementAt(0, index);
       const key = leafKeyStart(leaf, element);
       if (mainAt(leaf, key) !== this.get(value, Field.main)) continue;
       if (subAt(leaf, key) !== this.get(value, Field.sub)) continue;
-      if (leafValueBytes(leaf, element) !== length) return;
-      const from = key + leafKeyBytes(leaf, element);
-      copyBytes(leaf, from, from + length, this.bytes, start);
-      return this.set(value, Field.isCopied, 1);
+      const start = key + leafKeyBytes(leaf, element);
+      return this.#copy(value, leaf, start, start + leafValueBytes(leaf, element));
     }
+  }
+
+  #copy(value: number, bytes: Uint8Array, start: number, end: number): void {
+    const at = this.get(value, Field.start);
+    if (end - start !== this.get(value, Field.end) - at) return;
+    copyBytes(bytes, start, end, this.bytes, at);
+    this.set(value, Field.isCopied, 1);
   }
 }

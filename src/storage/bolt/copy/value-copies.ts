@@ -19,7 +19,7 @@ export interface ValueCopiesOptions {
   readonly disk: Disk;
   readonly file: FileId;
   readonly clock: Clock;
-  readonly pages: Pick<PageStore, "leafInFile">;
+  readonly pages: Pick<PageStore, "pageBytes" | "checksumInFile" | "longLeaves">;
   readonly reader: Pick<BackendReader, "getChange">;
   /** The leaf where a revision belongs; negative if the tree has no branch. @throws DiskWait */
   readonly leafOf: (main: number, sub: number) => number;
@@ -76,14 +76,16 @@ class JobCopy implements ValueCopy {
     job.set(value, Field.sub, sub);
     job.set(value, Field.start, start);
     job.set(value, Field.end, end);
-    job.set(value, Field.usedBytes, 0);
+    job.set(value, Field.readBytes, 0);
     job.set(value, Field.isCopied, 0);
   }
 
   start(): void {
     const { options, overdue } = this.#pool;
     const { disk, file, clock } = options;
-    readingAhead(() => this.#locate());
+    readingAhead(() => {
+      for (let value = 0; value < this.#job.count; value += 1) this.#locate(value);
+    });
     this.#isRunning = true;
     const timer = clock.startTimer(OVERDUE_MS, () => {
       overdue.add(this.#job);
@@ -116,18 +118,28 @@ class JobCopy implements ValueCopy {
     if (!this.#isRunning) this.#pool.free.push(this.#job);
   }
 
-  #locate(): void {
+  /** Tells the copier where a value is, unless the file does not have it. */
+  #locate(value: number): void {
     const job = this.#job;
     const { pages, leafOf } = this.#pool.options;
-    for (let value = 0; value < job.count; value += 1) {
-      const id = leafOf(job.get(value, Field.main), job.get(value, Field.sub));
-      const leaf = id < 0 ? null : pages.leafInFile(id);
-      if (leaf === null) continue;
-      job.set(value, Field.offset, leaf.offset);
-      job.set(value, Field.usedBytes, leaf.usedBytes);
-      job.set(value, Field.leafBytes, leaf.leafBytes);
-      job.set(value, Field.checksum, leaf.checksum);
+    const main = job.get(value, Field.main);
+    const sub = job.get(value, Field.sub);
+    const id = leafOf(main, sub);
+    const pageChecksum = id < 0 ? null : pages.checksumInFile(id);
+    if (pageChecksum === null) return;
+    const outline = pages.longLeaves.outline(id);
+    job.set(value, Field.isLeaf, outline === null ? 1 : 0);
+    if (outline === null) {
+      job.set(value, Field.offset, id * pages.pageBytes);
+      job.set(value, Field.readBytes, pages.pageBytes);
+      job.set(value, Field.checksum, pageChecksum);
+      return;
     }
+    const index = outline.indexOf(main, sub);
+    if (index < 0) return;
+    job.set(value, Field.offset, id * pages.pageBytes + outline.valueStart(index));
+    job.set(value, Field.readBytes, outline.valueBytes(index));
+    job.set(value, Field.checksum, outline.checksum(index));
   }
 
   /** Reads a value, unless the copier has. False if it was compacted. */

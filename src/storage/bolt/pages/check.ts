@@ -155,6 +155,9 @@ class Check {
   }
 
   #read(id: number): Uint8Array | null {
+    // Only a checkpoint can have brought this outline. The values are verified when they are read.
+    const outline = this.#file.outlines?.get(id) ?? null;
+    if (outline !== null) return outline.keysPage(this.#buffer);
     try {
       const bytes = this.#file.viewRaw(id, this.#buffer);
       const problem = this.#file.problem(id, bytes);
@@ -210,7 +213,7 @@ class Check {
         this.#report(id, "has leaves at different depths");
       }
       if (next !== null) low = next;
-      this.#pagesUntilPause -= 1;
+      this.#pagesUntilPause -= Math.ceil((child?.length ?? 1) / this.#file.pageBytes);
       if (this.#pagesUntilPause > 0) continue;
       this.#pagesUntilPause = PAUSE_PAGES;
       yield;

@@ -45,3 +45,6 @@ export class BoltError extends Error {
 
 const RESTORE =
   "Restore the member from a snapshot, or remove it from the cluster and add it again.";
+
+/** The error message for a checksum mismatch. */
+export const WRONG_CHECKSUM = "page does not match its checksum";

@@ -3,6 +3,7 @@ import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import type { PageScan } from "../cache/page-scan.ts";
 import { META_PAGES } from "./format.ts";
 import { type Meta, writeMeta } from "./meta.ts";
+import type { ScanBuffer } from "./scan-buffer.ts";
 
 export interface FileSnapshotOptions {
   /** The source of tree pages. Closed together with the snapshot. */
@@ -28,6 +29,8 @@ export class FileSnapshot {
   /** The unread part of the current page. */
   readonly #rest: ByteSpan = newSpan();
   readonly #zeros: Uint8Array;
+  /** Memory for pages with overflow. A read that gives up must find its first page unchanged. */
+  readonly #buffers: readonly ScanBuffer[] = [newSpan(), newSpan()];
   #isClosed = false;
 
   constructor(options: FileSnapshotOptions) {
@@ -58,8 +61,9 @@ export class FileSnapshot {
   read(into: Uint8Array): number {
     const next = this.#next;
     const { bytes, start, end } = this.#rest;
+    const spare = this.#buffers.find((each) => each.bytes.buffer !== bytes.buffer);
     try {
-      return this.#fill(into);
+      return this.#fill(into, spare ?? this.#buffers[0]!);
     } catch (error) {
       this.#next = next;
       this.#setSpan(bytes.subarray(start, end));
@@ -67,11 +71,11 @@ export class FileSnapshot {
     }
   }
 
-  #fill(into: Uint8Array): number {
+  #fill(into: Uint8Array, buffer: ScanBuffer): number {
     const rest = this.#rest;
     let at = 0;
     while (at < into.length) {
-      if (rest.start === rest.end && !this.#nextPage()) break;
+      if (rest.start === rest.end && !this.#nextPage(buffer)) break;
       const bytes = Math.min(into.length - at, rest.end - rest.start);
       copyBytes(rest.bytes, rest.start, rest.start + bytes, into, at);
       rest.start += bytes;
@@ -91,7 +95,7 @@ export class FileSnapshot {
     this.#options.onClose();
   }
 
-  #nextPage(): boolean {
+  #nextPage(buffer: ScanBuffer): boolean {
     const { meta, source, isUsed } = this.#options;
     const id = this.#next;
     if (id >= meta.endPage) return false;
@@ -100,7 +104,7 @@ export class FileSnapshot {
       writeMeta(page, id, { ...meta, txid: meta.txid - id });
       this.#setSpan(page);
     } else {
-      this.#setSpan(isUsed(id) ? source.readUncached(id) : this.#zeros);
+      this.#setSpan(isUsed(id) ? source.readUncached(id, buffer) : this.#zeros);
     }
     this.#next += (this.#rest.end - this.#rest.start) / this.#pageBytes;
     return true;

@@ -5,13 +5,12 @@ import { admitRead, DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import { LeafIndex } from "../cache/leaf-index.ts";
-import { LeafLengths } from "../cache/leaf-lengths.ts";
 import { PageCache } from "../cache/page-cache.ts";
 import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
 import { PartialReads } from "../cache/partial-reads.ts";
 import { pageChecksum, wordsChecksum } from "../checksums/page-checksum.ts";
 import { type PageChecksums, UNKNOWN_CHECKSUM } from "../checksums/page-checksums.ts";
-import { BoltError } from "./error.ts";
+import { BoltError, WRONG_CHECKSUM } from "./error.ts";
 import {
   elementAt,
   leafKeyBytes,
@@ -23,8 +22,9 @@ import {
 } from "./format.ts";
 import { META_PAGE_BYTES } from "./meta.ts";
 import type { Meta } from "./meta.ts";
-import { pageProblem, reserved } from "./page.ts";
-import type { LeafInFile, PageSource, ScanBuffer } from "./page.ts";
+import { pageProblem, type PageSource } from "./page.ts";
+import { reserved, type ScanBuffer } from "./scan-buffer.ts";
+import type { LeafOutlines } from "../values/leaf-outlines.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
 
@@ -38,13 +38,10 @@ const CACHE_PER_FRAME_BYTE = 1 / 3;
  * so that the pages die in V8's young generation and do not need a full GC.
  */
 const WALKED_BYTES = 512 * 1024;
-/**
- * Leaves of up to this many pages have pools of frames too. Most Kubernetes objects need such a
- * leaf, and a new buffer for each read caused a full garbage collection every second.
- */
-const LONG_FRAME_PAGES = [2, 4];
-/** The size of each such pool, relative to the frames for single pages. */
-const LONG_FRAMES_PER_FRAME_BYTE = 1 / 8;
+/** A longer leaf would displace too much of that cache. */
+const WALKED_LEAF_BYTES_MAX = WALKED_BYTES / 4;
+/** This part of the memory for frames goes to the values of long leaves instead. */
+const VALUES_PER_FRAME_BYTE = 1 / 4;
 /** Memory for frames in offline tools, which have no budget and read most pages only once. */
 const OFFLINE_FRAME_BYTES = 24 * 1024 * 1024;
 /** The cache of a file that is opened while other files hold the whole account. */
@@ -66,9 +63,6 @@ const RUN_BYTES_MAX = 64 * 1024;
 type PageSet = Pick<ReadonlySet<number>, "has">;
 const NO_PAGES: PageSet = { has: () => false };
 
-/** The error message for a checksum mismatch. */
-const WRONG_CHECKSUM = "page does not match its checksum";
-
 /** Reads and verifies the pages of a database file, with bounded caches. */
 export class PageFile implements PageSource {
   readonly pageBytes: number;
@@ -79,8 +73,11 @@ export class PageFile implements PageSource {
   /** First page number that was never allocated; a writer raises it. */
   endPage: number;
   readonly path: string;
-  /** Cached pages with overflow. Each has its own buffer, which outlives eviction unchanged. */
-  readonly immutablePages = new WeakSet<Uint8Array>();
+  readonly longLeaves = null;
+  /** The share of this file's memory that is left for a `ValueCache`. */
+  readonly valueBytesMax: number;
+  /** If set, it gets the outline of each long leaf that is verified or written. */
+  outlines: LeafOutlines | null = null;
   readonly #disk: Disk;
   readonly #file: FileId;
   readonly #fileBytes: number;
@@ -88,15 +85,11 @@ export class PageFile implements PageSource {
   readonly #cache: PageCache;
   readonly #walked: PageCache;
   readonly #frames: PageFrames;
-  /** Pools for leaves with overflow pages, by ascending frame size. */
-  readonly #longFrames: readonly PageFrames[];
   readonly #leafIndex = new LeafIndex();
-  readonly #leafLengths: LeafLengths;
   readonly #parts: PartialReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
   #checksums: PageChecksums | null = null;
-  #longLoads = 0;
   #runWords: Int32Array | null = null;
   /** Receives prefetch results, so that V8 does not optimize the reads away. */
   touched = 0;
@@ -117,15 +110,9 @@ export class PageFile implements PageSource {
     this.mark = mark;
     this.#metaOffset = offset;
     this.pageBytes = this.meta.pageBytes;
-    this.#leafLengths = new LeafLengths(this.pageBytes);
-    // A pool also holds FRAME_LOADS_MIN evicted frames, which a small budget cannot afford.
-    const longBytes = frameBytesMax * LONG_FRAMES_PER_FRAME_BYTE;
-    this.#longFrames = LONG_FRAME_PAGES.map((pages) => pages * this.pageBytes)
-      .filter((frameBytes) => frameBytes * FRAME_LOADS_MIN <= frameBytesMax / 2)
-      .map((frameBytes) => new PageFrames(frameBytes, longBytes));
-    const restBytes = frameBytesMax - this.#longFrames.length * longBytes;
-    this.#frames = new PageFrames(this.pageBytes, restBytes);
-    this.#parts = new PartialReads(this.#leafIndex, (target, at) => this.#readAt(target, at));
+    this.valueBytesMax = frameBytesMax * VALUES_PER_FRAME_BYTE;
+    this.#frames = new PageFrames(this.pageBytes, frameBytesMax - this.valueBytesMax);
+    this.#parts = new PartialReads(this.#leafIndex, (target, at) => this.readAt(target, at));
     this.#ahead = new ReadAhead(this.pageBytes, (target, id) => this.#read(target, id));
     this.endPage = this.meta.endPage;
     const wanted = this.meta.endPage * this.pageBytes;
@@ -139,7 +126,7 @@ export class PageFile implements PageSource {
   }
 
   get loads(): number {
-    return this.#frames.loads + this.#longLoads;
+    return this.#frames.loads;
   }
 
   /** Writes the newest meta page again, unchanged. */
@@ -153,64 +140,34 @@ export class PageFile implements PageSource {
     const cached = this.#cache.get(id) ?? this.#walked.get(id);
     if (cached !== null) return cached;
     const bytes = this.#copyOfFrame(id) ?? this.#readVerified(id);
-    if (bytes.length > this.pageBytes) this.immutablePages.add(bytes);
-    const fitsFrame = bytes.length === this.pageBytes || this.#poolFor(bytes.length) !== undefined;
-    const isWalked = fitsFrame && isLeafOfChanges(bytes);
+    const isWalked = bytes.length <= WALKED_LEAF_BYTES_MAX && isLeafOfChanges(bytes);
     (isWalked ? this.#walked : this.#cache).set(id, bytes);
     return bytes;
   }
 
-  pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
-    const length = this.#leafLengths.get(id) * this.pageBytes;
-    if (length === 0 || this.#cache.has(id) || this.#walked.has(id)) return this.page(id);
-    const bytes = reserved(buffer, length);
-    this.#readLong(bytes, id);
-    return bytes;
+  pageForScan(id: number, _buffer: ScanBuffer): Uint8Array {
+    return this.page(id);
   }
 
-  /** How another thread can read and check a leaf. One of unknown length fails that check. */
-  leafInFile(id: number): LeafInFile {
-    const { pageBytes } = this;
-    const usedBytes = this.#leafLengths.usedBytes(id) || pageBytes;
-    const leafBytes = Math.ceil(usedBytes / pageBytes) * pageBytes;
-    const checksum = this.#checksums?.get(id) ?? UNKNOWN_CHECKSUM;
-    return { offset: id * pageBytes, usedBytes, leafBytes, checksum };
-  }
-
-  /** As in `TreePages`. */
-  lonePages(id: number): number {
-    return this.#leafLengths.isLone(id) ? this.#leafLengths.get(id) : 0;
-  }
-
-  /** Reads and checks a leaf that `#leafLengths` knows. The rest of `bytes` stays as it is. */
-  #readLong(bytes: Uint8Array, id: number): void {
-    const end = this.#leafLengths.usedBytes(id);
-    this.#readAt({ bytes, start: 0, end }, id * this.pageBytes);
-    if (this.#checksums?.get(id) === pageChecksum(bytes, end)) return;
-    this.#read(bytes, id);
-    this.#check(bytes, id);
+  /** Reads and verifies page `id`, whose length with its overflow pages is that of `target`. */
+  readInto(target: Uint8Array, id: number): void {
+    this.#read(target, id);
+    this.#check(target, id);
   }
 
   borrow(id: number, out: ByteSpan): void {
     if (this.#frames.find(id, out)) return;
-    const cached = this.#cache.get(id);
+    const cached = this.#cache.get(id) ?? this.#walked.get(id);
     if (cached !== null) {
       spanAll(cached, out);
       return;
     }
-    for (const pool of this.#longFrames) {
-      if (!pool.find(id, out)) continue;
-      out.end = out.start + (1 + pageOverflow(out.bytes, out.start)) * this.pageBytes;
-      return;
-    }
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
-    const pages = this.#leafLengths.get(id);
-    if (pages > 0) return this.#borrowLong(id, pages, out);
     this.#frames.load(id, out);
     try {
-      this.#readAt(out, id * this.pageBytes);
+      this.readAt(out, id * this.pageBytes);
       if (pageOverflow(out.bytes, out.start) === 0) {
-        this.#checkFrame(this.#frames, out, id);
+        this.#checkFrame(out, id);
         return;
       }
     } catch (error) {
@@ -218,42 +175,11 @@ export class PageFile implements PageSource {
       throw error;
     }
     this.#frames.delete(id);
-    this.#borrowLong(id, 1 + pageOverflow(out.bytes, out.start), out);
-  }
-
-  /**
-   * Continues `borrow` for a page that takes several `pages`.
-   * Invariant: `loads` advances with each load of a pool, so no frame expires before `loads` says.
-   */
-  #borrowLong(id: number, pages: number, out: ByteSpan): void {
-    const { pageBytes } = this;
-    const pool = this.#poolFor(pages * pageBytes);
-    if (pool === undefined || id + pages > this.endPage) return spanAll(this.page(id), out);
-    this.#longLoads += 1;
-    pool.load(id, out);
-    out.end = out.start + pages * pageBytes;
-    try {
-      const { bytes, start } = out;
-      const end = start + this.#leafLengths.usedBytes(id);
-      if (end > start) {
-        this.#readAt({ bytes, start, end }, id * pageBytes);
-        const sum = wordsChecksum(pool.wordsOf(id), start >> 2, out.end >> 2, end >> 2);
-        if (this.#checksums?.get(id) === sum) return;
-      }
-      this.#readAt(out, id * pageBytes);
-      this.#checkFrame(pool, out, id);
-    } catch (error) {
-      pool.delete(id);
-      throw error;
-    }
-  }
-
-  #poolFor(bytes: number): PageFrames | undefined {
-    return this.#longFrames.find(({ frameBytes }) => bytes <= frameBytes);
+    spanAll(this.page(id), out);
   }
 
   readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (this.#checksums === null || this.#leafLengths.get(id) > 0) return false;
+    if (this.#checksums === null) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
     // While there is space, the caller reads the whole page, which caches it.
@@ -264,7 +190,7 @@ export class PageFile implements PageSource {
   }
 
   admit(id: number): void {
-    const pages = Math.max(1, this.#leafLengths.get(id));
+    const pages = this.outlines?.get(id)?.pages ?? 1;
     admitRead(this.#disk, this.#file, id * this.pageBytes, pages * this.pageBytes);
   }
 
@@ -276,7 +202,7 @@ export class PageFile implements PageSource {
     let end = 0;
     for (let i = 0; i < count; i++) {
       const id = leaves[i]!;
-      if (id < 0 || (i > 0 && leaves[i - 1] === id) || this.#leafLengths.get(id) > 0) continue;
+      if (id < 0 || (i > 0 && leaves[i - 1] === id) || this.outlines?.has(id)) continue;
       if (i + 1 === count || leaves[i + 1] !== id) {
         touched |= this.#leafIndex.prefetch(id) | this.#frames.prefetch(id);
       } else if (this.#isOnDiskOnly(id, unwritten)) {
@@ -299,9 +225,9 @@ export class PageFile implements PageSource {
 
   /**
    * As `page`, but does not put the page into the cache: for pages that are not needed again. A
-   * single page is valid until the next call only.
+   * single page is valid until the next call only. A page with overflow may be read into `buffer`.
    */
-  readUncached(id: number): Uint8Array {
+  readUncached(id: number, buffer?: ScanBuffer): Uint8Array {
     const framed = this.#framed;
     if (this.#frames.find(id, framed)) {
       const at = framed.bytes.byteOffset + framed.start;
@@ -309,7 +235,7 @@ export class PageFile implements PageSource {
     }
     const cached = this.#cache.get(id);
     if (cached !== null) return cached;
-    const bytes = this.viewRaw(id);
+    const bytes = this.viewRaw(id, buffer);
     this.#check(bytes, id);
     return bytes;
   }
@@ -318,11 +244,7 @@ export class PageFile implements PageSource {
   keep(id: number, bytes: Uint8Array): void {
     this.forget(id);
     if (bytes.length !== this.pageBytes) {
-      // Most such leaves are never read, and the others are read into a frame.
-      if (this.#poolFor(bytes.length) !== undefined && isLeafOfChanges(bytes)) return;
-      const copy = copyOf(bytes);
-      this.immutablePages.add(copy);
-      this.#cache.set(id, copy);
+      if (!this.outlines?.has(id)) this.#cache.set(id, copyOf(bytes));
       return;
     }
     const framed = this.#framed;
@@ -340,7 +262,7 @@ export class PageFile implements PageSource {
    * `pageChecksum` and before the page is read from disk.
    */
   note(id: number, bytes: Uint8Array): void {
-    this.#leafLengths.set(id, isLeafOfChanges(bytes) ? bytes : null);
+    this.outlines?.add(id, bytes);
     if (bytes.length === this.pageBytes) this.#leafIndex.note(id, bytes, 0, this.pageBytes);
     else this.#leafIndex.forget(id);
   }
@@ -350,7 +272,6 @@ export class PageFile implements PageSource {
     this.#cache.delete(id);
     this.#walked.delete(id);
     this.#frames.delete(id);
-    for (const pool of this.#longFrames) pool.delete(id);
     this.#ahead.forget(id);
   }
 
@@ -413,6 +334,7 @@ export class PageFile implements PageSource {
   }
 
   #isOnDiskOnly(id: number, unwritten: PageSet): boolean {
+    if (this.outlines?.has(id)) return false;
     return !this.#frames.has(id) && !this.#cache.has(id) && !unwritten.has(id);
   }
 
@@ -433,10 +355,8 @@ export class PageFile implements PageSource {
   }
 
   #readVerified(id: number): Uint8Array {
-    const pages = this.#leafLengths.get(id);
-    const bytes = pages === 0 ? this.readRaw(id) : new Uint8Array(pages * this.pageBytes);
-    if (pages === 0) this.#check(bytes, id);
-    else this.#readLong(bytes, id);
+    const bytes = this.readRaw(id);
+    this.#check(bytes, id);
     return bytes;
   }
 
@@ -447,10 +367,10 @@ export class PageFile implements PageSource {
     if (problem !== null) throw this.damaged(id, problem);
   }
 
-  #checkFrame(pool: PageFrames, { bytes, start, end }: ByteSpan, id: number): void {
+  #checkFrame({ bytes, start, end }: ByteSpan, id: number): void {
     const checksums = this.#checksums;
     if (checksums !== null) {
-      const words = pool.wordsOf(id);
+      const words = this.#frames.wordsOf(id);
       if (checksums.get(id) === wordsChecksum(words, start >> 2, end >> 2)) return;
     }
     const problem = this.problem(id, copyOf(bytes, start, end));
@@ -463,10 +383,11 @@ export class PageFile implements PageSource {
   }
 
   #read(target: Uint8Array, id: number): void {
-    this.#readAt(newSpan(target), id * this.pageBytes);
+    this.readAt(newSpan(target), id * this.pageBytes);
   }
 
-  #readAt(target: ByteSpan, offset: number): void {
+  /** Fills `target` from the file, and verifies nothing. @throws DiskError, DiskWait */
+  readAt(target: ByteSpan, offset: number): void {
     const read = this.#disk.readSync(this.#file, target.bytes, offset, target.start, target.end);
     if (read < target.end - target.start) throw new DiskError("EIO", this.path, "read");
   }

@@ -1,3 +1,4 @@
+import type { BufferPool } from "../../../base/buffer-pool.ts";
 import { assert } from "../../../base/assert.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf } from "../../../base/span.ts";
@@ -5,20 +6,24 @@ import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
 import type { Scheduler } from "../../../platform/sched/scheduler.ts";
-import { ARENA_BYTES, PageArenas } from "../cache/page-arenas.ts";
+import { ARENA_BYTES } from "../cache/page-arenas.ts";
 import { PageScrub } from "../checksums/page-scrub.ts";
 import { PageScan } from "../cache/page-scan.ts";
 import { pageChecksum } from "../checksums/page-checksum.ts";
 import type { PageChecksums } from "../checksums/page-checksums.ts";
 import type { ChecksumFile } from "../checksums/checksum-file.ts";
-import { NO_PAGE, PAGE_HEADER_BYTES, writeU32, writeU64 } from "./format.ts";
+import { NO_PAGE, PAGE_HEADER_BYTES } from "./format.ts";
 import { FileLength } from "./file-length.ts";
 import { FileSnapshot } from "./file-snapshot.ts";
 import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
 import { writeMark, writeMeta } from "./meta.ts";
 import type { PageFile } from "./page-file.ts";
 import type { TreePages } from "./page-builder.ts";
-import type { LeafInFile, PageSource, ScanBuffer } from "./page.ts";
+import type { PageSource } from "./page.ts";
+import type { ScanBuffer } from "./scan-buffer.ts";
+import { UnwrittenPages } from "./unwritten-pages.ts";
+import type { LeafOutlines } from "../values/leaf-outlines.ts";
+import { LongLeaves } from "../values/long-leaves.ts";
 
 /** A staging buffer larger than this, as needed after the disk was slow, is released after use. */
 const STAGING_KEPT_BYTES = 16 * 1024 * 1024;
@@ -62,6 +67,8 @@ export interface PageStoreOptions {
   readonly disk: Disk;
   readonly file: FileId;
   readonly pages: PageFile;
+  readonly outlines: LeafOutlines;
+  readonly buffers: BufferPool;
   /** True for pages below `endPage` that belong to no tree. */
   readonly isFree: (id: number) => boolean;
   /** Called when page `id` is allocated, so that caches can drop its old content. */
@@ -87,13 +94,14 @@ export interface PageStoreOptions {
  */
 export class PageStore implements TreePages, PageSource {
   readonly pageBytes: number;
+  readonly longLeaves: LongLeaves;
   /** Batch number of the last commit that is on the disk. */
   durableBatch = 0;
   readonly #options: PageStoreOptions;
   readonly #file: PageFile;
   readonly #free = new FreePages();
-  /** New pages not yet on disk, including those that are freed but not yet reusable. */
-  readonly #unwritten = new Map<number, Uint8Array>();
+  readonly #memory: UnwrittenPages;
+  readonly #unwritten: ReadonlyMap<number, Uint8Array>;
   /** New pages that the next commit has to write. */
   #dirty = new Map<number, Uint8Array>();
   readonly #freed = new FreedPages();
@@ -104,18 +112,26 @@ export class PageStore implements TreePages, PageSource {
   #inFlight: Commit | null = null;
   #waiting: Commit | null = null;
   #failed = false;
-  readonly #arenas = new PageArenas(() => this.#file.expireBorrowed());
   /** Holds the bytes that the disk thread writes; only one commit at a time uses it. */
   #staging: Uint8Array;
 
   constructor(options: PageStoreOptions) {
-    const { disk, file, pages, isFree } = options;
+    const { disk, file, pages, isFree, outlines, buffers } = options;
     this.#options = options;
     this.#file = pages;
     this.pageBytes = pages.pageBytes;
     this.#txid = pages.meta.txid;
     this.#length = new FileLength(disk.sizeSync(file), pages.pageBytes);
     this.#staging = disk.sharedBuffer(ARENA_BYTES);
+    this.#memory = new UnwrittenPages(pages.pageBytes, buffers, () => pages.expireBorrowed());
+    this.#unwritten = this.#memory.pages;
+    this.longLeaves = new LongLeaves({
+      file: pages,
+      outlines,
+      unwritten: this.#unwritten,
+      buffers,
+      cacheBytesMax: pages.valueBytesMax,
+    });
     for (let id = 0; id < pages.endPage; id++) if (isFree(id)) this.#free.add(id, 1);
   }
 
@@ -141,8 +157,7 @@ export class PageStore implements TreePages, PageSource {
 
   /** Bytes of memory held by pages that are not yet on disk. */
   get unwrittenBytes(): number {
-    const buffers = new Set([...this.#unwritten.values()].map(({ buffer }) => buffer));
-    return [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
+    return this.#memory.heldBytes;
   }
 
   /** True when no commit is on its way to the disk, or when commits have failed for good. */
@@ -156,22 +171,21 @@ export class PageStore implements TreePages, PageSource {
 
   page(id: number): Uint8Array {
     const page = this.#unwritten.get(id);
-    if (page === undefined) return this.#file.page(id);
-    // Copy a page that lives in an arena, because the arena is reused after the commit.
-    return page.length < page.buffer.byteLength ? copyOf(page) : page;
+    return page === undefined ? this.#file.page(id) : copyOf(page);
   }
 
   pageForScan(id: number, buffer: ScanBuffer): Uint8Array {
-    return this.#unwritten.has(id) ? this.page(id) : this.#file.pageForScan(id, buffer);
+    return this.longLeaves.outline(id)?.keysPage(buffer) ?? this.page(id);
   }
 
-  /** Null if the leaf is only in memory. */
-  leafInFile(id: number): LeafInFile | null {
-    return this.#unwritten.has(id) ? null : this.#file.leafInFile(id);
+  /** The checksum of page `id` in the file; null if the page is only in memory. */
+  checksumInFile(id: number): number | null {
+    return this.#unwritten.has(id) ? null : this.#options.checksums.get(id);
   }
 
   lonePages(id: number): number {
-    return this.#unwritten.has(id) ? 0 : this.#file.lonePages(id);
+    const outline = this.longLeaves.outline(id);
+    return outline?.count === 1 ? outline.pages : 0;
   }
 
   borrow(id: number, out: ByteSpan): void {
@@ -180,7 +194,7 @@ export class PageStore implements TreePages, PageSource {
       this.#file.borrow(id, out);
       return;
     }
-    out.bytes = page;
+    out.bytes = page.length === this.pageBytes ? page : copyOf(page);
     out.start = 0;
     out.end = page.length;
   }
@@ -200,11 +214,12 @@ export class PageStore implements TreePages, PageSource {
 
   /**
    * As `page`, but does not cache the page: for pages that are not needed again. A single page is
-   * valid until the next call only; one with overflow pages stays as it is.
+   * valid until the next call only; one with overflow pages stays as it is, unless
+   * it was read into `buffer`.
    */
-  readUncached(id: number): Uint8Array {
+  readUncached(id: number, buffer?: ScanBuffer): Uint8Array {
     const page = this.#unwritten.get(id);
-    if (page === undefined) return this.#file.readUncached(id);
+    if (page === undefined) return this.#file.readUncached(id, buffer);
     return page.length > this.pageBytes ? this.page(id) : page;
   }
 
@@ -220,10 +235,7 @@ export class PageStore implements TreePages, PageSource {
       id = this.#file.endPage;
       this.#file.endPage = id + count;
     }
-    const page = this.#arenas.take(count * this.pageBytes);
-    writeU64(page, 0, id);
-    writeU32(page, 12, count - 1);
-    this.#unwritten.set(id, page);
+    const page = this.#memory.add(id, bytes);
     this.#dirty.set(id, page);
     this.#freed.made(id, this.#version + 1);
     this.#options.onNewPage(id);
@@ -263,26 +275,13 @@ export class PageStore implements TreePages, PageSource {
   readonly #onRelease = {
     free: ({ id, count }: FreedRun): void => {
       this.#free.add(id, count);
-      this.#written(id);
+      this.#memory.drop(id);
       this.#file.forget(id);
+      this.#options.outlines.delete(id);
     },
-    // A pinned page that was never committed exists only in memory. Copy it to release its arena.
-    hold: ({ id }: FreedRun): void => {
-      const page = this.#unwritten.get(id);
-      const isCut = page !== undefined && page.length < page.buffer.byteLength;
-      if (!isCut) return;
-      this.#unwritten.set(id, copyOf(page));
-      this.#arenas.release(page);
-    },
+    // A pinned page that was never committed exists only in memory.
+    hold: ({ id }: FreedRun): void => this.#memory.detach(id),
   };
-
-  /** Drops the new page `id` from memory: it is on the disk, or not needed any more. */
-  #written(id: number): void {
-    const page = this.#unwritten.get(id);
-    if (page === undefined) return;
-    this.#unwritten.delete(id);
-    this.#arenas.release(page);
-  }
 
   /** True to allocate single pages near the front of the file, so that its end becomes free. */
   set isFrontFirst(value: boolean) {
@@ -320,7 +319,7 @@ export class PageStore implements TreePages, PageSource {
     const unwritten = new Set(this.#unwritten.keys());
     const scan = { pageBytes, checksums, unwritten, openScan: () => disk.scan(file) };
     return new FileSnapshot({
-      source: new PageScan({ ...scan, readUncached: (id) => this.readUncached(id) }),
+      source: new PageScan({ ...scan, readUncached: (id, buffer) => this.readUncached(id, buffer) }),
       meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
       isUsed: (id) => !unused.has(id),
       onClose: () => this.unpin(pin),
@@ -427,7 +426,7 @@ export class PageStore implements TreePages, PageSource {
     for (const [id, page] of commit.pages) {
       if (this.#unwritten.get(id) !== page) continue;
       this.#file.keep(id, page);
-      this.#written(id);
+      this.#memory.drop(id);
       bytes += page.length;
       if (bytes < STEP_BYTES) continue;
       bytes = 0;

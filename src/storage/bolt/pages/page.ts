@@ -20,29 +20,14 @@ import {
   pageId,
   readU32,
 } from "./format.ts";
-
-/** Memory that a cursor reuses for the leaves that it passes. It is replaced when too small. */
-export interface ScanBuffer {
-  bytes: Uint8Array;
-}
-
-/** The place of a leaf. Its bytes from `usedBytes` on are zeros. */
-export interface LeafInFile {
-  readonly offset: number;
-  readonly usedBytes: number;
-  readonly leafBytes: number;
-  readonly checksum: number;
-}
-
-/** The first `length` bytes of `buffer`, with any contents. */
-export function reserved(buffer: ScanBuffer, length: number): Uint8Array {
-  if (buffer.bytes.length < length) buffer.bytes = new Uint8Array(length);
-  return buffer.bytes.length === length ? buffer.bytes : buffer.bytes.subarray(0, length);
-}
+import type { ScanBuffer } from "./scan-buffer.ts";
+import type { LongLeaves } from "../values/long-leaves.ts";
 
 /** Reads the pages of a database. */
 export interface PageSource {
   readonly pageBytes: number;
+  /** Null in offline tools, which read long leaves whole, like other pages. */
+  readonly longLeaves: LongLeaves | null;
   /**
    * Branch or leaf page `id` with its overflow pages, checked by `pageProblem`. Its bytes never
    * change.
@@ -51,7 +36,7 @@ export interface PageSource {
   page(id: number): Uint8Array;
   /**
    * As `page`, but a leaf of the `key` bucket may be read into `buffer`, and is valid until the
-   * next call with that buffer. A compaction would otherwise turn the whole file into garbage.
+   * next call with that buffer. A leaf that `longLeaves` knows comes without its values.
    */
   pageForScan(id: number, buffer: ScanBuffer): Uint8Array;
   /**

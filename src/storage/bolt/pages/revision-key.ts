@@ -12,7 +12,8 @@ export const REVISION_BYTES = 17;
 const MAIN_LOW_AT = 4;
 const SUB_LOW_AT = 13;
 const SEPARATOR = 0x5f;
-const TOMBSTONE_MARK = 0x74;
+/** The `t` that ends the key of a tombstone. */
+export const TOMBSTONE_MARK = 0x74;
 
 /** Writes a revision into REVISION_BYTES of `target`, from `at` on. */
 export function writeRevisionKey(target: Uint8Array, main: number, sub: number, at = 0): void {

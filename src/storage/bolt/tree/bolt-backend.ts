@@ -1,3 +1,4 @@
+import { BufferPool } from "../../../base/buffer-pool.ts";
 import { lockedError, makeDurable } from "../pages/open-file.ts";
 import { allOrNothing } from "./all-or-nothing.ts";
 import type { DiskReads, DiskWait } from "../../../platform/disk-reads.ts";
@@ -19,6 +20,7 @@ import type {
   ChangeSink,
   PlainBucket,
   ValueCopy,
+  ValueHold,
 } from "../../backend/backend.ts";
 import {
   bucketHeaders,
@@ -31,6 +33,7 @@ import {
 import { ChangeOverlay } from "./change-overlay.ts";
 import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
 import { ValueCopies } from "../copy/value-copies.ts";
+import { LeafOutlines } from "../values/leaf-outlines.ts";
 import { FileRoot } from "./file-root.ts";
 import { ChangeLeaves } from "./change-leaves.ts";
 import { type CheckReport, checkingDatabase } from "../pages/check.ts";
@@ -80,6 +83,10 @@ export interface BoltOptions {
   readonly sink?: ChangeSink;
   /** The sink gets nothing if the database has this `fingerprint`. */
   readonly known?: string | null;
+  /** Called if the database has the `known` fingerprint. Leaves with an outline are not read. */
+  readonly readOutlines?: () => Sliced<LeafOutlines | null>;
+  /** The pool of the process. Without it, the backend has a small one of its own. */
+  readonly buffers?: BufferPool;
   /** Times commits. */
   readonly clock?: Clock;
   /** Runs large commits in steps. Without it each commit is prepared at once. */
@@ -99,6 +106,8 @@ export interface BoltBackend extends Backend {
   readonly wasOurs: boolean;
   /** Identifies the last commit's content; null without page checksums. Valid while `isIdle`. */
   readonly fingerprint: string | null;
+  /** For a checkpoint, which `BoltOptions.readOutlines` reads. */
+  readonly outlines: LeafOutlines;
   /** True when nothing waits to become durable. */
   readonly isIdle: boolean;
   /** Bytes of memory held by pages that are not yet on disk. */
@@ -145,8 +154,17 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
     const isKnown =
       typeof options.known === "string" && options.known === checksumFile?.fingerprint;
     const visitor = sink === undefined || isKnown ? null : new ChangeLeaves(sink);
+    const saved = isKnown && options.readOutlines ? yield* options.readOutlines() : null;
+    const outlines = saved ?? new LeafOutlines();
+    pages.outlines = outlines;
     const report = yield* checkingDatabase(pages, visitor);
-    return new FileBackend(options, { file, pages, checksums, checksumFile, report });
+    // A checkpoint also has the leaves that were freed and not yet reusable.
+    for (let id = 0; saved !== null && id < pages.endPage; id++) {
+      if (!report.isTreePage(id)) saved.delete(id);
+    }
+    const buffers = options.buffers ?? new BufferPool();
+    const opened = { file, pages, checksums, checksumFile, report, outlines, buffers };
+    return new FileBackend(options, opened);
   } catch (error) {
     checksumFile?.close();
     disk.closeSync(file);
@@ -161,6 +179,8 @@ interface Opened {
   readonly checksums: PageChecksums;
   readonly checksumFile: ChecksumFile | null;
   readonly report: CheckReport;
+  readonly outlines: LeafOutlines;
+  readonly buffers: BufferPool;
 }
 
 class FileBackend implements BoltBackend, BatchView {
@@ -172,8 +192,8 @@ class FileBackend implements BoltBackend, BatchView {
   readonly #clock: Clock | null;
   readonly #copies: ValueCopies | undefined;
   readonly #overlays = new Map<PlainBucket, PlainOverlay>();
-  readonly immutablePages: WeakSet<Uint8Array>;
-  readonly appended = new ChangeOverlay();
+  readonly outlines: LeafOutlines;
+  readonly appended: ChangeOverlay;
   readonly wasOurs: boolean;
   /** The roots of all buckets' trees, and the root page of the tree that holds the buckets. */
   #trees: Map<string, TreeRoot>;
@@ -197,7 +217,8 @@ class FileBackend implements BoltBackend, BatchView {
     this.#disk = disk;
     this.#file = file;
     this.#checksumFile = checksumFile;
-    this.immutablePages = pages.immutablePages;
+    this.outlines = opened.outlines;
+    this.appended = new ChangeOverlay(opened.buffers);
     this.wasOurs = pages.mark !== 0;
     const { rootPage, freeListPage } = pages.meta;
     const { problems, problemPage, isTreePage } = opened.report;
@@ -287,8 +308,12 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   getChanges(batch: ChangeBatch): number {
-    if (this.appended.concerns(batch)) return getEach(this, batch, newSpan());
-    return this.stored.getChanges(batch);
+    if (!this.appended.concerns(batch)) return this.stored.getChanges(batch);
+    return this.#store.longLeaves.cache.inBatch(() => getEach(this, batch, newSpan()));
+  }
+
+  hold(value: ByteSpan): ValueHold | null {
+    return this.#store.longLeaves.cache.hold(value.bytes);
   }
 
   newCopy(): ValueCopy | null {
@@ -368,9 +393,9 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   /** Merges pending deletions, which frees their pages, and releases freed pages for reuse. */
-  maintain(): boolean {
+  maintain(maxBytes: number): boolean {
     if (this.appended.hasRemoved) this.prepareCommit();
-    return this.#store.release();
+    return this.#store.release() || this.outlines.reclaim(maxBytes);
   }
 
   openSnapshot(): FileSnapshot {

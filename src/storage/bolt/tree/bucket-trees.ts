@@ -56,7 +56,7 @@ function isOneByteOff(name: string, other: string): boolean {
 export interface FoundChange {
   /** A copy of its key. */
   readonly key: Uint8Array;
-  /** Bytes of the page that it is on, with overflow pages. */
+  /** Bytes of the page that its deletion rewrites, with overflow pages. */
   readonly leafBytes: number;
 }
 
@@ -102,7 +102,8 @@ export class BucketTrees implements BackendReader {
   }
 
   getChanges(batch: ChangeBatch): number {
-    return this.lookup.findMany(batch);
+    const read = (): number => this.lookup.findMany(batch);
+    return this.#source.longLeaves?.cache.inBatch(read) ?? read();
   }
 
   changes(): RevisionCursor {

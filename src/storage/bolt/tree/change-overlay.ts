@@ -1,13 +1,13 @@
+import { BufferPool } from "../../../base/buffer-pool.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { ChangeBatch, ChangeId } from "../../backend/backend.ts";
 import { ElementFlag, ELEMENT_BYTES } from "../pages/format.ts";
-import { REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import { REVISION_BYTES, TOMBSTONE_MARK, writeRevisionKey } from "../pages/revision-key.ts";
 import type { TreeChange, TreeChanges } from "./tree-writer.ts";
 
 const CHUNK_BYTES = 1024 * 1024;
 /** Chunks of one batch that are kept for reuse: enough for a batch of the usual maximum size. */
 const KEPT_CHUNKS_MAX = 3;
-const TOMBSTONE_MARK = 0x74;
 const NO_BYTES = new Uint8Array(0);
 
 /** A change in the tree of the `key` bucket that the open batch removes. */
@@ -43,6 +43,10 @@ export class ChangeOverlay implements TreeChanges {
   #ownUsed = 0;
   /** Those of the previous batch. Their bytes stay unchanged until the next `clear`. */
   #ownBefore: Uint8Array[] = [];
+  /** The chunks that this batch has taken from the pool, and those of the previous batch. */
+  #pooled: Uint8Array[] = [];
+  #pooledBefore: Uint8Array[] = [];
+  readonly #buffers: BufferPool;
   #at = 0;
   /**
    * Sorted by revision. Not a Set: V8 allocates the tables of a long-lived Set in the old
@@ -51,6 +55,10 @@ export class ChangeOverlay implements TreeChanges {
   #removed: Removed[] = [];
   /** Positions of live appended changes in order; null after a change, until it is needed. */
   #order: number[] | null = null;
+
+  constructor(buffers = new BufferPool()) {
+    this.#buffers = buffers;
+  }
 
   /** True when there is nothing to write. */
   get isEmpty(): boolean {
@@ -158,6 +166,9 @@ export class ChangeOverlay implements TreeChanges {
    */
   clear(): void {
     [this.#own, this.#ownBefore] = [this.#ownBefore, this.#own];
+    for (const chunk of this.#pooledBefore) this.#buffers.give(chunk);
+    this.#pooledBefore = this.#pooled;
+    this.#pooled = [];
     this.#ownUsed = 0;
     this.#chunk = NO_BYTES;
     this.liveCount = 0;
@@ -239,15 +250,21 @@ export class ChangeOverlay implements TreeChanges {
   /** Allocates `bytes` in the current chunk, or in a new one, and returns the offset. */
   #allocate(bytes: number): number {
     if (this.#at + bytes > this.#chunk.length) {
-      this.#chunk =
-        bytes > CHUNK_BYTES || this.#ownUsed === KEPT_CHUNKS_MAX
-          ? new Uint8Array(Math.max(CHUNK_BYTES, bytes))
-          : (this.#own[this.#ownUsed++] ??= new Uint8Array(CHUNK_BYTES));
+      this.#chunk = this.#newChunk(bytes);
       this.#at = 0;
     }
     const start = this.#at;
     this.#at += bytes;
     return start;
+  }
+
+  #newChunk(bytes: number): Uint8Array {
+    if (bytes <= CHUNK_BYTES && this.#ownUsed < KEPT_CHUNKS_MAX) {
+      return (this.#own[this.#ownUsed++] ??= new Uint8Array(CHUNK_BYTES));
+    }
+    const chunk = this.#buffers.take(Math.max(CHUNK_BYTES, bytes));
+    this.#pooled.push(chunk);
+    return chunk;
   }
 
   #grow(): void {

@@ -1,6 +1,6 @@
 import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
-import type { BucketCursor, ChangeCursor, PlainBucket } from "../../backend/backend.ts";
+import type { BucketCursor, ChangeCursor, PlainBucket, ValueDigest } from "../../backend/backend.ts";
 import { copySpan } from "./bucket-trees.ts";
 import type { BucketTrees, FoundChange } from "./bucket-trees.ts";
 import type { ChangeOverlay } from "./change-overlay.ts";
@@ -15,7 +15,6 @@ export interface BatchView {
   readonly stored: BucketTrees;
   readonly generation: number;
   readonly appended: ChangeOverlay;
-  readonly immutablePages: WeakSet<Uint8Array>;
   overlay(bucket: PlainBucket): PlainOverlay;
 }
 
@@ -85,6 +84,7 @@ export class MergedChangeCursor implements ChangeCursor {
   sub = 0;
   isTombstone = false;
   readonly value: ByteSpan = newSpan();
+  unread: ValueDigest | null = null;
   readonly #view: BatchView;
   #stored: RevisionCursor | null = null;
   #generation = -1;
@@ -107,13 +107,15 @@ export class MergedChangeCursor implements ChangeCursor {
     if (!this.#repeats) this.#stored = null;
   }
 
-  next(): boolean {
+  next(unreadBytesMin?: number): boolean {
     const { appended } = this.#view;
     this.#isAtStored = false;
+    this.unread = null;
     const stored = this.#storedCursor();
-    while (this.#repeats || stored.next()) {
+    while (this.#repeats || stored.advance()) {
       this.#repeats = false;
       if (appended.isRemoved(stored.main, stored.sub)) continue;
+      this.#readValue(stored, unreadBytesMin);
       this.main = stored.main;
       this.sub = stored.sub;
       this.isTombstone = stored.isTombstone;
@@ -133,12 +135,20 @@ export class MergedChangeCursor implements ChangeCursor {
     const isCurrent =
       this.#isAtStored && view === this.#view && view.generation === this.#generation;
     if (!isCurrent || main !== this.main || sub !== this.sub) return null;
-    const { key } = this.#stored!;
-    return { key: copyOfSpan(key), leafBytes: key.bytes.length };
+    const { key, rewrittenBytes } = this.#stored!;
+    return { key: copyOfSpan(key), leafBytes: rewrittenBytes };
   }
 
-  isImmutable(value: ByteSpan): boolean {
-    return this.#view.immutablePages.has(value.bytes);
+  #readValue(stored: RevisionCursor, unreadBytesMin: number | undefined): void {
+    if (unreadBytesMin !== undefined) {
+      const digest = stored.digest();
+      this.unread = digest !== null && digest.bytes >= unreadBytesMin ? digest : null;
+      if (this.unread !== null) return;
+    }
+    // If the read gives up, the next call must come back to this change.
+    this.#repeats = true;
+    stored.loadValue();
+    this.#repeats = false;
   }
 
   #moved(): true {

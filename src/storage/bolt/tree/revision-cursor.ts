@@ -1,7 +1,9 @@
+import { DiskWait } from "../../../platform/disk-reads.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
-import type { ChangeCursor } from "../../backend/backend.ts";
+import type { ChangeCursor, ValueDigest } from "../../backend/backend.ts";
 import type { PageSource } from "../pages/page.ts";
 import { readRevisionKey, REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import type { LeafOutline } from "../values/leaf-outlines.ts";
 import type { TreeCursor } from "./tree-cursor.ts";
 
 /** Walks the `key` bucket in revision order. */
@@ -14,8 +16,9 @@ export class RevisionCursor implements ChangeCursor {
   readonly #tree: TreeCursor;
   readonly #pages: PageSource;
   readonly #wanted = newSpan(new Uint8Array(REVISION_BYTES));
+  /** True if `next` has moved, and has then given up the read of the value. */
+  #owesValue = false;
 
-  /** `pages` is used only to report corruption. */
   constructor(tree: TreeCursor, pages: PageSource) {
     this.#tree = tree;
     this.#pages = pages;
@@ -25,10 +28,20 @@ export class RevisionCursor implements ChangeCursor {
 
   seek(main: number, sub: number): void {
     writeRevisionKey(this.#wanted.bytes, main, sub);
+    this.#owesValue = false;
     this.#tree.seek(this.#wanted);
   }
 
   next(): boolean {
+    if (!this.#owesValue && !this.advance()) return false;
+    this.#owesValue = true;
+    this.loadValue();
+    this.#owesValue = false;
+    return true;
+  }
+
+  /** Like `next`, but `value` is valid only after `loadValue`. */
+  advance(): boolean {
     if (!this.#tree.next()) return false;
     const id = this.#tree.isBucket ? null : readRevisionKey(this.#tree.key);
     if (id === null) throw this.#pages.damaged(this.#tree.page, "a key that is no revision");
@@ -36,5 +49,37 @@ export class RevisionCursor implements ChangeCursor {
     this.sub = id.sub;
     this.isTombstone = id.isTombstone;
     return true;
+  }
+
+  /** Sets `value`. It may be called again for the same change. @throws DiskWait */
+  loadValue(): void {
+    const outline = this.#outline();
+    if (outline === null) return;
+    try {
+      this.#pages.longLeaves!.read(outline, this.#tree.index, this.value);
+    } catch (error) {
+      if (error instanceof DiskWait) this.#tree.fetchValuesAhead();
+      throw error;
+    }
+  }
+
+  /** The digest of the current value; null if it is not known without reading the value. */
+  digest(): ValueDigest | null {
+    const outline = this.#outline();
+    if (outline === null) return null;
+    const { index } = this.#tree;
+    return { bytes: outline.valueBytes(index), crc32c: outline.crc32c(index) };
+  }
+
+  /** The bytes that have to be copied if the current change is deleted from its leaf. */
+  get rewrittenBytes(): number {
+    const outline = this.#outline();
+    if (outline === null) return this.key.bytes.length;
+    return outline.count === 1 ? 0 : outline.pages * this.#pages.pageBytes;
+  }
+
+  #outline(): LeafOutline | null {
+    if (!this.#tree.hasOverflow) return null;
+    return this.#pages.longLeaves?.outline(this.#tree.page) ?? null;
   }
 }

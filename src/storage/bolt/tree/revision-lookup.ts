@@ -14,6 +14,7 @@ import type { PageSource } from "../pages/page.ts";
 import { type ChangeBatch, putFound } from "../../backend/backend.ts";
 import type { RevisionBranch, RevisionBranches } from "./revision-branches.ts";
 import { mainAt, subAt } from "../pages/revision-key.ts";
+import type { LeafOutline } from "../values/leaf-outlines.ts";
 import { DEPTH_MAX, ENDLESS } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
@@ -93,7 +94,7 @@ export class RevisionLookup {
       const leaf = leaves[i]!;
       let end = i + 1;
       while (end < count && leaves[end] === leaf) end++;
-      if (end > i + 1) {
+      if (end > i + 1 && this.#outlineOf(leaf) === null) {
         this.#enter(leaf);
         i = this.#findRun(batch, i, end);
         if (i < end) return i;
@@ -158,12 +159,25 @@ export class RevisionLookup {
 
   /** Looks up one value, with a partial read of `leaf` if possible. */
   #findAlone(leaf: number, main: number, sub: number, out: ByteSpan): boolean {
+    const outline = this.#outlineOf(leaf);
+    if (outline !== null) {
+      const index = outline.indexOf(main, sub);
+      if (index >= 0) this.#source.longLeaves!.read(outline, index, out);
+      return index >= 0;
+    }
     if (leaf !== ROOT_LEAF && this.#source.readPartial(leaf, main, sub, out)) return true;
     this.#enter(leaf);
     this.#index += 1;
     if (this.#isAt(this.#index, main, sub)) return this.#setSpan(out);
     this.#index = this.#indexInLeaf(main, sub);
     return this.#isAt(this.#index, main, sub) && this.#setSpan(out);
+  }
+
+  /** Null unless `leaf` is a long leaf whose values are read one by one. */
+  #outlineOf(leaf: number): LeafOutline | null {
+    const root = this.#root;
+    if (!("page" in root)) return null;
+    return this.#source.longLeaves?.outline(leaf === ROOT_LEAF ? root.page : leaf) ?? null;
   }
 
   /** Sets `out` to the value that was found last. */
@@ -220,6 +234,7 @@ export class RevisionLookup {
   #branchAt(id: number): RevisionBranch | null {
     const known = this.#branches.get(id);
     if (known !== undefined) return known;
+    if (this.#outlineOf(id) !== null) return null;
     const page = this.#page;
     this.#source.borrow(id, page);
     const isBranch = pageFlags(page.bytes, page.start) === PageFlag.branch;

@@ -15,14 +15,18 @@ import {
   PageFlag,
   pageFlags,
   pageId,
+  pageOverflow,
   readU32,
 } from "../pages/format.ts";
-import type { PageSource, ScanBuffer } from "../pages/page.ts";
+import type { PageSource } from "../pages/page.ts";
+import type { ScanBuffer } from "../pages/scan-buffer.ts";
 
 /** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
 /** A scan that has to wait for a leaf also fetches this many of the following ones. */
 const AHEAD_LEAVES = 32;
+/** Of long leaves it fetches about this many bytes, so that other reads do not wait for long. */
+const AHEAD_BYTES = 1024 * 1024;
 /** The error for a tree deeper than DEPTH_MAX. */
 export const ENDLESS = "the tree is endless";
 
@@ -56,7 +60,7 @@ export class TreeCursor {
   /** True if the path ends at a branch, because the read of its child has given up. */
   #isMidway = false;
 
-  /** With `buffer`, `key` and `value` are valid only until the cursor moves. */
+  /** With `buffer`, the cursor reads its pages with `PageSource.pageForScan`. */
   constructor(source: PageSource, root: TreeRoot, buffer: ScanBuffer | null = null) {
     this.#buffer = buffer;
     this.#source = source;
@@ -67,6 +71,23 @@ export class TreeCursor {
   get page(): number {
     const { bytes, start } = this.#top();
     return pageId(bytes, start);
+  }
+
+  /** The position of the current element in its page. */
+  get index(): number {
+    return this.#top().index;
+  }
+
+  /** True if the current page has overflow pages. */
+  get hasOverflow(): boolean {
+    const { bytes, start } = this.#top();
+    return pageOverflow(bytes, start) > 0;
+  }
+
+  /** Call when the read of a value in a long leaf has given up. Fetches the values after it too. */
+  fetchValuesAhead(): void {
+    readingAhead(() => this.#source.admit(this.page));
+    if (this.#depth > 1) this.#fetchSiblings(this.#levels[this.#depth - 2]!, AHEAD_BYTES);
   }
 
   /** Makes `next` go to the first key ≥ `key`. */
@@ -125,7 +146,7 @@ export class TreeCursor {
   #descend(key: ByteSpan | null): void {
     this.#depth = 0;
     const root = this.#root;
-    if ("page" in root) this.#push(this.#source.page(root.page), 0);
+    if ("page" in root) this.#push(this.#read(root.page), 0);
     else this.#push(root.bytes, root.start);
     for (;;) {
       const level = this.#top();
@@ -152,25 +173,37 @@ export class TreeCursor {
   /** Goes down from the current child of the branch at the end of the path. */
   #toFirstLeaf(): void {
     try {
-      do this.#pushChild(this.#top(), this.#buffer);
+      do this.#pushChild(this.#top());
       while (pageFlags(this.#top().bytes, 0) === PageFlag.branch);
     } catch (error) {
-      if (error instanceof DiskWait) this.#fetchSiblings(this.#top());
+      if (error instanceof DiskWait) this.#fetchSiblings(this.#top(), 0);
       throw error;
     }
   }
 
-  #fetchSiblings({ bytes, start, index, count }: Level): void {
+  /** Fetches the next children of a branch, but only about `longBytes` of long leaves. */
+  #fetchSiblings({ bytes, start, index, count }: Level, longBytes: number): void {
+    const source = this.#source;
+    let longPagesLeft = longBytes / source.pageBytes;
     for (let at = index + 1; at < count && at <= index + AHEAD_LEAVES; at += 1) {
-      readingAhead(() => this.#source.admit(branchChild(bytes, elementAt(start, at))));
+      const id = branchChild(bytes, elementAt(start, at));
+      const longPages = source.longLeaves?.outline(id)?.pages ?? 0;
+      if (longPages > 0 && longPagesLeft <= 0) continue;
+      longPagesLeft -= longPages;
+      readingAhead(() => source.admit(id));
     }
   }
 
-  #pushChild(level: Level, buffer: ScanBuffer | null = null): void {
+  #pushChild(level: Level): void {
     const id = branchChild(level.bytes, elementAt(level.start, level.index));
     if (this.#depth === DEPTH_MAX) throw this.#source.damaged(id, ENDLESS);
     this.#isMidway = true;
-    this.#push(buffer === null ? this.#source.page(id) : this.#source.pageForScan(id, buffer), 0);
+    this.#push(this.#read(id), 0);
+  }
+
+  #read(id: number): Uint8Array {
+    const buffer = this.#buffer;
+    return buffer === null ? this.#source.page(id) : this.#source.pageForScan(id, buffer);
   }
 
   #push(bytes: Uint8Array, start: number): void {

@@ -1,0 +1,81 @@
+import type { BufferPool } from "../../../base/buffer-pool.ts";
+import { copyBytes } from "../../../base/byte-writer.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
+import { valueChecksum } from "../checksums/value-checksum.ts";
+import { WRONG_CHECKSUM } from "../pages/error.ts";
+import type { LeafOutline, LeafOutlines } from "./leaf-outlines.ts";
+import { ValueCache } from "./value-cache.ts";
+
+/** What `LongLeaves` needs of a `PageFile`. */
+interface LeafFile {
+  readonly pageBytes: number;
+  readAt(target: ByteSpan, offset: number): void;
+  damaged(id: number, message: string): Error;
+}
+
+export interface LongLeavesOptions {
+  readonly file: LeafFile;
+  /** Has the outline of every long leaf in the file. */
+  readonly outlines: LeafOutlines;
+  /** The pages that the file does not have yet. */
+  readonly unwritten: ReadonlyMap<number, Uint8Array>;
+  readonly buffers: BufferPool;
+  readonly cacheBytesMax: number;
+}
+
+/** Reads single values from the leaves of the `key` bucket that have overflow pages. */
+export class LongLeaves {
+  readonly cache: ValueCache;
+  readonly #options: LongLeavesOptions;
+
+  constructor(options: LongLeavesOptions) {
+    this.#options = options;
+    this.cache = new ValueCache(options.buffers, options.cacheBytesMax);
+  }
+
+  /** The outline of page `id`, valid until the next call; null unless the page is a long leaf. */
+  outline(id: number): LeafOutline | null {
+    const { outlines, unwritten } = this.#options;
+    // A new leaf would get its outline only with its commit.
+    const page = unwritten.size === 0 ? undefined : unwritten.get(id);
+    if (page !== undefined) outlines.add(id, page);
+    return outlines.get(id);
+  }
+
+  /**
+   * Points `out` at value `index` of a leaf. It stays valid for VALID_READS further reads.
+   * @throws BoltError if the value is damaged; DiskError; DiskWait.
+   */
+  read(outline: LeafOutline, index: number, out: ByteSpan): void {
+    const main = outline.main(index);
+    const sub = outline.sub(index);
+    let value = this.cache.get(outline.slot(index), main, sub);
+    if (value === null) {
+      value = this.#load(outline, index);
+      outline.setSlot(index, this.cache.add(main, sub, value));
+    }
+    out.bytes = value;
+    out.start = 0;
+    out.end = value.length;
+  }
+
+  #load(outline: LeafOutline, index: number): Uint8Array {
+    const { file, unwritten, buffers } = this.#options;
+    const start = outline.valueStart(index);
+    const value = buffers.take(outline.valueBytes(index));
+    const leaf = unwritten.get(outline.page);
+    if (leaf !== undefined) {
+      // This must be a copy, because the leaf's memory is reused as soon as it is written.
+      copyBytes(leaf, start, start + value.length, value, 0);
+      return value;
+    }
+    try {
+      file.readAt(newSpan(value), outline.page * file.pageBytes + start);
+    } catch (error) {
+      buffers.give(value);
+      throw error;
+    }
+    if (valueChecksum(value) === outline.checksum(index)) return value;
+    throw file.damaged(outline.page, WRONG_CHECKSUM);
+  }
+}

@@ -1,0 +1,115 @@
+import type { BufferPool } from "../../../base/buffer-pool.ts";
+import { Queue } from "../../../base/queue.ts";
+import { VALID_READS, type ValueHold } from "../../backend/backend.ts";
+
+/** The memory of an entry besides its value, measured. */
+export const ENTRY_BYTES = 256;
+
+interface Entry {
+  readonly main: number;
+  readonly sub: number;
+  readonly value: Uint8Array;
+  readonly slot: number;
+  /** The number of the last read that has returned the value. */
+  lastRead: number;
+  /** The CLOCK reference bit. */
+  isUsed: boolean;
+  /** Counts the holds, and the cache itself until it evicts the entry. */
+  users: number;
+}
+
+/**
+ * The values of long leaves that were read last, with CLOCK eviction. Watchers that are at nearly
+ * the same revision share them. The value of a revision never changes, so no entry becomes stale.
+ *
+ * Invariant: a buffer goes back to the pool only if nobody holds it, and more than VALID_READS
+ * reads have followed the last one that returned it.
+ */
+export class ValueCache {
+  readonly #buffers: BufferPool;
+  readonly #bytesMax: number;
+  readonly #slots: (Entry | null)[] = [];
+  readonly #freeSlots: number[] = [];
+  /** All cached entries, in the order in which eviction looks at them. */
+  readonly #clock = new Queue<Entry>();
+  #bytes = 0;
+  #reads = 0;
+  #isInBatch = false;
+  #last: Entry | null = null;
+
+  /** The cache keeps up to `bytesMax`, and always the newest value. */
+  constructor(buffers: BufferPool, bytesMax: number) {
+    this.#buffers = buffers;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** The value of the change (main, sub), if `slot` still has it. This counts as a read. */
+  get(slot: number, main: number, sub: number): Uint8Array | null {
+    const entry = slot < this.#slots.length ? this.#slots[slot]! : null;
+    if (entry === null || entry.main !== main || entry.sub !== sub) return null;
+    entry.isUsed = true;
+    this.#countRead(entry);
+    return entry.value;
+  }
+
+  /** Takes over `value`, a buffer of the pool, and returns its slot. This counts as a read. */
+  add(main: number, sub: number, value: Uint8Array): number {
+    const slot = this.#freeSlots.pop() ?? this.#slots.length;
+    const entry = { main, sub, value, slot, lastRead: 0, isUsed: false, users: 1 };
+    this.#slots[slot] = entry;
+    this.#countRead(entry);
+    this.#bytes += ENTRY_BYTES + value.length;
+    while (this.#bytes > this.#bytesMax && this.#clock.size > 0) this.#evict();
+    this.#clock.push(entry);
+    return slot;
+  }
+
+  /** Runs `read`, and counts all its reads as one. */
+  inBatch<T>(read: () => T): T {
+    this.#reads += 1;
+    this.#isInBatch = true;
+    try {
+      return read();
+    } finally {
+      this.#isInBatch = false;
+    }
+  }
+
+  /** Keeps `value` unchanged until the hold is released. Null unless the last read returned it. */
+  hold(value: Uint8Array): ValueHold | null {
+    let entry = this.#last;
+    if (entry?.value !== value) return null;
+    entry.users += 1;
+    return {
+      release: () => {
+        if (entry !== null) this.#dropUser(entry);
+        entry = null;
+      },
+    };
+  }
+
+  #countRead(entry: Entry): void {
+    if (!this.#isInBatch) this.#reads += 1;
+    entry.lastRead = this.#reads;
+    this.#last = entry;
+  }
+
+  #evict(): void {
+    let entry = this.#clock.shift()!;
+    while (entry.isUsed) {
+      entry.isUsed = false;
+      this.#clock.push(entry);
+      entry = this.#clock.shift()!;
+    }
+    this.#slots[entry.slot] = null;
+    this.#freeSlots.push(entry.slot);
+    this.#bytes -= ENTRY_BYTES + entry.value.length;
+    this.#dropUser(entry);
+  }
+
+  #dropUser(entry: Entry): void {
+    entry.users -= 1;
+    const mayBeInUse = entry.users > 0 || this.#reads - entry.lastRead <= VALID_READS;
+    if (!mayBeInUse) this.#buffers.give(entry.value);
+  }
+}
