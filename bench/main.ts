@@ -22,6 +22,7 @@ import { runSecurity, SECURITY_MODES } from "./security/compare.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
 import { runShort, SHORT_ROUNDS } from "./short.ts";
+import { runSizes, SIZES_USAGE } from "./sizes/compare.ts";
 import { runStreams } from "./streams/compare.ts";
 import { STREAMS_ROWS } from "./streams/rows.ts";
 import { chooseRows, FULL, rowId, ROWS, SHORT_ROWS } from "./workloads.ts";
@@ -50,6 +51,8 @@ ${KUBERNETES_USAGE}
 ${EVERYDAY_USAGE}
 
 ${CORES_USAGE}
+
+${SIZES_USAGE}
 
 npm run bench -- streams [options]: watches and leases
   --rows A,B         only these (all): ${STREAMS_ROWS.map(({ name }) => name).join(", ")}
@@ -172,6 +175,7 @@ async function main(argv: readonly string[]): Promise<number> {
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "cores") return runCores(argv);
+  if (argv[0] === "sizes") return runSizes(argv);
   if (argv[0] === "everyday") return runEveryday(argv);
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));

@@ -1,7 +1,7 @@
 /** Reads figures about processes and the machine from /proc. Linux only. */
 import { execFileSync } from "node:child_process";
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, readdirSync } from "node:fs";
-import { readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, statfsSync, statSync, writeSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
 
@@ -41,7 +41,7 @@ function descendants(pid: number): readonly number[] {
 }
 
 /** Length of a jiffy, the unit of times in /proc: always a hundredth of a second. */
-const JIFFY_SECONDS = 0.01;
+export const JIFFY_SECONDS = 0.01;
 
 /**
  * CPU time that the process `pid` has used so far, in seconds: all its threads, user and system,
@@ -63,6 +63,27 @@ export function threadCpuUs(pid: number): Map<number, number> {
   const runNs = (thread: string) =>
     Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "latin1"), 10);
   return new Map(readdirSync(`/proc/${pid}/task`).map((id) => [Number(id), runNs(id) / 1000]));
+}
+
+/**
+ * The bytes of files that the process `pid` has made dirty so far. Linux counts whole folios of its
+ * cache, so this can be much more than what reaches the disk.
+ */
+export function dirtiedBytes(pid: number): number {
+  return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, "latin1"))![1]);
+}
+
+/** The unit of a block device's statistics, whatever its real sectors are. */
+const SECTOR_BYTES = 512;
+
+/** The bytes that all processes have written to the block device of `dir`; NaN if it has none. */
+export function deviceWrittenBytes(dir: string): number {
+  const { dev } = statSync(dir);
+  const major = (dev >>> 8) & 0xfff;
+  const minor = (dev & 0xff) | ((dev >>> 12) & 0xfff00);
+  const file = `/sys/dev/block/${major}:${minor}/stat`;
+  if (!existsSync(file)) return NaN;
+  return Number(readFileSync(file, "latin1").trim().split(/ +/)[6]) * SECTOR_BYTES;
 }
 
 /** Memory of a process and its descendants, in MiB. */

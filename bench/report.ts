@@ -96,6 +96,11 @@ export function markdownTable(
   return [line(headings), line(rule), ...rows.map(line)].join("\n");
 }
 
+/** A number with few significant digits, or nothing if it was not measured. */
+export function significant(value: number, maximumSignificantDigits = 3): string {
+  return Number.isNaN(value) ? "" : value.toLocaleString("en-US", { maximumSignificantDigits });
+}
+
 /** A line of cells for each target: its text, the measured ratio, and whether it was met. */
 export function targetLines(medians: Medians, targets = TARGETS): readonly (readonly string[])[] {
   const older = checkTargets(medians, targets, "etcd-3.4");

@@ -102,6 +102,8 @@ export interface StartOptions {
   readonly dataDir?: string;
   /** Additional arguments for Node, before the program; for Skein only. */
   readonly nodeArgs?: readonly string[];
+  /** Runs the sources of the Skein checkout in this folder. */
+  readonly sourceDir?: string;
   /** Runs the Skein package in this folder instead of the sources. */
   readonly packageDir?: string;
   /** Additional flags, which override the usual ones. */
@@ -117,9 +119,13 @@ export interface StartOptions {
 }
 
 /** The command that starts the server, or undefined when it is not installed here. */
-function program(name: ServerName, nodeArgs: readonly string[]): readonly string[] | undefined {
+function program(
+  name: ServerName,
+  nodeArgs: readonly string[],
+  sourceDir = ROOT,
+): readonly string[] | undefined {
   if (name === "skein" || name === RECORDED_SKEIN) {
-    const start = path.join(name === "skein" ? ROOT : RECORDED_ROOT, START);
+    const start = path.join(name === "skein" ? sourceDir : RECORDED_ROOT, START);
     return existsSync(start) ? [NODE, ...nodeArgs, start] : undefined;
   }
   const found = oraclePath("etcd", name === "etcd-3.4" ? DEBIAN_VERSION : ETCD_NEW);
@@ -191,7 +197,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   const { nodeArgs = [], packageDir } = options;
   const command =
     packageDir === undefined
-      ? program(name, nodeArgs)
+      ? program(name, nodeArgs, options.sourceDir)
       : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
   if (command === undefined) throw new Error(`${name} is not installed here`);
   const dir = mkdtempSync(path.join(options.baseDir, `skein-bench-${name}-`));

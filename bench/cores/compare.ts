@@ -8,9 +8,10 @@ import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
 import { recordHeadline } from "../headline/record.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
+import { PERF_ARGS } from "../perf.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { checkOut } from "../recorded.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
+import { aligned, significant, markdownTable, writeSection } from "../report.ts";
 import { createCertificates, RECORDED_SKEIN, type StartOptions, versionOf } from "../servers.ts";
 import { startSubject, type Subject } from "./subject.ts";
 import {
@@ -26,8 +27,6 @@ import {
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const FULL_SIZE = { pods: 50_000, nodes: 10_000, connections: 1000 };
 const ETCD = "etcd";
-/** Lets perf name JavaScript functions. */
-const PERF_ARGS = ["--perf-basic-prof", "--logfile=/dev/null", "--no-logfile-per-isolate"];
 
 export const CORES_USAGE = `npm run bench -- cores [options]: CPU time by thread; needs Go
   --only A,B         of ${Object.keys(ROWS).join(", ")}
@@ -112,17 +111,13 @@ async function measure(subjects: Map<string, Subject>, options: Options): Promis
 const HEADINGS = ["request", "I/O threads", "main thread", "busiest other", "all threads"];
 const ETCD_HEADINGS = ["etcd, all threads", "main ÷ etcd", "all ÷ etcd"];
 
-function digits(value: number, maximumSignificantDigits = 3): string {
-  return Number.isNaN(value) ? "" : value.toLocaleString("en-US", { maximumSignificantDigits });
-}
-
 function linesOf(results: Results, row: RowName): { cells: string[]; isMet: boolean }[] {
   const etcd = results.get(ETCD)?.get(row)!.all ?? NaN;
   const ours = [...results].filter(([name]) => name !== ETCD);
   return ours.map(([name, costs], at) => {
     const { main, busiestOther, all } = costs.get(row)!;
-    const times = [main, busiestOther, all, etcd].map((us) => digits(us));
-    const ratios = [main, all].map((us) => digits(us / etcd, 2));
+    const times = [main, busiestOther, all, etcd].map((us) => significant(us));
+    const ratios = [main, all].map((us) => significant(us / etcd, 2));
     const cells = [at === 0 ? ROWS[row].label : "", name, ...times, ...ratios];
     return { cells, isMet: main <= ROWS[row].target * etcd };
   });
@@ -130,7 +125,7 @@ function linesOf(results: Results, row: RowName): { cells: string[]; isMet: bool
 
 function nodesOf(results: Results): string {
   const lines = [...results].flatMap(([name, costs]) => {
-    const nodes = name === ETCD ? "" : digits(nodesCarried(costs), 2);
+    const nodes = name === ETCD ? "" : significant(nodesCarried(costs), 2);
     return nodes === "" ? [] : [`- With ${name} I/O threads: ${nodes} Kubernetes nodes.`];
   });
   return lines.join("\n");
@@ -140,10 +135,10 @@ function about({ size, rounds }: Options): string {
   const version = /\d+\.\d+\.\d+/.exec(versionOf("etcd-3.7"))![0];
   return `The figures are µs of CPU time on the leader of three members with mutual TLS, beside etcd
 ${version}. They are medians of ${rounds} rounds after a warm-up, in which the clusters take turns.
-There are ${digits(size.nodes)} node leases of 500 B and ${digits(size.pods)} pods of 4 KiB, all in
+There are ${significant(size.nodes)} node leases of 500 B and ${significant(size.pods)} pods of 4 KiB, all in
 the system's cache. Updates are Kubernetes' transaction from etcd's Go client, 384 at a time over
 all members, with a \`prev_kv\` watcher on each. The other requests go to the leader. The rows
-with many connections have ${digits(size.connections)}.`;
+with many connections have ${significant(size.connections)}.`;
 }
 
 /** Uses the cluster with the last of the numbers of I/O threads. */

@@ -7,7 +7,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"flag"
 	"fmt"
 	"log"
@@ -58,29 +57,6 @@ func measure(work func() int) {
 
 func revision() int64 {
 	return get(leader, "none").Header.Revision
-}
-
-func receive(responses clientv3.WatchChan, count int) {
-	for count > 0 {
-		response, isOpen := <-responses
-		if !isOpen || response.Err() != nil {
-			log.Fatalf("a watch ended %d events early: %v", count, response.Err())
-		}
-		count -= len(response.Events)
-	}
-}
-
-// Watches a kind after a revision, with previous values. The channel is closed after `count` events.
-func watch(c *clientv3.Client, kind int, after int64, count int) chan any {
-	watching, cancel := context.WithCancel(ctx)
-	responses := c.Watch(watching, prefixOf(kind), clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(after+1))
-	done := make(chan any)
-	go func() {
-		receive(responses, count)
-		cancel()
-		close(done)
-	}()
-	return done
 }
 
 func catchUp() int {

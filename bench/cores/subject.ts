@@ -1,9 +1,9 @@
 /** One cluster of the comparison, with the generator that runs rows on it. */
 import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startCluster } from "../cluster/members.ts";
+import { startPerf } from "../perf.ts";
 import { threadCpuUs } from "../proc.ts";
 import type { StartOptions } from "../servers.ts";
 import { type Cost, costOf, type RowName } from "./table.ts";
@@ -63,17 +63,5 @@ export async function startSubject(
       return cost;
     },
     [Symbol.asyncDispose]: stop,
-  };
-}
-
-function startPerf(pid: number, file: string): AsyncDisposable {
-  const args = ["record", "-g", "--no-buildid", "-F", "2000", "-p", String(pid), "-o", file];
-  const perf = spawn("perf", args, { stdio: "ignore" });
-  const exited = once(perf, "exit");
-  return {
-    async [Symbol.asyncDispose]() {
-      perf.kill("SIGINT");
-      await exited;
-    },
   };
 }

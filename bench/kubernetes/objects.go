@@ -26,11 +26,13 @@ const (
 	kubectlPage, cachePage = 500, 10_000
 	// Enough to outlast an election or a stalled disk.
 	retriesMax = 30
+	// The revision of an object that another process has written. Its next write accepts any revision.
+	unknownRevision = -1
 )
 
 var (
 	endpoints = flag.String("addr", "", "host:port of the members, separated by commas")
-	caFile    = flag.String("cacert", "", "CA certificate")
+	caFile    = flag.String("cacert", "", "CA certificate; without it, the client uses no TLS")
 	certFile  = flag.String("cert", "", "client certificate")
 	keyFile   = flag.String("key", "", "client key")
 	podCount  = flag.Int("pods", 100_000, "number of pods")
@@ -38,9 +40,12 @@ var (
 
 	ctx          = context.Background()
 	began        = time.Now()
-	filler       = make([]byte, 1<<20)
+	filler       = make([]byte, 2<<20)
 	failures     atomic.Int64
 	lastRevision atomic.Int64
+
+	// The size of a pod's value. A generator may replace this function before it writes.
+	podBytes = func(number int) int { return 4096 }
 )
 
 func init() {
@@ -53,13 +58,16 @@ func members() []string {
 }
 
 func dial(addresses ...string) *clientv3.Client {
-	info := transport.TLSInfo{TrustedCAFile: *caFile, CertFile: *certFile, KeyFile: *keyFile}
-	return must(clientv3.New(clientv3.Config{
+	config := clientv3.Config{
 		Endpoints:         addresses,
-		TLS:               must(info.ClientConfig()),
 		DialKeepAliveTime: 30 * time.Second,
 		Logger:            zap.NewNop(),
-	}))
+	}
+	if *caFile != "" {
+		info := transport.TLSInfo{TrustedCAFile: *caFile, CertFile: *certFile, KeyFile: *keyFile}
+		config.TLS = must(info.ClientConfig())
+	}
+	return must(clientv3.New(config))
 }
 
 func must[T any](value T, err error) T {
@@ -124,14 +132,20 @@ func (o *object) write(c *clientv3.Client, kind, number int, due time.Time, opti
 	defer o.Unlock()
 	size := 500
 	if kind == pods {
-		size = 4096
+		size = podBytes(number)
 	}
 	value := binary.LittleEndian.AppendUint64(nil, uint64(due.Sub(began)))
 	value = append(value, filler[rand.Intn(len(filler)-size):][:size-len(value)]...)
 	key := keyOf(kind, number)
+	operator := "="
+	if o.revision == unknownRevision {
+		operator = ">"
+	}
+	put := clientv3.OpPut(key, "", options...)
+	put.WithValueBytes(value)
 	response := retry(func() (*clientv3.TxnResponse, error) {
-		return c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", o.revision)).
-			Then(clientv3.OpPut(key, string(value), options...)).Else(clientv3.OpGet(key)).Commit()
+		return c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), operator, o.revision)).
+			Then(put).Else(clientv3.OpGet(key)).Commit()
 	})
 	if response.Succeeded {
 		o.revision = response.Header.Revision
@@ -166,6 +180,29 @@ func list(c *clientv3.Client, kind int, page, revision int64) int64 {
 		log.Fatalf("listed %d pods of %d", count, *podCount)
 	}
 	return revision
+}
+
+func receive(responses clientv3.WatchChan, count int) {
+	for count > 0 {
+		response, isOpen := <-responses
+		if !isOpen || response.Err() != nil {
+			log.Fatalf("a watch ended %d events early: %v", count, response.Err())
+		}
+		count -= len(response.Events)
+	}
+}
+
+// Watches a kind after a revision, with previous values. The channel is closed after `count` events.
+func watch(c *clientv3.Client, kind int, after int64, count int) chan any {
+	watching, cancel := context.WithCancel(ctx)
+	responses := c.Watch(watching, prefixOf(kind), clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(after+1))
+	done := make(chan any)
+	go func() {
+		receive(responses, count)
+		cancel()
+		close(done)
+	}()
+	return done
 }
 
 func create(c *clientv3.Client, kind, count int) []object {
