@@ -63,8 +63,8 @@ function about({ pods, seconds, rates }: Size): string {
     `\n\n**All rates are multiplied by ${rates}**, ` +
     "because the full load nearly saturates this machine.";
   return `Three members with mutual TLS run on one machine with the load generator, first Skein
-and then etcd. The generator uses etcd's Go client. It stores ${pods} pods of 4 KiB, and then plays
-these parts for ${seconds} s:
+and then etcd. The generator uses etcd's Go client. It stores ${pods} pods of 5 to 100 KB,
+with a mean of 12 KB, and then plays these parts for ${seconds} s:
 
 - 5,000 nodes, which each renew a lease object every 10 s;
 - 100 updates of pods and 20 new events each second. The events have leases, and expire;

@@ -183,8 +183,25 @@ func (r *run) startSteadyLoad(allPods, leases []object) {
 	})
 }
 
+// Most pods have 5 to 20 KB with their managed fields, and a few have far more. The mean is 12 KB.
+func mixedPodBytes(number int) int {
+	switch percentile := number % 100; {
+	case percentile < 35:
+		return 5_000
+	case percentile < 75:
+		return 10_000
+	case percentile < 97:
+		return 20_000
+	case percentile < 99:
+		return 40_000
+	default:
+		return 100_000
+	}
+}
+
 func main() {
 	flag.Parse()
+	podBytes = mixedPodBytes
 	r := &run{}
 	for n := range apiServers {
 		r.servers[n].Store(connect())
