@@ -8,13 +8,15 @@ import { runFederation } from "./cluster/federation.ts";
 import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
-import { measureLarge } from "./disk/large.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
 import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
+import { LARGE_USAGE, runLarge } from "./large/compare.ts";
+import { ONE_MEMBER } from "./large/one-member.ts";
+import { REPLACEMENT } from "./large/replacement.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -54,6 +56,8 @@ ${CORES_USAGE}
 
 ${SIZES_USAGE}
 
+${LARGE_USAGE}
+
 npm run bench -- streams [options]: watches and leases
   --rows A,B         only these (all): ${STREAMS_ROWS.map(({ name }) => name).join(", ")}
   --rounds N --servers A,B --dir D --record as above
@@ -88,7 +92,6 @@ npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, 
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
-npm run bench -- large [options]: restarts and a cold list; 1,300,000 keys are about 10 GiB
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- maintenance [options]: puts during a snapshot, a compaction and a defragmentation
 npm run bench -- maintenance-pinned [options]: the same, with server and load on separate cores
@@ -188,7 +191,8 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
-  if (argv[0] === "large") return runDisk(measureLarge, argv);
+  if (argv[0] === "large") return runLarge(ONE_MEMBER, argv);
+  if (argv[0] === "replace") return runLarge(REPLACEMENT, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
   if (argv[0] === "maintenance") return runDisk(measureMaintenance, argv);
   if (argv[0] === "maintenance-pinned") return runDisk(measureMaintenancePinned, argv);

@@ -28,7 +28,7 @@ const ETCD_NEW = "3.7";
 /** A server that does not answer within this time has failed to start. */
 const START_MS = 30_000;
 /** A server that has not ended this long after SIGTERM is killed. */
-const STOP_MS = 20_000;
+export const STOP_MS = 20_000;
 const POLL_MS = 25;
 /** Name of the file with the server's output, next to its data directory. */
 const LOG_FILE = "log";
@@ -60,6 +60,8 @@ export interface Target {
 export interface Server extends Target {
   readonly pid: number;
   readonly dataDir: string;
+  /** The end of what the server has printed. Not available after `stop`. */
+  logTail(): string;
   /**
    * Sends SIGTERM and waits; sends SIGKILL when that takes too long. Removes the data directory
    * unless `isKept`.
@@ -221,7 +223,16 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   });
   closeSync(log);
   const alive = () => child.exitCode === null && child.signalCode === null;
-  return { name, pids: [child.pid!], pid: child.pid!, dataDir, alive, stop: stopper(child, dir) };
+  const logTail = () => readFileSync(path.join(dir, LOG_FILE), "utf8").slice(-4000);
+  return {
+    name,
+    pids: [child.pid!],
+    pid: child.pid!,
+    dataDir,
+    alive,
+    logTail,
+    stop: stopper(child, dir),
+  };
 }
 
 /**
@@ -240,8 +251,8 @@ export async function untilHealthy(
       await sleep(POLL_MS);
       continue;
     }
-    const { name, dataDir } = dead ?? members[0]!;
-    const output = readFileSync(path.join(dataDir, "..", LOG_FILE), "utf8").slice(-4000);
+    const { name, logTail } = dead ?? members[0]!;
+    const output = logTail();
     await Promise.all(members.map((member) => member.stop()));
     throw new Error(`${name} did not become healthy:\n${output}`);
   }

@@ -80,7 +80,7 @@ async function revisionOf(address: string): Promise<number> {
 }
 
 /** Waits until the new member has reached the revision that the leader has now. */
-async function untilCaughtUp(newcomer: Server, leader: string): Promise<void> {
+export async function untilCaughtUp(newcomer: Server, leader: string): Promise<void> {
   const startMs = performance.now();
   const revision = await revisionOf(leader);
   if (revision === 0) throw new Error("the leader does not answer");
@@ -92,7 +92,7 @@ async function untilCaughtUp(newcomer: Server, leader: string): Promise<void> {
 }
 
 /** @throws Error unless the new member has the same keys as the leader. */
-async function requireSameState(newcomer: Server, leader: string): Promise<void> {
+export async function requireSameState(newcomer: Server, leader: string): Promise<void> {
   const revision = await revisionOf(newcomer.address);
   const hashes = [leader, newcomer.address].map(async (address) => {
     const client = new Client({ endpoints: [`http://${address}`], timeoutMs: JOIN_MS });

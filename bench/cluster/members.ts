@@ -37,6 +37,8 @@ interface Place {
 export interface ClusterTarget extends Target {
   /** Value of `--initial-cluster` that its members were started with. */
   readonly cluster: string;
+  /** Its first members, in the order of `cluster`. */
+  readonly members: readonly Omit<Server, "address">[];
 }
 
 async function newPlace(member: string, scheme = "http"): Promise<Place> {
@@ -67,6 +69,27 @@ export async function addMember(
   };
 }
 
+/** Removes a follower from the cluster, deletes its data, and returns the rest of the cluster. */
+export async function removeFollower(target: ClusterTarget): Promise<ClusterTarget> {
+  const addresses = target.address.split(",");
+  using leader = new Client({ endpoints: [addresses[0]!] });
+  using follower = new Client({ endpoints: [addresses.at(-1)!] });
+  const { header } = await follower.maintenance.status();
+  const at = target.members.findIndex(({ pid }) => pid === target.pids.at(-1));
+  await target.members[at]!.stop();
+  await leader.cluster.memberRemove(header.memberId);
+  const members = target.members.toSpliced(at, 1);
+  return {
+    name: target.name,
+    cluster: target.cluster.split(",").toSpliced(at, 1).join(),
+    members,
+    address: addresses.slice(0, -1).join(),
+    pids: target.pids.slice(0, -1),
+    alive: () => members.every((member) => member.alive()),
+    stop: target.stop,
+  };
+}
+
 /**
  * Starts a cluster of `size` members with empty directories and waits until each of them answers.
  */
@@ -87,6 +110,7 @@ export async function startCluster(options: StartOptions, size: number): Promise
   return {
     name: options.name,
     cluster,
+    members,
     address: addresses.join(),
     pids: addresses.map(
       (each) => members[places.findIndex(({ address }) => address === each)]!.pid,

@@ -26,9 +26,13 @@ interface Start {
   readonly rssMib: number;
 }
 
-async function isHealthy(address: string): Promise<boolean> {
+/** True when the server at `address` listens, and its /health says true. */
+export async function isHealthy(
+  address: string,
+  signal: AbortSignal | null = null,
+): Promise<boolean> {
   if (!(await isListening(address))) return false;
-  const response = await fetch(`http://${address}/health`);
+  const response = await fetch(`http://${address}/health`, { signal });
   return (await response.text()).includes(`"health":"true"`);
 }
 

@@ -10,6 +10,7 @@ const STEP_SECONDS_MAX = 900;
 export type Step =
   | "warm-up"
   | "create"
+  | "put"
   | "update"
   | "update-unwatched"
   | "update-briefly"

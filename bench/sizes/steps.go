@@ -55,9 +55,9 @@ func revision() int64 {
 	return get(leader, "none").Header.Revision
 }
 
-func createAll() {
-	perTxn := max(1, min(txnOpsMax, txnBytesMax / *valueBytes))
-	parallel((*podCount+perTxn-1)/perTxn, createsInFlight, func(n int) {
+// Writes each object without a comparison, `perTxn` of them in each transaction.
+func putAll(perTxn, inFlight int) {
+	parallel((*podCount+perTxn-1)/perTxn, inFlight, func(n int) {
 		first := n * perTxn
 		puts := make([]clientv3.Op, min(perTxn, *podCount-first))
 		for at := range puts {
@@ -209,13 +209,16 @@ func run(step string) figures {
 	case "warm-up":
 		warmUp()
 	case "create":
-		createAll()
+		putAll(max(1, min(txnOpsMax, txnBytesMax / *valueBytes)), createsInFlight)
+	case "put":
+		// etcd keeps 5,000 entries in memory, so a long run of large transactions would need gigabytes.
+		putAll(1, updatesInFlight)
 	case "update":
 		updateAll(watchers)
 	case "update-unwatched":
 		updateAll(nil)
 	case "update-briefly":
-		return updatesDuring(func() { time.Sleep(rampUp) })
+		return updatesDuring(func() { time.Sleep(*baseline) })
 	case "list":
 		list(leader, pods, kubectlPage, 0)
 	case "list-beside-puts":
