@@ -8,13 +8,15 @@ import { runFederation } from "./cluster/federation.ts";
 import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
-import { measureLarge } from "./disk/large.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
 import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
+import { LARGE_USAGE, runLarge } from "./large/compare.ts";
+import { ONE_MEMBER } from "./large/one-member.ts";
+import { REPLACEMENT } from "./large/replacement.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -22,6 +24,7 @@ import { runSecurity, SECURITY_MODES } from "./security/compare.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
 import { runShort, SHORT_ROUNDS } from "./short.ts";
+import { runSizes, SIZES_USAGE } from "./sizes/compare.ts";
 import { runStreams } from "./streams/compare.ts";
 import { STREAMS_ROWS } from "./streams/rows.ts";
 import { chooseRows, FULL, rowId, ROWS, SHORT_ROWS } from "./workloads.ts";
@@ -50,6 +53,10 @@ ${KUBERNETES_USAGE}
 ${EVERYDAY_USAGE}
 
 ${CORES_USAGE}
+
+${SIZES_USAGE}
+
+${LARGE_USAGE}
 
 npm run bench -- streams [options]: watches and leases
   --rows A,B         only these (all): ${STREAMS_ROWS.map(({ name }) => name).join(", ")}
@@ -85,7 +92,6 @@ npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, 
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
-npm run bench -- large [options]: restarts and a cold list; 1,300,000 keys are about 10 GiB
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- maintenance [options]: puts during a snapshot, a compaction and a defragmentation
 npm run bench -- maintenance-pinned [options]: the same, with server and load on separate cores
@@ -172,6 +178,7 @@ async function main(argv: readonly string[]): Promise<number> {
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "cores") return runCores(argv);
+  if (argv[0] === "sizes") return runSizes(argv);
   if (argv[0] === "everyday") return runEveryday(argv);
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
@@ -184,7 +191,8 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
-  if (argv[0] === "large") return runDisk(measureLarge, argv);
+  if (argv[0] === "large") return runLarge(ONE_MEMBER, argv);
+  if (argv[0] === "replace") return runLarge(REPLACEMENT, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
   if (argv[0] === "maintenance") return runDisk(measureMaintenance, argv);
   if (argv[0] === "maintenance-pinned") return runDisk(measureMaintenancePinned, argv);
