@@ -6,12 +6,14 @@ import type { Disk, DiskOp } from "../../src/platform/disk.ts";
 import { nodeCiphers } from "../../src/platform/node/ciphers.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
+import { entryOf, RIG_METADATA } from "../../src/sim/world/log-rig.ts";
 import { convertMember } from "../../src/storage/encryption/convert.ts";
 import { checkMember, listMember } from "../../src/storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../src/storage/encryption/encrypted-disk.ts";
 import { headerAt } from "../../src/storage/encryption/header.ts";
 import { rotateKeys } from "../../src/storage/encryption/rotation.ts";
 import { bytesOf, writeFile } from "../../src/storage/restore/testing/rig.ts";
+import { createWal, openWal, type WalOptions } from "../../src/storage/wal/wal.ts";
 import { Ledger } from "./crash/ledger.ts";
 import { crashNow, Life, newWorld, type World } from "./crash/life.ts";
 import { memberDisk, testKeys } from "./encryption.ts";
@@ -92,6 +94,39 @@ test("after a crash, each byte has a value that it had since the last sync", () 
       versions = [found];
     }
   }
+});
+
+test("a WAL that grows by large appends keeps what it has acknowledged through power cuts", () => {
+  const seed = 89;
+  const prng = new Prng(seed);
+  const clock = new VirtualClock();
+  let raw = new VirtualDisk({ clock, seed, latencyMs: { min: 0.1, max: 1 } });
+  const options = (): WalOptions => ({
+    disk: memberDisk(raw, true, seed),
+    clock,
+    dir: "/wal",
+    segmentBytes: 250_000,
+    onDurable: () => {},
+    onFailure: assert.ifError,
+  });
+  let wal = createWal(options(), RIG_METADATA);
+  let last = 0;
+  let repairs = 0;
+  for (let life = 0; life < 30; life++) {
+    const ticket = wal.save(null, [entryOf(last + 1, 1, 40_000 + life)]);
+    wal.flush();
+    clock.runUntil(() => wal.durableTicket() >= ticket);
+    wal.save(null, [entryOf(last + 2, 1, 40_000)]);
+    wal.flush();
+    for (let step = prng.below(4); step > 0; step--) clock.step();
+    raw = raw.crash("power");
+    const opened = openWal(options(), { index: 0, term: 0 });
+    assert.deepEqual(opened.entries[last], entryOf(last + 1, 1, 40_000 + life), `life ${life}`);
+    wal = opened.wal;
+    last = opened.lastEntryIndex;
+    if (opened.repaired) repairs += 1;
+  }
+  assert.ok(repairs > 0, `seed ${seed} tears an append`);
 });
 
 test("equal contents differ on the disk, and one copy of the header is enough", () => {

@@ -93,6 +93,8 @@ export class WalEntryReader implements EntryReader {
 
   #scanTerms(anchor: EntryId, bytesMax: number): TermTable | null {
     const terms = this.#terms;
+    // The segment may have grown since the previous call.
+    this.#reader.refresh();
     for (let bytes = 0; bytes < bytesMax;) {
       if (!this.#step()) {
         this.#nextSegment();

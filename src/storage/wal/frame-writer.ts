@@ -7,11 +7,11 @@ import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeState } from "./codec.ts";
 import { RecordType, WORD_BYTES } from "./format.ts";
 
-/** Size of the buffers that collect records. A larger record gets its own buffer. */
+/** Size of the buffers that collect records. A larger record gets a multiple of it. */
 const CHUNK_BYTES = 1024 * 1024;
 
-/** Maximum number of pooled buffers. The rest are garbage-collected after a burst. */
-const IDLE_CHUNKS_MAX = 4;
+/** The bytes of unused buffers that `shrinkPool` keeps: enough for any load of small records. */
+const IDLE_BYTES_KEPT = 4 * CHUNK_BYTES;
 
 /** Length word, record fields and padding around a payload, at most. */
 const FRAME_OVERHEAD_BYTES = WORD_BYTES + 2 + 6 + 6 + 7;
@@ -34,10 +34,11 @@ export interface Run {
  *
  * Invariant: `offset` is the segment offset of the next frame, and a multiple of 8.
  * Invariant: the bytes of a run returned by `takeRuns` do not change until `recycle`.
+ * Invariant: there are no more buffers than were once in use together, which backpressure bounds.
  */
 export class FrameWriter {
   readonly #disk: Disk;
-  #idle: Uint8Array[] = [];
+  readonly #idle: Uint8Array[] = [];
   /** Empty until the first record. */
   #chunk: Uint8Array = new Uint8Array(0);
   /** Where the next byte goes, and the first byte that `takeRuns` has not returned yet. */
@@ -147,9 +148,14 @@ export class FrameWriter {
 
   /** Call after a run is written, so that its chunk can be reused. */
   recycle(run: Run): void {
-    if (run.last && run.bytes.length === CHUNK_BYTES && this.#idle.length < IDLE_CHUNKS_MAX) {
-      this.#idle.push(run.bytes);
-    }
+    if (run.last) this.#idle.push(run.bytes);
+  }
+
+  /** Leaves the buffers of a past burst to the garbage collector. */
+  shrinkPool(): void {
+    let idleBytes = 0;
+    for (const chunk of this.#idle) idleBytes += chunk.length;
+    while (idleBytes > IDLE_BYTES_KEPT) idleBytes -= this.#idle.shift()!.length;
   }
 
   /** Starts a new segment. All earlier frames must have been taken with `takeRuns`. */
@@ -201,10 +207,17 @@ export class FrameWriter {
   #reserve(length: number): void {
     if (this.#chunk.length - this.#at >= length) return;
     if (this.#chunk.length > 0) this.#seal(true);
-    const idle = length <= CHUNK_BYTES ? this.#idle.pop() : undefined;
-    this.#chunk = idle ?? this.#disk.sharedBuffer(Math.max(CHUNK_BYTES, length));
+    this.#chunk = this.#takeChunk(length);
     this.#at = 0;
     this.#from = 0;
+  }
+
+  #takeChunk(length: number): Uint8Array {
+    const at = this.#idle.findLastIndex((chunk) => chunk.length >= length);
+    if (at >= 0) return this.#idle.splice(at, 1)[0];
+    // The new buffer replaces one that is too short.
+    this.#idle.pop();
+    return this.#disk.sharedBuffer(Math.ceil(length / CHUNK_BYTES) * CHUNK_BYTES);
   }
 
   #seal(last: boolean): void {

@@ -16,7 +16,7 @@ const AHEAD_BYTES = 4 * 1024 * 1024;
 export interface GrowingSegment {
   readonly file: FileId;
   readonly path: string;
-  /** The file is filled with zeros up to this offset. */
+  /** The file was preallocated up to this offset. Appends may have made it longer. */
   allocatedBytes: number;
   /** True if preallocation ran out of disk space. Writing continues until a write fails. */
   full: boolean;
@@ -54,10 +54,13 @@ export class SegmentPreparer {
     return this.#busy;
   }
 
-  /** Does at most one step; call it after each batch. `offset` is the current end of the log. */
-  step(current: GrowingSegment, offset: number): void {
+  /**
+   * Does at most one step; call it after each batch. `offset` is the current end of the log. Without
+   * `wantsZeros` the next segment is only created, and the files grow by their appends.
+   */
+  step(current: GrowingSegment, offset: number, wantsZeros: boolean): void {
     if (this.#busy) return;
-    if (this.#grow(current, offset)) return;
+    if (wantsZeros && this.#grow(current, offset)) return;
     if (offset < this.#segmentBytes / 2 || this.#cannotCreate) return;
     try {
       this.#next ??= this.#create();
@@ -66,7 +69,7 @@ export class SegmentPreparer {
       this.#cannotCreate = true;
       return;
     }
-    this.#grow(this.#next, 0);
+    if (wantsZeros) this.#grow(this.#next, 0);
   }
 
   /** The next segment's file, locked, under its temporary name; made now if it is not there. */

@@ -276,11 +276,14 @@ export class RecordReader {
       // The read may give up when it has filled a part of the window.
       this.#windowEnd = 0;
       if (bytes > this.#window.length) {
-        this.#window = new Uint8Array(bytes);
+        this.#window = new Uint8Array(Math.ceil(bytes / WINDOW_BYTES) * WINDOW_BYTES);
         this.#view = new DataView(this.#window.buffer);
       }
       const { file } = this.#segments[this.#segment];
-      const read = this.#disk.readSync(file, this.#window, offset);
+      // Filling a window that has grown would read most of the next long record twice.
+      const wanted = Math.max(bytes + WORD_BYTES + HEAD_BYTES_MAX, WINDOW_BYTES);
+      const end = Math.min(wanted, this.#window.length);
+      const read = this.#disk.readSync(file, this.#window, offset, 0, end);
       this.#windowStart = offset;
       this.#windowEnd = offset + read;
       if (read < bytes) throw this.#damaged("file became shorter while it was read");

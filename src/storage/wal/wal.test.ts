@@ -211,7 +211,8 @@ test("buffers are used again only when written, and leave nothing in the padding
   const bytes = rig.readFile(FIRST);
   const words = new DataView(bytes.buffer);
   let at = 0;
-  for (let n = words.getUint32(0, true); n !== 0; n = words.getUint32(at, true)) {
+  while (at < bytes.length) {
+    const n = words.getUint32(at, true);
     const end = at + 8 + n;
     at = end + ((8 - (n % 8)) % 8);
     assert.ok(bytes.subarray(end, at).every((b) => b === 0));

@@ -19,6 +19,14 @@ import type { Wal, WalOptions, WalSnapshot } from "./types.ts";
  */
 const UNSYNCED_BYTES_MAX = 128 * 1024;
 
+/**
+ * Zeros are written ahead of the log only while the mean batch is smaller than this. They save a
+ * fixed time in each sync, which is about what it costs to write this many of them.
+ */
+const LARGE_BATCH_BYTES = 32 * 1024;
+/** The weight of the newest batch in that mean. A few small batches among large ones do not count. */
+const NEWEST_BATCH_WEIGHT = 1 / 16;
+
 /** One segment of the directory; `file` is null once it is released (unlocked). */
 export interface HeldSegment extends SegmentName {
   file: FileId | null;
@@ -73,6 +81,8 @@ export class WalWriter implements Wal {
   #pendingBytes = 0;
   /** Bytes saved since the last list was taken. */
   #gatheredBytes = 0;
+  /** A moving average. It starts at the threshold, so that the first batch decides. */
+  #meanBatchBytes = LARGE_BATCH_BYTES;
   #inFlight = false;
   #isPurging = false;
   #flushWanted = false;
@@ -406,6 +416,7 @@ export class WalWriter implements Wal {
       }
       for (const run of runs) this.#frames.recycle(run);
       this.#pendingBytes -= bytes;
+      this.#meanBatchBytes += (bytes - this.#meanBatchBytes) * NEWEST_BATCH_WEIGHT;
       observer?.written(bytes);
       observer?.synced(disk.completedTimes(), clock.monotonicMs() - startMs);
       this.#completed(ticket);
@@ -415,7 +426,9 @@ export class WalWriter implements Wal {
   #completed(ticket: number): void {
     const rose = ticket > this.#durable;
     this.#durable = ticket;
-    this.#preparer.step(this.#current, this.#frames.offset);
+    const areBatchesSmall = this.#meanBatchBytes < LARGE_BATCH_BYTES;
+    this.#preparer.step(this.#current, this.#frames.offset, areBatchesSmall);
+    if (areBatchesSmall) this.#frames.shrinkPool();
     // The next batch is submitted first: the callback would only delay it.
     if (this.#flushWanted) this.#start();
     if (rose) this.#options.onDurable(ticket);

@@ -189,10 +189,17 @@ export class VirtualFile {
 
   /**
    * Simulates a power loss. A random subset of dirty sectors survives, with the old or new size.
+   * A file that has grown may also end at a page in between, as on ext4 and XFS, which raise the
+   * size as they write the pages back.
    */
   losePower(prng: Prng): void {
     this.writeBack(prng, 0.5);
-    if (prng.chance(0.5)) this.#mediumSize = this.#size;
+    const outcome = prng.float();
+    if (outcome < 0.5) this.#mediumSize = this.#size;
+    else if (outcome < 0.75 && this.#size > this.#mediumSize) {
+      const reached = prng.between(this.#mediumSize, this.#size);
+      this.#mediumSize = Math.max(this.#mediumSize, reached - (reached % PIECE_BYTES));
+    }
     this.#dirty.clear();
     this.#medium.cut(this.#mediumSize);
     this.#cache = this.#medium.clone();
