@@ -372,6 +372,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "database files of etcd 3.4 to 3.7 read, our own checked by bbolt",
     inCi: "alternate",
   },
+  "file-size": {
+    module: "test/compat/bolt/file-size.ts",
+    what: "the database is at most 5 % larger than etcd's at any size of value; --sizes N,MIN-MAX",
+    inCi: false,
+  },
   model: {
     module: "test/raft/model-suite.ts",
     what: "model check of the Raft core: every state of small, bounded clusters",

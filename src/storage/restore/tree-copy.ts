@@ -11,6 +11,7 @@ import {
 } from "../bolt/pages/format.ts";
 import {
   BranchBuilder,
+  joinsLeaf,
   LeafBuilder,
   type LeafPair,
   type PageAllocator,
@@ -19,8 +20,6 @@ import type { PageSource } from "../bolt/pages/page.ts";
 
 /** Pages are gathered in memory up to this size, and written at once. */
 const PIECE_BYTES = 1024 * 1024;
-/** Leaf fill factor, as in etcd's defragmentation. It leaves space for later updates. */
-const FILL = 0.9;
 
 /** Allocates and writes pages sequentially, starting after the two meta pages. */
 export class PageOutput implements PageAllocator {
@@ -115,16 +114,14 @@ export class TreeCopy {
   readonly #leaf = new LeafBuilder();
   /** Branches by height, from 1 on; the children of the one at height 1 are leaves. */
   readonly #branches: BranchBuilder[] = [];
-  readonly #fillBytes: number;
 
   constructor(to: PageAllocator) {
     this.#to = to;
-    this.#fillBytes = Math.floor(to.pageBytes * FILL);
   }
 
   add(bytes: Uint8Array, pair: LeafPair): void {
     const size = LeafBuilder.elementBytes(pair.end - pair.keyStart);
-    if (this.#leaf.count > 0 && this.#leaf.isFull(size, this.#fillBytes)) this.#flush(0);
+    if (!joinsLeaf(this.#leaf, size, this.#to.pageBytes)) this.#flush(0);
     this.#leaf.add(bytes, pair);
   }
 

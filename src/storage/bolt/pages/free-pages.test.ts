@@ -33,10 +33,9 @@ test(`runs of free pages are found wherever they are, seed ${SEED}`, () => {
       const count = 2 + prng.below(prng.chance(0.5) ? 6 : 100);
       const end = prng.below(pages + 1);
       const aimed = firstOf(twin, count, 0, end);
-      assert.equal(real.aimBelow(count, end), aimed >= 0);
+      assert.equal(real.fitsBelow(count, end), aimed >= 0);
       const first = real.take(count);
-      if (aimed >= 0) assert.equal(first, aimed);
-      else assert.equal(first < 0, firstOf(twin, count, 0, pages) < 0);
+      assert.equal(first, firstOf(twin, count, 0, pages));
       for (let id = first; first >= 0 && id < first + count; id += 1) assert.ok(twin.delete(id));
       assert.equal(real.count, twin.size);
       for (let more = prng.below(20); more > 0; more -= 1) add(prng.below(pages));
@@ -59,4 +58,18 @@ test("a run that is nowhere is not looked for page by page", () => {
   looks = 0;
   for (let values = 0; values < 100; values += 1) assert.equal(free.take(3), -1);
   assert.ok(looks < pages / 32, `${looks} looks`);
+});
+
+test("a run that was missing is found when a page of a later block completes it", () => {
+  for (const count of [2, 30, 4096, 4097, 10_000]) {
+    const free = new FreePages();
+    const first = 4095;
+    free.add(100_000, 1);
+    free.add(first, count - 1);
+    assert.equal(free.take(count), -1);
+    assert.ok(free.fitsBelow(count - 1, first + count - 1), "a shorter run is still found");
+    free.add(first + count - 1, 1);
+    assert.equal(free.take(count), first, `${count} pages`);
+    assert.equal(free.take(1), 100_000);
+  }
 });

@@ -1,27 +1,24 @@
 import { assert } from "../../../base/assert.ts";
 
 const ALL_FREE = 0xffff_ffff;
+/** A search skips blocks of this many pages. A file of 30 GB has 2,000 of them. */
+const BLOCK_PAGES = 4096;
 
-/** The freelist, as a bitmap: 256 KiB for an 8 GiB file. */
+/**
+ * The freelist, as a bitmap: 256 KiB for an 8 GiB file. An allocation takes the first run that is
+ * long enough (first fit). So short runs fill the gaps at the front, and long runs stay whole.
+ */
 export class FreePages {
-  #isFrontFirst = false;
   #words = new Uint32Array(1024);
-  /** Start of the next search (next fit), which keeps consecutive allocations close together. */
-  #from = 0;
+  /**
+   * By block: the shortest run that a search has not found there; 0 if that is unknown.
+   * Invariant: no free run of that length starts in the block.
+   */
+  #missing = new Uint16Array((this.#words.length * 32) / BLOCK_PAGES);
   /** No page below this one is free. */
   #lowest = 0;
   #end = 0;
-  /** The shortest run length for which a search has failed since pages were last freed. */
-  #missing = Number.POSITIVE_INFINITY;
-  /** The same for a search that stopped at page `end`. */
-  #missingBelow = { count: Number.POSITIVE_INFINITY, end: 0 };
   count = 0;
-
-  /** True to take single pages as near to the front as possible, so that the end becomes free. */
-  set isFrontFirst(value: boolean) {
-    this.#isFrontFirst = value;
-    this.#from = 0;
-  }
 
   /** Makes the pages [first, first + count) free; none of them may be free already. */
   add(first: number, count: number): void {
@@ -32,8 +29,11 @@ export class FreePages {
       this.#words[id >>> 5]! |= 1 << (id & 31);
     }
     this.count += count;
-    this.#missing = Number.POSITIVE_INFINITY;
-    this.#missingBelow.end = 0;
+    // The pages may also complete a run that starts in the block before them.
+    const lastBlock = blockOf(end - 1);
+    for (let block = Math.max(0, blockOf(first) - 1); block <= lastBlock; block++) {
+      this.#missing[block] = 0;
+    }
     if (first < this.#lowest) this.#lowest = first;
   }
 
@@ -41,6 +41,7 @@ export class FreePages {
   copy(): FreePages {
     const copy = new FreePages();
     copy.#words = this.#words.slice();
+    copy.#missing = this.#missing.slice();
     copy.#end = this.#end;
     copy.count = this.count;
     return copy;
@@ -52,17 +53,11 @@ export class FreePages {
 
   /** Allocates `count` contiguous pages and returns the first id; -1 if there is no such run. */
   take(count: number): number {
-    if (this.count < count || count >= this.#missing) return -1;
-    if (this.#isFrontFirst && count === 1) return this.#takeLowest();
-    let first = this.#search(this.#from, this.#end, count);
-    if (first < 0) first = this.#search(0, Math.min(this.#end, this.#from + count), count);
-    if (first < 0) {
-      this.#missing = count;
-      return -1;
-    }
+    const first = this.#firstFit(count);
+    if (first < 0) return -1;
     for (let id = first; id < first + count; id++) this.#clear(id);
     this.count -= count;
-    this.#from = first + count;
+    if (count === 1 || first === this.#lowest) this.#lowest = first + count;
     return first;
   }
 
@@ -77,17 +72,10 @@ export class FreePages {
     return found;
   }
 
-  /**
-   * Whether `count` contiguous pages are free below `end`. If so, and `count` > 1, the next
-   * `take(count)` returns the first such run.
-   */
-  aimBelow(count: number, end: number): boolean {
-    const missing = this.#missingBelow;
-    if (count >= this.#missing || (count >= missing.count && end <= missing.end)) return false;
-    const first = this.#search(this.#lowest, Math.min(end, this.#end), count);
-    if (first >= 0) this.#from = first;
-    else this.#missingBelow = { count, end };
-    return first >= 0;
+  /** Whether the next `take(count)` returns pages that all lie below `end`. */
+  fitsBelow(count: number, end: number): boolean {
+    const first = this.#firstFit(count);
+    return first >= 0 && first + count <= end;
   }
 
   /** Removes the free pages right below `end`, as the file becomes shorter; returns the new end. */
@@ -104,12 +92,19 @@ export class FreePages {
     return left;
   }
 
-  #takeLowest(): number {
-    const first = this.#search(this.#lowest, this.#end, 1);
-    this.#lowest = first + 1;
-    this.#clear(first);
-    this.count -= 1;
-    return first;
+  #firstFit(count: number): number {
+    if (this.count < count) return -1;
+    for (let block = blockOf(this.#lowest); block * BLOCK_PAGES < this.#end; block++) {
+      const missing = this.#missing[block]!;
+      if (missing !== 0 && count >= missing) continue;
+      const from = Math.max(this.#lowest, block * BLOCK_PAGES);
+      const to = Math.min(this.#end, (block + 1) * BLOCK_PAGES + count - 1);
+      const first = this.#search(from, to, count);
+      if (first >= 0) return first;
+      // `add` looks back by only one block, so it could complete a longer run unnoticed.
+      if (count <= BLOCK_PAGES) this.#missing[block] = count;
+    }
+    return -1;
   }
 
   #clear(id: number): void {
@@ -147,7 +142,12 @@ export class FreePages {
     const grown = new Uint32Array(Math.max(words, this.#words.length * 2));
     grown.set(this.#words);
     this.#words = grown;
+    this.#missing = new Uint16Array(Math.ceil((grown.length * 32) / BLOCK_PAGES));
   }
+}
+
+function blockOf(id: number): number {
+  return Math.floor(id / BLOCK_PAGES);
 }
 
 /** The position of the lowest set bit; there must be one. */

@@ -31,6 +31,41 @@ export interface TreePages extends PageAllocator {
 const ELEMENTS_MAX = 65_534;
 
 /**
+ * A longer element stays alone in its leaf, so that deleting it rewrites nothing. Sharing its last
+ * page with a second one would save 3 % at most.
+ */
+export const SHARED_BYTES_MAX = 64 * 1024;
+/** A leaf of several elements grows up to this many pages, which are cheap to read and rewrite. */
+const SHORT_LEAF_PAGES = 4;
+
+/** The number of elements of a leaf, and its bytes without the padding of its last page. */
+export interface LeafSize {
+  readonly count: number;
+  readonly sizeBytes: number;
+}
+
+/**
+ * Whether elements of `addedBytes` join `leaf`, instead of starting the next leaf. They do only if
+ * that saves a page, because a change of one element rewrites the whole leaf. For the same reason
+ * a long leaf of two elements takes only what fits in its last page.
+ *
+ * Three values of 4 KiB share 4 pages instead of taking 6. Two values of 21 KB share 11 pages
+ * instead of taking 12. A value of 20 KB nearly fills its 5 pages, and stays alone.
+ */
+export function joinsLeaf(leaf: LeafSize, addedBytes: number, pageBytes: number): boolean {
+  const { count, sizeBytes } = leaf;
+  if (count === 0) return true;
+  if (count >= ELEMENTS_MAX) return false;
+  if (sizeBytes + addedBytes <= pageBytes) return true;
+  const nextBytes = PAGE_HEADER_BYTES + addedBytes;
+  if (Math.max(sizeBytes, nextBytes) > SHARED_BYTES_MAX) return false;
+  const pages = Math.ceil(sizeBytes / pageBytes);
+  const joinedPages = Math.ceil((sizeBytes + addedBytes) / pageBytes);
+  if (joinedPages === pages + Math.ceil(nextBytes / pageBytes)) return false;
+  return count === 1 || pages === 1 || joinedPages <= Math.max(pages, SHORT_LEAF_PAGES);
+}
+
+/**
  * Collects the elements of one page. Their bytes are copied only when the page is made, so they
  * must not change until then. Uses growing arrays instead of objects, as a commit has ten thousand
  * elements.

@@ -284,19 +284,14 @@ export class PageStore implements TreePages, PageSource {
     this.#arenas.release(page);
   }
 
-  /** True to allocate single pages near the front of the file, so that its end becomes free. */
-  set isFrontFirst(value: boolean) {
-    this.#free.isFrontFirst = value;
-  }
-
   /** Number of free pages below `end`; counts no further than `enough`. */
   freeBelow(end: number, enough: number): number {
     return this.#free.countBelow(end, enough);
   }
 
-  /** Tries to place the next allocation of `count` > 1 pages below `end`; false if impossible. */
-  aimBelow(count: number, end: number): boolean {
-    return this.#free.aimBelow(count, end);
+  /** Whether the next allocation of `count` pages lies below `end`. */
+  fitsBelow(count: number, end: number): boolean {
+    return this.#free.fitsBelow(count, end);
   }
 
   /** Whether any page at or above `id` is freed but not yet reusable. */

@@ -386,7 +386,6 @@ class FileBackend implements BoltBackend, BatchView {
     const trees: MovableTrees = {
       names: [...KNOWN_BUCKETS, TOP_TREE],
       rootPage: (name) => this.#rootPage(name),
-      isAppendOnly: (name) => name === KEY_BUCKET,
       rework: (name, rework, pages) => this.#rework(name, rework, pages),
       touch: () => void (this.#isChanged = true),
     };
@@ -445,7 +444,7 @@ class FileBackend implements BoltBackend, BatchView {
   #rework(name: string, rework: Rework, pages: TreePages): void {
     const root = this.#rootPage(name);
     assert(root !== null, "bolt: a tree without pages");
-    const page = allOrNothing(pages, (own) => reworkTree(own, root, rework, name === KEY_BUCKET));
+    const page = allOrNothing(pages, (own) => reworkTree(own, root, rework));
     if (name === TOP_TREE) {
       this.#topPage = page;
     } else {

@@ -2,7 +2,7 @@ import { CUT_BYTES_MAX } from "../pages/file-length.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
 import { PagePrescan, type PrescanOptions } from "./page-prescan.ts";
-import { fillOf, type Rework } from "./tree-writer.ts";
+import type { Rework } from "./tree-writer.ts";
 
 /** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
 const COMMIT_PAGES_MAX = 256;
@@ -77,8 +77,6 @@ export interface MovableTrees {
   readonly names: readonly string[];
   /** A tree's root page; null for an inline bucket. */
   rootPage(name: string): number | null;
-  /** True for the tree whose new keys are always the highest. */
-  isAppendOnly(name: string): boolean;
   rework(name: string, rework: Rework, pages: TreePages): void;
   /** Makes the next commit write a meta page even when nothing else changes. */
   touch(): void;
@@ -105,7 +103,6 @@ export class Defragmentation {
   #slicePages = 0;
   /** Free pages in front of the boundary that a slice needs. */
   #capacityPages = 0;
-  readonly #fillBytes: { readonly rising: number; readonly other: number };
   /** Pages of large values that did not fit in the last "large" pass. */
   #misfitPages = 0;
   /** Pages moved since the last commit. */
@@ -119,11 +116,6 @@ export class Defragmentation {
   constructor(store: PageStore, trees: MovableTrees) {
     this.#store = store;
     this.#trees = trees;
-    const { pageBytes } = store;
-    const fillBytes = (isAppendOnly: boolean): number =>
-      Math.floor(pageBytes * fillOf(isAppendOnly));
-    this.#fillBytes = { rising: fillBytes(true), other: fillBytes(false) };
-    store.isFrontFirst = true;
   }
 
   /** Does one slice of work, until `isOver` returns true. Call it between applied entries. */
@@ -138,7 +130,6 @@ export class Defragmentation {
   /** Ends the work early; pages that were moved stay where they are. May be called twice. */
   end(): void {
     this.#isEnded = true;
-    this.#store.isFrontFirst = false;
     this.#store.isShrinking = false;
   }
 
@@ -167,7 +158,7 @@ export class Defragmentation {
       this.#nextTree();
       return "working";
     }
-    const prescan = new PagePrescan(this.#prescanOptions(name, isOver));
+    const prescan = new PagePrescan(this.#prescanOptions(isOver));
     prescan.run(root, this.#from);
     if (prescan.opens.size > 0 || prescan.moves.size > 0) {
       trees.rework(name, prescan, this.#pagesOf(prescan));
@@ -181,14 +172,12 @@ export class Defragmentation {
     return "commit";
   }
 
-  #prescanOptions(name: string, isOver: () => boolean): PrescanOptions {
-    const { rising, other } = this.#fillBytes;
+  #prescanOptions(isOver: () => boolean): PrescanOptions {
     return {
       store: this.#store,
       boundary: this.#boundary,
       wanted: WANTED[PASSES[this.#pass]!],
       isNearEnough: PASSES[this.#pass] === "fill" || PASSES[this.#pass] === "packLarge",
-      fillBytes: this.#trees.isAppendOnly(name) ? rising : other,
       pagesMax: this.#slicePages,
       visitsMax: SLICE_VISITS_MAX,
       isOver,

@@ -36,8 +36,6 @@ export interface PrescanOptions {
   readonly wanted: "large" | "single" | "loose";
   /** If true, a large page may move to any lower position, even one above the boundary. */
   readonly isNearEnough: boolean;
-  /** Bytes up to which a leaf is filled. */
-  readonly fillBytes: number;
   /** Approximate limits on the pages selected and the leaves visited. */
   readonly pagesMax: number;
   readonly visitsMax: number;
@@ -152,7 +150,7 @@ export class PagePrescan implements Rework {
     const pages = 1 + pageOverflow(leaf, 0);
     if (pages > 1 !== (wanted === "large")) return;
     if (pages > 1) {
-      if (!store.aimBelow(pages, isNearEnough ? id : boundary)) {
+      if (!store.fitsBelow(pages, isNearEnough ? id : boundary)) {
         this.misfitPages += pages;
         return;
       }
@@ -165,15 +163,15 @@ export class PagePrescan implements Rework {
 
   /** If leaves [from, to) fit in fewer pages, selects those without overflow and returns true. */
   #selectForMerge(branch: Uint8Array, from: number, to: number): boolean {
-    const { fillBytes } = this.#options;
+    const { pageBytes } = this.#options.store;
     const single: number[] = [];
     let needed = 0;
-    let bytes = fillBytes;
+    let bytes = pageBytes;
     for (let index = from; index < to; index++) {
       const id = childAt(branch, index);
       const leaf = this.#leaf(id);
       if (pageOverflow(leaf, 0) > 0) {
-        bytes = fillBytes;
+        bytes = pageBytes;
         continue;
       }
       single.push(id);
@@ -181,7 +179,7 @@ export class PagePrescan implements Rework {
         const element = elementAt(0, i);
         const pairBytes = leafKeyBytes(leaf, element) + leafValueBytes(leaf, element);
         const size = LeafBuilder.elementBytes(pairBytes);
-        if (bytes + size > fillBytes) {
+        if (bytes + size > pageBytes) {
           needed += 1;
           bytes = PAGE_HEADER_BYTES;
         }

@@ -16,7 +16,7 @@ import {
   pageOverflow,
   readU32,
 } from "../pages/format.ts";
-import { BranchBuilder, LeafBuilder } from "../pages/page-builder.ts";
+import { BranchBuilder, joinsLeaf, LeafBuilder, SHARED_BYTES_MAX } from "../pages/page-builder.ts";
 import type { BranchChild, LeafPair, TreePages } from "../pages/page-builder.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
@@ -51,15 +51,24 @@ const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
 
 /** As in bbolt, a page under a quarter full is merged with its right sibling if both fit. */
 const SPARSE_PART = 4;
+/**
+ * A rewritten leaf with a quarter page of padding takes in its right sibling, if that saves a page.
+ * Otherwise many small compactions would leave each surviving value in a leaf of its own.
+ */
+const ROOM_PART = 4;
 /** As in bbolt, a bucket of at most a quarter page is stored inside its parent's leaf. */
 const INLINE_PART = 4;
-/** Leaf fill factor for append-only trees, whose leaves are rewritten only by deletions. */
-const FILL_APPEND_ONLY = 0.9;
+/**
+ * An append does not rewrite a last leaf with overflow pages that has this many elements. Each small
+ * value would write the long one again.
+ */
+const APPENDED_ELEMENTS_MAX = 3;
 
 /**
  * Applies `changes` to the tree at `root` by copy-on-write, and returns the new root page. Pages on
  * the path to a change are copied and the old ones freed. Underfull pages are merged with their
- * right siblings. No branch is left with a single child.
+ * right siblings. No branch is left with a single child. `isAppendOnly` promises that each new key
+ * is above all keys of the tree.
  */
 export function writeTree(
   pages: TreePages,
@@ -67,28 +76,18 @@ export function writeTree(
   changes: TreeChanges,
   isAppendOnly: boolean,
 ): number {
-  return new TreeWriter(pages, changes, fillOf(isAppendOnly), NO_REWORK).write(root);
+  return new TreeWriter(pages, changes, isAppendOnly, NO_REWORK).write(root);
 }
 
 /** As `writeTree`, but a small result takes no page: it is returned as a leaf to store inline. */
 export function writeBucket(pages: TreePages, root: TreeRoot, changes: TreeChanges): TreeRoot {
-  return new TreeWriter(pages, changes, fillOf(false), NO_REWORK).writeOrInline(root);
+  return new TreeWriter(pages, changes, false, NO_REWORK).writeOrInline(root);
 }
 
 /** Rewrites the pages of `rework` and their ancestors. Returns the new root page. */
-export function reworkTree(
-  pages: TreePages,
-  root: number,
-  rework: Rework,
-  isAppendOnly: boolean,
-): number {
+export function reworkTree(pages: TreePages, root: number, rework: Rework): number {
   if (rework.moves.has(root)) return movePage(pages, root);
-  return new TreeWriter(pages, NO_CHANGES, fillOf(isAppendOnly), rework).write({ page: root });
-}
-
-/** The leaf fill factor. */
-export function fillOf(isAppendOnly: boolean): number {
-  return isAppendOnly ? FILL_APPEND_ONLY : 1;
+  return new TreeWriter(pages, NO_CHANGES, false, rework).write({ page: root });
 }
 
 /** Copies a page to another place; returns its new number. */
@@ -105,7 +104,7 @@ class TreeWriter {
   readonly #pages: TreePages;
   readonly #changes: TreeChanges;
   readonly #rework: Rework;
-  readonly #fillBytes: number;
+  readonly #isAppendOnly: boolean;
   readonly #sparseBytes: number;
   readonly #leaf = new LeafBuilder();
   /** By height, from 1 on. Branches of height h have children of height h - 1. */
@@ -116,11 +115,11 @@ class TreeWriter {
   readonly #changeKey = newSpan();
   #next = 0;
 
-  constructor(pages: TreePages, changes: TreeChanges, fill: number, rework: Rework) {
+  constructor(pages: TreePages, changes: TreeChanges, isAppendOnly: boolean, rework: Rework) {
     this.#pages = pages;
     this.#changes = changes;
     this.#rework = rework;
-    this.#fillBytes = Math.floor(pages.pageBytes * fill);
+    this.#isAppendOnly = isAppendOnly;
     this.#sparseBytes = Math.floor(pages.pageBytes / SPARSE_PART);
     const none = new Uint8Array(0);
     this.#change = { ...this.#pair, bytes: none, isDelete: false };
@@ -158,8 +157,10 @@ class TreeWriter {
   /** Levels of branches above the leaves. It follows the last path, which appends keep cached. */
   #height(root: number): number {
     let height = 0;
-    for (let page = this.#pages.page(root); pageFlags(page, 0) === PageFlag.branch; height++) {
-      page = this.#pages.page(branchChild(page, elementAt(0, pageCount(page, 0) - 1)));
+    for (let id = root; !this.#staysAlone(id); height++) {
+      const page = this.#pages.page(id);
+      if (pageFlags(page, 0) !== PageFlag.branch) break;
+      id = branchChild(page, elementAt(0, pageCount(page, 0) - 1));
     }
     return height;
   }
@@ -184,6 +185,11 @@ class TreeWriter {
       const end = start + branchKeyBytes(page, element);
       const below = i + 1 < count ? limitAt(page, i + 1) : limit;
       const old = branchChild(page, element);
+      if (height === 1 && below === null && this.#appendsAfter(old)) {
+        this.#keep(page, { start, end, child: old, height: 0 });
+        while (this.#hasChange(null)) this.#takeChange();
+        continue;
+      }
       if (this.#hasChange(below) || opens.has(old)) {
         this.#node(old, height - 1, below);
         continue;
@@ -191,6 +197,22 @@ class TreeWriter {
       const child = moves.has(old) ? movePage(this.#pages, old) : old;
       this.#keep(page, { start, end, child, height: height - 1 });
     }
+  }
+
+  /** True if the remaining changes are appends that start a new leaf after the last leaf, `id`. */
+  #appendsAfter(id: number): boolean {
+    if (!this.#isAppendOnly || !this.#hasChange(null) || this.#change.isDelete) return false;
+    const addedBytes = LeafBuilder.elementBytes(this.#change.end - this.#change.keyStart);
+    if (addedBytes > SHARED_BYTES_MAX || this.#staysAlone(id)) return true;
+    const page = this.#pages.page(id);
+    const count = pageCount(page, 0);
+    if (pageOverflow(page, 0) > 0 && count >= APPENDED_ELEMENTS_MAX) return true;
+    return !joinsLeaf({ count, sizeBytes: usedBytes(page) }, addedBytes, this.#pages.pageBytes);
+  }
+
+  /** True if it is known without a read that nothing joins leaf `id`. */
+  #staysAlone(id: number): boolean {
+    return (this.#pages.lonePages?.(id) ?? 0) * this.#pages.pageBytes > SHARED_BYTES_MAX;
   }
 
   /** Frees a leaf whose only element is deleted, without reading it. */
@@ -219,19 +241,19 @@ class TreeWriter {
         this.#takeChange();
         continue;
       }
-      this.#old(page, element, keyStart, keyBytes);
+      this.#add(page, this.#pairAt(page, element));
     }
     while (this.#hasChange(limit)) this.#takeChange();
   }
 
-  /** Adds a pair that stays as it is. */
-  #old(page: Uint8Array, element: number, keyStart: number, keyBytes: number): void {
+  /** The pair of a stored element; valid until the next call. */
+  #pairAt(page: Uint8Array, element: number): LeafPair {
     const pair = this.#pair;
-    pair.keyStart = keyStart;
-    pair.keyEnd = keyStart + keyBytes;
+    pair.keyStart = leafKeyStart(page, element);
+    pair.keyEnd = pair.keyStart + leafKeyBytes(page, element);
     pair.end = pair.keyEnd + leafValueBytes(page, element);
     pair.flags = readU32(page, element);
-    this.#add(page, pair);
+    return pair;
   }
 
   #takeChange(): void {
@@ -258,7 +280,7 @@ class TreeWriter {
   #add(bytes: Uint8Array, pair: LeafPair): void {
     const leaf = this.#leaf;
     const size = LeafBuilder.elementBytes(pair.end - pair.keyStart);
-    if (leaf.count > 0 && leaf.isFull(size, this.#fillBytes)) this.#flush(0);
+    if (!joinsLeaf(leaf, size, this.#pages.pageBytes)) this.#flush(0);
     leaf.add(bytes, pair);
   }
 
@@ -274,8 +296,8 @@ class TreeWriter {
       }
       this.#flush(height);
     }
-    const isJoining =
-      this.#isLone(kept.height) || (this.#isSparse(kept.height) && this.#fits(kept));
+    const mayJoin = kept.height === 0 ? this.#hasRoom() : this.#isSparse(kept.height);
+    const isJoining = this.#isLone(kept.height) || (mayJoin && this.#fits(kept));
     if (isJoining) {
       this.#open(kept, true);
       return;
@@ -289,6 +311,14 @@ class TreeWriter {
     });
   }
 
+  /** True if the pending leaf wastes so much that its sibling is worth reading. */
+  #hasRoom(): boolean {
+    const { count, sizeBytes } = this.#leaf;
+    const { pageBytes } = this.#pages;
+    const paddingBytes = Math.ceil(sizeBytes / pageBytes) * pageBytes - sizeBytes;
+    return count > 0 && sizeBytes <= SHARED_BYTES_MAX && paddingBytes >= pageBytes / ROOM_PART;
+  }
+
   #isSparse(height: number): boolean {
     const collected = height === 0 ? this.#leaf : this.#branch(height);
     return this.#isLone(height) || (collected.count > 0 && collected.sizeBytes < this.#sparseBytes);
@@ -299,12 +329,13 @@ class TreeWriter {
     return height > 0 && this.#branch(height).count === 1;
   }
 
-  /** Whether the elements of `kept` fit in one page with those pending at its height. */
+  /** Whether the elements of `kept` may share a page with those pending at its height. */
   #fits({ child, height }: KeptNode): boolean {
-    const page = this.#pages.page(child);
-    const limitBytes = height === 0 ? this.#fillBytes : this.#pages.pageBytes;
-    const collected = height === 0 ? this.#leaf : this.#branch(height);
-    return collected.sizeBytes + usedBytes(page) - PAGE_HEADER_BYTES <= limitBytes;
+    if (this.#staysAlone(child)) return false;
+    const { pageBytes } = this.#pages;
+    const addedBytes = usedBytes(this.#pages.page(child)) - PAGE_HEADER_BYTES;
+    if (height === 0) return joinsLeaf(this.#leaf, addedBytes, pageBytes);
+    return this.#branch(height).sizeBytes + addedBytes <= pageBytes;
   }
 
   /**
@@ -318,7 +349,8 @@ class TreeWriter {
     for (let i = 0; i < count; i++) {
       const element = elementAt(0, i);
       if (height === 0) {
-        this.#old(page, element, leafKeyStart(page, element), leafKeyBytes(page, element));
+        // The leaf joins as a whole. A remainder would go on to rewrite one sibling after another.
+        this.#leaf.add(page, this.#pairAt(page, element));
         continue;
       }
       const start = branchKeyStart(page, element);
