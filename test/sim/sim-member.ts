@@ -286,6 +286,7 @@ export class SimMember implements MemberRun {
       crypto: { ...nodeCrypto, passwords: virtualPasswords(this.#clock) },
       logger: options.logger ?? SILENT,
       metrics: run?.metrics ?? new MetricsRegistry(),
+      overwritesBuffers: true,
     };
     const given = givenConfig(options);
     const config = run?.config ?? options.shards?.controlConfig(options.disk, given) ?? given;

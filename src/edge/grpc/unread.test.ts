@@ -128,7 +128,7 @@ for (const [age, waitMs] of [
 function lateReader(): { rig: ServerRig; client: RawClient; slabsOut: Set<Uint8Array> } {
   const rig = new ServerRig();
   const slabsOut = new Set<Uint8Array>();
-  const { slabs } = rig.server.core;
+  const slabs = rig.server.core.buffers;
   const [take, give] = [slabs.take.bind(slabs), slabs.give.bind(slabs)];
   slabs.take = (bytes) => {
     const slab = take(bytes);

@@ -52,6 +52,7 @@ export class CompactionDriver implements Task {
   #left = 0;
   /** The value of `#writtenWork` that the work so far makes up for. */
   #matchedWork = 0;
+  #countsAtStart = { puts: 0, deletes: 0, putBytes: 0 };
   #running = false;
   #startMs = 0;
   #stopped = false;
@@ -69,7 +70,8 @@ export class CompactionDriver implements Task {
   wake(): void {
     if (this.#running || this.#stopped) return;
     this.#running = true;
-    this.#matchedWork = this.#writtenWork();
+    this.#countsAtStart = { ...this.#options.store.counts };
+    this.#matchedWork = 0;
     this.#startMs = this.#options.clock.monotonicMs();
     this.#schedule();
   }
@@ -84,7 +86,7 @@ export class CompactionDriver implements Task {
     if (this.#stopped) return true;
     const { clock, store, committer, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
-    if (store.pendingChanges > 0) {
+    if (store.pendingChanges > 0 || this.#waitsForCommit()) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
       return true;
     }
@@ -102,6 +104,14 @@ export class CompactionDriver implements Task {
       clock.startTimer(sleepMs, this.#schedule);
     }
     return true;
+  }
+
+  /** Keeps the compaction from making new pages faster than the disk takes them. */
+  #waitsForCommit(): boolean {
+    const { committer } = this.#options;
+    if (!committer.isFullOfRewrites) return false;
+    if (committer.isFree && !committer.isSealed) return !committer.tryCommit();
+    return committer.isBehind || !this.#isBehind();
   }
 
   readonly #awaitDisk = (): void => {
@@ -145,9 +155,12 @@ export class CompactionDriver implements Task {
     return this.#matchedWork < this.#writtenWork();
   }
 
-  /** All writes so far, in the units of `compactStep`. */
+  /** The writes since the compaction began, in the units of `compactStep`. */
   #writtenWork(): number {
-    const { puts, deletes, putBytes } = this.#options.store.counts;
+    const { counts } = this.#options.store;
+    const puts = counts.puts - this.#countsAtStart.puts;
+    const deletes = counts.deletes - this.#countsAtStart.deletes;
+    const putBytes = counts.putBytes - this.#countsAtStart.putBytes;
     return puts + deletes + Math.min(putBytes, puts * UNREAD_BYTES_MIN) / UNIT_BYTES;
   }
 

@@ -1,5 +1,6 @@
+import type { LeafOutlines } from "../../storage/bolt/values/leaf-outlines.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import { readCheckpoint, readTable, writeCheckpoint } from "../../state/mvcc/store/checkpoint.ts";
+import { readCheckpoint, readOutlines, readTable, writeCheckpoint } from "../../state/mvcc/store/checkpoint.ts";
 import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
 import { type Disk, DiskError, type FileId } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
@@ -8,6 +9,11 @@ import type { Logger } from "../../platform/logger.ts";
 const INDEX_BYTES_MIN = 4 * 1024 * 1024;
 /** An index with this ratio of allocated to used memory is rebuilt instead, which shrinks it. */
 const SPARSE_FACTOR = 2;
+/**
+ * From this many pages of long leaves on, usually 1 GiB, their outlines are saved too, and the next
+ * start does not read them. Below it, finding damage at the start is worth the few seconds.
+ */
+export const OUTLINED_PAGES_MIN = 256 * 1024;
 /** The free disk space must be at least this multiple of the file's size. */
 const FREE_PARTS = 4;
 
@@ -49,14 +55,31 @@ export class IndexFile {
     return restored;
   }
 
+  /** The outlines of the database with this `fingerprint`; null when the file has none. */
+  *readOutlines(fingerprint: string | null): Sliced<LeafOutlines | null> {
+    const disk = this.#disk;
+    const outlines = yield* this.#using(false, function* (file) {
+      const table = yield* readTable(disk, file);
+      return table?.fingerprint === fingerprint ? yield* readOutlines(disk, file, table) : null;
+    });
+    if (outlines === null) return null;
+    this.#logger.log("info", "large values are verified when they are read, and not at this start", {
+      pages: outlines.pages,
+      hint: `To verify them at a start, delete ${this.#path} before it.`,
+    });
+    return outlines;
+  }
+
   /** Writes a checkpoint if that is worthwhile. The database must be locked. */
-  *write(restored: RestoredIndex, fingerprint: string): Sliced<void> {
+  *write(restored: RestoredIndex, fingerprint: string, outlines: LeafOutlines): Sliced<void> {
     const disk = this.#disk;
     const { inUseBytes, capacityBytes } = restored.index;
-    if (inUseBytes < INDEX_BYTES_MIN || capacityBytes > inUseBytes * SPARSE_FACTOR) return;
+    const isIndexWorthIt = inUseBytes >= INDEX_BYTES_MIN && capacityBytes <= inUseBytes * SPARSE_FACTOR;
+    const savesOutlines = outlines.pages >= OUTLINED_PAGES_MIN;
+    if (!isIndexWorthIt && !savesOutlines) return;
     if (disk.freeBytesSync(this.#dataDir) < capacityBytes * FREE_PARTS) return;
     const outcome = yield* this.#using(true, (file) =>
-      writeCheckpoint(disk, file, restored, fingerprint),
+      writeCheckpoint(disk, file, restored, fingerprint, savesOutlines ? outlines : null),
     );
     if (outcome === null) this.remove();
   }

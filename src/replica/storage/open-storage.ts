@@ -80,7 +80,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
-  const bolt = { ...boltOptions(options), sink, known };
+  const readOutlines = () => indexFile.readOutlines(known);
+  const bolt = { ...boltOptions(options), sink, known, readOutlines };
   // Lock the database before creating a WAL: a concurrently starting etcd would replace the WAL.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;

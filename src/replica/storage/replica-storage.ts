@@ -340,7 +340,7 @@ export class ReplicaStorage {
     if (!isWhole || !committer.isFree || !isCompacted || fingerprint === null) return;
     if (this.#isReplaced) return;
     const restored = { index: this.#index, lastMain: store.currentRevision };
-    yield* this.#indexFile.write(restored, fingerprint);
+    yield* this.#indexFile.write(restored, fingerprint, backend.outlines);
   }
 }
 

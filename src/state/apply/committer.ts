@@ -106,6 +106,11 @@ export class Committer {
     return !this.isFree || backend.awaitsPages === true;
   }
 
+  /** True if a compaction alone has filled the open batch, with the values that it has to move. */
+  get isFullOfRewrites(): boolean {
+    return (this.#backend.rewrittenBytes ?? 0) >= this.#commitBytes;
+  }
+
   /** Call when an entry is completely applied. */
   advance(index: number, term: number): void {
     this.hasPartialEntry = false;

@@ -213,6 +213,8 @@ export interface Backend extends BackendReader {
   /** Operations and bytes (keys and values) in the open batch. */
   readonly pendingOps: number;
   readonly pendingBytes: number;
+  /** The part of `pendingBytes` that is large values which shared a leaf with a deleted one. */
+  readonly rewrittenBytes?: number;
 
   openRoot(): BackendRoot;
 

@@ -126,6 +126,11 @@ export class Compaction {
     this.#backend.put("meta", META_SCHEDULED, encodeRevision(revision, 0, false));
   }
 
+  /** Call for a change from another store. Unlike a new one, it can be as old as the target. */
+  imported(main: number, sub: number, sizeBytes: number): void {
+    if (this.#phase !== "idle" && main <= this.#target) this.#noteKept(main, sub, sizeBytes);
+  }
+
   step(keysMax: number): "idle" | "working" | "waiting" {
     if (this.#phase === "idle") {
       if (this.#scheduled === this.#finished) return "idle";

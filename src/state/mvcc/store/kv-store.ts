@@ -201,6 +201,7 @@ class IndexedStore implements KvStore, StoreData {
     this.advanceTo(id.main);
     this.pageCounts.clear();
     this.#writer.copy(id, stored);
+    this.#compaction.imported(id.main, id.sub, stored.length);
     this.#keyCount = this.index.liveCount;
   }
 

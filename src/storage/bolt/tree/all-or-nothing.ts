@@ -5,7 +5,7 @@ import type { TreePages } from "../pages/page-builder.ts";
  * version keeps all its pages, and the new pages are freed.
  */
 export function allOrNothing<T>(pages: TreePages, write: (pages: TreePages) => T): T {
-  const { pageBytes } = pages;
+  const { pageBytes, longLeaves } = pages;
   // Both lists hold the id and the length of each page.
   const made: number[] = [];
   const replaced: number[] = [];
@@ -13,8 +13,8 @@ export function allOrNothing<T>(pages: TreePages, write: (pages: TreePages) => T
   try {
     const result = write({
       pageBytes,
-      page: (id) => pages.page(id),
-      lonePages: (id) => pages.lonePages?.(id) ?? 0,
+      longLeaves,
+      page: (id) => longLeaves?.lend(id) ?? pages.page(id),
       newPage: (bytes) => {
         const created = pages.newPage(bytes);
         made.push(created.id, created.page.length / pageBytes);
@@ -25,6 +25,7 @@ export function allOrNothing<T>(pages: TreePages, write: (pages: TreePages) => T
     unused = replaced;
     return result;
   } finally {
+    longLeaves?.takeBack();
     for (let at = 0; at < unused.length; at += 2) pages.free(unused[at]!, unused[at + 1]!);
   }
 }

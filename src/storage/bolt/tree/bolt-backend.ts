@@ -201,6 +201,7 @@ class FileBackend implements BoltBackend, BatchView {
   stored: BucketTrees;
   /** Incremented whenever `stored` is replaced, so that cursors reposition. */
   generation = 0;
+  rewrittenBytes = 0;
   #lastMain = -1;
   #lastSub = -1;
   #pendingOps = 0;
@@ -260,7 +261,7 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   get pendingBytes(): number {
-    return this.#pendingBytes;
+    return this.#pendingBytes + this.rewrittenBytes;
   }
 
   /** As etcd counts it: up to the last page. The file may be longer, as it grows in steps. */
@@ -379,6 +380,7 @@ class FileBackend implements BoltBackend, BatchView {
     this.#merge();
     this.#pendingOps = 0;
     this.#pendingBytes = 0;
+    this.rewrittenBytes = 0;
     if (!this.#isChanged) return this.#store.commitNothing();
     this.#isChanged = false;
     const top = { page: this.#topPage };
@@ -411,7 +413,6 @@ class FileBackend implements BoltBackend, BatchView {
     const trees: MovableTrees = {
       names: [...KNOWN_BUCKETS, TOP_TREE],
       rootPage: (name) => this.#rootPage(name),
-      isAppendOnly: (name) => name === KEY_BUCKET,
       rework: (name, rework, pages) => this.#rework(name, rework, pages),
       touch: () => void (this.#isChanged = true),
     };
@@ -446,7 +447,10 @@ class FileBackend implements BoltBackend, BatchView {
       this.#changed();
     }
     if (!this.appended.isEmpty) {
+      const { longLeaves } = this.#store;
+      const lentBefore = longLeaves.lentBytes;
       this.#write(KEY_BUCKET, this.appended, true);
+      if (this.appended.hasRemoved) this.rewrittenBytes += longLeaves.lentBytes - lentBefore;
       this.appended.clear();
       this.#changed();
     }
@@ -470,7 +474,7 @@ class FileBackend implements BoltBackend, BatchView {
   #rework(name: string, rework: Rework, pages: TreePages): void {
     const root = this.#rootPage(name);
     assert(root !== null, "bolt: a tree without pages");
-    const page = allOrNothing(pages, (own) => reworkTree(own, root, rework, name === KEY_BUCKET));
+    const page = allOrNothing(pages, (own) => reworkTree(own, root, rework));
     if (name === TOP_TREE) {
       this.#topPage = page;
     } else {

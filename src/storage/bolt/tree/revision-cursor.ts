@@ -71,11 +71,11 @@ export class RevisionCursor implements ChangeCursor {
     return { bytes: outline.valueBytes(index), crc32c: outline.crc32c(index) };
   }
 
-  /** The bytes that have to be copied if the current change is deleted from its leaf. */
+  /** About how many bytes have to be copied if the current change is deleted from its leaf. */
   get rewrittenBytes(): number {
     const outline = this.#outline();
     if (outline === null) return this.key.bytes.length;
-    return outline.count === 1 ? 0 : outline.pages * this.#pages.pageBytes;
+    return outline.count === 1 ? 0 : outline.sizeBytes / outline.count;
   }
 
   #outline(): LeafOutline | null {

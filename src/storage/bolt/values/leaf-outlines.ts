@@ -72,6 +72,11 @@ export class LeafOutline {
     return this.#words[this.#at + Head.count]!;
   }
 
+  /** The bytes of the leaf without the padding of its last page. */
+  get sizeBytes(): number {
+    return this.#get(this.count - 1, Field.end);
+  }
+
   main(index: number): number {
     const high = this.#get(index, Field.mainHigh) & ~TOMBSTONE_BIT;
     return high * 2 ** 32 + this.#get(index, Field.mainLow);

@@ -10,6 +10,7 @@ import { ValueCache } from "./value-cache.ts";
 interface LeafFile {
   readonly pageBytes: number;
   readAt(target: ByteSpan, offset: number): void;
+  readInto(target: Uint8Array, id: number): void;
   damaged(id: number, message: string): Error;
 }
 
@@ -26,6 +27,10 @@ export interface LongLeavesOptions {
 /** Reads single values from the leaves of the `key` bucket that have overflow pages. */
 export class LongLeaves {
   readonly cache: ValueCache;
+  /** Counts the bytes that `lend` has returned. */
+  lentBytes = 0;
+  /** The leaves that are lent, by page. */
+  readonly #lent = new Map<number, Uint8Array>();
   readonly #options: LongLeavesOptions;
 
   constructor(options: LongLeavesOptions) {
@@ -57,6 +62,32 @@ export class LongLeaves {
     out.bytes = value;
     out.start = 0;
     out.end = value.length;
+  }
+
+  /**
+   * For a writer: all of page `id`, valid until `takeBack`. Null unless the page is a long leaf.
+   * @throws BoltError if the leaf is damaged; DiskError; DiskWait.
+   */
+  lend(id: number): Uint8Array | null {
+    const { file, unwritten, buffers } = this.#options;
+    const outline = this.outline(id);
+    if (outline === null) return null;
+    const lent = this.#lent.get(id);
+    if (lent !== undefined) return lent;
+    const leaf = buffers.take(outline.pages * file.pageBytes);
+    const inMemory = unwritten.get(id);
+    if (inMemory === undefined) file.readInto(leaf, id);
+    else leaf.set(inMemory);
+    this.#lent.set(id, leaf);
+    this.lentBytes += leaf.length;
+    return leaf;
+  }
+
+  /** Ends all loans. Call it before any page is released for reuse. */
+  takeBack(): void {
+    if (this.#lent.size === 0) return;
+    for (const leaf of this.#lent.values()) this.#options.buffers.give(leaf);
+    this.#lent.clear();
   }
 
   #load(outline: LeafOutline, index: number): Uint8Array {
