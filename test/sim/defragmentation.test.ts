@@ -107,6 +107,17 @@ for (const when of ["before", "after"]) {
   });
 }
 
+test("free space is kept at first, and is given back at once when the quota needs it", () => {
+  const world = new World(70_000);
+  const { backend, quota } = world.member.replica.storage;
+  const bytes = world.fileBytes;
+  world.clock.runFor(30_000);
+  assert.equal(world.fileBytes, bytes);
+  Object.assign(quota, { configuredBytes: backend.sizeBytes * 1.01 });
+  world.clock.runFor(5000);
+  assert.ok(world.fileBytes < bytes / 4, `${bytes}, then ${world.fileBytes}`);
+});
+
 test("a cut that a crash has interrupted is finished without anybody asking", () => {
   const world = new World(100_000);
   const bytes = world.fileBytes;
@@ -115,7 +126,7 @@ test("a cut that a crash has interrupted is finished without anybody asking", ()
   world.disk = world.disk.crash("power");
   world.member.die();
   world.start();
-  world.clock.runFor(30_000);
+  world.clock.runFor(150_000);
   assert.ok(world.fileBytes < bytes / 4, `${bytes}, then ${world.fileBytes}`);
 });
 

@@ -6,6 +6,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
 import type { Committer } from "../../state/apply/committer.ts";
+import { DefragmentationPolicy } from "./defragmentation-policy.ts";
 
 /** The pause after a time slice under load: the work then takes a fifth of the event loop. */
 const PAUSE_MS = 2;
@@ -17,14 +18,10 @@ const DISK_PAUSE_FACTOR_MAX = 4;
 /** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
 const HELD_PAUSE_MS = 50;
 const HELD_PAUSES_MAX = 100;
-/** Automatic defragmentation starts when this fraction of the file is free. */
-const FREE_PART_MIN = 0.5;
-/** It also needs this many free bytes: less is not worth rewriting the rest. */
-const FREE_BYTES_MIN = 64 * 1024 * 1024;
 /** A run that had to wait for a reader goes over the file again if this part is still free. */
 const AGAIN_FREE_PART_MIN = 1 / 8;
 /** Interval for checking the file's free space, in ms. */
-const CHECK_INTERVAL_MS = 10_000;
+const CHECK_INTERVAL_MS = 1000;
 
 export interface DefragmentationDriverOptions {
   readonly clock: Clock;
@@ -37,11 +34,12 @@ export interface DefragmentationDriverOptions {
 }
 
 /**
- * Shrinks the database file online, on request or when much of it is free. It works in time slices
+ * Shrinks the database file online, on request or when its policy says so. It works in time slices
  * between entries. Only one run is active at a time.
  */
 export class DefragmentationDriver implements Task {
   readonly #options: DefragmentationDriverOptions;
+  readonly #policy = new DefragmentationPolicy();
   #work: Defragmentation | null = null;
   /** Callbacks for the end of this run, and for the end of the next run. */
   #waiting: (() => void)[] = [];
@@ -81,15 +79,14 @@ export class DefragmentationDriver implements Task {
     if (this.#work === null) this.#begin();
   }
 
-  /** Call periodically. Starts a run when much of the file is free. */
-  tick(): void {
+  /** Call periodically. Starts a run if one is due. See `SpaceSample` for the argument. */
+  tick(isSpaceShort: () => boolean): void {
     const { clock, backend } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#work !== null || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
-    const freeBytes = this.#freeBytes();
-    if (freeBytes >= FREE_BYTES_MIN && freeBytes >= backend.fileBytes * FREE_PART_MIN)
-      this.#begin();
+    const { fileBytes, sizeInUseBytes: usedBytes } = backend;
+    if (this.#policy.isDue({ nowMs, fileBytes, usedBytes, isSpaceShort })) this.#begin();
   }
 
   /** Stops for good; callbacks are not called any more. */
@@ -177,7 +174,7 @@ export class DefragmentationDriver implements Task {
     this.#endTiming?.();
     this.#work?.end();
     this.#work = null;
-    this.#nextCheckMs = this.#options.clock.monotonicMs() + CHECK_INTERVAL_MS;
+    this.#policy.ended(this.#options.clock.monotonicMs());
     for (const done of this.#waiting.splice(0)) done();
     if (this.#next.length > 0) this.#begin();
   }

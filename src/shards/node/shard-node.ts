@@ -9,6 +9,7 @@ import type { MemberConfig } from "../../replica/config.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import { Quota } from "../../state/apply/quota.ts";
 import { Balancer, type GroupSplits } from "../placement/balancer.ts";
 import { Mover } from "../placement/mover.ts";
 import { missingShare, STILL_JOINING } from "../placement/share.ts";
@@ -265,6 +266,14 @@ export class ShardNode {
     scheduler.stop();
   }
 
+  /** The quota limits the sum of the groups' files. */
+  readonly #isSpaceShort = (): boolean => {
+    const { files, host } = this.#options;
+    const { configuredBytes, disk } = host().storage.quota;
+    const sizes = files.sizes(() => true);
+    return new Quota(sizes, configuredBytes, disk).isSpaceShort;
+  };
+
   readonly #tick = (): void => {
     const { platform, config, files } = this.#options;
     const nowMs = platform.clock.monotonicMs();
@@ -277,7 +286,7 @@ export class ShardNode {
       this.#mover.tick();
       this.#balancer.tick();
     }
-    for (const file of files.all.values()) file.tick(nowMs);
+    for (const file of files.all.values()) file.tick(nowMs, this.#isSpaceShort);
     const paused = [...this.#paused];
     this.#paused.clear();
     for (const group of paused) this.raft.resume(group);

@@ -85,7 +85,7 @@ export class GroupFile {
   }
 
   /** Commits if the batch is old, and does maintenance. */
-  tick(nowMs: number): void {
+  tick(nowMs: number, isSpaceShort: () => boolean): void {
     const committer = this.#committer;
     while ((this.#flushes[0]?.change ?? Infinity) <= committer.durable.index) {
       this.#flushes.shift()!.done();
@@ -94,7 +94,7 @@ export class GroupFile {
     if (this.#flushes.length > 0) this.changed();
     committer.tick(nowMs);
     committer.maintain();
-    this.#defragmentation.tick();
+    this.#defragmentation.tick(isSpaceShort);
     this.sizeBytes = this.backend.sizeBytes;
   }
 

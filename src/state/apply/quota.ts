@@ -1,3 +1,9 @@
+/**
+ * Space is short when less than this part of the quota is left. Free pages are reused, so they do no
+ * harm before that.
+ */
+const SHORT_PART = 1 / 50;
+
 /** A backend that knows its size. */
 export interface SizedBackend {
   readonly sizeBytes: number;
@@ -26,6 +32,11 @@ export class Quota {
     this.#backend = backend;
     this.disk = disk;
     this.configuredBytes = configuredBytes;
+  }
+
+  /** True if the database has almost reached the quota, or the disk is almost full. */
+  get isSpaceShort(): boolean {
+    return this.disk.isShort || !this.hasCapacity(this.configuredBytes * SHORT_PART);
   }
 
   /**
