@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import {
   createCompactionRequest,
   createDeleteRangeRequest,
@@ -162,11 +162,17 @@ test("puts are answered meanwhile, each call is answered once, and a restart fin
 });
 
 /** The part of a defragmentation's virtual time in which no commit is in flight. */
-function pausedFraction(putEveryMs: number): number {
+function pausedFraction(putEveryMs: number, isHurried = false): number {
   const { clock, member } = new World(3000);
   const put = encodePutRequestToBytes({ ...createPutRequest(), key: encoder.encode("load") });
   const outcomes: Outcome[] = [];
   member.call(DEFRAGMENT, NO_BYTES, (outcome) => outcomes.push(outcome));
+  if (!isHurried) {
+    // A slow commit uses up the time in which a requested run hurries.
+    const slow = mock.getter(member.replica.storage.backend, "durableBatch", () => -1);
+    clock.runFor(10_000);
+    slow.mock.restore();
+  }
   let totalMs = 0;
   let pausedMs = 0;
   while (outcomes.length === 0) {
@@ -185,4 +191,9 @@ test("defragmentation pauses only as much as the load needs", () => {
   assert.ok(light < 0.4, `50 puts a second: ${light}`);
   const heavy = pausedFraction(1);
   assert.ok(heavy > 0.6, `1000 puts a second: ${heavy}`);
+});
+
+test("a requested defragmentation does not pause at first, whatever the load", () => {
+  const paused = pausedFraction(1, true);
+  assert.ok(paused < 0.15, `1000 puts a second: ${paused}`);
 });

@@ -403,7 +403,7 @@ test("compaction and defragmentation bring a database back under a quota of 13 p
     assert.ok(world.call("Compact", encodeCompactionRequestToBytes(compaction)).ok);
     assert.ok(world.call("Maintenance/Defragment", new Uint8Array(0)).ok);
     const { dbSize, dbSizeInUse } = world.status();
-    assert.equal(dbSizeInUse, 28_672);
+    assert.equal(dbSizeInUse, 20_480);
     assert.ok(dbSize <= dbSizeInUse + 3 * 4096, `${dbSize} bytes with pauses of ${pauseMs} ms`);
     world.alarm(DEACTIVATE, start.memberId, AlarmType.noSpace);
     world.clock.runFor(300);

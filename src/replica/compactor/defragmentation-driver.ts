@@ -15,6 +15,11 @@ const PAUSE_MS = 2;
  * since the previous such pause, up to this many. An idle member does not pause.
  */
 const DISK_PAUSE_FACTOR_MAX = 4;
+/**
+ * For this long after a request the work takes larger steps and does not pause, because etcdctl gives
+ * up after half of it. A caller with a larger file has chosen a longer time-out.
+ */
+const HURRY_MS = 10_000;
 /** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
 const HELD_PAUSE_MS = 50;
 const HELD_PAUSES_MAX = 100;
@@ -46,6 +51,8 @@ export class DefragmentationDriver implements Task {
   #next: (() => void)[] = [];
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
   #commitMs = -1;
+  /** The batch of that commit. */
+  #batch = 0;
   #endTiming: (() => void) | undefined;
   /** The applied index at the first slice of the next commit; -1 before that slice. */
   #batchStartIndex = -1;
@@ -55,6 +62,7 @@ export class DefragmentationDriver implements Task {
   /** Whether this run has waited for a reader, and whether it is on its second attempt. */
   #wasHeld = false;
   #isAgain = false;
+  #hurryEndMs = 0;
   #nextCheckMs = 0;
   #isStopped = false;
   /** True while the commit that the work has asked for waits for pages. */
@@ -76,6 +84,7 @@ export class DefragmentationDriver implements Task {
    */
   request(done: () => void): void {
     this.#next.push(done);
+    this.#hurryEndMs = this.#options.clock.monotonicMs() + HURRY_MS;
     if (this.#work === null) this.#begin();
   }
 
@@ -120,8 +129,11 @@ export class DefragmentationDriver implements Task {
   step(deadlineMs: number, nowMs: number): boolean | DiskWait {
     if (this.#work === null) return true;
     const { clock, store, committer, backend } = this.#options;
+    const isHurried = nowMs < this.#hurryEndMs;
+    this.#work.isHurried = isHurried;
+    // Under a heavy load some commit is always in flight, so the run waits only for its own.
     // While a long entry is being applied, nothing may be committed.
-    if (!committer.isFree || store.pendingChanges > 0) {
+    if (backend.durableBatch < this.#batch || store.pendingChanges > 0) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
       return true;
     }
@@ -129,7 +141,7 @@ export class DefragmentationDriver implements Task {
       const entries = committer.consistentIndex - this.#batchStartIndex;
       const pauseMs = Math.min(entries, DISK_PAUSE_FACTOR_MAX) * (nowMs - this.#commitMs);
       this.#commitMs = this.#batchStartIndex = -1;
-      if (pauseMs === 0) return false;
+      if (pauseMs === 0 || isHurried) return false;
       clock.startTimer(pauseMs, this.#schedule);
       return true;
     }
@@ -144,9 +156,12 @@ export class DefragmentationDriver implements Task {
       this.#end();
     } else if (state === "commit") {
       this.#owesCommit = !committer.tryCommit();
-      if (!this.#owesCommit) this.#commitMs = nowMs;
+      if (!this.#owesCommit) {
+        this.#commitMs = nowMs;
+        this.#batch = committer.lastBatch;
+      }
       clock.startTimer(POLL_MS.disk, this.#schedule);
-    } else if (state === "held" || this.#hasNewRequests()) {
+    } else if (state === "held" || (!isHurried && this.#hasNewRequests())) {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);
     } else return false;
     return true;

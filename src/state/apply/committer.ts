@@ -178,6 +178,11 @@ export class Committer {
     return this.#batch;
   }
 
+  /** The number of the last committed batch, which may not be durable yet. */
+  get lastBatch(): number {
+    return this.#batch;
+  }
+
   /** True when no commit is in flight. */
   get isFree(): boolean {
     return this.#backend.durableBatch >= this.#batch;

@@ -293,9 +293,9 @@ export class PageStore implements TreePages, PageSource {
     return this.#freed.reaches(id);
   }
 
-  /** True to shorten the file to its last page with each commit, a part at a time. */
-  set isShrinking(value: boolean) {
-    this.#length.isShrinking = value;
+  /** Each commit cuts up to this many unused bytes off the end of the file. */
+  set cutBytesMax(bytes: number) {
+    this.#length.cutBytesMax = bytes;
   }
 
   /** Opens a database snapshot of the last commit, whose root bucket is at `rootPage`. */
@@ -309,7 +309,10 @@ export class PageStore implements TreePages, PageSource {
     const unwritten = new Set(this.#unwritten.keys());
     const scan = { pageBytes, checksums, unwritten, openScan: () => disk.scan(file) };
     return new FileSnapshot({
-      source: new PageScan({ ...scan, readUncached: (id, buffer) => this.readUncached(id, buffer) }),
+      source: new PageScan({
+        ...scan,
+        readUncached: (id, buffer) => this.readUncached(id, buffer),
+      }),
       meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
       isUsed: (id) => !unused.has(id),
       onClose: () => this.unpin(pin),

@@ -468,3 +468,51 @@ test("the file shrinks although concurrent writes use its free space", () => {
   assert.ok(sizeBytes < 1.15 * sizeInUseBytes, `${sizeBytes} for ${sizeInUseBytes}`);
   assertSound(world.disk, "after");
 });
+
+for (const valueBytes of [1000, 4096, 20_000, 300_000]) {
+  test(`in a hurry, 12 MB in values of ${valueBytes} bytes take few slices and commits`, (t) => {
+    const world = newWorld(SEED);
+    const backend = openIn(world);
+    const count = Math.ceil(24_000_000 / valueBytes);
+    for (let main = 1; main <= count; main += 1) {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, valueBytes, newSpan());
+    }
+    commitAll(world, backend);
+    for (let main = 1; main <= count / 2; main += 1) backend.deleteChange(main, 0);
+    commitAll(world, backend);
+    const reads = t.mock.method(world.disk, "readSync").mock;
+    const work = backend.newDefragmentation();
+    work.isHurried = true;
+    const steps = { working: 0, commit: 0, held: 0, done: 0 };
+    while (steps.done === 0) {
+      const state = work.step(() => true);
+      steps[state] += 1;
+      if (state === "commit") backend.commit();
+      settle(world, backend);
+    }
+    const usedBytes = backend.sizeInUseBytes;
+    const readBytes = reads.calls.reduce((sum, { result }) => sum + result!, 0);
+    assert.ok(steps.commit <= 18, `${steps.commit} commits`);
+    assert.ok(steps.working <= 250, `${steps.working} slices`);
+    assert.ok(readBytes < 1.2 * usedBytes, `${readBytes} bytes read for ${usedBytes}`);
+    assert.ok(fileBytes(world) < 1.1 * usedBytes, `${fileBytes(world)} for ${usedBytes}`);
+    assertSound(world.disk, "after");
+  });
+}
+
+test("middling values make room for large ones at the end", () => {
+  const world = newWorld(SEED);
+  const backend = openIn(world);
+  for (let main = 1; main <= 606; main += 1) {
+    const bytes = main <= 600 ? 20_000 : 500_000;
+    backend.appendChange({ main, sub: 0, isTombstone: false }, bytes, newSpan());
+  }
+  commitAll(world, backend);
+  for (let main = 1; main <= 600; main += 1) {
+    if (main % 3 === 0) backend.deleteChange(main, 0);
+  }
+  commitAll(world, backend);
+  runToEnd(world, backend);
+  const usedBytes = backend.sizeInUseBytes;
+  assert.ok(fileBytes(world) < 1.15 * usedBytes, `${fileBytes(world)} for ${usedBytes}`);
+});

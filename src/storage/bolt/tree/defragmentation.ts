@@ -1,17 +1,25 @@
-import { CUT_BYTES_MAX } from "../pages/file-length.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
 import { PagePrescan, type PrescanOptions } from "./page-prescan.ts";
 import type { Rework } from "./tree-writer.ts";
 
-/** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
-const COMMIT_PAGES_MAX = 256;
+/**
+ * The pages that one commit moves, and the bytes that it cuts off the file. WAL writes wait
+ * meanwhile: about 1 ms for each MiB that is written, and for each 4 MiB that are cut off. In a hurry
+ * the commits are larger, because their syncs take most of the time.
+ */
+const COMMIT_LIMITS = {
+  gentle: { pages: 256, cutBytes: 4 * 1024 * 1024 },
+  hurried: { pages: 1024, cutBytes: 16 * 1024 * 1024 },
+} as const;
 /**
  * Pages rewritten and leaves visited per slice: under half a millisecond. A small database uses
  * smaller slices, because a slice's working space remains in the file at the end.
  */
 const SLICE_PAGES = { min: 4, max: 32, part: 8 } as const;
 const SLICE_VISITS_MAX = 256;
+/** Each slice rewrites its branches, so in a hurry it moves up to this many pages more: 2 ms. */
+const HURRIED_PAGES_MORE = 96;
 /**
  * Free pages that a slice does not use: for the branches above its leaves, and for other writes.
  */
@@ -30,7 +38,7 @@ const SETTLE_COMMITS_MORE = 4;
 /**
  * The passes, in order. The boundary is the target end of the file.
  * - "large" moves multi-page leaves below the boundary, while long free runs still exist.
- * - "loose" moves single pages and merges underfull leaves.
+ * - "loose" moves the other pages and merges underfull leaves.
  * - "vacate" clears the area just below the boundary for large leaves that did not fit.
  * - "fill" moves those leaves as far forward as possible.
  * - "single" moves the remaining pages, including those that concurrent writes added.
@@ -55,11 +63,11 @@ type Pass = (typeof PASSES)[number];
 const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   large: "large",
   loose: "loose",
-  vacate: "single",
+  vacate: "all",
   fill: "large",
-  single: "single",
+  single: "all",
   packLarge: "large",
-  packSingle: "single",
+  packSingle: "all",
 };
 
 /** What the caller of `step` has to do before the next call. */
@@ -88,8 +96,11 @@ export interface MovableTrees {
  * that become durable with a commit. Finally the free tail of the file is truncated.
  */
 export class Defragmentation {
+  /** True to work in larger slices and commits. It may be set at any time. */
+  isHurried = false;
   readonly #store: PageStore;
   readonly #trees: MovableTrees;
+  readonly #buffers: Uint8Array[] = [];
   #pass = -1;
   /** Where the pass is: the tree, and the key from which it continues. */
   #tree = 0;
@@ -121,6 +132,8 @@ export class Defragmentation {
   /** Does one slice of work, until `isOver` returns true. Call it between applied entries. */
   step(isOver: () => boolean): DefragmentationState {
     if (this.#isEnded) return "done";
+    // A commit releases the pages that it has freed a little after it is durable.
+    if (this.#store.release()) return "working";
     if (this.#pass < 0 && !this.#nextPass()) return this.#settle();
     this.#followGrowth();
     if (this.#pass >= PASSES.length) return this.#settle();
@@ -130,7 +143,11 @@ export class Defragmentation {
   /** Ends the work early; pages that were moved stay where they are. May be called twice. */
   end(): void {
     this.#isEnded = true;
-    this.#store.isShrinking = false;
+    this.#store.cutBytesMax = 0;
+  }
+
+  get #commitLimits(): { readonly pages: number; readonly cutBytes: number } {
+    return this.isHurried ? COMMIT_LIMITS.hurried : COMMIT_LIMITS.gentle;
   }
 
   /**
@@ -150,7 +167,8 @@ export class Defragmentation {
     const trees = this.#trees;
     const name = trees.names[this.#tree];
     if (name === undefined) return this.#endPass();
-    const freePages = this.#store.freeBelow(this.#boundary, this.#capacityPages);
+    const wantedPages = this.#capacityPages + (this.isHurried ? HURRIED_PAGES_MORE : 0);
+    const freePages = this.#store.freeBelow(this.#boundary, wantedPages);
     if (freePages < this.#capacityPages) return this.#awaitCapacity();
     this.#isStuck = false;
     const root = trees.rootPage(name);
@@ -158,29 +176,31 @@ export class Defragmentation {
       this.#nextTree();
       return "working";
     }
-    const prescan = new PagePrescan(this.#prescanOptions(isOver));
+    const pagesMax = this.#slicePages + freePages - this.#capacityPages;
+    const prescan = new PagePrescan(this.#prescanOptions(pagesMax, isOver));
     prescan.run(root, this.#from);
-    if (prescan.opens.size > 0 || prescan.moves.size > 0) {
+    if (prescan.opens.size > 0 || prescan.count > 0) {
       trees.rework(name, prescan, this.#pagesOf(prescan));
       this.#moved += prescan.pages + prescan.opens.size;
     }
     this.#misfitPages += prescan.misfitPages;
     if (prescan.resume === null) this.#nextTree();
     else this.#from = prescan.resume;
-    if (this.#moved < COMMIT_PAGES_MAX) return "working";
+    if (this.#moved < this.#commitLimits.pages) return "working";
     this.#moved = 0;
     return "commit";
   }
 
-  #prescanOptions(isOver: () => boolean): PrescanOptions {
+  #prescanOptions(pagesMax: number, isOver: () => boolean): PrescanOptions {
     return {
       store: this.#store,
       boundary: this.#boundary,
       wanted: WANTED[PASSES[this.#pass]!],
       isNearEnough: PASSES[this.#pass] === "fill" || PASSES[this.#pass] === "packLarge",
-      pagesMax: this.#slicePages,
+      pagesMax,
+      buffers: this.#buffers,
       visitsMax: SLICE_VISITS_MAX,
-      isOver,
+      isOver: () => !this.isHurried && isOver(),
     };
   }
 
@@ -189,6 +209,7 @@ export class Defragmentation {
     const store = this.#store;
     return {
       pageBytes: store.pageBytes,
+      longLeaves: store.longLeaves,
       page: (id) => leaves.get(id) ?? store.page(id),
       newPage: (bytes) => store.newPage(bytes),
       free: (id, count) => store.free(id, count),
@@ -258,10 +279,11 @@ export class Defragmentation {
   #settle(): DefragmentationState {
     const store = this.#store;
     const excess = store.fileBytes - store.endPage * store.pageBytes;
-    if (this.#settled === 0) store.isShrinking = true;
+    const { cutBytes } = this.#commitLimits;
+    store.cutBytesMax = cutBytes;
     if (this.#settled >= SETTLE_COMMITS) {
       if (store.isHeldFrom(this.#tailStart)) return "held";
-      this.#settleMax ||= this.#settled + Math.ceil(excess / CUT_BYTES_MAX) + SETTLE_COMMITS_MORE;
+      this.#settleMax ||= this.#settled + Math.ceil(excess / cutBytes) + SETTLE_COMMITS_MORE;
       if (excess <= 0 || this.#settled >= this.#settleMax) {
         this.end();
         return "done";

@@ -1,4 +1,4 @@
-import { copyOf, newSpan } from "../../../base/span.ts";
+import { newSpan } from "../../../base/span.ts";
 import {
   branchChild,
   branchKeyBytes,
@@ -22,23 +22,25 @@ const GROUP_LEAVES = 16;
 /** Leaves are merged only if that saves at least one page in this many. */
 const SAVED_PART = 8;
 
-/** Approximate limit on bytes read per slice. A leaf count alone would not bound large values. */
-const SLICE_BYTES_MAX = 1024 * 1024;
+/** Approximate limit on bytes moved per slice. A leaf count alone would not bound large values. */
+const SLICE_BYTES_MAX = 512 * 1024;
 
 export interface PrescanOptions {
   readonly store: PageStore;
   /** Pages from this one on should move to the front. */
   readonly boundary: number;
   /**
-   * The pages to select. "large": pages with overflow. "single": pages without. "loose": single
-   * pages, plus leaves that can be merged.
+   * The pages to select from the boundary on. "large": only long leaves of changes. "loose": all
+   * pages, plus leaves that can be merged, wherever they are.
    */
-  readonly wanted: "large" | "single" | "loose";
+  readonly wanted: "large" | "all" | "loose";
   /** If true, a large page may move to any lower position, even one above the boundary. */
   readonly isNearEnough: boolean;
   /** Approximate limits on the pages selected and the leaves visited. */
   readonly pagesMax: number;
   readonly visitsMax: number;
+  /** Buffers of one page, which each prescan overwrites with its `leaves`. It adds missing ones. */
+  readonly buffers: Uint8Array[];
   /** True when the time for the slice is over. */
   readonly isOver: () => boolean;
 }
@@ -46,7 +48,6 @@ export interface PrescanOptions {
 /** Selects the pages of one tree that the next defragmentation slice rewrites, in key order. */
 export class PagePrescan implements Rework {
   readonly opens = new Set<number>();
-  readonly moves = new Set<number>();
   /** The leaves that it has read, so that the writer need not read them again. */
   readonly leaves = new Map<number, Uint8Array>();
   /** The key where the next prescan resumes; null when the tree is finished. */
@@ -58,8 +59,8 @@ export class PagePrescan implements Rework {
   misfitPages = 0;
   readonly #options: PrescanOptions;
   #visits = 0;
-  #bytes = 0;
-  #isFull = false;
+  /** The leaves to move, with their numbers of pages. */
+  readonly #moves = new Map<number, number>();
 
   constructor(options: PrescanOptions) {
     this.#options = options;
@@ -72,12 +73,19 @@ export class PagePrescan implements Rework {
   run(root: number, from: Uint8Array | null): void {
     const { store } = this.#options;
     let height = 0;
-    let page = store.page(root);
-    for (; pageFlags(page, 0) === PageFlag.branch; height++) {
-      page = store.page(branchChild(page, elementAt(0, 0)));
+    for (let id = root; store.longLeaves.outline(id) === null; height++) {
+      const page = store.page(id);
+      if (pageFlags(page, 0) !== PageFlag.branch) break;
+      id = childAt(page, 0);
     }
     if (height > 0) this.#branch(root, height, from);
     else if (root >= this.#options.boundary) this.#move(root);
+  }
+
+  moves(id: number): boolean {
+    const pages = this.#moves.get(id);
+    // An earlier leaf of this slice may have taken the run that was found for this one.
+    return pages !== undefined && this.#findsRoom(id, pages);
   }
 
   /** Scans a subtree. Returns true if its root branch must be rewritten. */
@@ -99,7 +107,7 @@ export class PagePrescan implements Rework {
         index += 1;
         continue;
       }
-      const end = this.#readUpTo(page, index, Math.min(index + GROUP_LEAVES, count));
+      const end = Math.min(index + GROUP_LEAVES, count);
       if (this.#group(page, index, end)) isOpen = true;
       index = end;
     }
@@ -110,19 +118,11 @@ export class PagePrescan implements Rework {
   #isEnough(): boolean {
     const { pagesMax, visitsMax, isOver } = this.#options;
     if (this.#visits === 0) return false;
-    if (this.#bytes >= SLICE_BYTES_MAX) return true;
     return this.#isFull || this.count >= pagesMax || this.#visits >= visitsMax || isOver();
   }
 
-  /** Reads the candidates among a branch's leaves [from, to). Returns where it stopped. */
-  #readUpTo(branch: Uint8Array, from: number, to: number): number {
-    const { boundary, wanted } = this.#options;
-    for (let index = from; index < to; index++) {
-      const id = childAt(branch, index);
-      if (wanted === "loose" || id >= boundary) this.#bytes += this.#leaf(id).length;
-      if (this.#bytes >= SLICE_BYTES_MAX) return index + 1;
-    }
-    return to;
+  get #isFull(): boolean {
+    return this.pages * this.#options.store.pageBytes >= SLICE_BYTES_MAX;
   }
 
   /** Scans the leaves [from, to) of a branch. Returns true if it selects any. */
@@ -134,8 +134,7 @@ export class PagePrescan implements Rework {
     for (let index = from; index < to; index++) {
       const child = childAt(branch, index);
       if (child < boundary) continue;
-      // A large page gets a slice to itself, so that no other page takes the run found for it.
-      if (this.#isFull || (wanted === "large" && this.count > 0)) {
+      if (this.#isFull) {
         this.resume = keyAt(branch, index);
         break;
       }
@@ -145,20 +144,28 @@ export class PagePrescan implements Rework {
   }
 
   #move(id: number): void {
-    const { store, boundary, wanted, isNearEnough } = this.#options;
-    const leaf = this.#leaf(id);
-    const pages = 1 + pageOverflow(leaf, 0);
-    if (pages > 1 !== (wanted === "large")) return;
-    if (pages > 1) {
-      if (!store.fitsBelow(pages, isNearEnough ? id : boundary)) {
-        this.misfitPages += pages;
-        return;
-      }
-      this.#isFull = true;
-    }
-    this.moves.add(id);
+    const { store, wanted } = this.#options;
+    if (wanted === "large" && store.longLeaves.outline(id) === null) return;
+    const pages = this.#pagesOf(id);
+    if (!this.#findsRoom(id, pages)) return;
+    // If the leaf is not cached, the slice gives up now, before it has copied anything.
+    if (pages > 1) store.admit(id);
+    this.#moves.set(id, pages);
     this.count += 1;
     this.pages += pages;
+  }
+
+  /** Whether a copy of leaf `id` would lie far enough forward. If not, it counts as a misfit. */
+  #findsRoom(id: number, pages: number): boolean {
+    const { store, boundary, isNearEnough } = this.#options;
+    if (pages === 1 || store.fitsBelow(pages, isNearEnough ? id : boundary)) return true;
+    this.misfitPages += pages;
+    return false;
+  }
+
+  /** The length of leaf `id`. A long leaf is not read for this. */
+  #pagesOf(id: number): number {
+    return this.#options.store.longLeaves.outline(id)?.pages ?? 1 + pageOverflow(this.#leaf(id), 0);
   }
 
   /** If leaves [from, to) fit in fewer pages, selects those without overflow and returns true. */
@@ -169,11 +176,11 @@ export class PagePrescan implements Rework {
     let bytes = pageBytes;
     for (let index = from; index < to; index++) {
       const id = childAt(branch, index);
-      const leaf = this.#leaf(id);
-      if (pageOverflow(leaf, 0) > 0) {
+      if (this.#pagesOf(id) > 1) {
         bytes = pageBytes;
         continue;
       }
+      const leaf = this.#leaf(id);
       single.push(id);
       for (let i = 0; i < pageCount(leaf, 0); i++) {
         const element = elementAt(0, i);
@@ -197,7 +204,14 @@ export class PagePrescan implements Rework {
   #leaf(id: number): Uint8Array {
     let leaf = this.leaves.get(id);
     if (leaf === undefined) {
-      leaf = copyOf(this.#options.store.readUncached(id));
+      const { store, buffers } = this.#options;
+      leaf = store.readUncached(id);
+      // A single page is valid only until the next read.
+      if (leaf.length === store.pageBytes) {
+        const copy = (buffers[this.leaves.size] ??= new Uint8Array(store.pageBytes));
+        copy.set(leaf);
+        leaf = copy;
+      }
       this.leaves.set(id, leaf);
     }
     return leaf;

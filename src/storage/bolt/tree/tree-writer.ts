@@ -43,11 +43,11 @@ export interface TreeChange extends LeafPair {
 export interface Rework {
   /** Branches to rewrite, and leaves to merge with their neighbours in this set. */
   readonly opens: ReadonlySet<number>;
-  /** Leaves that are copied to another place unchanged. */
-  readonly moves: ReadonlySet<number>;
+  /** Whether leaf `id` is copied to another place unchanged. It is asked right before the copy. */
+  moves(id: number): boolean;
 }
 
-const NO_REWORK: Rework = { opens: new Set(), moves: new Set() };
+const NO_REWORK: Rework = { opens: new Set(), moves: () => false };
 const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
 
 /** As in bbolt, a page under a quarter full is merged with its right sibling if both fit. */
@@ -87,7 +87,7 @@ export function writeBucket(pages: TreePages, root: TreeRoot, changes: TreeChang
 
 /** Rewrites the pages of `rework` and their ancestors. Returns the new root page. */
 export function reworkTree(pages: TreePages, root: number, rework: Rework): number {
-  if (rework.moves.has(root)) return movePage(pages, root);
+  if (rework.moves(root)) return movePage(pages, root);
   return new TreeWriter(pages, NO_CHANGES, false, rework).write({ page: root });
 }
 
@@ -178,7 +178,7 @@ class TreeWriter {
       this.#mergeLeaf(page, 0, limit);
       return;
     }
-    const { opens, moves } = this.#rework;
+    const { opens } = this.#rework;
     const count = pageCount(page, 0);
     for (let i = 0; i < count; i++) {
       const element = elementAt(0, i);
@@ -195,7 +195,7 @@ class TreeWriter {
         this.#node(old, height - 1, below);
         continue;
       }
-      const child = moves.has(old) ? movePage(this.#pages, old) : old;
+      const child = this.#rework.moves(old) ? movePage(this.#pages, old) : old;
       this.#keep(page, { start, end, child, height: height - 1 });
     }
   }
