@@ -14,8 +14,12 @@ const KEPT_BYTES_MAX = 1024 * 1024;
  */
 export class ByteWriter {
   /** The buffer; valid up to `length`. Replaced when it grows. */
-  bytes = new Uint8Array(CAPACITY_INITIAL_BYTES);
+  bytes: Uint8Array<ArrayBuffer>;
   length = 0;
+
+  constructor(capacityBytes = CAPACITY_INITIAL_BYTES) {
+    this.bytes = new Uint8Array(capacityBytes);
+  }
 
   reset(): void {
     if (this.bytes.length > KEPT_BYTES_MAX) this.bytes = new Uint8Array(CAPACITY_INITIAL_BYTES);

@@ -15,6 +15,8 @@ const TAG_KV = 0x12;
 const TAG_PREV_KV = 0x1a;
 /** KeyValue.mod_revision. */
 const TAG_MOD_REVISION = 0x18;
+/** Room for the tags and the two varints that come before or after a stored KeyValue. */
+const FRAMING_BYTES_MAX = 32;
 /** An event that waits for its prev_kv fetches those of so many later changes, or bytes. */
 const AHEAD_CHANGES = 64;
 const AHEAD_BYTES = 512 * 1024;
@@ -45,8 +47,8 @@ export class EventEncoder {
   readonly #state = newKeyState();
   readonly #prev = newSpan();
   /** Bytes before and after the stored ones. */
-  readonly #head = new ByteWriter();
-  readonly #middle = new ByteWriter();
+  readonly #head = new ByteWriter(FRAMING_BYTES_MAX);
+  readonly #middle = new ByteWriter(FRAMING_BYTES_MAX);
   #stored = newSpan();
   #isPrevKnown = false;
   #hasPrev = false;

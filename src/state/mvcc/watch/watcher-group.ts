@@ -16,6 +16,13 @@ const REVISIONS_PER_SLICE = 1000;
 /** Bytes of events after which a slice ends with its revision: half of what a stream queues. */
 const SLICE_BYTES = 32 * 1024;
 /**
+ * From this mean size of a revision's events on, a watcher that catches up gets longer slices. They
+ * are streamed, which saves two copies, and the watcher is not parked after every event.
+ */
+const LARGE_REVISION_BYTES = 16 * 1024;
+/** With the largest event behind it, such a slice stays below the 4 MiB that gRPC clients accept. */
+const LARGE_SLICE_BYTES = 768 * 1024;
+/**
  * Up to this lag, in revisions, the live group sends one response per revision. Beyond it, the
  * group batches revisions as during catch-up.
  */
@@ -268,6 +275,8 @@ export class WatcherGroup implements GroupHandle {
   #isFull(): boolean {
     const { isEmpty, bytes, revisions } = this.#slice;
     if (this.#isSingle) return !isEmpty;
+    const areLarge = !this.#options.isLive && bytes >= revisions * LARGE_REVISION_BYTES;
+    if (areLarge) return bytes >= LARGE_SLICE_BYTES;
     return bytes >= SLICE_BYTES || revisions >= REVISIONS_PER_SLICE;
   }
 
