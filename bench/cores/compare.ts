@@ -135,7 +135,8 @@ function about({ size, rounds }: Options): string {
   const version = /\d+\.\d+\.\d+/.exec(versionOf("etcd-3.7"))![0];
   return `The figures are µs of CPU time on the leader of three members with mutual TLS, beside etcd
 ${version}. They are medians of ${rounds} rounds after a warm-up, in which the clusters take turns.
-There are ${significant(size.nodes)} node leases of 500 B and ${significant(size.pods)} pods of 4 KiB, all in
+There are ${significant(size.nodes)} node leases of 500 B and
+${significant(size.pods)} pods of 4 KiB, all in
 the system's cache. Updates are Kubernetes' transaction from etcd's Go client, 384 at a time over
 all members, with a \`prev_kv\` watcher on each. The other requests go to the leader. The rows
 with many connections have ${significant(size.connections)}.`;

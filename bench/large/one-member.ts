@@ -11,7 +11,7 @@ import type { LargeBenchmark, LargeRun } from "./run.ts";
 
 const POLL_MS = 50;
 
-/** Drops the files below `dir` from the system's cache, except for pages that a process has mapped. */
+/** Drops the files below `dir` from the system's cache, except for mapped pages. */
 function evict(dir: string): void {
   execFileSync("sync", ["--file-system", dir]);
   for (const entry of readdirSync(dir, { recursive: true, withFileTypes: true })) {

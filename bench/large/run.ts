@@ -133,9 +133,9 @@ export class LargeRun implements AsyncDisposable {
 
   #printProgress(startMs: number): void {
     const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
-    const freeGb = (this.#freeDiskBytes() / 1e9).toFixed(1);
+    const gb = (this.#freeDiskBytes() / 1e9).toFixed(1);
     console.log(
-      `    ${seconds} s, peak ${this.#stepPeakMib.toFixed(0)} MiB, ${freeGb} GB of disk free`,
+      `    ${seconds} s, peak ${this.#stepPeakMib.toFixed(0)} MiB, ${gb} GB of disk free`,
     );
   }
 

@@ -21,7 +21,7 @@ import { linesOf, ratiosOf, type RunSample } from "./table.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const SIZES = "256B,4KiB,20KB,100KB,1MB";
-/** An odd number leaves the live data at the end of the file, so the defragmentation must move it. */
+/** An odd number leaves the live data at the end of the file, so a defragmentation moves it. */
 const CYCLES = 3;
 const UNITS: Readonly<Record<string, number>> = { B: 1, KB: 1000, KiB: 1024, MB: 1e6 };
 
@@ -164,16 +164,20 @@ function tablesOf(samples: readonly RunSample[], servers: readonly string[], opt
 function about(options: Options): string[] {
   const { members, rounds, cycles } = options;
   const subject = members === 1 ? "one member without TLS" : `${members} members with mutual TLS`;
+  const runs =
+    rounds === 1
+      ? "There was one round."
+      : `A cell has the median and the range of ${rounds} alternating rounds.`;
   const parts = [
     `Each run starts ${subject}, and warms up with a tenth of the objects. Skein has
 ${options["io-threads"]} I/O threads. etcd's Go client creates the objects with random bytes, in
 transactions of up to 1 MB. It updates each object with Kubernetes' transaction, 32 at a time, with
 three \`prev_kv\` watchers. It lists the objects in pages of 500, lets one watcher catch up on the
 updates, compacts half of the database away, and updates each object again.`,
-    `Except for its wall time, a row includes the work that it leaves behind, such as the last commit.
+    `Except for its wall time, a row includes the work that it leaves behind, such as a commit.
 "Per byte" means for each byte of the live values on each member. Written bytes are those that the
-disk received. Dirty bytes are those that Linux charged to the servers, in whole folios of its cache.
-${rounds === 1 ? "There was one round." : `A cell has the median and the range of ${rounds} alternating rounds.`}`,
+disk received. Linux charges dirty bytes to the servers in whole folios of its cache.
+${runs}`,
   ];
   if (cycles > 0) {
     parts.push(`The size under steady updates is taken after ${cycles} more cycles of a compaction

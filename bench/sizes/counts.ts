@@ -22,7 +22,7 @@ export function takeCounts(file: string): Counts {
 
 /** The sum over all call sites. */
 export function totalOf(sites: ReadonlyMap<string, number>): number {
-  return sites.values().reduce((sum, amount) => sum + amount, 0);
+  return [...sites.values()].reduce((sum, amount) => sum + amount, 0);
 }
 
 /** Prints the `limit` largest call sites of each kind. Bytes are divided by `valueBytes`. */

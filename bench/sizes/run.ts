@@ -49,7 +49,7 @@ function startCpuMeter(pid: number): () => { main: number; all: number } {
   const secondsBefore = cpuSeconds(pid);
   return () => {
     const { main, all } = costOf(pid, threadsBefore, threadCpuUs(pid), 1000);
-    // The time of the process is a sum of two rounded times, but it includes threads that have ended.
+    // The time of the process has two rounded parts, but it includes threads that have ended.
     const leastMs = 1000 * (cpuSeconds(pid) - secondsBefore - 2 * JIFFY_SECONDS);
     return { main, all: Math.max(all, leastMs) };
   };

@@ -33,7 +33,7 @@ export interface RunSample extends Sample {
   readonly round: number;
 }
 
-/** Divides each sample of `server` by the sample of `other` from the same round, if there is one. */
+/** Divides each sample of `server` by that of `other` from the same round, if there is one. */
 export function ratiosOf(
   samples: readonly RunSample[],
   server: string,
