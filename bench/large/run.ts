@@ -156,7 +156,7 @@ export class LargeRun implements AsyncDisposable {
     this.#peakMib = Math.max(this.#peakMib, this.#stepPeakMib);
     this.isDiskFull ||= this.#freeDiskBytes() < FREE_DISK_BYTES_MIN;
     if (this.isDiskFull || os.freemem() < FREE_MEMORY_BYTES_MIN) {
-      this.#endReason = `killed, because the ${this.isDiskFull ? "disk" : "memory"} was nearly full`;
+      this.#endReason = `killed: the ${this.isDiskFull ? "disk" : "memory"} was nearly full`;
       this.#killServers();
     }
   }

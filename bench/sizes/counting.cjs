@@ -1,5 +1,5 @@
 // Preloaded into a member. Counts, in each of its threads, the new buffers and the copies that
-// JavaScript asks for, and full garbage collections. What Node and OpenSSL do inside is not counted.
+// JavaScript asks for, and full garbage collections. What Node does inside is not counted.
 //
 // Some threads never return to their event loop, so they cannot answer a question. Each thread
 // therefore appends lines to one file, which counts.ts reads: kind, amount and call site.
