@@ -16,8 +16,8 @@ const PAUSE_MS = 2;
  */
 const DISK_PAUSE_FACTOR_MAX = 4;
 /**
- * For this long after a request the work takes larger steps and does not pause, because etcdctl gives
- * up after half of it. A caller with a larger file has chosen a longer time-out.
+ * For this long after a request the work takes larger steps and does not pause, because etcdctl
+ * gives up after half of it. A caller with a larger file has chosen a longer time-out.
  */
 const HURRY_MS = 10_000;
 /** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */

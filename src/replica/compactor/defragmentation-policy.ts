@@ -31,8 +31,8 @@ interface Watch {
 }
 
 /**
- * Decides when a file is defragmented without a request. A compaction frees space that a steady load
- * fills again before the next one, so only space that the load will not fill is given back.
+ * Decides when a file is defragmented without a request. A compaction frees space that a steady
+ * load fills again before the next one, so only space that the load will not fill is given back.
  */
 export class DefragmentationPolicy {
   #watch: Watch | null = null;

@@ -1,6 +1,6 @@
 /**
- * Space is short when less than this part of the quota is left. Free pages are reused, so they do no
- * harm before that.
+ * Space is short when less than this part of the quota is left. Free pages are reused, so they do
+ * no harm before that.
  */
 const SHORT_PART = 1 / 50;
 

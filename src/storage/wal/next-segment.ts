@@ -55,8 +55,8 @@ export class SegmentPreparer {
   }
 
   /**
-   * Does at most one step; call it after each batch. `offset` is the current end of the log. Without
-   * `wantsZeros` the next segment is only created, and the files grow by their appends.
+   * Does at most one step; call it after each batch. `offset` is the current end of the log.
+   * Without `wantsZeros` the next segment is only created, and the files grow by their appends.
    */
   step(current: GrowingSegment, offset: number, wantsZeros: boolean): void {
     if (this.#busy) return;

@@ -24,7 +24,9 @@ const UNSYNCED_BYTES_MAX = 128 * 1024;
  * fixed time in each sync, which is about what it costs to write this many of them.
  */
 const LARGE_BATCH_BYTES = 32 * 1024;
-/** The weight of the newest batch in that mean. A few small batches among large ones do not count. */
+/**
+ * The weight of the newest batch in that mean. A few small batches among large ones do not count.
+ */
 const NEWEST_BATCH_WEIGHT = 1 / 16;
 
 /** One segment of the directory; `file` is null once it is released (unlocked). */

@@ -10,7 +10,9 @@ import { programs, QUICK_START } from "../handover/programs.ts";
 /** Skein's database may be this many times as large as etcd's. */
 const RATIO_MAX = 1.05;
 const PAGE_BYTES = 4096;
-/** The live data of a case, within limits on its keys. The fixed pages of a file do not count then. */
+/**
+ * The live data of a case, within limits on its keys. The fixed pages of a file do not count then.
+ */
 const LIVE_BYTES = 8_000_000;
 const KEYS = { min: 40, max: 2000 } as const;
 /**
@@ -78,7 +80,9 @@ async function writeRound({ kv }: Client, load: Case, keys: number[], prng: Prng
   return (await kv.put("/round", "")).header.revision;
 }
 
-/** The size of the database with one version of each key, then its largest size up to each round. */
+/**
+ * The size of the database with one version of each key, then its largest size up to each round.
+ */
 async function measure(program: ServerProgram, load: Case, seed: number): Promise<number[]> {
   const flags = [...QUICK_START, "--unsafe-no-fsync"];
   if (load.requests === "puts") flags.push("--backend-batch-limit=5");

@@ -2,14 +2,26 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
-import type { Disk, DiskDone, DiskError, DiskOp } from "../../../platform/disk.ts";
+import type { Disk, DiskDone, DiskOp } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { Trace } from "../../../sim/world/trace.ts";
 import { checkDatabase } from "../pages/check.ts";
-import { readMeta } from "../pages/meta.ts";
 import { PageFile } from "../pages/page-file.ts";
 import { buildDatabase } from "../../testing/build-database.ts";
+import {
+  assertSound,
+  commitAll,
+  fileBytes,
+  newWorld,
+  openIn,
+  PAGE_BYTES,
+  PATH,
+  runToEnd,
+  settle,
+  STEPS_MAX,
+  type World,
+} from "../../testing/defragmentation-world.ts";
 import { contentOf } from "../../testing/random-writer.ts";
 import { REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
 import { openBolt } from "./bolt-backend.ts";
@@ -17,55 +29,6 @@ import type { BoltBackend } from "./bolt-backend.ts";
 import type { Defragmentation, DefragmentationState } from "./defragmentation.ts";
 
 const SEED = 20261122;
-const PATH = "/db";
-const CHECKSUMS_PATH = "/db.sums";
-const PAGE_BYTES = 4096;
-/** More steps than any of these files needs. */
-const STEPS_MAX = 50_000;
-
-interface World {
-  readonly clock: VirtualClock;
-  disk: VirtualDisk;
-}
-
-function newWorld(seed: number): World {
-  const clock = new VirtualClock();
-  return { clock, disk: new VirtualDisk({ clock, seed, latencyMs: { min: 0, max: 3 } }) };
-}
-
-function openIn({ disk }: World): BoltBackend {
-  return openBolt({
-    disk,
-    path: PATH,
-    // Pages that moved, and those behind a cut, must have the right checksums too.
-    checksums: { path: CHECKSUMS_PATH },
-    onFailure: (error: DiskError) => assert.fail(String(error)),
-  });
-}
-
-/**
- * Asserts that the newest commit is sound, and that the file is long enough for both meta pages.
- */
-function assertSound(disk: VirtualDisk, message: string): void {
-  const file = disk.openSync(PATH, {});
-  assert.deepEqual(checkDatabase(new PageFile(disk, file, PATH)).problems, [], message);
-  const page = new Uint8Array(PAGE_BYTES);
-  for (const place of [0, 1]) {
-    disk.readSync(file, page, place * PAGE_BYTES);
-    const meta = readMeta(page, 0);
-    if (typeof meta === "string") continue;
-    const needed = meta.endPage * PAGE_BYTES;
-    assert.ok(disk.sizeSync(file) >= needed, `${message}: meta page ${place} needs ${needed}`);
-  }
-  disk.closeSync(file);
-}
-
-function fileBytes({ disk }: World): number {
-  const file = disk.openSync(PATH, {});
-  const bytes = disk.sizeSync(file);
-  disk.closeSync(file);
-  return bytes;
-}
 
 /** Changes of various sizes, most of them deleted again, and some leases. */
 class Churn {
@@ -104,34 +67,6 @@ class Churn {
       dropped.pop();
     }
     this.#live.splice(0, this.#live.length, ...kept);
-  }
-}
-
-function settle(world: World, backend: BoltBackend): void {
-  assert.ok(world.clock.runUntil(() => backend.isIdle, 60_000));
-}
-
-/** Runs a defragmentation to its end in the same way as a member does. */
-function runToEnd(world: World, backend: BoltBackend, between: () => void = () => {}): void {
-  const work = backend.newDefragmentation();
-  for (let step = 0; step < STEPS_MAX; step += 1) {
-    const state = work.step(() => false);
-    if (state === "done") return;
-    if (state === "commit") {
-      const batch = backend.commit();
-      assert.ok(world.clock.runUntil(() => backend.durableBatch >= batch, 60_000));
-    }
-    if (state === "held") world.clock.runFor(50);
-    between();
-  }
-  assert.fail("it does not end");
-}
-
-function commitAll(world: World, backend: BoltBackend): void {
-  for (let i = 0; i < 3; i += 1) {
-    backend.put("meta", Buffer.from("x"), Buffer.from(String(i)));
-    backend.commit();
-    settle(world, backend);
   }
 }
 

@@ -5,8 +5,8 @@ import type { Rework } from "./tree-writer.ts";
 
 /**
  * The pages that one commit moves, and the bytes that it cuts off the file. WAL writes wait
- * meanwhile: about 1 ms for each MiB that is written, and for each 4 MiB that are cut off. In a hurry
- * the commits are larger, because their syncs take most of the time.
+ * meanwhile: about 1 ms for each MiB that is written, and for each 4 MiB that are cut off. In a
+ * hurry the commits are larger, because their syncs take most of the time.
  */
 const COMMIT_LIMITS = {
   gentle: { pages: 256, cutBytes: 4 * 1024 * 1024 },

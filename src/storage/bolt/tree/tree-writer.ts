@@ -60,8 +60,8 @@ const ROOM_PART = 4;
 /** As in bbolt, a bucket of at most a quarter page is stored inside its parent's leaf. */
 const INLINE_PART = 4;
 /**
- * An append does not rewrite a last leaf with overflow pages that has this many elements. Each small
- * value would write the long one again.
+ * An append does not rewrite a last leaf with overflow pages that has this many elements. Each
+ * small value would write the long one again.
  */
 const APPENDED_ELEMENTS_MAX = 3;
 
