@@ -197,3 +197,20 @@ test("a requested defragmentation does not pause at first, whatever the load", (
   const paused = pausedFraction(1, true);
   assert.ok(paused < 0.15, `1000 puts a second: ${paused}`);
 });
+
+test("a compaction that rewrites every leaf reuses the pages that it frees", () => {
+  const world = new World();
+  const { store, storage } = world.member.replica;
+  const value = new Uint8Array(1400);
+  for (let i = 0; i < 6000; i += 1) {
+    const key = encoder.encode(i % 2 === 0 ? `kept ${i}` : "replaced");
+    world.call("Put", encodePutRequestToBytes({ ...createPutRequest(), key, value }));
+  }
+  world.clock.runFor(1000);
+  const before = storage.backend.sizeBytes;
+  const compaction = { revision: store.currentRevision, physical: true };
+  world.call("Compact", encodeCompactionRequestToBytes(compaction));
+  const after = storage.backend.sizeBytes;
+  // One commit for all would add a half. Each batch of 1,000 revisions rewrites a twelfth.
+  assert.ok(after < (1 + 2 / 12) * before, `${before}, then ${after}`);
+});

@@ -106,8 +106,9 @@ export class Committer {
     return !this.isFree || backend.awaitsPages === true;
   }
 
-  /** True if a compaction alone has filled the open batch, with the values that it has to move. */
+  /** True if the values that a compaction has to move fill the open batch, or enlarge the file. */
   get isFullOfRewrites(): boolean {
+    if (this.#backend.isGrowingNeedlessly === true) return true;
     return (this.#backend.rewrittenBytes ?? 0) >= this.#commitBytes;
   }
 

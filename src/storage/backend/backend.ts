@@ -215,6 +215,8 @@ export interface Backend extends BackendReader {
   readonly pendingBytes: number;
   /** The part of `pendingBytes` that is large values which shared a leaf with a deleted one. */
   readonly rewrittenBytes?: number;
+  /** True if the file grows although a commit would make many of its pages reusable. */
+  readonly isGrowingNeedlessly?: boolean;
 
   openRoot(): BackendRoot;
 

@@ -42,3 +42,18 @@ export class FileLength {
     this.#ends[txid % 2] = endPage;
   }
 }
+
+/** Freed pages are worth an early commit from this part of the file on, and from this number. */
+const WORTH_COMMIT = { part: 64, pages: 64 } as const;
+
+/** How the open batch uses the file. The pages that it frees are unusable until its commit. */
+export class BatchSpace {
+  freedPages = 0;
+  hasGrown = false;
+
+  /** True if the file grows although a commit would make many of its pages reusable. */
+  isGrowingNeedlessly(endPage: number): boolean {
+    const worthPages = Math.max(WORTH_COMMIT.pages, endPage / WORTH_COMMIT.part);
+    return this.hasGrown && this.freedPages >= worthPages;
+  }
+}

@@ -13,7 +13,7 @@ import { pageChecksum } from "../checksums/page-checksum.ts";
 import type { PageChecksums } from "../checksums/page-checksums.ts";
 import type { ChecksumFile } from "../checksums/checksum-file.ts";
 import { NO_PAGE, PAGE_HEADER_BYTES } from "./format.ts";
-import { FileLength } from "./file-length.ts";
+import { BatchSpace, FileLength } from "./file-length.ts";
 import { FileSnapshot } from "./file-snapshot.ts";
 import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
 import { writeMark, writeMeta } from "./meta.ts";
@@ -105,6 +105,7 @@ export class PageStore implements TreePages, PageSource {
   /** New pages that the next commit has to write. */
   #dirty = new Map<number, Uint8Array>();
   readonly #freed = new FreedPages();
+  #space = new BatchSpace();
   #version = 0;
   #batch = 0;
   #txid: number;
@@ -163,6 +164,10 @@ export class PageStore implements TreePages, PageSource {
   /** True when no commit is on its way to the disk, or when commits have failed for good. */
   get isIdle(): boolean {
     return this.#failed || (this.#inFlight === null && this.#waiting === null);
+  }
+
+  get isGrowingNeedlessly(): boolean {
+    return this.#space.isGrowingNeedlessly(this.endPage);
   }
 
   get loads(): number {
@@ -229,6 +234,7 @@ export class PageStore implements TreePages, PageSource {
     if (id < 0) {
       id = this.#file.endPage;
       this.#file.endPage = id + count;
+      this.#space.hasGrown = true;
     }
     const page = this.#memory.add(id, bytes);
     this.#dirty.set(id, page);
@@ -240,6 +246,7 @@ export class PageStore implements TreePages, PageSource {
   free(id: number, count: number): void {
     // Crash recovery never needs an uncommitted page, so it need not wait for a commit.
     const batch = this.#dirty.delete(id) ? 0 : this.#batch + 1;
+    if (batch !== 0) this.#space.freedPages += count;
     this.#freed.add({ id, count, version: this.#version + 1, batch });
   }
 
@@ -334,6 +341,7 @@ export class PageStore implements TreePages, PageSource {
     this.#file.endPage = endPage;
     const pages = this.#dirty;
     this.#dirty = new Map();
+    this.#space = new BatchSpace();
     if (this.#waiting === null) {
       this.#txid += 1;
       const txid = this.#txid;

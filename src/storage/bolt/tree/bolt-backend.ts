@@ -274,6 +274,10 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#store.usedBytes + this.#overlayBytes();
   }
 
+  get isGrowingNeedlessly(): boolean {
+    return this.#store.isGrowingNeedlessly;
+  }
+
   get fileBytes(): number {
     return this.#store.fileBytes;
   }
