@@ -29,8 +29,8 @@ export const CRC_BLOCKS = {
   inHardware: null as ((block: Uint8Array, crc: number) => number) | null,
   /** The same library's CRC-32 of IEEE 802.3, for `valueChecksum`. */
   ieeeInHardware: null as ((block: Uint8Array) => number) | null,
-  /** Counts the bytes of the blocks for which the tables were used. */
-  softwareBytes: 0,
+  /** Called with the length of each block for which the library was missing. */
+  onSoftware: null as ((bytes: number) => void) | null,
 };
 
 /** The checksum of `bytes[start, end)`, an unsigned 32-bit number. Of "123456789": e3069283. */
@@ -46,7 +46,7 @@ export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end:
   if (end - start >= BLOCK_BYTES_MIN) {
     const { inHardware } = CRC_BLOCKS;
     if (inHardware !== null) return inHardware(bytes.subarray(start, end), crc >>> 0);
-    CRC_BLOCKS.softwareBytes += end - start;
+    CRC_BLOCKS.onSoftware?.(end - start);
   }
   let c = ~crc;
   let i = start;
@@ -113,6 +113,10 @@ export function crc32cCombine(crc: number, blockCrc: number, blockBytes: number)
  * and `end` are relative to the view.
  */
 export function crc32cOfView(crc: number, view: DataView, start: number, end: number): number {
+  if (end - start >= BLOCK_BYTES_MIN && CRC_BLOCKS.inHardware !== null) {
+    const block = new Uint8Array(view.buffer, view.byteOffset + start, end - start);
+    return CRC_BLOCKS.inHardware(block, crc >>> 0);
+  }
   let c = ~crc;
   let i = start;
   for (const stop = end - SLICES; i <= stop; i += SLICES) {

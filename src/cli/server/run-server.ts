@@ -95,6 +95,8 @@ export async function runServer(
   const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
   const io = await startIoThreads(ioThreads, limitBytes, logger);
   const platform = newPlatform(logger, undefined, io, io && startCopier);
+  // This comes first, because the start of a large database is such a load.
+  useHardwareCrcUnderLoad(platform.clock);
   logMemoryBudget(logger, limitBytes, io?.reservedBytes ?? 0);
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
   const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
@@ -116,7 +118,6 @@ export async function runServer(
   }
   notifyReady(logger);
   startCollections(platform.clock, limitBytes, () => member.callBytes());
-  useHardwareCrcUnderLoad(platform.clock);
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();

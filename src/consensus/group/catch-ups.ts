@@ -1,7 +1,7 @@
 import type { Raft } from "../../raft/core/raft.ts";
 import type { RaftLogger } from "../../raft/logger.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
-import type { Entry } from "../../raft/types.ts";
+import { type Entry, StateType } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
 import type { TransferThrottleOptions } from "../../platform/sched/transfer-throttle.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
@@ -133,23 +133,47 @@ export class CatchUps {
       this.#lostBefore = Math.max(this.#lostBefore, barrier + 1);
     }
     const nowMs = clock.monotonicMs();
-    const needed =
+    const afterSnapshots =
       this.#snapshots.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs, usual);
     const { applied } = raft.log;
-    const wanted = Math.min(applied - needed + 1, usual * KEPT_FACTOR);
+    const wanted = Math.min(applied - afterSnapshots + 1, usual * KEPT_FACTOR);
     const memory = this.#memory;
     // Other replicas of this process share the account.
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
     recent.forget(applied, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
     // Anything beyond that is not applied yet, and is bounded by the `proposals` cap.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));
+    const isLeader = raft.state === StateType.leader;
+    const needed = Math.min(afterSnapshots, this.#neededByLaggards(raft, usual));
     if (nowMs - this.#checkedMs >= RETENTION_CHECK_MS) {
       this.#checkedMs = nowMs;
-      const readableFrom = log.keepFrom(needed);
-      if (readableFrom > needed) this.#lostBefore = readableFrom;
+      const retained = isLeader ? needed : afterSnapshots;
+      const readableFrom = log.keepFrom(retained);
+      if (readableFrom > retained) this.#lostBefore = readableFrom;
     }
     recent.offerFrom(Math.max(needed, this.#lostBefore));
-    if (recent.firstIndex() <= recent.olderIndex || this.#ahead.isBusy) this.#readFor(raft);
+    const offersOlder = isLeader && recent.firstIndex() <= recent.olderIndex;
+    if (offersOlder || this.#ahead.isBusy) this.#readFor(raft);
+  }
+
+  /**
+   * The first entry that has left memory although a follower needs it, and is at most `usual`
+   * entries behind. Memory holds only 300 values of 100 KB, and a follower that lags by so few
+   * must not be sent the whole database.
+   */
+  #neededByLaggards({ state, log, tracker }: Raft, usual: number): number {
+    const { recent } = this.#options;
+    const oldest = Math.max(log.applied - usual + 1, recent.firstIndex());
+    let needed = Number.POSITIVE_INFINITY;
+    if (oldest > recent.forgottenIndex) return needed;
+    // A follower may become the leader, and does not know how far the others are.
+    if (state !== StateType.leader) return oldest;
+    for (const peer of tracker.peers) {
+      const isUnknown = peer.match === 0 && peer.state === ProgressState.probe;
+      const next = isUnknown ? oldest : peer.match + 1;
+      if (next >= oldest) needed = Math.min(needed, next);
+    }
+    return needed;
   }
 
   /** The first entry that a snapshot's receiver still needs. Forgets receivers that timed out. */

@@ -1,10 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32 } from "node:zlib";
 import { CRC_BLOCKS, crc32c, crc32cUpdate } from "../../base/crc32c.ts";
 import { useHardwareCrcUnderLoad } from "./hardware-crc.ts";
 
 test("the library is loaded only under load, and gives the checksums of the tables", (t) => {
-  t.after(() => (CRC_BLOCKS.inHardware = null));
+  t.after(() => {
+    CRC_BLOCKS.inHardware = null;
+    CRC_BLOCKS.ieeeInHardware = null;
+  });
   const size = 1024 * 1024;
   const blocks = [new ArrayBuffer(size), new SharedArrayBuffer(size)].map((buffer) => {
     const bytes = new Uint8Array(buffer, 1);
@@ -18,16 +22,14 @@ test("the library is loaded only under load, and gives the checksums of the tabl
       ),
     );
   const expected = sums();
-  let [nowMs, tick] = [0, (_lateMs: number) => {}];
+  let nowMs = 0;
   const run = (pauseMs: number): boolean => {
-    for (let i = 0; i < 10; i++, nowMs += pauseMs) {
-      crc32c(blocks[0]!);
-      tick(0);
-    }
+    for (let i = 0; i < 20; i++, nowMs += pauseMs) crc32c(blocks[0]!);
     return CRC_BLOCKS.inHardware !== null;
   };
-  CRC_BLOCKS.softwareBytes = 0;
-  useHardwareCrcUnderLoad({ monotonicMs: () => nowMs, observe: (observer) => (tick = observer) });
-  assert.deepEqual([run(1000), run(1)], [false, true]);
+  useHardwareCrcUnderLoad({ monotonicMs: () => nowMs });
+  assert.ok(!run(1000), "1 MiB a second is no load");
+  assert.ok(run(1), "1 MiB a millisecond is load");
   assert.deepEqual(sums(), expected);
+  for (const block of blocks) assert.equal(CRC_BLOCKS.ieeeInHardware!(block), crc32(block));
 });

@@ -6,19 +6,19 @@ import type { NodeClock } from "./clock.ts";
 const BYTES_PER_SECOND_MIN = 8 * 1024 * 1024;
 
 /** Lets the optional library checksum large blocks, once the process has many of them. */
-export function useHardwareCrcUnderLoad(clock: Pick<NodeClock, "observe" | "monotonicMs">): void {
-  let secondEndsMs = 0;
-  let hasTried = false;
-  clock.observe(() => {
-    if (hasTried) return;
-    if (CRC_BLOCKS.softwareBytes >= BYTES_PER_SECOND_MIN) {
-      hasTried = true;
-      useHardwareCrc();
-    } else if (clock.monotonicMs() >= secondEndsMs) {
-      secondEndsMs = clock.monotonicMs() + 1000;
-      CRC_BLOCKS.softwareBytes = 0;
-    }
-  });
+export function useHardwareCrcUnderLoad(clock: Pick<NodeClock, "monotonicMs">): void {
+  let sinceMs = clock.monotonicMs();
+  let countedBytes = 0;
+  CRC_BLOCKS.onSoftware = (bytes) => {
+    countedBytes += bytes;
+    if (countedBytes < BYTES_PER_SECOND_MIN) return;
+    const tookMs = clock.monotonicMs() - sinceMs;
+    sinceMs += tookMs;
+    countedBytes = 0;
+    if (tookMs > 1000) return;
+    CRC_BLOCKS.onSoftware = null;
+    useHardwareCrc();
+  };
 }
 
 interface Library {

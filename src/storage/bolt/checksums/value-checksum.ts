@@ -9,6 +9,6 @@ import { CRC_BLOCKS } from "../../../base/crc32c.ts";
 export function valueChecksum(value: Uint8Array): number {
   const { ieeeInHardware } = CRC_BLOCKS;
   if (ieeeInHardware !== null) return ieeeInHardware(value);
-  CRC_BLOCKS.softwareBytes += value.length;
+  CRC_BLOCKS.onSoftware?.(value.length);
   return crc32(value);
 }
