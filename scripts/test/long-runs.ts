@@ -130,6 +130,8 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     "robustness --shards 4": "full",
     antithesis: "full",
     "antithesis --mutants": "full",
+    "large-values": "full",
+    "large-values --mutants": "full",
     "shard-growth": "full",
     "kubelet-chart": "full",
     "power-cuts": "full",

@@ -1,5 +1,6 @@
 import { HOST_SUITES } from "./host-suites.ts";
 import { KUBERNETES_SUITES } from "./kubernetes-suites.ts";
+import { MUTATION_SUITES } from "./mutation-suites.ts";
 
 /** A suite that takes minutes, in a module that exports `run` (see `LongSuite` in long.ts). */
 export interface LongSuiteEntry {
@@ -46,6 +47,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "large-values": {
+    module: "test/integration/large-values/suite.ts",
+    what: "self-checking values of up to 1.5 MB on every path, under faults; --only, --mutants",
+    inCi: true,
+  },
   undo: {
     module: "test/integration/undo/suite.ts",
     what: "random histories, undone on Skein, shards and etcd, and from backups; --only PATTERN",
@@ -76,11 +82,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",
     inCi: "alternate",
   },
-  "mutation-multiraft": {
-    module: "test/sim/multiraft/mutation.ts",
-    what: "mutants of the multi-Raft library: which seed finds each; --only PATTERN",
-    inCi: false,
-  },
   "learner-sim": {
     module: "test/sim/cluster/simulation/learner-suite.ts",
     what: "cluster-sim with observers, automatic promotion and demotions; --from N --to M",
@@ -96,20 +97,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "a primary, standbys and a witness in virtual time, with all faults; --from --to",
     inCi: "alternate",
   },
-  "mutation-federation": {
-    module: "test/sim/federation/mutation.ts",
-    what: "mutants of federation: which seed of federation-sim finds each; --only PATTERN",
-    inCi: false,
-  },
   "federation-events": {
     module: "test/sim/federation/events/suite.ts",
     what: "clusters of a federation are wiped, rolled back, restored and forced; --from --to",
     inCi: true,
-  },
-  "mutation-events": {
-    module: "test/sim/federation/events/mutation.ts",
-    what: "mutants of fencing: which seed of federation-events finds each; --only PATTERN",
-    inCi: false,
   },
   "shard-sim": {
     module: "test/sim/shards/suite.ts",
@@ -146,11 +137,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "sharded processes under load: grow to six, lose one, drain one, damage two; --shards N",
     inCi: false,
   },
-  "mutation-shards": {
-    module: "test/sim/shards/mutation.ts",
-    what: "mutants of the shard protocols: which seed of shard-sim finds each; --only PATTERN",
-    inCi: false,
-  },
   federation: {
     module: "test/integration/federation/suite.ts",
     what: "processes fail over and switch over, under load and under Kubernetes; --only PATTERN",
@@ -160,11 +146,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time meet damaged files and operators' mistakes; --from --to",
     inCi: true,
-  },
-  "mutation-repair": {
-    module: "test/sim/repair/mutation.ts",
-    what: "mutants of self-repair: which seed of repair-sim finds each; --only PATTERN",
-    inCi: false,
   },
   repair: {
     module: "test/integration/repair/suite.ts",
@@ -387,16 +368,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "our Raft core beside etcd's library: scenario files, and random ones line by line",
     inCi: true,
   },
-  "mutation-raft": {
-    module: "test/raft/mutation/suite.ts",
-    what: "mutants of the Raft core: which seed finds each; --only PATTERN",
-    inCi: false,
-  },
-  "mutation-model": {
-    module: "test/raft/mutation/model-suite.ts",
-    what: "mutants of the Raft core, which the model check alone must find",
-    inCi: false,
-  },
   "fuzz-mixed": {
     module: "test/compat/fuzz/mixed-cluster.ts",
     what: "random requests to the Skein member of a mixed cluster: no member dies",
@@ -412,11 +383,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "h2spec, strict, against the client port",
     inCi: "alternate",
     hasIoThreads: true,
-  },
-  "mutation-differential": {
-    module: "test/compat/differential/mutation/suite.ts",
-    what: "mutants of the server, one at a time, until differential sees each",
-    inCi: false,
   },
   errors: {
     module: "test/compat/errors/suite.ts",
@@ -474,16 +440,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "every byte of a small log and a small database changed, every length cut",
     inCi: "alternate",
   },
-  "mutation-cluster": {
-    module: "test/sim/mutation/suite.ts",
-    what: "mutants of the members: which seed of cluster-sim finds each; --only PATTERN",
-    inCi: false,
-  },
   faults: {
     module: "test/sim/faults/suite.ts",
     what: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     inCi: "alternate",
   },
+  ...MUTATION_SUITES,
   ...KUBERNETES_SUITES,
   ...HOST_SUITES,
   soak: {

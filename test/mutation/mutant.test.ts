@@ -15,6 +15,7 @@ for (const [dir, least] of [
   ["sim/shards/policy/mutants", 5],
   ["sim/zookeeper/mutants", 5],
   ["compat/antithesis/mutants", 1],
+  ["integration/large-values/mutants", 2],
 ] as const) {
   test(`every mutant of ${dir} quotes an existing file and text`, () => {
     const mutants = readMutants(path.join(import.meta.dirname, "..", dir));
