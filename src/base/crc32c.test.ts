@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { crc32c, crc32cOfView, crc32cUpdate } from "./crc32c.ts";
+import { crc32c, crc32cCombine, crc32cOfView, crc32cUpdate } from "./crc32c.ts";
 import { utf8 } from "./testing/bytes.ts";
 
 /** Bit by bit, straight from the definition. */
@@ -38,4 +38,12 @@ test("equals the definition for all lengths and cuts", () => {
       assert.equal(crc32cUpdate(first, data, at, data.length), whole);
     }),
   );
+});
+
+test("a checksum continues over a block of which only the checksum is known", () => {
+  const bytes = Uint8Array.from({ length: 300_000 }, (_, at) => Math.imul(at, at) >>> 5);
+  for (const cut of [0, 1, 17, 37_857, 299_999, 300_000]) {
+    const combined = crc32cCombine(crc32c(bytes, 0, cut), crc32c(bytes, cut), bytes.length - cut);
+    assert.equal(combined, crc32c(bytes), `cut at ${cut}`);
+  }
 });

@@ -285,8 +285,36 @@ test("another snapshot is sent if the log lacks disk space or is unreadable", ()
   }
 });
 
+/** The newcomer has caught up, and then misses `missed` MiB. The leader keeps 60 entries for it. */
+function laggingBy(missed: number): Rig {
+  const rig = new Rig(60, 61);
+  rig.installSnapshot();
+  rig.write(1);
+  assert.ok(rig.catchUp());
+  rig.clock.runFor(1000);
+  rig.isSilent = true;
+  rig.write(missed);
+  rig.clock.runFor(1000);
+  return rig;
+}
+
+test("a follower that lags by more bytes than memory holds gets the entries from the log", () => {
+  const rig = laggingBy(60);
+  assert.equal(rig.log.keptFrom, rig.last + 1, "the log keeps its entries");
+  rig.isSilent = false;
+  assert.ok(rig.catchUp());
+  assert.equal(rig.snapshots.length, 1, "it needs no further snapshot");
+});
+
+test("the log is not kept for a follower that lags by more than the usual entries", () => {
+  const rig = laggingBy(61);
+  assert.ok(rig.log.keptFrom > rig.group.lastIndex);
+  rig.isSilent = false;
+  assert.ok(rig.clock.runUntil(() => rig.snapshots.length === 2, 10_000));
+});
+
 test("retransmissions do not keep a send queue full", () => {
-  const rig = new Rig(5000, 40);
+  const rig = new Rig(39, 40);
   rig.installSnapshot();
   rig.write(1);
   assert.ok(rig.catchUp());
@@ -306,7 +334,7 @@ test("retransmissions do not keep a send queue full", () => {
 
 test("the backlog of a newcomer is throttled, from the disk and from memory", () => {
   for (const written of [20, 60]) {
-    const rig = new Rig(5000, 40);
+    const rig = new Rig(39, 40);
     rig.write(written);
     rig.isSilent = true;
     rig.installSnapshot();

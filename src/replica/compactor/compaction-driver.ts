@@ -1,4 +1,4 @@
-import { UNIT_BYTES, UNREAD_BYTES_MIN } from "../../state/mvcc/store/revision-key.ts";
+import { UNIT_BYTES } from "../../state/mvcc/store/revision-key.ts";
 import { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
@@ -17,6 +17,8 @@ const CLOCK_EVERY = 64;
  * 2, the history that accumulates during one compaction settles at the size of the live data.
  */
 const WORK_PER_WRITE = 2;
+/** A compaction does not read a value that is longer than a page, so it is no more work. */
+const READ_VALUE_BYTES_MAX = 4096;
 /** A compaction that is behind overruns its slice by up to this: as long as requests and apply. */
 const OVERRUN_MS_MAX = 5;
 
@@ -161,7 +163,7 @@ export class CompactionDriver implements Task {
     const puts = counts.puts - this.#countsAtStart.puts;
     const deletes = counts.deletes - this.#countsAtStart.deletes;
     const putBytes = counts.putBytes - this.#countsAtStart.putBytes;
-    return puts + deletes + Math.min(putBytes, puts * UNREAD_BYTES_MIN) / UNIT_BYTES;
+    return puts + deletes + Math.min(putBytes, puts * READ_VALUE_BYTES_MAX) / UNIT_BYTES;
   }
 
   #report({ index, database }: SpentMs): void {

@@ -1,3 +1,4 @@
+import { overwritingPool } from "../../base/testing/overwriting-pool.ts";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../sim/world/disk.ts";
@@ -36,7 +37,8 @@ export class ChecksummedDatabase {
     const onFailure = (error: Error): never => {
       throw error;
     };
-    return openBolt({ disk, clock, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
+    const buffers = overwritingPool();
+    return openBolt({ disk, clock, buffers, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
   }
 
   /** Waits until all is durable, and closes it. */

@@ -79,14 +79,14 @@ test("the time that live watchers leave goes to those slightly behind, not to lo
   assert.deepEqual([far.state, near.state], ["waiting", "live"]);
 });
 
-test("large values end a response with their revision", () => {
+test("a response with large values ends with the revision that takes it beyond 768 KiB", () => {
   const { hub, put } = newWorld();
   for (let i = 0; i < 40; i += 1) put("k", "v".repeat(200_000));
   const reader = new Reader();
   hub.add(new Watcher(reader, { key: utf8("k"), end: null, flags: 0 }), 2);
   while (hub.stepOthers(0));
-  assert.equal(reader.deliveries, 40);
-  assert.ok(reader.bytesMost < 201_000);
+  assert.equal(reader.deliveries, 10);
+  assert.ok(reader.bytesMost < 801_000);
 });
 
 test("events of one revision for many watchers are held up to 4 MiB in all", () => {

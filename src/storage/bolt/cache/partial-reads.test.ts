@@ -284,7 +284,8 @@ test("a batch does not look in the file for leaves that are still to be written"
 
 test("a leaf of a few pages takes one read, and a cursor verifies it in a reused buffer", () => {
   const { clock, disk, reads, open } = newWorld();
-  const backend = open(8192);
+  // The cache of values then has 64 KiB.
+  const backend = open(64);
   const out = newSpan();
   const count = 60;
   let mains: number[] = [];
@@ -305,7 +306,7 @@ test("a leaf of a few pages takes one read, and a cursor verifies it in a reused
       assert.deepEqual(copyOfSpan(cursor.value), valueOf(main, 0, bytes));
       buffers.add(cursor.value.bytes.buffer);
     }
-    if (bytes > PAGE_BYTES) assert.equal(buffers.size, 2);
+    if (bytes > PAGE_BYTES) assert.ok(buffers.size <= 65_536 / bytes + 1, `${buffers.size} buffers`);
     reads.pages = 0;
     for (const main of mains) assert.ok(backend.getChange(main, 0, out));
     assert.ok(reads.pages <= count, `${reads.pages} reads`);
@@ -321,9 +322,9 @@ test("a leaf of a few pages takes one read, and a cursor verifies it in a reused
   assert.throws(() => cursor.next(), BoltError);
 });
 
-test("leaves of a few pages are read into reused frames, and never from a stale one", () => {
+test("leaves of a few pages are read into reused buffers, and never from a stale one", () => {
   const { clock, disk, open } = newWorld();
-  const backend = open(8192);
+  const backend = open(64);
   const out = newSpan();
   const bytesOf = (main: number): number => [4100, 9000, 5000, 16_000][main % 4]!;
   const settle = (): void => {
@@ -350,7 +351,7 @@ test("leaves of a few pages are read into reused frames, and never from a stale 
   }
   assert.ok(buffers.size < count / 4, `${buffers.size} buffers`);
 
-  // The checksum covers the overflow pages, and a damaged leaf does not stay in its frame.
+  // The checksum covers the overflow pages, and a damaged leaf is not cached.
   backend.appendChange({ main: 9000, sub: 0, isTombstone: false }, 7000, out);
   out.bytes.set(valueOf(9000, 0, 7000), out.start);
   settle();

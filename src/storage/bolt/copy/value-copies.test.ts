@@ -8,7 +8,7 @@ import { ManualCopier } from "../../testing/manual-copier.ts";
 import { JOBS_MAX, OVERDUE_MS } from "./value-copies.ts";
 
 /** Change `n` is revision (n / 2, n % 2). Those up to 5 share a leaf; later ones do not. */
-const valueOf = (n: number): Buffer => Buffer.alloc(n <= 5 ? 100 : 1300, 100 + n);
+const valueOf = (n: number): Buffer => Buffer.alloc(n <= 5 ? 100 : 1950, 100 + n);
 
 function opened() {
   const database = new ChecksummedDatabase(1);

@@ -1,11 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32c } from "../../../base/crc32c.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { ChecksummedDatabase, DB } from "../../testing/checksummed-database.ts";
-import { LeafLengths } from "../cache/leaf-lengths.ts";
-import { LeafBuilder } from "./page-builder.ts";
 
-/** With its key, a value takes three sectors of a leaf with four. Its last sector is zeros. */
+/** With its key, a value takes two pages alone. Three values share a leaf of four pages. */
 const valueOf = (main: number): Uint8Array => new Uint8Array(1300).fill(main, 0, 700);
 
 function opened() {
@@ -29,7 +28,7 @@ function opened() {
   return { backend, disk, span, reads };
 }
 
-test("a lookup, a seek and a scan each read a long leaf once, without its padding", () => {
+test("a lookup, a seek and a scan each read only their value, and only once", () => {
   const { backend, span, reads } = opened();
   assert.ok(backend.getChange(2, 0, span));
   assert.deepEqual(copyOfSpan(span), valueOf(2));
@@ -46,26 +45,56 @@ test("a lookup, a seek and a scan each read a long leaf once, without its paddin
   assert.deepEqual([cursor.next(), cursor.main], [true, 6]);
   assert.deepEqual(
     reads.map(({ bytes }) => bytes),
-    [1536, 1536, 1536, 1536],
+    [1300, 1300, 1300, 1300],
   );
 });
 
-test("a long leaf that is deleted at a cursor is freed whole, and is not read again", () => {
+test("a long leaf whose changes are all deleted at a cursor is freed, and is never read", () => {
   const { backend, span, reads } = opened();
-  const [cursor, usedBytes] = [backend.changes(), backend.sizeInUseBytes];
-  while (cursor.next() && cursor.main < 5);
-  const { offset } = reads.splice(0).at(-1)!;
-  assert.ok(!backend.deleteChange(5, 1, cursor));
+  const cursor = backend.changes();
+  const usedBytes = backend.sizeInUseBytes;
   assert.ok(!backend.deleteChange(10, 0, cursor));
   reads.length = 0;
-  assert.ok(backend.deleteChange(5, 0, cursor));
-  assert.ok(!backend.deleteChange(5, 0, cursor));
+  cursor.seek(4, 0);
+  for (const main of [4, 5, 6]) {
+    assert.ok(cursor.next(1300));
+    assert.deepEqual(cursor.unread, { bytes: 1300, crc32c: crc32c(valueOf(main)) });
+    assert.ok(backend.deleteChange(main, 0, cursor));
+    assert.ok(!backend.deleteChange(main, 0, cursor));
+  }
   backend.commit();
-  assert.ok(!reads.some((read) => read.offset === offset));
-  assert.equal(usedBytes - backend.sizeInUseBytes, 2048);
-  assert.ok(!backend.deleteChange(5, 0, cursor));
-  const found = [4, 5, 6].map((main) => backend.getChange(main, 0, span));
-  assert.deepEqual(found, [true, false, true]);
+  assert.ok(reads.every(({ bytes }) => bytes === 1024), "only single pages are read");
+  assert.equal(usedBytes - backend.sizeInUseBytes, 4096);
+  assert.ok(!backend.deleteChange(6, 0, cursor));
+  assert.ok(!backend.deleteChange(7, 1, cursor));
+  const found = [3, 4, 5, 6, 7].filter((main) => backend.getChange(main, 0, span));
+  assert.deepEqual(found, [3, 7]);
+});
+
+test("any deletions leave exactly the other values, also beside an append", () => {
+  const mains = [4, 5, 6, 7, 8, 9];
+  for (let mask = 0; mask < 2 ** mains.length; mask += 1) {
+    const { backend, span } = opened();
+    const deleted = mains.filter((_, at) => (mask & (1 << at)) !== 0);
+    for (const main of deleted) backend.deleteChange(main, 0);
+    backend.appendChange({ main: 10, sub: 0, isTombstone: false }, 1300, span);
+    span.bytes.set(valueOf(10), span.start);
+    backend.commit();
+    for (const main of [...mains, 10]) {
+      const found = backend.getChange(main, 0, span) ? copyOfSpan(span) : null;
+      assert.deepEqual(found, deleted.includes(main) ? null : valueOf(main));
+    }
+  }
+});
+
+test("the values that a deletion moves count as a part of the open batch", () => {
+  const { backend } = opened();
+  backend.deleteChange(5, 0);
+  backend.maintain(0);
+  assert.equal(backend.rewrittenBytes, 4096);
+  assert.ok(backend.pendingBytes > 4096);
+  backend.commit();
+  assert.equal(backend.pendingBytes, 0);
 });
 
 test("an append keeps the last leaf, unless that is deleted in the same batch", () => {
@@ -79,23 +108,11 @@ test("an append keeps the last leaf, unless that is deleted in the same batch", 
   }
 });
 
-test("a long leaf is lone only while it has one change; those of etcd have two", () => {
-  const lengths = new LeafLengths(1024);
-  for (const count of [1, 2, 1, 0]) {
-    const [leaf, page] = [new LeafBuilder(), new Uint8Array(2048)];
-    while (leaf.count < count)
-      leaf.add(valueOf(1), { keyStart: 0, keyEnd: 17, end: 600, flags: 0 });
-    leaf.finish({ pageBytes: 1024, newPage: () => ({ id: 7, page }) });
-    lengths.set(7, count === 0 ? null : page);
-    assert.deepEqual([lengths.isLone(7), lengths.get(7)], [count === 1, count === 0 ? 0 : 2]);
-  }
-});
-
-test("damage in the last sector that is read is found", () => {
+test("damage in the last byte of a value is found", () => {
   const healthy = opened();
   healthy.backend.getChange(5, 0, healthy.span);
   const { backend, disk, span } = opened();
-  disk.flip(DB, healthy.reads[0]!.offset + 1300, 1);
+  disk.flip(DB, healthy.reads[0]!.offset + 1299, 1);
   assert.throws(() => backend.getChange(5, 0, span), /checksum/u);
   const cursor = backend.changes();
   assert.throws(() => {

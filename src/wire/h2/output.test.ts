@@ -1,32 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OutputBuffer, SlabPool } from "./output.ts";
+import { BufferPool } from "../../base/buffer-pool.ts";
+import { OutputBuffer } from "./output.ts";
 
 const KIB = 1024;
 
-test("memory that was given back is taken again, for the same size", () => {
-  const pool = new SlabPool();
-  for (const bytes of [32 * KIB + 100, 64 * KIB, 150 * KIB]) {
-    const first = pool.take(bytes);
-    assert.ok(first.length >= bytes);
-    pool.give(first);
-    assert.equal(pool.take(bytes), first);
-    assert.notEqual(pool.take(bytes), first, "it is in use");
-  }
-});
-
-test("what is small, or larger than a slab, is not kept", () => {
-  const pool = new SlabPool();
-  for (const bytes of [100, 300 * KIB]) {
-    const first = pool.take(bytes);
-    assert.equal(first.length, bytes);
-    pool.give(first);
-    assert.notEqual(pool.take(bytes), first);
-  }
-});
-
 test("a connection whose socket is behind gets its slabs back once all was taken", () => {
-  const out = new OutputBuffer(new SlabPool());
+  const out = new OutputBuffer(new BufferPool());
   const seen = new Set<ArrayBufferLike>();
   for (let round = 0; round < 20; round += 1) {
     // The socket takes the output of eight iterations, and only then says that it was sent.
@@ -42,13 +22,13 @@ test("a connection whose socket is behind gets its slabs back once all was taken
 
 test("a slab that was outgrown is free at once, unless some of it was taken", () => {
   for (const isTaken of [false, true]) {
-    const pool = new SlabPool();
+    const pool = new BufferPool();
     const out = new OutputBuffer(pool);
     out.reserve(100 * KIB);
     const first = out.bytes;
     out.end += 100 * KIB;
     if (isTaken) out.take();
     out.reserve(180 * KIB);
-    assert.equal(pool.take(100 * KIB) === first, !isTaken);
+    assert.equal(pool.take(first.length).buffer === first.buffer, !isTaken);
   }
 });
