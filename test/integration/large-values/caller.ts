@@ -65,16 +65,21 @@ export class Caller {
 
   /** A new value of a random size. */
   value(key: string, bytesMax = VALUE_BYTES_MAX): Buffer {
-    const { prng, world } = this;
+    const { prng } = this;
     const isSmall = prng.chance(0.25);
     const length = isSmall ? prng.below(2 ** prng.between(1, 12)) : largeSize(prng, bytesMax);
-    world.sequence += 1;
-    return makeValue(key, this.member.id, world.sequence, prng.chance(0.01) ? bytesMax : length);
+    return this.valueOfLength(key, prng.chance(0.01) ? bytesMax : length);
+  }
+
+  valueOfLength(key: string, length: number): Buffer {
+    this.world.sequence += 1;
+    return makeValue(key, this.member.id, this.world.sequence, length);
   }
 
   /** Calls the JSON gateway, and yields each line of the reply. */
   async *gateway<T>(path: string, body: object): AsyncGenerator<T> {
     const { request } = this.#ca === undefined ? http : https;
+    // A signal of its own, because Node warns of more than ten listeners on one.
     const signal = AbortSignal.any([this.world.end.signal]);
     const call = request(this.#url + path, { method: "POST", ca: this.#ca, agent: false, signal });
     try {

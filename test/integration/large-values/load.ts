@@ -55,7 +55,6 @@ export const REQUIRED_CHECKS: readonly string[] = [
   "cancelled list",
   "cancelled put",
   "event with prev_kv",
-  "watch fragment",
 ];
 
 /** How the client reports bytes that are not valid HTTP/2 or gRPC. */

@@ -25,6 +25,7 @@ import { Caller } from "./caller.ts";
 import { Faults, KEPT_ENTRIES } from "./faults.ts";
 import { record, REQUIRED_CHECKS, runClients } from "./load.ts";
 import { WrongAnswer } from "./values.ts";
+import { watchFragments } from "./watches.ts";
 import { World } from "./world.ts";
 
 type Feature = "plain" | "threads" | "encryption" | "tls" | "small-memory" | "shards" | "etcd";
@@ -151,7 +152,7 @@ function play(plan: Plan): Promise<World> {
     });
     const clients = runClients(world, prng);
     try {
-      await causeFaults(world, new Faults(world, prng.fork()), plan);
+      await causeFaults(world, prng.fork(), plan);
       world.end.abort();
       await clients;
       await world.until("end of the history", async () => world.history.waitingChecks === 0);
@@ -165,8 +166,14 @@ function play(plan: Plan): Promise<World> {
   });
 }
 
-async function causeFaults(world: World, faults: Faults, { rounds, size }: Plan): Promise<void> {
+async function causeFaults(world: World, prng: Prng, { rounds, size }: Plan): Promise<void> {
+  const faults = new Faults(world, prng);
   for (let round = 0; round < rounds; round += 1) await faults.round(size);
+  using caller = new Caller(world, world.cluster.members[0]!, prng);
+  await world.until("watch fragment", async () => {
+    await watchFragments(caller);
+    return world.tally.counts.has("watch fragment");
+  });
   const required = world.hasShards ? REQUIRED_CHECKS : [...REQUIRED_CHECKS, "compaction hash"];
   const missing = () => required.filter((name) => !world.tally.counts.get(name));
   const last = world.history.revision + EXTRA_REVISIONS_MAX;

@@ -1,11 +1,12 @@
 /** Streams of several watchers, with and without prev_kv and fragments. */
-import { EtcdError, GrpcCode, prefixEnd } from "../../../src/client/index.ts";
+import { EtcdError, GrpcCode, ops, prefixEnd } from "../../../src/client/index.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { ALL_KEYS, type Caller, type Operation } from "./caller.ts";
 import { changeOf, expectSame, type Pair } from "./history.ts";
+import { VALUE_BYTES_MAX } from "./values.ts";
 import type { World } from "./world.ts";
 
-/** The events of this many revisions are mostly more than one fragment holds. */
+/** A stream reads this many revisions, which are about 2 MB of values. */
 const REVISIONS = 15;
 
 /** What one watcher has asked for, and the first revision that it has not received. */
@@ -72,6 +73,24 @@ async function watch(caller: Caller, start: number, stalledRevisions = 0): Promi
     if (response.fragment) world.tally.count("watch fragment");
     else checkEvents(world, watcher, watcher.events.splice(0));
     if (!response.created && watchers[0]!.next > last) return;
+  }
+}
+
+/** Writes and watches a revision whose events exceed a fragment. Random writes seldom make one. */
+export async function watchFragments(caller: Caller): Promise<void> {
+  const { world, client } = caller;
+  const prefix = caller.directory();
+  const keys = [`${prefix}0`, `${prefix}1`];
+  await client.kv.put(keys[0]!, caller.valueOfLength(keys[0]!, VALUE_BYTES_MAX));
+  const success = keys.map((key) => ops.put(key, caller.valueOfLength(key, VALUE_BYTES_MAX / 2)));
+  const { header } = await client.kv.runTxn({ success });
+  const watcher = { prefix, prevKv: true, next: header.revision };
+  const events: PairEvent[] = [];
+  for await (const message of caller.watchStream([creationOf(watcher, 1, true)])) {
+    const response = pb.decodeWatchResponse(message, 0, message.length);
+    events.push(...response.events);
+    if (response.fragment) world.tally.count("watch fragment");
+    else if (!response.created) return checkEvents(world, watcher, events);
   }
 }
 
