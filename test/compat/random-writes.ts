@@ -1,5 +1,6 @@
 import type { Prng } from "../../src/base/prng.ts";
 import { type Client, ops } from "../../src/client/index.ts";
+import { largeValue } from "../value-sizes.ts";
 
 /** The kind of random writes to make. */
 export interface WriteMix {
@@ -8,6 +9,8 @@ export interface WriteMix {
   readonly largeValueBytes: number;
   /** One value in this many is large; the others have less than 300 bytes. */
   readonly largeOneIn: number;
+  /** The share of values that have 4 KiB to 1 MiB instead. Default: none. */
+  readonly anySizeChance?: number;
   /** Number of writes that are in flight at the same time. */
   readonly atOnce: number;
 }
@@ -28,7 +31,8 @@ export async function writeAtRandom(
 async function randomWrite(client: Client, prng: Prng, mix: WriteMix): Promise<void> {
   const key = `key ${prng.below(mix.keys)}`;
   const bytes = prng.below(mix.largeOneIn) === 0 ? mix.largeValueBytes : prng.below(300);
-  const value = Buffer.alloc(bytes, prng.below(256));
+  const isAnySize = mix.anySizeChance !== undefined && prng.chance(mix.anySizeChance);
+  const value = isAnySize ? largeValue(prng) : Buffer.alloc(bytes, prng.below(256));
   switch (prng.below(12)) {
     case 0:
       await client.kv.delete(key);

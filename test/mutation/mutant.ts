@@ -12,7 +12,7 @@ import path from "node:path";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** Everything that the simulator and a server process need. */
-const COPIED = ["src", "scripts", "test/sim", "package.json"];
+const COPIED = ["src", "scripts", "test/sim", "test/value-sizes.ts", "package.json"];
 
 interface Change {
   readonly file: string;

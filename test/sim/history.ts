@@ -93,7 +93,8 @@ export class History {
         : `revision ${revision} deletes ${invented.key}, nobody did`;
     }
     const write = this.#byValue.get(put.value!);
-    if (write === undefined) return `revision ${revision} puts ${put.value}, nobody did`;
+    if (write === undefined)
+      return `revision ${revision} puts ${put.value!.slice(0, 80)}, nobody did`;
     if (!matches(write, changes)) {
       return `revision ${revision} has a part of ${show(write)}: ${JSON.stringify(changes)}`;
     }

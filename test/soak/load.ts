@@ -6,12 +6,15 @@ import { Client, compare, EtcdError, type KeyValue, ops } from "../../src/client
 import type { Process } from "../compat/cluster/processes.ts";
 import { ask, CALL_MS, until } from "../compat/cluster/raft-snapshots.ts";
 import { History, type Write } from "../sim/history.ts";
+import { largeSize } from "../value-sizes.ts";
 import { type Deployment, PREFIX } from "./deployment.ts";
 import { digestOf, type Entry, type Listing } from "./verdicts.ts";
 
 /** A light load, which fills a WAL file in five minutes. */
 export const WRITES_PER_SECOND = 100;
 const VALUE_BYTES = 2048;
+/** The share of values of 4 KiB to 1 MiB. It is small, so that the measured levels stay steady. */
+const LARGE_CHANCE = 0.002;
 /** Enough to keep the rate while a write takes a fifth of a second. */
 const WRITERS = 20;
 const PODS_PER_WRITER = 100;
@@ -137,7 +140,9 @@ export class Load {
   }
 
   async #change(pods: Cached[]): Promise<void> {
-    const value = new Uint8Array(Math.round(VALUE_BYTES * this.#speed));
+    const isLarge = this.#prng.chance(LARGE_CHANCE);
+    const bytes = isLarge ? largeSize(this.#prng) : Math.round(VALUE_BYTES * this.#speed);
+    const value = new Uint8Array(bytes);
     this.#prng.fill(value);
     if (this.#lease !== 0n && this.#prng.chance(CHURN)) {
       const event = this.#newObject("events");

@@ -7,11 +7,12 @@ import { Prng } from "../../../src/base/prng.ts";
 import { newSpan } from "../../../src/base/span.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { type BoltBackend, openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
+import { largeSize } from "../../value-sizes.ts";
 
 const APPENDED = 4000;
 const BATCH = 500;
 /** One value in this many is larger than a page. */
-const LARGE_ONE_IN = 40;
+const LARGE_ONE_IN = 100;
 
 const next = (): Promise<void> => new Promise((done) => setImmediate(done));
 
@@ -29,7 +30,7 @@ export async function churn(backend: BoltBackend, main: number, prng: Prng): Pro
   const there: number[] = [];
   let last = main;
   for (let i = 1; i <= APPENDED; i += 1) {
-    const bytes = prng.below(LARGE_ONE_IN) === 0 ? prng.below(60_000) : prng.below(600);
+    const bytes = prng.below(LARGE_ONE_IN) === 0 ? largeSize(prng) : prng.below(600);
     backend.appendChange({ main: (last += 1), sub: 0, isTombstone: false }, bytes, out);
     out.bytes.fill(prng.below(256), out.start, out.end);
     backend.put("lease", Buffer.from(`lease ${prng.below(3000)}`), new Uint8Array(40));

@@ -6,6 +6,7 @@ import { Client } from "../../../src/client/index.ts";
 import { startServer } from "../ctl/servers.ts";
 import { expectEqual } from "../utl/started.ts";
 import { bboltCheck, SKEIN } from "../utl/tools.ts";
+import { largeValue } from "../../value-sizes.ts";
 
 /** Writes in flight at a time. Each has keys of its own, so their order does not matter. */
 const LANES = 250;
@@ -15,6 +16,8 @@ const DELETE_CHANCE = 0.3;
 const LARGE_ONE_IN = 200;
 const LARGE_VALUE_BYTES_MAX = 20_000;
 const VALUE_BYTES_MAX = 300;
+/** The share of values of up to 1 MiB. A million requests then write 100 MB more. */
+const LARGE_CHANCE = 0.001;
 /** Chance of a compaction after each lane has written once. */
 const COMPACTION_CHANCE = 0.05;
 
@@ -107,7 +110,9 @@ class Load {
       return;
     }
     const bytesMax = prng.below(LARGE_ONE_IN) === 0 ? LARGE_VALUE_BYTES_MAX : VALUE_BYTES_MAX;
-    const value = Buffer.alloc(prng.below(bytesMax), prng.below(256));
+    const value = prng.chance(LARGE_CHANCE)
+      ? largeValue(prng)
+      : Buffer.alloc(prng.below(bytesMax), prng.below(256));
     this.#values.set(key, value);
     await client.kv.put(key, value);
     this.puts += 1;

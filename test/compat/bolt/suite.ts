@@ -39,8 +39,14 @@ const SIZES = {
 const CHECK_EVERY = 10;
 /** Most writes in one commit. */
 const OPS_MAX = 2000;
-/** One value in 200 is large and takes several pages. */
-const WRITES: WriteMix = { keys: 400, largeValueBytes: 70_000, largeOneIn: 200, atOnce: 64 };
+/** One value in 100 is large and takes several pages. */
+const WRITES: WriteMix = {
+  keys: 400,
+  largeValueBytes: 70_000,
+  largeOneIn: 200,
+  anySizeChance: 0.005,
+  atOnce: 64,
+};
 
 /**
  * Compares Skein's database files with etcd's.

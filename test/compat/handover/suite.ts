@@ -26,8 +26,14 @@ const SIZES = {
   ci: { handOvers: 4, steps: 600, keys: 40_000, replayed: 400, races: [2, 1, 1] },
   full: { handOvers: 10, steps: 20_000, keys: 200_000, replayed: 3000, races: [20, 15, 15] },
 } as const;
-/** One value in 100 is larger than a page. */
-const WRITES: WriteMix = { keys: 300, largeValueBytes: 20_000, largeOneIn: 100, atOnce: 64 };
+/** Three values in 200 are larger than a page. */
+const WRITES: WriteMix = {
+  keys: 300,
+  largeValueBytes: 20_000,
+  largeOneIn: 100,
+  anySizeChance: 0.005,
+  atOnce: 64,
+};
 /** Low enough for several snapshots of the log between two hand-overs. */
 const SNAPSHOT_COUNT = 100;
 /** Requests about users and roles in each life of etcd, before any burst. */

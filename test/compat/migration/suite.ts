@@ -33,7 +33,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   assert.ok(routes.length > 0, "the routes are 3.7, 3.6, downgrade and mixed-downgrade");
   for (const { name, from, to, skeins } of routes) {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
-    const puts = await migrate(dir, from, to, skeins).finally(() =>
+    const puts = await migrate(dir, from, to, skeins, seed).finally(() =>
       rmSync(dir, { recursive: true }),
     );
     console.log(`${name}: ${puts} puts, linearizable, no event lost, equal hashes`);
@@ -41,7 +41,13 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   return { passed: routes.length, failed: 0 };
 }
 
-async function migrate(dir: string, from: Maker, to: Maker, skeins: number): Promise<number> {
+async function migrate(
+  dir: string,
+  from: Maker,
+  to: Maker,
+  skeins: number,
+  seed: number,
+): Promise<number> {
   const ca = await TestAuthority.create(dir);
   const [server, root] = [await ca.issue("member"), await ca.issue("root")];
   const tls = { caFile: ca.own.certFile, certFile: root.certFile, keyFile: root.keyFile };
@@ -67,7 +73,7 @@ async function migrate(dir: string, from: Maker, to: Maker, skeins: number): Pro
   try {
     await awaitVersion(members, from);
     await ask(members[0]!, CALL_MS, enableAuth);
-    traffic = new Traffic(client);
+    traffic = new Traffic(client, seed);
     for (const member of members.slice(0, skeins)) {
       await replace(cluster, member, "skein", traffic);
       if (member !== members[0]) continue;

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { Prng } from "../../../src/base/prng.ts";
 import { type Client, EtcdError, type KeyValue } from "../../../src/client/index.ts";
 import { findViolation, type Operation } from "../../../src/sim/checker/register.ts";
 import { until } from "../cluster/raft-snapshots.ts";
+import { sometimesLarge } from "../../value-sizes.ts";
 
 const KEY = "app/register";
 const LEASED_KEY = "app/leased";
@@ -11,9 +13,8 @@ const LEASE_SECONDS = 60;
 /** Keeps the history within the checker's limit on distinct values. */
 const PAUSE_MS = 200;
 const WORKERS = 4;
-
-const valueOf = (kv: KeyValue | null): number =>
-  kv === null ? 0 : Number(new TextDecoder().decode(kv.value));
+/** About one put a second has 4 KiB to 1 MiB. */
+const LARGE_CHANCE = 0.05;
 
 /** A failed call has an unknown outcome. */
 function unknownOutcome(error: unknown): undefined {
@@ -25,6 +26,7 @@ export class Traffic {
   /** The value of each acknowledged put, by revision. */
   readonly acknowledged = new Map<number, number>();
   readonly #client: Client;
+  readonly #seed: number;
   readonly #operations: Operation[] = [];
   readonly #events: KeyValue[] = [];
   readonly #failures: unknown[] = [];
@@ -33,7 +35,8 @@ export class Traffic {
   #isStopped = false;
 
   /** Starts the traffic. The watch ends when `client` is closed. */
-  constructor(client: Client) {
+  constructor(client: Client, seed: number) {
+    this.#seed = seed;
     this.#client = client;
     const failed = (error: unknown): number => this.#failures.push(error);
     const workers = Array.from({ length: WORKERS }, () => this.#putAndGet());
@@ -58,12 +61,24 @@ export class Traffic {
     );
     // Each put raises the key's version by one, so a lost or repeated event breaks the sequence.
     for (const [at, { version }] of this.#events.entries()) assert.equal(version, at + 1);
-    const watched = new Map(this.#events.map((kv) => [kv.modRevision, valueOf(kv)]));
+    const watched = new Map(this.#events.map((kv) => [kv.modRevision, this.#numberOf(kv)]));
     for (const [revision, value] of this.acknowledged) assert.equal(watched.get(revision), value);
     const leased = await until("the leased key", () => this.#client.kv.get(LEASED_KEY));
     await this.#client.lease.revoke(leased.lease);
     assert.equal(await this.#client.kv.get(LEASED_KEY), null);
     return last.modRevision;
+  }
+
+  #textOf(number: number): string {
+    return sometimesLarge(new Prng(this.#seed + number), LARGE_CHANCE, `${number} `);
+  }
+
+  /** The inverse of `#textOf`. It checks the whole value. */
+  #numberOf(kv: KeyValue | null): number {
+    if (kv === null) return 0;
+    const number = Number.parseInt(kv.text(), 10);
+    assert.ok(kv.text() === this.#textOf(number), `wrong value at revision ${kv.modRevision}`);
+    return number;
   }
 
   async #putAndGet(): Promise<void> {
@@ -72,12 +87,12 @@ export class Traffic {
       this.#lastValue += 1;
       const writes = this.#lastValue;
       const callMs = performance.now();
-      const put = await kv.put(KEY, String(writes)).catch(unknownOutcome);
+      const put = await kv.put(KEY, this.#textOf(writes)).catch(unknownOutcome);
       const returnMs = put === undefined ? Number.POSITIVE_INFINITY : performance.now();
       this.#operations.push({ callMs, returnMs, reads: null, writes });
       if (put !== undefined) this.acknowledged.set(put.header.revision, writes);
       const readMs = performance.now();
-      const reads = await kv.get(KEY).then(valueOf, unknownOutcome);
+      const reads = await kv.get(KEY).then((found) => this.#numberOf(found), unknownOutcome);
       if (reads !== undefined) {
         this.#operations.push({ callMs: readMs, returnMs: performance.now(), reads, writes: null });
       }

@@ -6,6 +6,7 @@ import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { type Change, History, type Write } from "../../sim/history.ts";
 import { freePort, type ServerProcess } from "../server-process.ts";
+import { sometimesLarge } from "../../value-sizes.ts";
 
 /**
  * After this many kills, a new directory is used, so that restarts do not take longer and longer.
@@ -15,6 +16,8 @@ const CLIENTS = 64;
 const CONNECTIONS = 8;
 const KEYS = 40;
 const PREFIX = "kill/";
+/** With this share of large values, one is in flight at about every third kill. */
+const LARGE_CHANCE = 0.007;
 /** Number of revisions that are read at the same time. */
 const FETCHES = 64;
 /** Number of older revisions that are checked again after each restart. */
@@ -172,14 +175,15 @@ async function writeOnce(
   const kind = prng.below(10);
   const write: Write = { puts: [], deletes: [], ackRevision: 0, foundRevision: 0 };
   if (kind < 7) {
-    const made = { ...write, puts: [{ key, value: `v${name}` }] };
+    const value = sometimesLarge(prng, LARGE_CHANCE, `v${name}`);
+    const made = { ...write, puts: [{ key, value }] };
     history.invoked(made);
-    const { header } = await client.kv.put(key, `v${name}`);
+    const { header } = await client.kv.put(key, value);
     history.acked(made, header.revision, true);
   } else if (kind < 9) {
     const second = `${key}+`;
     const puts = [
-      { key, value: `a${name}` },
+      { key, value: sometimesLarge(prng, LARGE_CHANCE, `a${name}`) },
       { key: second, value: `b${name}` },
     ];
     const made = { ...write, puts };

@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { crc32 } from "node:zlib";
+import { Prng } from "../../../src/base/prng.ts";
 import { utf8Text } from "../../../src/base/testing/bytes.ts";
-import { Client, ops } from "../../../src/client/index.ts";
+import { Client, type KeyValue, ops } from "../../../src/client/index.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { PAIRED_BYTES_MAX, sometimesLarge } from "../../value-sizes.ts";
 
 const WRITERS = 8;
 /** Between two writes of one writer, so that a small machine can also move replicas. */
@@ -10,6 +13,8 @@ const PAUSE_MS = 40;
 /** Every such write is a transaction over two keys, which are mostly in two shards. */
 const PAIR_EVERY = 20;
 const WRITES_PER_PHASE = 100;
+/** No key is deleted, so this share of large values triples the data that moves. */
+const LARGE_CHANCE = 0.005;
 const PREFIX = "load/";
 const PAGE_KEYS = 2000;
 
@@ -19,13 +24,15 @@ export class CheckedLoad {
   /** The revision of each key whose write was acknowledged. */
   readonly #acknowledged = new Map<string, number>();
   readonly #events: { readonly key: string; readonly revision: number }[] = [];
+  readonly #seed: number;
   #writers: Promise<void>[] = [];
   #watchFailure: unknown = null;
   #failed = 0;
   #isStopped = false;
 
   /** Each client prefers another endpoint. */
-  constructor(endpoints: readonly string[]) {
+  constructor(endpoints: readonly string[], seed: number) {
+    this.#seed = seed;
     this.#clients = endpoints.map((_, at) => {
       return new Client({ endpoints: [...endpoints.slice(at), ...endpoints.slice(0, at)] });
     });
@@ -52,11 +59,13 @@ export class CheckedLoad {
     this.#isStopped = true;
     await Promise.all(this.#writers);
     const { kv } = this.#clients[0]!;
-    const { revision } = (await until("last write", () => kv.put(`${PREFIX}end`, ""))).header;
+    const end = `${PREFIX}end`;
+    const { revision } = (await until("last write", () => kv.put(end, this.#valueOf(end)))).header;
     const stored = new Map<string, number>();
     for (let from = PREFIX, more = true; more;) {
       const page = await kv.range(from, { rangeEnd: "load0", revision, limit: PAGE_KEYS });
       for (const { key, modRevision } of page.kvs) stored.set(utf8Text(key), modRevision);
+      for (const each of page.kvs) this.#checkValue(each);
       [from, more] = [`${utf8Text(page.kvs.at(-1)!.key)}\0`, page.more];
     }
     for (const [key, at] of this.#acknowledged) assert.equal(stored.get(key), at, `${key} is lost`);
@@ -78,13 +87,22 @@ export class CheckedLoad {
     for (const client of this.#clients) client.close();
   }
 
+  #valueOf(key: string): string {
+    const prng = new Prng(this.#seed + crc32(key));
+    return sometimesLarge(prng, LARGE_CHANCE, key.padEnd(200, "v"), PAIRED_BYTES_MAX);
+  }
+
+  #checkValue(kv: KeyValue): void {
+    assert.ok(kv.text() === this.#valueOf(kv.keyText()), `${kv.keyText()} has a wrong value`);
+  }
+
   async #write(writer: number): Promise<void> {
     const { kv } = this.#clients[writer % this.#clients.length]!;
     for (let count = 1; !this.#isStopped; count += 1) {
       const key = `${PREFIX}${writer}/${count}`;
       const keys = count % PAIR_EVERY === 0 ? [key, `${key}/pair`] : [key];
       try {
-        const puts = keys.map((each) => ops.put(each, "v".repeat(200)));
+        const puts = keys.map((each) => ops.put(each, this.#valueOf(each)));
         const { header } = await kv
           .txn()
           .then(...puts)
@@ -101,8 +119,10 @@ export class CheckedLoad {
   async #watch(): Promise<void> {
     const batches = this.#clients[1]!.watch(PREFIX, { prefix: true, startRevision: 1 });
     for await (const { events } of batches) {
-      for (const { kv } of events)
+      for (const { kv } of events) {
+        this.#checkValue(kv);
         this.#events.push({ key: utf8Text(kv.key), revision: kv.modRevision });
+      }
     }
   }
 }

@@ -27,11 +27,11 @@ class Growth {
   readonly #load: CheckedLoad;
   readonly #startMs = performance.now();
 
-  constructor(cluster: ProcessCluster) {
+  constructor(cluster: ProcessCluster, seed: number) {
     const endpoints = cluster.members.map(({ endpoint }) => endpoint);
     this.#cluster = cluster;
     this.#client = new Client({ endpoints: endpoints.slice(0, 1) });
-    this.#load = new CheckedLoad(endpoints);
+    this.#load = new CheckedLoad(endpoints, seed);
   }
 
   async run(): Promise<void> {
@@ -161,14 +161,14 @@ class Growth {
 }
 
 /** `--shards N` replaces the default of 128. */
-export async function run({ args }: LongOptions): Promise<LongResult> {
+export async function run({ seed, args }: LongOptions): Promise<LongResult> {
   const shards = ["--shards", args[0] === "--shards" ? args[1]! : "128"];
   const cluster = await ProcessCluster.start(["skein", "skein", "skein"], {
     newcomers: 3,
     flags: FLAGS,
     memberFlags: [shards, shards, shards],
   });
-  const growth = new Growth(cluster);
+  const growth = new Growth(cluster, seed);
   try {
     await growth.run();
     return { passed: 1, failed: 0 };

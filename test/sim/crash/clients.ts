@@ -15,6 +15,7 @@ import {
 import { WIRE_ERRORS } from "../../../src/rpc/errors.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import type { SimMember } from "../sim-member.ts";
+import { LARGE_BYTES_MAX, PAIRED_BYTES_MAX, sometimesLarge } from "../../value-sizes.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Request } from "./model.ts";
 
@@ -22,6 +23,8 @@ const KEYS = 40;
 /** Size of the few large values, in bytes: more than a page of the database. */
 const LARGE_VALUE_BYTES = 4200;
 const VALUE_BYTES_MAX = 400;
+/** The `largeChance` of the suites: a few values in each world, as every crash copies its disk. */
+export const LARGE_CHANCE = 0.01;
 /** What a member says of a proposal that has timed out, depending on the reason it suspects. */
 const TIMEOUT_TEXTS: ReadonlySet<string> = new Set([
   WIRE_ERRORS.timeout.message,
@@ -38,6 +41,8 @@ export interface ClientsOptions {
   readonly compact?: boolean;
   /** Upper limit for the size of most values in bytes; a few are larger than a page. */
   readonly valueBytesMax?: number;
+  /** The share of values of 4 KiB to 1 MiB; default 0. */
+  readonly largeChance?: number;
   /**
    * True when clients go on after a request that timed out; it is then unknown whether that took
    * effect. Default false.
@@ -76,10 +81,11 @@ export class Clients {
     else this.#compact();
   }
 
-  #value(): string {
-    const { prng, valueBytesMax = VALUE_BYTES_MAX } = this.#options;
+  #value(largeBytesMax = LARGE_BYTES_MAX): string {
+    const { prng, valueBytesMax = VALUE_BYTES_MAX, largeChance = 0 } = this.#options;
     const bytes = prng.below(30) === 0 ? LARGE_VALUE_BYTES : prng.below(valueBytesMax);
-    return `${prng.uint32()}-${this.#asked}-`.padEnd(bytes, "x");
+    const text = `${prng.uint32()}-${this.#asked}-`.padEnd(bytes, "x");
+    return largeChance === 0 ? text : sometimesLarge(prng, largeChance, text, largeBytesMax);
   }
 
   #put(): void {
@@ -93,7 +99,10 @@ export class Clients {
 
   #putTwo(): void {
     const first = this.#options.prng.below(KEYS);
-    const puts = [first, first + KEYS].map((at) => ({ key: keyOf(at), value: this.#value() }));
+    const puts = [first, first + KEYS].map((at) => ({
+      key: keyOf(at),
+      value: this.#value(PAIRED_BYTES_MAX),
+    }));
     const success = puts.map(({ key, value }) => ({
       request: {
         case: "requestPut" as const,

@@ -36,6 +36,8 @@ export interface Shape {
   readonly clients: number;
   /** Entries that are kept behind a snapshot. With few, a start passes over the oldest segments. */
   readonly catchupEntries?: number;
+  /** The share of values of 4 KiB to 1 MiB; default 0. */
+  readonly largeChance?: number;
   readonly isEncrypted?: boolean;
 }
 
@@ -161,9 +163,9 @@ export class Life {
   load(prng: Prng, answers: number, { isOver = () => false, ...how }: LoadOptions = {}): void {
     const target = this.ledger.acknowledged + answers;
     const isEnough = (): boolean => this.ledger.acknowledged >= target || this.isOver || isOver();
-    const { clients } = this.#options.shape;
+    const { clients, largeChance = 0 } = this.#options.shape;
     const { member, ledger } = this;
-    new Clients({ member, ledger, prng, clients, ...how, isOver: isEnough }).start();
+    new Clients({ member, ledger, prng, clients, largeChance, ...how, isOver: isEnough }).start();
     if (!this.world.clock.runUntil(isEnough, STUCK_MS)) this.problems.push("no more answers");
   }
 

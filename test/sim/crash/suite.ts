@@ -9,6 +9,7 @@ import {
   type WalSnapshot,
 } from "../../../src/storage/wal/wal.ts";
 import { BboltChecks } from "./bbolt.ts";
+import { LARGE_CHANCE } from "./clients.ts";
 import { crashAtEveryStep } from "./every-step.ts";
 import { type Crashed, crashNow, Life, type LifeOptions, type Shape } from "./life.ts";
 import { Ledger } from "./ledger.ts";
@@ -260,6 +261,7 @@ function shapeOf(prng: Prng): Shape {
     walSegmentBytes: walSegmentBytes + prng.below(3) * 4096,
     filesMax: filesMax + prng.below(4),
     clients: clients + prng.below(10),
+    largeChance: LARGE_CHANCE,
     ...(prng.chance(0.5) ? { catchupEntries: 2 } : {}),
   };
 }

@@ -8,6 +8,7 @@ import { restore } from "../../../src/storage/restore/restore.ts";
 import { writeFile } from "../../../src/storage/restore/testing/rig.ts";
 import { defragmentOffline } from "../crash/every-step.ts";
 import { Ledger } from "../crash/ledger.ts";
+import { LARGE_CHANCE } from "../crash/clients.ts";
 import { crashNow, Life, type LifeOptions, newWorld, STUCK_MS, type World } from "../crash/life.ts";
 import { judgeRestore, restoring, SNAPSHOT } from "../crash/restore-steps.ts";
 import { type FaultResult, type FaultRound, misnamed } from "./round.ts";
@@ -15,7 +16,13 @@ import { VitalFailures } from "./vital.ts";
 
 /** Large enough that the log needs no care: the calls that fail are those of the maintenance. */
 const OPTIONS: LifeOptions = {
-  shape: { snapshotCount: 1000, walSegmentBytes: 65_536, filesMax: 2, clients: 6 },
+  shape: {
+    snapshotCount: 1000,
+    walSegmentBytes: 65_536,
+    filesMax: 2,
+    clients: 6,
+    largeChance: LARGE_CHANCE,
+  },
 };
 /** Number of requests that fill the database, and of those beside and after the maintenance. */
 const FILL_ANSWERS = 150;

@@ -5,7 +5,7 @@ import { DiskError } from "../../../src/platform/disk.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Fault } from "../../../src/sim/world/faults.ts";
-import { Clients } from "../crash/clients.ts";
+import { Clients, LARGE_CHANCE } from "../crash/clients.ts";
 import { Ledger } from "../crash/ledger.ts";
 import { SimMember } from "../sim-member.ts";
 import { VitalFailures, type VitalFile } from "./vital.ts";
@@ -163,7 +163,14 @@ class Round {
     ledger.adopt(replica.store, verdict);
     const target = ledger.acknowledged + ANSWERS;
     const isOver = (): boolean => ledger.acknowledged >= target || isFatal();
-    new Clients({ member, ledger, prng: this.#prng, clients: CLIENTS, isOver }).start();
+    new Clients({
+      member,
+      ledger,
+      prng: this.#prng,
+      clients: CLIENTS,
+      largeChance: LARGE_CHANCE,
+      isOver,
+    }).start();
     until("load", isOver);
     let isClosed = false;
     replica.close(() => (isClosed = true));

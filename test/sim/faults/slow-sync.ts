@@ -2,7 +2,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { Clients } from "../crash/clients.ts";
+import { Clients, LARGE_CHANCE } from "../crash/clients.ts";
 import { Ledger } from "../crash/ledger.ts";
 import { SimMember } from "../sim-member.ts";
 
@@ -34,7 +34,16 @@ export function slowSyncProblems(seed: number): string[] {
   clock.runUntil(() => member.replica.isReady, LIMIT_MS);
   const isOver = (): boolean => ledger.acknowledged >= ANSWERS;
   // A commit of the database may come before the sync of the log, so some requests time out.
-  new Clients({ member, ledger, prng, clients: 2, isOver, patient: true, compact: false }).start();
+  new Clients({
+    member,
+    ledger,
+    prng,
+    clients: 2,
+    largeChance: LARGE_CHANCE,
+    isOver,
+    patient: true,
+    compact: false,
+  }).start();
   if (!clock.runUntil(isOver, LIMIT_MS)) problems.push("clients are not answered");
   const counted = /^skein_disk_slow_syncs_total (\d+)$/m.exec(member.metricsText())?.[1];
   const slow = warnings.filter((message) => message === "slow fdatasync").length;

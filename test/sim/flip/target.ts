@@ -72,10 +72,10 @@ export type Outcome =
   | { readonly kind: "crashed"; readonly message: string };
 
 /** Runs a member and kills it when some of its writes are only in the log. */
-export function makeTarget(seed: number): Target {
+export function makeTarget(seed: number, largeChance = 0): Target {
   const prng = new Prng(seed);
   const world = newWorld(prng.uint32(), () => {});
-  const life = new Life(world, new Ledger(), prng.uint32(), OPTIONS);
+  const life = new Life(world, new Ledger(), prng.uint32(), { shape: { ...SHAPE, largeChance } });
   life.verify();
   life.load(prng, COMMITTED, { valueBytesMax: VALUE_BYTES_MAX });
   grantLeases(life);

@@ -16,9 +16,12 @@ import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";
 import { History, shownByStore, type Write } from "../history.ts";
+import { sometimesLarge } from "../../value-sizes.ts";
 
 const KEYS = 50;
 const CLIENTS = 64;
+/** About five values between two crashes have 4 KiB to 1 MiB. */
+const LARGE_CHANCE = 0.005;
 /** Virtual time in ms after which a member that is not ready counts as stuck. */
 const READY_LIMIT_MS = 60_000;
 const LOAD_LIMIT_MS = 600_000;
@@ -124,7 +127,7 @@ function issue(load: Load, number: number): void {
 }
 
 function putOne(load: Load, number: number, key: string): void {
-  const value = `v${number}-${load.prng.uint32()}`;
+  const value = sometimesLarge(load.prng, LARGE_CHANCE, `v${number}-${load.prng.uint32()}`);
   const write: Write = { puts: [{ key, value }], deletes: [], ackRevision: 0, foundRevision: 0 };
   load.history.invoked(write);
   const request = { ...createPutRequest(), key: utf8(key), value: utf8(value) };
@@ -138,7 +141,7 @@ function putOne(load: Load, number: number, key: string): void {
 
 function putTwo(load: Load, number: number, key: string): void {
   const puts = [
-    { key, value: `v${number}-a${load.prng.uint32()}` },
+    { key, value: sometimesLarge(load.prng, LARGE_CHANCE, `v${number}-a${load.prng.uint32()}`) },
     { key: `${key}-second`, value: `v${number}-b${load.prng.uint32()}` },
   ];
   const write: Write = { puts, deletes: [], ackRevision: 0, foundRevision: 0 };

@@ -2,6 +2,7 @@ import type { Prng } from "../../../src/base/prng.ts";
 import type { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { type Draw, mix } from "../../../src/sim/workload/timeline.ts";
+import { largeValue } from "../../value-sizes.ts";
 import type { Call, History } from "./history.ts";
 import { Transport } from "./transport.ts";
 import { ABSENT, keyOf } from "./registers.ts";
@@ -166,18 +167,27 @@ export class ClientPool {
   }
 }
 
+/** The share of puts of 4 KiB to 1 MiB. It is small, because the checker hashes each copy. */
+const LARGE_CHANCE = 0.001;
+
 function workload(keys: number): Draw<(client: Client) => Request> {
-  const write = (client: Client, key: number, expected: number | null): Request => {
+  const write = (
+    client: Client,
+    key: number,
+    expected: number | null,
+    padding?: Uint8Array,
+  ): Request => {
     client.number += 1;
     const { id, number } = client;
     const value = keyOf({ client: id, number });
-    return { kind: "command", command: { client: id, number, key, value, expected } };
+    return { kind: "command", command: { client: id, number, key, value, expected, padding } };
   };
-  const put = (key: number) => (client: Client) => write(client, key, null);
+  const put = (key: number, padding?: Uint8Array) => (client: Client) =>
+    write(client, key, null, padding);
   const swap = (key: number) => (client: Client) => write(client, key, client.seen[key]!);
   const read = (key: number) => (): Request => ({ kind: "read", key });
   return mix<(client: Client) => Request>(
-    [4, (prng) => put(prng.below(keys))],
+    [4, (prng) => put(prng.below(keys), prng.chance(LARGE_CHANCE) ? largeValue(prng) : undefined)],
     [2, (prng) => swap(prng.below(keys))],
     [4, (prng) => read(prng.below(keys))],
   );

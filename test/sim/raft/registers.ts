@@ -1,5 +1,5 @@
 import { type Entry, EntryType } from "../../../src/raft/types.ts";
-import { pack, Reader } from "./codec.ts";
+import { pack, packBytes, Reader } from "./codec.ts";
 
 /** The value of a register that was never written. */
 export const ABSENT = 0;
@@ -12,6 +12,8 @@ export interface Command {
   readonly key: number;
   readonly value: number;
   readonly expected: number | null;
+  /** Bytes that only make the entry large. The hash of the applied entries covers them. */
+  readonly padding?: Uint8Array | undefined;
 }
 
 /** The result of a command: the value before it, and whether it has written. */
@@ -30,8 +32,10 @@ export function keyOf({ client, number }: Pick<Command, "client" | "number">): n
   return number * CLIENTS + client;
 }
 
-export function encodeCommand({ client, number, key, value, expected }: Command): Uint8Array {
-  return pack([client, number, key, value, expected === null ? 0 : expected + 1]);
+export function encodeCommand(command: Command): Uint8Array {
+  const { client, number, key, value, expected, padding } = command;
+  const numbers = [client, number, key, value, expected === null ? 0 : expected + 1];
+  return padding === undefined ? pack(numbers) : packBytes(numbers, padding);
 }
 
 export function decodeCommand(bytes: Uint8Array): Command {

@@ -1,5 +1,6 @@
 import type { Prng } from "../../../../src/base/prng.ts";
 import type { Relative } from "../schema.ts";
+import { largeValue } from "../../../value-sizes.ts";
 
 /**
  * The name of a lock that only one lease uses, so that no call has to wait. Waiting is tested by
@@ -93,7 +94,7 @@ export class Values {
   leaseChance = 0.05;
   chosenChance = 0;
   /** Share of large values. */
-  largeChance = 0.01;
+  largeChance = 0.02;
   /** Leases that the program should have granted by now. */
   readonly #granted = new Set<bigint>();
 
@@ -121,7 +122,9 @@ export class Values {
   }
 
   value(): Uint8Array {
-    return this.chance(this.largeChance) ? LARGE_VALUE : this.pick(VALUES);
+    if (!this.chance(this.largeChance)) return this.pick(VALUES);
+    // Only the fixed value can be equal in a compare. The servers refuse requests above 128 KiB.
+    return this.chance(0.5) ? LARGE_VALUE : largeValue(this.prng, LARGE_VALUE.length);
   }
 
   /** A revision, mostly close to the store's or to the compacted one, sometimes far away. */

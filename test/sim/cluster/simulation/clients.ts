@@ -23,6 +23,7 @@ import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
 import type { VirtualClock } from "../../../../src/sim/world/clock.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { Outcome } from "../../sim-member.ts";
+import { LARGE_BYTES_MAX, largeSize, padText, PAIRED_BYTES_MAX } from "../../../value-sizes.ts";
 import type { Calls } from "./calls.ts";
 import type { HistoryChecker, Write } from "./history-checker.ts";
 import { type Change, isRange, type Keys, text } from "./keys.ts";
@@ -33,6 +34,8 @@ const KEYS = 9;
  * exceed several pages of the database.
  */
 const VALUE_BYTES_MAX = [200, 200, 200, 2000, 2000, 20_000] as const;
+/** The share of writes of 4 KiB to 1 MiB: a few in each run, as every list returns them again. */
+const LARGE_CHANCE = 0.005;
 const PAUSE_MS = 90;
 /**
  * Number of writes and of readers in a rush, in which many clients use one key at the same time.
@@ -157,10 +160,17 @@ export class Clients {
   }
 
   /** A new name for a write, and a function that makes values from it. */
-  #name(): { readonly name: string; readonly value: (at: string) => string } {
+  #name(largeBytesMax = LARGE_BYTES_MAX): {
+    readonly name: string;
+    readonly value: (at: string) => string;
+  } {
     this.#written += 1;
     const name = String(this.#written);
     const prng = this.#prng;
+    if (prng.chance(LARGE_CHANCE)) {
+      const largeBytes = largeSize(prng, largeBytesMax);
+      return { name, value: (at) => padText(`${name}-${at}`, largeBytes) };
+    }
     const bytes = prng.below(VALUE_BYTES_MAX[prng.below(VALUE_BYTES_MAX.length)]!);
     return { name, value: (at) => `${name}-${at}`.padEnd(bytes, "x") };
   }
@@ -180,7 +190,7 @@ export class Clients {
 
   /** Creates two keys at once, unless the first exists. */
   #create(): Request {
-    const { name, value } = this.#name();
+    const { name, value } = this.#name(PAIRED_BYTES_MAX);
     const key = this.#key();
     const changes = [
       { key, value: value("a"), lease: 0n },

@@ -184,7 +184,8 @@ export class HistoryChecker {
         this.problems.push(`${revision} was asked for after ${write.floor} was shown`);
       }
       write.foundRevision = revision;
-    } else if (value !== null) this.problems.push(`${revision} has ${value}, which nobody wrote`);
+    } else if (value !== null)
+      this.problems.push(`${revision} has ${value.slice(0, 80)}, which nobody wrote`);
     else this.#leaseEnded(keys, revision, changes, atMs);
     for (const change of changes) applyChange(keys, revision, change);
   }

@@ -14,6 +14,7 @@ import { Violation } from "../../seeds/violation.ts";
 import { shardedWorld } from "../world.ts";
 import { isSound } from "../damage/nemesis.ts";
 import { outcomeOf } from "../damage/run.ts";
+import { sometimesLarge } from "../../../value-sizes.ts";
 
 /** The kinds of operators' events. Each can be left out. */
 export const OPERATOR_EVENTS = ["roll back", "wipe", "rejoin", "wrong directory"] as const;
@@ -22,6 +23,8 @@ export const TROUBLE_MS = 8000;
 const MEMBERS = 5;
 /** Enough puts to reach every group. */
 const PUTS = 30;
+/** About one of these puts has 4 KiB to 1 MiB. */
+const LARGE_CHANCE = 0.03;
 /** Time for a request in a healthy cluster, and for elections and restarts. */
 const [REQUEST_MS, SETTLE_MS] = [100, 3000];
 const SETTLE_ROUNDS_MAX = 10;
@@ -38,6 +41,7 @@ class OperatorSimulation {
   readonly #victims: readonly RepairHost[];
   /** The acknowledged keys, by revision. */
   readonly #keys = new Map<number, string>();
+  readonly #values = new Map<string, string>();
   #puts = 0;
 
   constructor(plan: Plan) {
@@ -109,7 +113,9 @@ class OperatorSimulation {
     let left = PUTS;
     for (let count = 0; count < PUTS; count += 1) {
       const key = `k${(this.#puts += 1)}`;
-      this.#anyOf(this.#intact())?.machine.member!.call("Put", putBytes(key, ""), (outcome) => {
+      const value = sometimesLarge(this.#prng, LARGE_CHANCE, key);
+      this.#values.set(key, value);
+      this.#anyOf(this.#intact())?.machine.member!.call("Put", putBytes(key, value), (outcome) => {
         if (!outcome.ok) return;
         const { revision } = pb.decodePutResponse(
           outcome.message,
@@ -134,6 +140,9 @@ class OperatorSimulation {
         if (!outcome.ok) return;
         const [found] = pb.decodeRangeResponse(outcome.message, 0, outcome.message.length).kvs;
         if (found?.modRevision !== revision) this.cluster.problems.push(`${key} is lost`);
+        else if (Buffer.from(found.value).toString() !== this.#values.get(key)) {
+          this.cluster.problems.push(`${key} has a wrong value`);
+        }
       });
     }
     this.cluster.run(SETTLE_MS / 3);
