@@ -415,7 +415,7 @@ export class Service implements RpcService {
       membership: stores.membership,
       scheduler,
       sink,
-      writes: () => clusterConsensus.status(),
+      writes: () => ({ ...clusterConsensus.status(), reads: stores.store.counts.ranges }),
       openSnapshot: () => database.openSnapshot(),
       storageVersion: () => database.versionText,
       newSha256: () => platform.crypto.newSha256(),

@@ -69,6 +69,15 @@ test("beside other work it has its share, whoever takes the longer slices", () =
   }
 });
 
+test("the sending of its own bytes does not slow a transfer down, but reads do", () => {
+  const shareBeside = (readsAt: (ms: number) => number): number => {
+    const writesAt = (ms: number): Writes => ({ ...NO_WRITES, reads: readsAt(ms) });
+    return shareOf(slicesBeside({ othersMs: 0.5, writesAt }), 100);
+  };
+  assert.equal(shareBeside(() => 5), 50, "the other half is the sending");
+  assert.equal(shareBeside((ms) => Math.floor(ms / 10)), 30, "a read every 10 ms");
+});
+
 test("the gaps between writes are not filled to the brim", () => {
   assert.equal(shareOf(slicesBeside({ writesAt: stalledWrites() })), 30);
 });

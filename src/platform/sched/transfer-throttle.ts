@@ -16,13 +16,18 @@ const REST_MS_MAX = 250;
 const SLICES_IN_A_ROW_MAX = 4;
 /** If the event loop comes back later than this, it had other work. */
 const ALONE_MS = 0.05;
-/** A member counts as writing for this long after a write, so also in the gaps between them. */
-const WRITING_MS = 20;
+/** A member counts as busy for this long after a request, so also in the gaps between them. */
+const BUSY_MS = 20;
 
 /** A member's progress. The entries between the two indexes are pending writes. */
 export interface Writes {
   readonly appliedIndex: number;
   readonly lastIndex: number;
+  /**
+   * Counts the member's reads. Without it, any other work in the event loop is taken for reads, also
+   * the sending of the transfer's own bytes.
+   */
+  readonly reads?: number;
 }
 
 export interface TransferThrottleOptions {
@@ -40,6 +45,10 @@ export interface TransferThrottleOptions {
 export class TransferThrottle {
   readonly #clock: Clock;
   readonly #writes: WriteAge;
+  readonly #progress: () => Writes;
+  /** The count of reads, and when it was last seen to change. */
+  #reads: number | undefined;
+  #readMs = 0;
   /** When the next slice should begin. */
   #dueMs = 0;
   /** When the last slice ended without requesting another; null while one is requested. */
@@ -50,6 +59,7 @@ export class TransferThrottle {
 
   constructor({ clock, writes }: TransferThrottleOptions) {
     this.#clock = clock;
+    this.#progress = writes;
     this.#writes = new WriteAge(writes);
   }
 
@@ -74,10 +84,18 @@ export class TransferThrottle {
     this.#pausedMs = null;
     clock.defer(() => {
       const nowMs = clock.monotonicMs();
-      const isAlone = nowMs - requestedMs < ALONE_MS && !this.#writes.isWriting(nowMs);
+      const isReading = nowMs - requestedMs >= ALONE_MS && this.#mayBeReading(nowMs);
+      const isAlone = !isReading && !this.#writes.isWriting(nowMs);
       if (isAlone) this.#dueMs = nowMs;
       this.#try(isAlone);
     });
+  }
+
+  #mayBeReading(nowMs: number): boolean {
+    const { reads } = this.#progress();
+    if (reads === undefined || reads !== this.#reads) this.#readMs = nowMs;
+    this.#reads = reads;
+    return nowMs - this.#readMs <= BUSY_MS;
   }
 
   /**
@@ -146,7 +164,7 @@ class WriteAge {
 
   /** True when a write is in flight, or has come lately. */
   isWriting(nowMs: number): boolean {
-    return this.ageMs(nowMs) > 0 || nowMs - this.#lastMs <= WRITING_MS;
+    return this.ageMs(nowMs) > 0 || nowMs - this.#lastMs <= BUSY_MS;
   }
 
   #sample(nowMs: number): void {

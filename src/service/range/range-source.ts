@@ -83,7 +83,12 @@ export class CursorFeed implements EntryFeed {
   }
 
   write(out: EntryWriter): boolean {
-    return this.#reader.writeEntry(this.cursor, TAG_KVS, this.keysOnly, out);
+    try {
+      return this.#reader.writeEntry(this.cursor, TAG_KVS, this.keysOnly, out);
+    } catch (error) {
+      if (error instanceof DiskWait && !this.keysOnly) this.cursor.fetchAhead();
+      throw error;
+    }
   }
 }
 

@@ -173,6 +173,22 @@ test("a half-sent event stays the same while other values are read and written",
   }
 });
 
+test("a cursor that fetches ahead stays at its entry, and the next reads do not wait", () => {
+  const { store, disk, clock } = new World().fill();
+  const cursor = store.newCursor();
+  const read = () => store.readKeyValue(cursor, newSpan());
+  cursor.open({ key: newSpan(utf8("k")), end: newSpan(utf8("l")) }, 21);
+  disk.cache.drop();
+  for (let revision = 12; revision <= 21; revision += 1) {
+    assert.ok(cursor.next());
+    assert.equal(disk.reads.attempt(read) === true, revision > 12, `revision ${revision}`);
+    disk.reads.attempt(() => cursor.fetchAhead());
+    assert.equal(cursor.modRevision, revision);
+    clock.runFor(1000);
+  }
+  assert.ok(!cursor.next());
+});
+
 /** Closes the database, and saves a checkpoint. Returns what a start needs to use that. */
 function checkpointed({ backend, disk }: World) {
   const known = backend.fingerprint!;

@@ -119,6 +119,15 @@ export class IndexCursor implements RangeCursor {
     this.#copy(copy, true);
   }
 
+  fetchAhead(): void {
+    if (this.#bounds.isSingle || this.#revision < this.#space.removedBelow) return;
+    const { skipsLeft } = this;
+    this.#firstRecord = this.#record;
+    this.#fetchAhead(AHEAD_ENTRIES, false);
+    this.#rewind(skipsLeft);
+    this.next();
+  }
+
   /** A copy that gives up for a read has copied nothing. */
   #copy(copy: FramedCopy, keysOnly: boolean): void {
     const { offset } = copy;

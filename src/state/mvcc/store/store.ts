@@ -260,6 +260,8 @@ export interface RangeCursor extends KeyState {
   copyFramed(copy: FramedCopy): void;
   /** Like `copyFramed`, each KeyValue without its value. Reading a lease uses up `skipsLeft`. */
   copyFramedKeys(copy: FramedCopy): void;
+  /** Call when the read of the current entry has given up. Fetches the next entries with it. */
+  fetchAhead(): void;
 }
 
 /** Totals of the entries that a cursor skipped. */
