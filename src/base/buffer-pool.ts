@@ -3,7 +3,7 @@
 import { assert } from "./assert.ts";
 import { copyBytes } from "./byte-writer.ts";
 
-/** The smallest size class. Even a small buffer takes a call of malloc, and time in a collection. */
+/** The smallest size class. Even a small buffer costs a malloc, and time in a collection. */
 const CAPACITY_MIN = 64;
 /** The memory of a free buffer besides its bytes. */
 export const BUFFER_OVERHEAD_BYTES = 256;

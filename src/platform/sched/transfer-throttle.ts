@@ -24,8 +24,8 @@ export interface Writes {
   readonly appliedIndex: number;
   readonly lastIndex: number;
   /**
-   * Counts the member's reads. Without it, any other work in the event loop is taken for reads, also
-   * the sending of the transfer's own bytes.
+   * Counts the member's reads. Without it, any other work in the event loop is taken for reads,
+   * also the sending of the transfer's own bytes.
    */
   readonly reads?: number;
 }

@@ -15,7 +15,7 @@ const SLAB_BYTES_MOST = 64 * 1024;
 const LARGE_SLAB_BYTES = 160 * 1024;
 /** Slab size for a burst of frames that is sent in one write; see `Sender.pump`. */
 export const BURST_SLAB_BYTES = 288 * 1024;
-/** The most full slabs that are remembered for the pool. One event-loop iteration can use so many. */
+/** The most full slabs that are remembered for the pool. One iteration can use so many. */
 const LENT_MAX = 32;
 
 /**

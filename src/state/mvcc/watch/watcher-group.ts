@@ -20,7 +20,7 @@ const SLICE_BYTES = 32 * 1024;
  * are streamed, which saves two copies, and the watcher is not parked after every event.
  */
 const LARGE_REVISION_BYTES = 16 * 1024;
-/** With the largest event behind it, such a slice stays below the 4 MiB that gRPC clients accept. */
+/** With the largest event added, such a slice stays below the 4 MiB that gRPC clients accept. */
 const LARGE_SLICE_BYTES = 768 * 1024;
 /**
  * Up to this lag, in revisions, the live group sends one response per revision. Beyond it, the

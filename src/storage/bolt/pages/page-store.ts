@@ -1,22 +1,21 @@
 import type { BufferPool } from "../../../base/buffer-pool.ts";
 import { assert } from "../../../base/assert.ts";
-import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf } from "../../../base/span.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
-import type { Clock } from "../../../platform/clock.ts";
-import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
+import type { DiskError } from "../../../platform/disk.ts";
 import type { Scheduler } from "../../../platform/sched/scheduler.ts";
-import { ARENA_BYTES } from "../cache/page-arenas.ts";
 import { PageScrub } from "../checksums/page-scrub.ts";
 import { PageScan } from "../cache/page-scan.ts";
-import { pageChecksum } from "../checksums/page-checksum.ts";
-import type { PageChecksums } from "../checksums/page-checksums.ts";
-import type { ChecksumFile } from "../checksums/checksum-file.ts";
+import {
+  type CommitContent,
+  CommitWriter,
+  type CommitWriterOptions,
+  STEP_BYTES,
+} from "./commit-writer.ts";
 import { NO_PAGE, PAGE_HEADER_BYTES } from "./format.ts";
 import { BatchSpace, FileLength } from "./file-length.ts";
 import { FileSnapshot } from "./file-snapshot.ts";
 import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
-import { writeMark, writeMeta } from "./meta.ts";
 import type { PageFile } from "./page-file.ts";
 import type { TreePages } from "./page-builder.ts";
 import type { PageSource } from "./page.ts";
@@ -25,18 +24,12 @@ import { UnwrittenPages } from "./unwritten-pages.ts";
 import type { LeafOutlines } from "../values/leaf-outlines.ts";
 import { LongLeaves } from "../values/long-leaves.ts";
 
-/** A staging buffer larger than this, as needed after the disk was slow, is released after use. */
-const STAGING_KEPT_BYTES = 16 * 1024 * 1024;
-
 /**
  * Freed runs that are looked at after each commit, in about 2 ms. Nearly all commits free fewer.
  */
 const RELEASE_RUNS_MAX = 16 * 1024;
 /** Freed runs that are looked at in one step of `release`, for those that are left over. */
 const RELEASE_STEP_RUNS = 2048;
-
-/** Bytes of pages to checksum and copy between yields: about half a millisecond. */
-const STEP_BYTES = 512 * 1024;
 
 /** How long a commit took, in ms. */
 export interface CommitTimes {
@@ -52,34 +45,22 @@ export interface CommitTimes {
 export type CommitObserver = (times: CommitTimes) => void;
 
 /** A commit on its way to the disk. */
-interface Commit {
+interface Commit extends CommitContent {
   batch: number;
-  readonly txid: number;
-  readonly pages: Map<number, Uint8Array>;
-  rootPage: number;
-  endPage: number;
   spillMs: number;
   prepareMs: number;
   readonly beganMs: number;
 }
 
-export interface PageStoreOptions {
-  readonly disk: Disk;
-  readonly file: FileId;
-  readonly pages: PageFile;
+export interface PageStoreOptions extends CommitWriterOptions {
   readonly outlines: LeafOutlines;
   readonly buffers: BufferPool;
   /** True for pages below `endPage` that belong to no tree. */
   readonly isFree: (id: number) => boolean;
   /** Called when page `id` is allocated, so that caches can drop its old content. */
   readonly onNewPage: (id: number) => void;
-  /** Gets the checksums of all pages that are written. */
-  readonly checksums: PageChecksums;
-  /** Makes the checksums durable with each commit; null: they are only in memory. */
-  readonly checksumFile: ChecksumFile | null;
   /** Runs large commits in steps. Without it each commit is prepared at once. */
   readonly scheduler?: Scheduler | undefined;
-  readonly clock?: Clock | undefined;
   readonly onCommit?: CommitObserver | undefined;
   /** Called once, when nothing can be made durable any more. */
   readonly onFailure: (error: DiskError) => void;
@@ -113,8 +94,7 @@ export class PageStore implements TreePages, PageSource {
   #inFlight: Commit | null = null;
   #waiting: Commit | null = null;
   #failed = false;
-  /** Holds the bytes that the disk thread writes; only one commit at a time uses it. */
-  #staging: Uint8Array;
+  readonly #writer: CommitWriter;
 
   constructor(options: PageStoreOptions) {
     const { disk, file, pages, isFree, outlines, buffers } = options;
@@ -123,7 +103,7 @@ export class PageStore implements TreePages, PageSource {
     this.pageBytes = pages.pageBytes;
     this.#txid = pages.meta.txid;
     this.#length = new FileLength(disk.sizeSync(file), pages.pageBytes);
-    this.#staging = disk.sharedBuffer(ARENA_BYTES);
+    this.#writer = new CommitWriter(options, this.#length);
     this.#memory = new UnwrittenPages(pages.pageBytes, buffers, () => pages.expireBorrowed());
     this.#unwritten = this.#memory.pages;
     this.longLeaves = new LongLeaves({
@@ -271,6 +251,7 @@ export class PageStore implements TreePages, PageSource {
    * Returns true if more remain to be examined.
    */
   release(runsMax = RELEASE_STEP_RUNS): boolean {
+    if (this.isIdle) this.#writer.trim();
     return this.#freed.release(this.durableBatch, runsMax, this.#onRelease);
   }
 
@@ -388,7 +369,7 @@ export class PageStore implements TreePages, PageSource {
   }
 
   *#submitting(commit: Commit): Sliced<void> {
-    const preparing = this.#opsOf(commit);
+    const preparing = this.#writer.opsOf(commit);
     for (;;) {
       const beganMs = this.#nowMs();
       const step = preparing.next();
@@ -407,9 +388,7 @@ export class PageStore implements TreePages, PageSource {
       this.#options.onFailure(error);
       return;
     }
-    if (this.#staging.length > STAGING_KEPT_BYTES) {
-      this.#staging = this.#options.disk.sharedBuffer(ARENA_BYTES);
-    }
+    this.#writer.trim();
     this.#options.onCommit?.({
       spillMs: commit.spillMs,
       writeMs: commit.prepareMs + this.#options.disk.completedTimes().totalMs,
@@ -438,61 +417,5 @@ export class PageStore implements TreePages, PageSource {
     this.durableBatch = commit.batch;
     this.#inFlight = null;
     this.#start();
-  }
-
-  /**
-   * Computes checksums and submits their writes, which go first; returns the operations of the
-   * commit.
-   */
-  *#opsOf(commit: Commit): Sliced<DiskOp[]> {
-    const { file, checksums, checksumFile } = this.#options;
-    const { pageBytes } = this;
-    const ops: DiskOp[] = [];
-    const before = this.#length.bytes;
-    const lengthBytes = this.#length.change(commit.endPage);
-    if (lengthBytes !== null) ops.push({ op: "truncate", file, lengthBytes });
-    // Shrinking needs no sync, because neither meta page references the removed pages.
-    if (lengthBytes !== null && lengthBytes > before) ops.push({ op: "sync", file });
-    const ids = [...commit.pages.keys()].sort((a, b) => a - b);
-    let bytes = pageBytes;
-    for (const page of commit.pages.values()) bytes += page.length;
-    const staging = this.#stage(bytes);
-    let at = 0;
-    let stepEnd = STEP_BYTES;
-    for (let i = 0; i < ids.length;) {
-      const start = at;
-      const first = ids[i]!;
-      // Write contiguous pages with one operation.
-      do {
-        const page = commit.pages.get(ids[i]!)!;
-        copyBytes(page, 0, page.length, staging, at);
-        checksums.set(ids[i]!, pageChecksum(page));
-        this.#file.note(ids[i]!, page);
-        at += page.length;
-        i += 1;
-        if (at >= stepEnd) {
-          stepEnd = at + STEP_BYTES;
-          yield;
-        }
-      } while (i < ids.length && ids[i] === first + (at - start) / pageBytes);
-      const offset = first * pageBytes;
-      ops.push({ op: "write", file, bytes: staging, start, end: at, offset });
-    }
-    ops.push({ op: "sync", file });
-    const { txid, rootPage, endPage } = commit;
-    const end = at + pageBytes;
-    const meta = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
-    writeMeta(staging.subarray(at, end), txid % 2, meta);
-    writeMark(staging.subarray(at, end), checksumFile?.commit({ txid, endPage, ids }) ?? 0);
-    const offset = (txid % 2) * pageBytes;
-    ops.push({ op: "write", file, bytes: staging, start: at, end, offset }, { op: "sync", file });
-    return ops;
-  }
-
-  #stage(bytes: number): Uint8Array {
-    if (this.#staging.length < bytes) {
-      this.#staging = this.#options.disk.sharedBuffer(Math.max(bytes, this.#staging.length * 2));
-    }
-    return this.#staging;
   }
 }

@@ -7,17 +7,14 @@ import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { Clock } from "../../../platform/clock.ts";
-import type { Disk, DiskError, FileId } from "../../../platform/disk.ts";
-import type { Scheduler } from "../../../platform/sched/scheduler.ts";
+import type { Disk, FileId } from "../../../platform/disk.ts";
 import { PLAIN_BUCKETS } from "../../backend/backend.ts";
 import type {
-  Backend,
   BackendRoot,
   BucketCursor,
   ChangeBatch,
   ChangeCursor,
   ChangeId,
-  ChangeSink,
   PlainBucket,
   ValueCopy,
   ValueHold,
@@ -43,9 +40,9 @@ import type { BatchView } from "./merged-cursors.ts";
 import type { FileSnapshot } from "../pages/file-snapshot.ts";
 import { fillDatabase, newDatabase } from "../pages/new-database.ts";
 import { PageFile } from "../pages/page-file.ts";
-import { type CommitObserver, PageStore } from "../pages/page-store.ts";
+import { PageStore } from "../pages/page-store.ts";
 import { PageChecksums } from "../checksums/page-checksums.ts";
-import { ChecksumFile, type ChecksumFileOptions } from "../checksums/checksum-file.ts";
+import { ChecksumFile } from "../checksums/checksum-file.ts";
 import type { PageScrub } from "../checksums/page-scrub.ts";
 import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionBranches } from "./revision-branches.ts";
@@ -54,6 +51,9 @@ import { lastKey } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 import { type Rework, reworkTree, writeBucket, writeTree } from "./tree-writer.ts";
 import type { TreePages } from "../pages/page-builder.ts";
+import type { BoltBackend, BoltOptions } from "./bolt-types.ts";
+
+export type { BoltBackend, BoltOptions } from "./bolt-types.ts";
 
 /**
  * Buffered writes are merged into the in-memory trees after this much work, measured in small
@@ -67,62 +67,6 @@ const DELETE_WORK = 8;
 
 /** The name used for the root bucket. Real bucket names are never empty. */
 const TOP_TREE = "";
-
-export interface BoltOptions {
-  readonly disk: Disk;
-  /** The file, e.g. `<data>/member/snap/db`; made when it is not there. */
-  readonly path: string;
-  /**
-   * Called once, when nothing can be made durable any more. The caller must stop the member: a sync
-   * that failed may have dropped pages.
-   */
-  readonly onFailure: (error: DiskError) => void;
-  /** The checksum file. Without it, page checksums are not kept across restarts. */
-  readonly checksums?: Omit<ChecksumFileOptions, "disk">;
-  /** Receives every stored change during the consistency check at open. */
-  readonly sink?: ChangeSink;
-  /** The sink gets nothing if the database has this `fingerprint`. */
-  readonly known?: string | null;
-  /** Called if the database has the `known` fingerprint. Leaves with an outline are not read. */
-  readonly readOutlines?: () => Sliced<LeafOutlines | null>;
-  /** The pool of the process. Without it, the backend has a small one of its own. */
-  readonly buffers?: BufferPool;
-  /** Times commits. */
-  readonly clock?: Clock;
-  /** Runs large commits in steps. Without it each commit is prepared at once. */
-  readonly scheduler?: Scheduler;
-  /** Called after each commit. */
-  readonly onCommit?: CommitObserver;
-  /** Memory for whole pages that lookups read; see `reservePageCache`. */
-  readonly frameBytesMax?: number;
-}
-
-/** A Backend in a file of bbolt's format. */
-export interface BoltBackend extends Backend {
-  /**
-   * True if Skein, not etcd, made the last commit before the file was opened. Also false if that
-   * commit had no checksums.
-   */
-  readonly wasOurs: boolean;
-  /** Identifies the last commit's content; null without page checksums. Valid while `isIdle`. */
-  readonly fingerprint: string | null;
-  /** For a checkpoint, which `BoltOptions.readOutlines` reads. */
-  readonly outlines: LeafOutlines;
-  /** True when nothing waits to become durable. */
-  readonly isIdle: boolean;
-  /** Bytes of memory held by pages that are not yet on disk. */
-  readonly unwrittenBytes: number;
-  /** The file's length, which includes unused space at its end. */
-  readonly fileBytes: number;
-  /** Starts an online defragmentation. Only one may run at a time. */
-  newDefragmentation(): Defragmentation;
-  /** Opens a database snapshot, readable until closed. Asserts that all writes are committed. */
-  openSnapshot(): FileSnapshot;
-  /** Begins to verify the file while it is in use. */
-  newScrub(): PageScrub;
-  /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
-  close(): void;
-}
 
 /**
  * Opens or makes the database, and locks the file as etcd does, but does not wait for the lock. The
