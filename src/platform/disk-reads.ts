@@ -168,10 +168,10 @@ export class DiskReads {
     let wait: DiskWait | null = null;
     for (let at = offset - (offset % blockBytes); at < end; at += blockBytes) {
       const from = Math.max(at, offset);
+      const partBytes = Math.min(at + blockBytes, end) - from;
       // Asking about a missing block takes two system calls, and after one miss more are likely.
-      const isCached =
-        wait === null && device.isCached(file, from, Math.min(at + blockBytes, end) - from);
-      if (isCached) continue;
+      const isMissing = wait !== null || partBytes === bytes;
+      if (!isMissing && device.isCached(file, from, partBytes)) continue;
       wait = this.#request({ file, offset: at }, this.#owner) ?? wait;
     }
     if (wait !== null) this.waitFor(wait);

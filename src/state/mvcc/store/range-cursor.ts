@@ -1,4 +1,4 @@
-import { DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
+import { BATCH_BLOCKS, DiskWait, readingAhead } from "../../../platform/disk-reads.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
@@ -13,8 +13,12 @@ import { leaseFieldCost, readLeaseField } from "./lease-field.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
 
-/** A copy that has to wait fetches up to so many of its next entries, and so many bytes. */
-const AHEAD_ENTRIES = 128;
+/**
+ * A copy that has to wait fetches up to so many of its next entries, and so many bytes: one batch.
+ * Each miss costs the event loop some 30 µs, and the copy would meet further ones again after that
+ * batch.
+ */
+const AHEAD_ENTRIES = BATCH_BLOCKS;
 const AHEAD_BYTES = 512 * 1024;
 
 /** RangeCursor over the packed index. */
