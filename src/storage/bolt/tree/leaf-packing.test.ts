@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   ELEMENT_BYTES,
+  elementAt,
+  leafValueBytes,
   PAGE_HEADER_BYTES,
   pageCount,
   PageFlag,
@@ -43,10 +45,15 @@ class CountedTree implements TreePages {
     return page;
   }
 
-  lonePages(id: number): number {
-    const page = this.#pages.get(id)!;
-    return page.length > PAGE_BYTES && pageCount(page, 0) === 1 ? leafPages([page]) : 0;
-  }
+  /** Describes lone long leaves, as the outlines of a file do. */
+  readonly longLeaves = {
+    outline: (id: number) => {
+      const page = this.#pages.get(id)!;
+      if (page.length === PAGE_BYTES || pageCount(page, 0) > 1) return null;
+      const sizeBytes = elementAt(0, 1) + 1 + leafValueBytes(page, elementAt(0, 0));
+      return { count: 1, pages: leafPages([page]), sizeBytes };
+    },
+  } as unknown as TreePages["longLeaves"];
 
   free(id: number): void {
     assert.ok(this.#pages.delete(id));
