@@ -1,5 +1,10 @@
 /** The file grows by this many bytes at a time (bbolt's AllocSize). */
 const GROW_BYTES = 16 * 1024 * 1024;
+/**
+ * Maximum bytes truncated at once. WAL writes wait during a truncate: about 1 ms for this size, but
+ * 10 to 60 ms for 64 MiB.
+ */
+export const CUT_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
  * Decides when the database file grows and shrinks.
@@ -12,8 +17,8 @@ export class FileLength {
   #bytes: number;
   /** The end page of each meta page on disk; Infinity until this instance has written it. */
   readonly #ends = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
-  /** Each commit shortens the file by up to this many bytes, as far as that is possible. */
-  cutBytesMax = 0;
+  /** True to shorten the file with each commit, as far as that is possible. */
+  isShrinking = false;
 
   constructor(bytes: number, pageBytes: number) {
     this.#bytes = bytes;
@@ -32,8 +37,8 @@ export class FileLength {
       return this.#bytes;
     }
     const needed = Math.max(endPage, ...this.#ends) * this.#pageBytes;
-    if (this.cutBytesMax === 0 || needed >= this.#bytes) return null;
-    this.#bytes = Math.max(needed, this.#bytes - this.cutBytesMax);
+    if (!this.isShrinking || needed >= this.#bytes) return null;
+    this.#bytes = Math.max(needed, this.#bytes - CUT_BYTES_MAX);
     return this.#bytes;
   }
 

@@ -300,9 +300,9 @@ export class PageStore implements TreePages, PageSource {
     return this.#freed.reaches(id);
   }
 
-  /** Each commit cuts up to this many unused bytes off the end of the file. */
-  set cutBytesMax(bytes: number) {
-    this.#length.cutBytesMax = bytes;
+  /** True to shorten the file to its last page with each commit, a part at a time. */
+  set isShrinking(value: boolean) {
+    this.#length.isShrinking = value;
   }
 
   /** Opens a database snapshot of the last commit, whose root bucket is at `rootPage`. */

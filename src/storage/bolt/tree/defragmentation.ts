@@ -1,17 +1,13 @@
+import { CUT_BYTES_MAX } from "../pages/file-length.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
 import { PagePrescan, type PrescanOptions } from "./page-prescan.ts";
 import type { Rework } from "./tree-writer.ts";
 
-/**
- * The pages that one commit moves, and the bytes that it cuts off the file. WAL writes wait
- * meanwhile: about 1 ms for each MiB that is written, and for each 4 MiB that are cut off. In a
- * hurry the commits are larger, because their syncs take most of the time.
- */
-const COMMIT_LIMITS = {
-  gentle: { pages: 256, cutBytes: 4 * 1024 * 1024 },
-  hurried: { pages: 1024, cutBytes: 16 * 1024 * 1024 },
-} as const;
+/** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
+const COMMIT_PAGES_MAX = 256;
+/** The same in a hurry. The syncs take most of the time of a smaller commit. */
+const HURRIED_COMMIT_PAGES_MAX = 1024;
 /**
  * Pages rewritten and leaves visited per slice: under half a millisecond. A small database uses
  * smaller slices, because a slice's working space remains in the file at the end.
@@ -143,11 +139,7 @@ export class Defragmentation {
   /** Ends the work early; pages that were moved stay where they are. May be called twice. */
   end(): void {
     this.#isEnded = true;
-    this.#store.cutBytesMax = 0;
-  }
-
-  get #commitLimits(): { readonly pages: number; readonly cutBytes: number } {
-    return this.isHurried ? COMMIT_LIMITS.hurried : COMMIT_LIMITS.gentle;
+    this.#store.isShrinking = false;
   }
 
   /**
@@ -186,7 +178,8 @@ export class Defragmentation {
     this.#misfitPages += prescan.misfitPages;
     if (prescan.resume === null) this.#nextTree();
     else this.#from = prescan.resume;
-    if (this.#moved < this.#commitLimits.pages) return "working";
+    const movedMax = this.isHurried ? HURRIED_COMMIT_PAGES_MAX : COMMIT_PAGES_MAX;
+    if (this.#moved < movedMax) return "working";
     this.#moved = 0;
     return "commit";
   }
@@ -279,11 +272,10 @@ export class Defragmentation {
   #settle(): DefragmentationState {
     const store = this.#store;
     const excess = store.fileBytes - store.endPage * store.pageBytes;
-    const { cutBytes } = this.#commitLimits;
-    store.cutBytesMax = cutBytes;
+    if (this.#settled === 0) store.isShrinking = true;
     if (this.#settled >= SETTLE_COMMITS) {
       if (store.isHeldFrom(this.#tailStart)) return "held";
-      this.#settleMax ||= this.#settled + Math.ceil(excess / cutBytes) + SETTLE_COMMITS_MORE;
+      this.#settleMax ||= this.#settled + Math.ceil(excess / CUT_BYTES_MAX) + SETTLE_COMMITS_MORE;
       if (excess <= 0 || this.#settled >= this.#settleMax) {
         this.end();
         return "done";
