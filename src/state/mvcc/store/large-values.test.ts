@@ -144,7 +144,8 @@ test("all values of a batch are valid together, also beside the open batch of wr
     const batch = newChangeBatch(count);
     for (; batch.count < count; batch.count += 1) batch.mains[batch.count] = 2 + batch.count;
     assert.equal(world.backend.getChanges(batch), count);
-    for (let at = 0; at < count; at += 1) assert.equal(batch.bytes[at]![batch.ends[at]! - 1], 2 + at);
+    for (let at = 0; at < count; at += 1)
+      assert.equal(batch.bytes[at]![batch.ends[at]! - 1], 2 + at);
   }
 });
 
@@ -171,6 +172,22 @@ test("a half-sent event stays the same while other values are read and written",
     assert.ok(Buffer.compare(encoded(), before) === 0, "the event has the same bytes");
     if (isCommitted) assert.equal(world.readBytes, 0, "values from the file are not read again");
   }
+});
+
+test("a cursor that fetches ahead stays at its entry, and the next reads do not wait", () => {
+  const { store, disk, clock } = new World().fill();
+  const cursor = store.newCursor();
+  const read = () => store.readKeyValue(cursor, newSpan());
+  cursor.open({ key: newSpan(utf8("k")), end: newSpan(utf8("l")) }, 21);
+  disk.cache.drop();
+  for (let revision = 12; revision <= 21; revision += 1) {
+    assert.ok(cursor.next());
+    assert.equal(disk.reads.attempt(read) === true, revision > 12, `revision ${revision}`);
+    disk.reads.attempt(() => cursor.fetchAhead());
+    assert.equal(cursor.modRevision, revision);
+    clock.runFor(1000);
+  }
+  assert.ok(!cursor.next());
 });
 
 /** Closes the database, and saves a checkpoint. Returns what a start needs to use that. */
