@@ -169,7 +169,8 @@ export class DiskReads {
     for (let at = offset - (offset % blockBytes); at < end; at += blockBytes) {
       const from = Math.max(at, offset);
       // Asking about a missing block takes two system calls, and after one miss more are likely.
-      const isCached = wait === null && device.isCached(file, from, Math.min(at + blockBytes, end) - from);
+      const isCached =
+        wait === null && device.isCached(file, from, Math.min(at + blockBytes, end) - from);
       if (isCached) continue;
       wait = this.#request({ file, offset: at }, this.#owner) ?? wait;
     }

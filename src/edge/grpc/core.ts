@@ -99,7 +99,11 @@ export class ServerCore {
     this.plain = options.plain ?? null;
     this.methods = new MethodPaths(options.dispatcher.methods);
     this.counters = new GrpcCounters(options.dispatcher.methods);
-    const intake = new Intake(scheduler, this.buffers, options.memory.limitBytes * UNPARSED_FRACTION);
+    const intake = new Intake(
+      scheduler,
+      this.buffers,
+      options.memory.limitBytes * UNPARSED_FRACTION,
+    );
     this.intake = intake;
     this.flusher = new Flusher(clock, scheduler, () => {
       intake.endIteration();

@@ -74,8 +74,16 @@ test("the sending of its own bytes does not slow a transfer down, but reads do",
     const writesAt = (ms: number): Writes => ({ ...NO_WRITES, reads: readsAt(ms) });
     return shareOf(slicesBeside({ othersMs: 0.5, writesAt }), 100);
   };
-  assert.equal(shareBeside(() => 5), 50, "the other half is the sending");
-  assert.equal(shareBeside((ms) => Math.floor(ms / 10)), 30, "a read every 10 ms");
+  assert.equal(
+    shareBeside(() => 5),
+    50,
+    "the other half is the sending",
+  );
+  assert.equal(
+    shareBeside((ms) => Math.floor(ms / 10)),
+    30,
+    "a read every 10 ms",
+  );
 });
 
 test("the gaps between writes are not filled to the brim", () => {

@@ -1,6 +1,11 @@
 import type { LeafOutlines } from "../../storage/bolt/values/leaf-outlines.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import { readCheckpoint, readOutlines, readTable, writeCheckpoint } from "../../state/mvcc/store/checkpoint.ts";
+import {
+  readCheckpoint,
+  readOutlines,
+  readTable,
+  writeCheckpoint,
+} from "../../state/mvcc/store/checkpoint.ts";
 import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
 import { type Disk, DiskError, type FileId } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
@@ -63,10 +68,14 @@ export class IndexFile {
       return table?.fingerprint === fingerprint ? yield* readOutlines(disk, file, table) : null;
     });
     if (outlines === null) return null;
-    this.#logger.log("info", "large values are verified when they are read, and not at this start", {
-      pages: outlines.pages,
-      hint: `To verify them at a start, delete ${this.#path} before it.`,
-    });
+    this.#logger.log(
+      "info",
+      "large values are verified when they are read, and not at this start",
+      {
+        pages: outlines.pages,
+        hint: `To verify them at a start, delete ${this.#path} before it.`,
+      },
+    );
     return outlines;
   }
 
@@ -74,7 +83,8 @@ export class IndexFile {
   *write(restored: RestoredIndex, fingerprint: string, outlines: LeafOutlines): Sliced<void> {
     const disk = this.#disk;
     const { inUseBytes, capacityBytes } = restored.index;
-    const isIndexWorthIt = inUseBytes >= INDEX_BYTES_MIN && capacityBytes <= inUseBytes * SPARSE_FACTOR;
+    const isIndexWorthIt =
+      inUseBytes >= INDEX_BYTES_MIN && capacityBytes <= inUseBytes * SPARSE_FACTOR;
     const savesOutlines = outlines.pages >= OUTLINED_PAGES_MIN;
     if (!isIndexWorthIt && !savesOutlines) return;
     if (disk.freeBytesSync(this.#dataDir) < capacityBytes * FREE_PARTS) return;

@@ -246,7 +246,17 @@ export class GroupFiles {
     const sink = new IndexBuilder(random.uint32());
     const checksums = { path: checksumsPathOf(path), logger };
     const frameBytesMax = this.#frameBytesMax;
-    const backend = yield* openingBolt({ disk, clock, scheduler, path, checksums, sink, frameBytesMax, buffers: platform.memory.buffers, onFailure });
+    const backend = yield* openingBolt({
+      disk,
+      clock,
+      scheduler,
+      path,
+      checksums,
+      sink,
+      frameBytesMax,
+      buffers: platform.memory.buffers,
+      onFailure,
+    });
     try {
       const index = yield* finishingIndex(backend, sink);
       return new GroupFile({ platform, path, limits: this.#limits, backend, index });

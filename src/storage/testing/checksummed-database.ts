@@ -38,7 +38,14 @@ export class ChecksummedDatabase {
       throw error;
     };
     const buffers = overwritingPool();
-    return openBolt({ disk, clock, buffers, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
+    return openBolt({
+      disk,
+      clock,
+      buffers,
+      path: DB,
+      onFailure,
+      ...(isChecksummed ? { checksums } : {}),
+    });
   }
 
   /** Waits until all is durable, and closes it. */

@@ -46,7 +46,11 @@ export class MessageReader {
    * `maxBytes` is the largest allowed message, inclusive. Up to `preallocBytes` are allocated as
    * soon as the prefix announces the length.
    */
-  constructor(maxBytes: number, preallocBytes = FIRST_BUFFER_BYTES, buffers: BufferPool | null = null) {
+  constructor(
+    maxBytes: number,
+    preallocBytes = FIRST_BUFFER_BYTES,
+    buffers: BufferPool | null = null,
+  ) {
     this.#buffers = buffers;
     this.#maxBytes = maxBytes;
     this.preallocBytes = preallocBytes;

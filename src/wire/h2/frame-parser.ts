@@ -48,7 +48,12 @@ export class FrameParser {
   #carried = 0;
   readonly #frame = new Frame();
 
-  constructor(sink: FrameSink, frameMaxBytes: number, awaitPreface: boolean, buffers = new BufferPool()) {
+  constructor(
+    sink: FrameSink,
+    frameMaxBytes: number,
+    awaitPreface: boolean,
+    buffers = new BufferPool(),
+  ) {
     this.#buffers = buffers;
     this.#sink = sink;
     this.#frameMaxBytes = frameMaxBytes;

@@ -233,7 +233,8 @@ export class Sender {
     this.#untilMs = untilMs;
     this.#readyAll(this.#paused);
     // A long body will fill the slab. Taking it later would mean moving the first frames.
-    const isLong = (this.#ready.head?.queue.at(-1)?.remaining ?? 0) > this.#limits.outputHighWaterBytes;
+    const isLong =
+      (this.#ready.head?.queue.at(-1)?.remaining ?? 0) > this.#limits.outputHighWaterBytes;
     if (untilMs > 0 && isLong && this.out.pending === 0) this.out.reserve(BURST_SLAB_BYTES);
     this.#sendRoundRobin(this.#limits.outputHighWaterBytes);
     const mostBytes = BURST_SLAB_BYTES - 2 * QUANTUM_BYTES;

@@ -58,7 +58,8 @@ export const REQUIRED_CHECKS: readonly string[] = [
 ];
 
 /** How the client reports bytes that are not valid HTTP/2 or gRPC. */
-const MALFORMED = /protocol|frame|hpack|malformed/i;
+const MALFORMED =
+  /protocol|frame|hpack|malformed|grpc: |inside a message|without (a message|sending trailers)/i;
 const FAULT_CODES: readonly number[] = [
   GrpcCode.canceled,
   GrpcCode.deadlineExceeded,

@@ -18,7 +18,8 @@ function serve({ count, blocks, blockBytes }: ReadWorkerInput): void {
       const fd = blocks[2 * at]!;
       const offset = blocks[2 * at + 1]!;
       let bytes = 0;
-      const continuesRun = (): boolean => blocks[2 * at] === fd && blocks[2 * at + 1] === offset + bytes;
+      const continuesRun = (): boolean =>
+        blocks[2 * at] === fd && blocks[2 * at + 1] === offset + bytes;
       for (; at < length && bytes < RUN_BYTES_MAX && continuesRun(); at += 1) bytes += blockBytes;
       try {
         readSync(fd, scratch, 0, bytes, offset);

@@ -189,7 +189,8 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
   #hold(record: RingRecord): void {
     const held = (this.#held ??= new ChunkQueue());
     // The queue copies a small chunk, and keeps a large one.
-    if (record.length < SMALL_CHUNK_BYTES) return held.push(record.copyTo(firstBytes(record.length)));
+    if (record.length < SMALL_CHUNK_BYTES)
+      return held.push(record.copyTo(firstBytes(record.length)));
     const chunk = record.copyTo(this.outbox.buffers.take(record.length));
     held.push(chunk);
     (this.#pooled ??= new Set()).add(chunk);

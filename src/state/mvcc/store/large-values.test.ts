@@ -144,7 +144,8 @@ test("all values of a batch are valid together, also beside the open batch of wr
     const batch = newChangeBatch(count);
     for (; batch.count < count; batch.count += 1) batch.mains[batch.count] = 2 + batch.count;
     assert.equal(world.backend.getChanges(batch), count);
-    for (let at = 0; at < count; at += 1) assert.equal(batch.bytes[at]![batch.ends[at]! - 1], 2 + at);
+    for (let at = 0; at < count; at += 1)
+      assert.equal(batch.bytes[at]![batch.ends[at]! - 1], 2 + at);
   }
 });
 

@@ -4,7 +4,8 @@ import type {
   Backend,
   ChangeCursor,
   ChangeId,
-  ValueCopy, ValueHold,
+  ValueCopy,
+  ValueHold,
 } from "../../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";

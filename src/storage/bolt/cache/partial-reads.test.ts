@@ -306,7 +306,8 @@ test("a leaf of a few pages takes one read, and a cursor verifies it in a reused
       assert.deepEqual(copyOfSpan(cursor.value), valueOf(main, 0, bytes));
       buffers.add(cursor.value.bytes.buffer);
     }
-    if (bytes > PAGE_BYTES) assert.ok(buffers.size <= 65_536 / bytes + 1, `${buffers.size} buffers`);
+    if (bytes > PAGE_BYTES)
+      assert.ok(buffers.size <= 65_536 / bytes + 1, `${buffers.size} buffers`);
     reads.pages = 0;
     for (const main of mains) assert.ok(backend.getChange(main, 0, out));
     assert.ok(reads.pages <= count, `${reads.pages} reads`);

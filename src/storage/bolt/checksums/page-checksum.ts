@@ -33,19 +33,11 @@ export function pageChecksum(page: Uint8Array): number {
   if (byteOffset % 4 !== 0) return pageChecksum(new Uint8Array(page));
   if (SCRATCH.words.buffer !== buffer)
     SCRATCH.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
-  return wordsChecksum(
-    SCRATCH.words,
-    byteOffset >>> 2,
-    (byteOffset + length) >>> 2,
-  );
+  return wordsChecksum(SCRATCH.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
 }
 
 /** `pageChecksum` of the words [start, end). */
-export function wordsChecksum(
-  words: Int32Array,
-  start: number,
-  end: number,
-): number {
+export function wordsChecksum(words: Int32Array, start: number, end: number): number {
   const count = Math.ceil((end - start) / SECTOR_WORDS);
   const filled = Math.ceil(count / LANES) * LANES;
   if (filled > SCRATCH.sectors.length) SCRATCH.sectors = new Int32Array(filled * 2);

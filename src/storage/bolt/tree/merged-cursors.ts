@@ -1,6 +1,11 @@
 import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
-import type { BucketCursor, ChangeCursor, PlainBucket, ValueDigest } from "../../backend/backend.ts";
+import type {
+  BucketCursor,
+  ChangeCursor,
+  PlainBucket,
+  ValueDigest,
+} from "../../backend/backend.ts";
 import { copySpan } from "./bucket-trees.ts";
 import type { BucketTrees, FoundChange } from "./bucket-trees.ts";
 import type { ChangeOverlay } from "./change-overlay.ts";

@@ -63,7 +63,10 @@ test("a long leaf whose changes are all deleted at a cursor is freed, and is nev
     assert.ok(!backend.deleteChange(main, 0, cursor));
   }
   backend.commit();
-  assert.ok(reads.every(({ bytes }) => bytes === 1024), "only single pages are read");
+  assert.ok(
+    reads.every(({ bytes }) => bytes === 1024),
+    "only single pages are read",
+  );
   assert.equal(usedBytes - backend.sizeInUseBytes, 4096);
   assert.ok(!backend.deleteChange(6, 0, cursor));
   assert.ok(!backend.deleteChange(7, 1, cursor));
