@@ -169,9 +169,8 @@ export class DiskReads {
     for (let at = offset - (offset % blockBytes); at < end; at += blockBytes) {
       const from = Math.max(at, offset);
       const partBytes = Math.min(at + blockBytes, end) - from;
-      // Asking about a missing block takes two system calls, and after one miss more are likely.
-      const isMissing = wait !== null || partBytes === bytes;
-      if (!isMissing && device.isCached(file, from, partBytes)) continue;
+      // A read within one block was asked about above, and a miss takes two system calls.
+      if (partBytes < bytes && device.isCached(file, from, partBytes)) continue;
       wait = this.#request({ file, offset: at }, this.#owner) ?? wait;
     }
     if (wait !== null) this.waitFor(wait);

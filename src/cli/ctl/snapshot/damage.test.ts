@@ -121,9 +121,12 @@ test("the flag changes nothing for an intact file, and needs a file", async (t) 
   assert.match((await ctl(restore)).err, /unknown flag: --allow-damaged/);
 });
 
+/** A value of this size shares its leaf with no other. */
+const LONE_BYTES = 70_000;
+
 test("an undo from a damaged file never deletes or changes a key", async (t) => {
   const { client, endpoints } = await testMember(t);
-  const large = (key: string): string => key.repeat(5000);
+  const large = (key: string): string => key.repeat(LONE_BYTES);
   for (const key of ["a", "b", "c"]) await client.kv.put(key, large(key));
   const path = `${snapshotFile(t)}.saved`;
   for await (const { blob } of client.maintenance.snapshot()) appendFileSync(path, blob);
@@ -146,7 +149,7 @@ test("an undo of a namespace keeps the objects that the file has lost", async (t
   const keyOf = (name: string): string => `/registry/configmaps/shop/${name}`;
   await client.kv.put("/registry/namespaces/shop", json("shop"));
   for (const name of ["a", "b", "c"]) {
-    await client.kv.put(keyOf(name), json(name, {}, { data: name.repeat(5000) }));
+    await client.kv.put(keyOf(name), json(name, {}, { data: name.repeat(LONE_BYTES) }));
   }
   const before = await client.kv.getAllText("");
   const path = `${snapshotFile(t)}.saved`;

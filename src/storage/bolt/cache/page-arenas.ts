@@ -1,7 +1,5 @@
 /** New pages are allocated from arenas of this size. */
 export const ARENA_BYTES = 256 * 1024;
-/** A page larger than this fraction of an arena gets its own buffer. */
-const CUT_PART = 1 / 4;
 /**
  * An idle arena is reused only after this many others have become idle, because a reader may still
  * hold one of its pages. Idle arenas beyond IDLE_ARENAS_MAX are garbage-collected.
@@ -31,9 +29,8 @@ export class PageArenas {
     this.#onIdle = onIdle;
   }
 
-  /** Returns `bytes` zeros; `bytes` is a multiple of eight. */
+  /** Returns `bytes` zeros; `bytes` is a multiple of eight, and at most ARENA_BYTES. */
   take(bytes: number): Uint8Array {
-    if (bytes > ARENA_BYTES * CUT_PART) return new Uint8Array(bytes);
     if (this.#current === null || this.#at + bytes > ARENA_BYTES) this.#next();
     const arena = this.#current!;
     const page = arena.bytes.subarray(this.#at, this.#at + bytes);

@@ -10,8 +10,6 @@ import { PAGE_HEADER_BYTES, writeU32, writeU64 } from "./format.ts";
  * Invariant: readers get only copies of a pooled buffer, because it is reused right after `drop`.
  */
 export class UnwrittenPages {
-  /** The length of all pages together. */
-  bytes = 0;
   readonly #pages = new Map<number, Uint8Array>();
   readonly #pageBytes: number;
   readonly #buffers: BufferPool;
@@ -50,7 +48,6 @@ export class UnwrittenPages {
     writeU64(page, 0, id);
     writeU32(page, 12, count - 1);
     this.#pages.set(id, page);
-    this.bytes += length;
     return page;
   }
 
@@ -59,7 +56,6 @@ export class UnwrittenPages {
     const page = this.#pages.get(id);
     if (page === undefined) return;
     this.#pages.delete(id);
-    this.bytes -= page.length;
     if (page.length === this.#pageBytes) this.#arenas.release(page);
     else this.#buffers.give(page);
   }
