@@ -63,6 +63,9 @@ export class DefragmentationDriver implements Task {
   #wasHeld = false;
   #isAgain = false;
   #hurryEndMs = 0;
+  #mayGrow = false;
+  /** The argument of the latest tick. */
+  #isSpaceShort = (): boolean => false;
   #nextCheckMs = 0;
   #isStopped = false;
   /** True while the commit that the work has asked for waits for pages. */
@@ -91,6 +94,7 @@ export class DefragmentationDriver implements Task {
   /** Call periodically. Starts a run if one is due. See `SpaceSample` for the argument. */
   tick(isSpaceShort: () => boolean): void {
     const { clock, backend } = this.#options;
+    this.#isSpaceShort = isSpaceShort;
     const nowMs = clock.monotonicMs();
     if (this.#work !== null || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
@@ -115,6 +119,8 @@ export class DefragmentationDriver implements Task {
     if (this.#isStopped) return;
     this.#waiting = this.#next;
     this.#next = [];
+    // Growth must not raise the NOSPACE alarm or fill the disk.
+    this.#mayGrow = this.#waiting.length > 0 && !this.#isSpaceShort();
     this.#heldPauses = 0;
     this.#batchStartIndex = -1;
     this.#wasHeld = false;
@@ -131,6 +137,7 @@ export class DefragmentationDriver implements Task {
     const { clock, store, committer, backend } = this.#options;
     const isHurried = nowMs < this.#hurryEndMs;
     this.#work.isHurried = isHurried;
+    this.#work.mayGrow = this.#mayGrow;
     // Under a heavy load some commit is always in flight, so the run waits only for its own.
     // While a long entry is being applied, nothing may be committed.
     if (backend.durableBatch < this.#batch || store.pendingChanges > 0) {

@@ -19,6 +19,8 @@ export class FreePages {
   #lowest = 0;
   #end = 0;
   count = 0;
+  /** No page below this one is allocated. */
+  floor = 0;
 
   /** Makes the pages [first, first + count) free; none of them may be free already. */
   add(first: number, count: number): void {
@@ -57,7 +59,8 @@ export class FreePages {
     if (first < 0) return -1;
     for (let id = first; id < first + count; id++) this.#clear(id);
     this.count -= count;
-    if (count === 1 || first === this.#lowest) this.#lowest = first + count;
+    const wasLowest = first === this.#lowest || (count === 1 && this.floor === 0);
+    if (wasLowest) this.#lowest = first + count;
     return first;
   }
 
@@ -78,6 +81,16 @@ export class FreePages {
     return first >= 0 && first + count <= end;
   }
 
+  /** The first of the free pages right below `end`; `end` if there is none. */
+  startOfRun(end: number): number {
+    let start = end;
+    while (this.has(start - 1)) {
+      const isWord = (start & 31) === 0 && this.#words[(start >>> 5) - 1] === ALL_FREE;
+      start -= isWord ? 32 : 1;
+    }
+    return start;
+  }
+
   /** Removes the free pages right below `end`, as the file becomes shorter; returns the new end. */
   trim(end: number): number {
     let left = end;
@@ -94,15 +107,16 @@ export class FreePages {
 
   #firstFit(count: number): number {
     if (this.count < count) return -1;
-    for (let block = blockOf(this.#lowest); block * BLOCK_PAGES < this.#end; block++) {
+    const start = Math.max(this.#lowest, this.floor);
+    for (let block = blockOf(start); block * BLOCK_PAGES < this.#end; block++) {
       const missing = this.#missing[block]!;
       if (missing !== 0 && count >= missing) continue;
-      const from = Math.max(this.#lowest, block * BLOCK_PAGES);
+      const from = Math.max(start, block * BLOCK_PAGES);
       const to = Math.min(this.#end, (block + 1) * BLOCK_PAGES + count - 1);
       const first = this.#search(from, to, count);
       if (first >= 0) return first;
       // `add` looks back by only one block, so it could complete a longer run unnoticed.
-      if (count <= BLOCK_PAGES) this.#missing[block] = count;
+      if (count <= BLOCK_PAGES && this.floor <= block * BLOCK_PAGES) this.#missing[block] = count;
     }
     return -1;
   }

@@ -87,6 +87,7 @@ export class PageStore implements TreePages, PageSource {
   #dirty = new Map<number, Uint8Array>();
   readonly #freed = new FreedPages();
   #space = new BatchSpace();
+  #pins = 0;
   #version = 0;
   #batch = 0;
   #txid: number;
@@ -237,11 +238,13 @@ export class PageStore implements TreePages, PageSource {
 
   /** Keeps the present trees readable until `unpin` is called with the returned number. */
   pin(): number {
+    this.#pins += 1;
     this.#freed.pin(this.#version);
     return this.#version;
   }
 
   unpin(version: number): void {
+    this.#pins -= 1;
     this.#freed.unpin(version);
     this.release();
   }
@@ -274,6 +277,21 @@ export class PageStore implements TreePages, PageSource {
   /** Whether the next allocation of `count` pages lies below `end`. */
   fitsBelow(count: number, end: number): boolean {
     return this.#free.fitsBelow(count, end);
+  }
+
+  /** The first of the free pages right below `end`; `end` if there is none. */
+  startOfFreeRun(end: number): number {
+    return this.#free.startOfRun(end);
+  }
+
+  /** While this is not 0, new pages lie at or above this page. */
+  set floor(id: number) {
+    this.#free.floor = id;
+  }
+
+  /** True while an open root or a snapshot keeps pages from being reused. */
+  get isPinned(): boolean {
+    return this.#pins > 0;
   }
 
   /** Whether any page at or above `id` is freed but not yet reusable. */

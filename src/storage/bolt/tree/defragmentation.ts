@@ -1,7 +1,7 @@
 import { CUT_BYTES_MAX } from "../pages/file-length.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
-import { PagePrescan, type PrescanOptions } from "./page-prescan.ts";
+import { PagePrescan, type PageRange, type PrescanOptions } from "./page-prescan.ts";
 import type { Rework } from "./tree-writer.ts";
 
 /** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
@@ -54,7 +54,17 @@ const PASSES = [
   "packLarge",
   "packSingle",
 ] as const;
-type Pass = (typeof PASSES)[number];
+/**
+ * Gaps that are shorter than the leaves behind them survive those passes. The file is then repacked
+ * from the front, one window at a time: "evict" moves all pages out of the window, which joins its
+ * gaps, and the other two passes fill it from the end of the file.
+ */
+const REPACKING_PASSES = ["evict", "refill", "single"] as const;
+/** The file is repacked while its gaps exceed one page in this many, beyond the working space. */
+const GAPS_PART = 20;
+/** The pages of a window, usually 16 MiB. The file may grow by that much meanwhile. */
+const WINDOW_PAGES = 4096;
+type Pass = (typeof PASSES)[number] | (typeof REPACKING_PASSES)[number];
 /** The kind of pages that each pass rewrites. */
 const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   large: "large",
@@ -64,7 +74,11 @@ const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   single: "all",
   packLarge: "large",
   packSingle: "all",
+  evict: "all",
+  refill: "large",
 };
+/** In these passes, a long leaf may move to any lower place, even one above the boundary. */
+const NEARING_PASSES: readonly Pass[] = ["fill", "packLarge", "refill"];
 
 /** What the caller of `step` has to do before the next call. */
 export type DefragmentationState =
@@ -94,10 +108,17 @@ export interface MovableTrees {
 export class Defragmentation {
   /** True to work in larger slices and commits. It may be set at any time. */
   isHurried = false;
+  /** False forbids repacking, for which the file may have to grow first. */
+  mayGrow = true;
   readonly #store: PageStore;
   readonly #trees: MovableTrees;
   readonly #buffers: Uint8Array[] = [];
+  #passes: readonly Pass[] = PASSES;
   #pass = -1;
+  /** The window that is being repacked, or that was repacked last. */
+  #window: PageRange = { start: 0, end: 0 };
+  /** The end of the file when the work began. No window starts behind it, so repacking ends. */
+  readonly #firstEnd: number;
   /** Where the pass is: the tree, and the key from which it continues. */
   #tree = 0;
   #from: Uint8Array | null = null;
@@ -123,6 +144,7 @@ export class Defragmentation {
   constructor(store: PageStore, trees: MovableTrees) {
     this.#store = store;
     this.#trees = trees;
+    this.#firstEnd = store.endPage;
   }
 
   /** Does one slice of work, until `isOver` returns true. Call it between applied entries. */
@@ -132,13 +154,16 @@ export class Defragmentation {
     if (this.#store.release()) return "working";
     if (this.#pass < 0 && !this.#nextPass()) return this.#settle();
     this.#followGrowth();
-    if (this.#pass >= PASSES.length) return this.#settle();
+    if (this.#pass >= this.#passes.length && !this.#nextWindow()) return this.#settle();
+    // The commit after an eviction must stay out of the window too, so the floor falls only now.
+    this.#store.floor = this.#passes[this.#pass] === "evict" ? this.#window.end : 0;
     return this.#slice(isOver);
   }
 
   /** Ends the work early; pages that were moved stay where they are. May be called twice. */
   end(): void {
     this.#isEnded = true;
+    this.#store.floor = 0;
     this.#store.isShrinking = false;
   }
 
@@ -185,11 +210,13 @@ export class Defragmentation {
   }
 
   #prescanOptions(pagesMax: number, isOver: () => boolean): PrescanOptions {
+    const pass = this.#passes[this.#pass]!;
     return {
       store: this.#store,
       boundary: this.#boundary,
-      wanted: WANTED[PASSES[this.#pass]!],
-      isNearEnough: PASSES[this.#pass] === "fill" || PASSES[this.#pass] === "packLarge",
+      evicted: pass === "evict" ? this.#window : null,
+      wanted: WANTED[pass],
+      isNearEnough: NEARING_PASSES.includes(pass),
       pagesMax,
       buffers: this.#buffers,
       visitsMax: SLICE_VISITS_MAX,
@@ -240,7 +267,7 @@ export class Defragmentation {
     const store = this.#store;
     this.#tree = 0;
     this.#from = null;
-    while (++this.#pass < PASSES.length) {
+    while (++this.#pass < this.#passes.length) {
       const used = store.usedPages;
       this.#usedMax = used;
       this.#endBefore = store.endPage;
@@ -248,14 +275,31 @@ export class Defragmentation {
       this.#capacityPages = this.#slicePages + partOf(used, RESERVE_PAGES);
       this.#boundary = used + Math.ceil(used / SPARE_PART) + this.#capacityPages;
       this.#tailStart = this.#boundary;
-      if (this.#isWanted(PASSES[this.#pass]!)) return true;
+      if (this.#isWanted(this.#passes[this.#pass]!)) return true;
     }
     return false;
   }
 
+  /** Begins to repack the next window. Returns false if that is not needed, or not possible. */
+  #nextWindow(): boolean {
+    const store = this.#store;
+    // Under a reader, the evicted pages would not become free.
+    if (!this.mayGrow || this.#settled > 0 || store.isPinned) return false;
+    const usedEnd = store.startOfFreeRun(store.endPage);
+    const gapsMax = this.#tailStart - this.#usedMax + store.usedPages / GAPS_PART;
+    if (store.freeBelow(usedEnd, gapsMax + 1) <= gapsMax) return false;
+    const doneEnd = this.#window.end;
+    if (doneEnd >= Math.min(usedEnd, this.#firstEnd)) return false;
+    const end = Math.min(doneEnd + WINDOW_PAGES, usedEnd);
+    this.#window = { start: doneEnd, end };
+    this.#passes = REPACKING_PASSES;
+    this.#pass = -1;
+    return this.#nextPass();
+  }
+
   /** Whether the pass has something to do. */
   #isWanted(pass: Pass): boolean {
-    if (pass === "loose") return true;
+    if (pass === "loose" || pass === "refill") return true;
     if (pass === "packLarge" || pass === "packSingle") {
       if (this.#usedMax > PACKED_PAGES_MAX) return false;
       this.#capacityPages = PACKED_SPARE_PAGES;

@@ -25,10 +25,18 @@ const SAVED_PART = 8;
 /** Approximate limit on bytes moved per slice. A leaf count alone would not bound large values. */
 const SLICE_BYTES_MAX = 512 * 1024;
 
+/** The pages [start, end) of the file. */
+export interface PageRange {
+  readonly start: number;
+  readonly end: number;
+}
+
 export interface PrescanOptions {
   readonly store: PageStore;
   /** Pages from this one on should move to the front. */
   readonly boundary: number;
+  /** If set, these pages move instead, to wherever there is room. */
+  readonly evicted: PageRange | null;
   /**
    * The pages to select from the boundary on. "large": only long leaves of changes. "loose": all
    * pages, plus leaves that can be merged, wherever they are.
@@ -79,7 +87,7 @@ export class PagePrescan implements Rework {
       id = childAt(page, 0);
     }
     if (height > 0) this.#branch(root, height, from);
-    else if (root >= this.#options.boundary) this.#move(root);
+    else if (this.#isMisplaced(root)) this.#move(root);
   }
 
   moves(id: number): boolean {
@@ -90,10 +98,10 @@ export class PagePrescan implements Rework {
 
   /** Scans a subtree. Returns true if its root branch must be rewritten. */
   #branch(id: number, height: number, from: Uint8Array | null): boolean {
-    const { store, boundary, wanted } = this.#options;
+    const { store, wanted } = this.#options;
     const page = store.page(id);
     const count = pageCount(page, 0);
-    let isOpen = id >= boundary && wanted !== "large";
+    let isOpen = this.#isMisplaced(id) && wanted !== "large";
     let index = from === null ? 0 : childFor(page, count, from);
     let inner = from;
     while (index < count && this.resume === null) {
@@ -115,6 +123,11 @@ export class PagePrescan implements Rework {
     return isOpen;
   }
 
+  #isMisplaced(id: number): boolean {
+    const { boundary, evicted } = this.#options;
+    return evicted === null ? id >= boundary : id >= evicted.start && id < evicted.end;
+  }
+
   #isEnough(): boolean {
     const { pagesMax, visitsMax, isOver } = this.#options;
     if (this.#visits === 0) return false;
@@ -127,13 +140,13 @@ export class PagePrescan implements Rework {
 
   /** Scans the leaves [from, to) of a branch. Returns true if it selects any. */
   #group(branch: Uint8Array, from: number, to: number): boolean {
-    const { boundary, wanted } = this.#options;
+    const { wanted } = this.#options;
     this.#visits += to - from;
     const before = this.count;
     if (wanted === "loose" && this.#selectForMerge(branch, from, to)) return true;
     for (let index = from; index < to; index++) {
       const child = childAt(branch, index);
-      if (child < boundary) continue;
+      if (!this.#isMisplaced(child)) continue;
       if (this.#isFull) {
         this.resume = keyAt(branch, index);
         break;
@@ -157,7 +170,8 @@ export class PagePrescan implements Rework {
 
   /** Whether a copy of leaf `id` would lie far enough forward. If not, it counts as a misfit. */
   #findsRoom(id: number, pages: number): boolean {
-    const { store, boundary, isNearEnough } = this.#options;
+    const { store, boundary, isNearEnough, evicted } = this.#options;
+    if (evicted !== null) return true;
     if (pages === 1 || store.fitsBelow(pages, isNearEnough ? id : boundary)) return true;
     this.misfitPages += pages;
     return false;
