@@ -2,11 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { Committer } from "../../state/apply/committer.ts";
+import { type DiskSpace, Quota } from "../../state/apply/quota.ts";
 import { newWorld, openIn } from "../../storage/testing/defragmentation-world.ts";
 import { DefragmentationDriver } from "./defragmentation-driver.ts";
 
-/** Whether the driver lets a requested run grow the file. */
-function mayGrow(isSpaceShort: boolean): boolean {
+const MB = 1_000_000;
+const LARGE_DISK: DiskSpace = { isShort: false, freeBytes: Infinity };
+
+/** Whether the driver lets a requested run grow a small file by 10 MB. */
+function mayGrow(quotaBytes: number, disk: DiskSpace): boolean {
   const world = newWorld(1);
   const backend = openIn(world);
   const work = backend.newDefragmentation();
@@ -19,13 +23,17 @@ function mayGrow(isSpaceShort: boolean): boolean {
     committer: new Committer(backend),
     backend,
   });
-  driver.tick(() => isSpaceShort);
+  const quota = new Quota(backend, quotaBytes, disk);
+  driver.tick((growthBytes) => quota.isSpaceShort(growthBytes));
   driver.request(() => {});
   driver.step(Infinity, 0);
-  return work.mayGrow;
+  return work.mayGrow(10 * MB);
 }
 
-test("a requested defragmentation may grow the file, unless space is short", () => {
-  assert.equal(mayGrow(false), true);
-  assert.equal(mayGrow(true), false);
+test("a requested defragmentation grows the file only as far as quota and disk allow", () => {
+  assert.equal(mayGrow(11 * MB, LARGE_DISK), true);
+  assert.equal(mayGrow(-1, LARGE_DISK), true);
+  assert.equal(mayGrow(10.1 * MB, LARGE_DISK), false);
+  assert.equal(mayGrow(-1, { isShort: false, freeBytes: 9 * MB }), false);
+  assert.equal(mayGrow(-1, { isShort: true, freeBytes: 100 * MB }), false);
 });

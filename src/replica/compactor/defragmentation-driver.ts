@@ -63,9 +63,8 @@ export class DefragmentationDriver implements Task {
   #wasHeld = false;
   #isAgain = false;
   #hurryEndMs = 0;
-  #mayGrow = false;
   /** The argument of the latest tick. */
-  #isSpaceShort = (): boolean => false;
+  #isSpaceShort: (growthBytes: number) => boolean = () => true;
   #nextCheckMs = 0;
   #isStopped = false;
   /** True while the commit that the work has asked for waits for pages. */
@@ -91,15 +90,16 @@ export class DefragmentationDriver implements Task {
     if (this.#work === null) this.#begin();
   }
 
-  /** Call periodically. Starts a run if one is due. See `SpaceSample` for the argument. */
-  tick(isSpaceShort: () => boolean): void {
+  /** Call periodically. Starts a run if one is due. The argument is `Quota.isSpaceShort`. */
+  tick(isSpaceShort: (growthBytes: number) => boolean): void {
     const { clock, backend } = this.#options;
     this.#isSpaceShort = isSpaceShort;
     const nowMs = clock.monotonicMs();
     if (this.#work !== null || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     const { fileBytes, sizeInUseBytes: usedBytes } = backend;
-    if (this.#policy.isDue({ nowMs, fileBytes, usedBytes, isSpaceShort })) this.#begin();
+    const sample = { nowMs, fileBytes, usedBytes, isSpaceShort: () => isSpaceShort(0) };
+    if (this.#policy.isDue(sample)) this.#begin();
   }
 
   /** Stops for good; callbacks are not called any more. */
@@ -119,8 +119,6 @@ export class DefragmentationDriver implements Task {
     if (this.#isStopped) return;
     this.#waiting = this.#next;
     this.#next = [];
-    // Growth must not raise the NOSPACE alarm or fill the disk.
-    this.#mayGrow = this.#waiting.length > 0 && !this.#isSpaceShort();
     this.#heldPauses = 0;
     this.#batchStartIndex = -1;
     this.#wasHeld = false;
@@ -129,6 +127,10 @@ export class DefragmentationDriver implements Task {
     this.#work = this.#options.backend.newDefragmentation();
     this.#schedule();
   }
+
+  /** Only a requested run may grow the file, and it must not cause NOSPACE or fill the disk. */
+  readonly #mayGrow = (bytes: number): boolean =>
+    this.#waiting.length > 0 && !this.#isSpaceShort(bytes);
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 

@@ -267,11 +267,11 @@ export class ShardNode {
   }
 
   /** The quota limits the sum of the groups' files. */
-  readonly #isSpaceShort = (): boolean => {
+  readonly #isSpaceShort = (growthBytes: number): boolean => {
     const { files, host } = this.#options;
     const { configuredBytes, disk } = host().storage.quota;
     const sizes = files.sizes(() => true);
-    return new Quota(sizes, configuredBytes, disk).isSpaceShort;
+    return new Quota(sizes, configuredBytes, disk).isSpaceShort(growthBytes);
   };
 
   readonly #tick = (): void => {

@@ -85,7 +85,7 @@ export class GroupFile {
   }
 
   /** Commits if the batch is old, and does maintenance. */
-  tick(nowMs: number, isSpaceShort: () => boolean): void {
+  tick(nowMs: number, isSpaceShort: (growthBytes: number) => boolean): void {
     const committer = this.#committer;
     while ((this.#flushes[0]?.change ?? Infinity) <= committer.durable.index) {
       this.#flushes.shift()!.done();

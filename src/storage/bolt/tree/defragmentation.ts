@@ -108,8 +108,8 @@ export interface MovableTrees {
 export class Defragmentation {
   /** True to work in larger slices and commits. It may be set at any time. */
   isHurried = false;
-  /** False forbids repacking, for which the file may have to grow first. */
-  mayGrow = true;
+  /** Whether the file may grow by so much. Repacking asks before each window. */
+  mayGrow: (bytes: number) => boolean = () => true;
   readonly #store: PageStore;
   readonly #trees: MovableTrees;
   readonly #buffers: Uint8Array[] = [];
@@ -284,13 +284,15 @@ export class Defragmentation {
   #nextWindow(): boolean {
     const store = this.#store;
     // Under a reader, the evicted pages would not become free.
-    if (!this.mayGrow || this.#settled > 0 || store.isPinned) return false;
+    if (this.#settled > 0 || store.isPinned) return false;
     const usedEnd = store.startOfFreeRun(store.endPage);
     const gapsMax = this.#tailStart - this.#usedMax + store.usedPages / GAPS_PART;
     if (store.freeBelow(usedEnd, gapsMax + 1) <= gapsMax) return false;
     const doneEnd = this.#window.end;
     if (doneEnd >= Math.min(usedEnd, this.#firstEnd)) return false;
     const end = Math.min(doneEnd + WINDOW_PAGES, usedEnd);
+    // Beside the evicted pages, concurrent writes go behind the window, so ask for twice its size.
+    if (!this.mayGrow(2 * (end - doneEnd) * store.pageBytes)) return false;
     this.#window = { start: doneEnd, end };
     this.#passes = REPACKING_PASSES;
     this.#pass = -1;

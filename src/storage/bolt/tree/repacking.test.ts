@@ -65,7 +65,7 @@ test("the file does not grow beside a reader, or if that is forbidden", () => {
     const before = backend.sizeBytes;
     if (hasReader) backend.openRoot();
     const work = backend.newDefragmentation();
-    work.mayGrow = hasReader;
+    work.mayGrow = () => hasReader;
     while (["working", "commit"].includes(work.step(() => false))) {
       backend.commit();
       settle(world, backend);
