@@ -7,7 +7,6 @@ import { newWorld, openIn } from "../../storage/testing/defragmentation-world.ts
 import { DefragmentationDriver } from "./defragmentation-driver.ts";
 
 const MB = 1_000_000;
-const LARGE_DISK: DiskSpace = { isShort: false, freeBytes: Infinity };
 
 /** Whether the driver lets a requested run grow a small file by 10 MB. */
 function mayGrow(quotaBytes: number, disk: DiskSpace): boolean {
@@ -24,16 +23,14 @@ function mayGrow(quotaBytes: number, disk: DiskSpace): boolean {
     backend,
   });
   const quota = new Quota(backend, quotaBytes, disk);
-  driver.tick((growthBytes) => quota.isSpaceShort(growthBytes));
+  driver.tick(() => quota);
   driver.request(() => {});
   driver.step(Infinity, 0);
   return work.mayGrow(10 * MB);
 }
 
-test("a requested defragmentation grows the file only as far as quota and disk allow", () => {
-  assert.equal(mayGrow(11 * MB, LARGE_DISK), true);
-  assert.equal(mayGrow(-1, LARGE_DISK), true);
-  assert.equal(mayGrow(10.1 * MB, LARGE_DISK), false);
+test("a requested defragmentation may exceed the quota, but not fill the disk", () => {
+  assert.equal(mayGrow(1, { isShort: false, freeBytes: 10 * MB }), true);
   assert.equal(mayGrow(-1, { isShort: false, freeBytes: 9 * MB }), false);
   assert.equal(mayGrow(-1, { isShort: true, freeBytes: 100 * MB }), false);
 });

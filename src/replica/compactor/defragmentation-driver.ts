@@ -6,6 +6,7 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
 import type { Committer } from "../../state/apply/committer.ts";
+import type { Quota } from "../../state/apply/quota.ts";
 import { DefragmentationPolicy } from "./defragmentation-policy.ts";
 
 /** The pause after a time slice under load: the work then takes a fifth of the event loop. */
@@ -64,7 +65,7 @@ export class DefragmentationDriver implements Task {
   #isAgain = false;
   #hurryEndMs = 0;
   /** The argument of the latest tick. */
-  #isSpaceShort: (growthBytes: number) => boolean = () => true;
+  #quota: (() => Quota) | undefined;
   #nextCheckMs = 0;
   #isStopped = false;
   /** True while the commit that the work has asked for waits for pages. */
@@ -90,15 +91,15 @@ export class DefragmentationDriver implements Task {
     if (this.#work === null) this.#begin();
   }
 
-  /** Call periodically. Starts a run if one is due. The argument is `Quota.isSpaceShort`. */
-  tick(isSpaceShort: (growthBytes: number) => boolean): void {
+  /** Call periodically. Starts a run if one is due. */
+  tick(quota: () => Quota): void {
     const { clock, backend } = this.#options;
-    this.#isSpaceShort = isSpaceShort;
+    this.#quota = quota;
     const nowMs = clock.monotonicMs();
     if (this.#work !== null || nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     const { fileBytes, sizeInUseBytes: usedBytes } = backend;
-    const sample = { nowMs, fileBytes, usedBytes, isSpaceShort: () => isSpaceShort(0) };
+    const sample = { nowMs, fileBytes, usedBytes, isSpaceShort: () => quota().isSpaceShort };
     if (this.#policy.isDue(sample)) this.#begin();
   }
 
@@ -128,9 +129,12 @@ export class DefragmentationDriver implements Task {
     this.#schedule();
   }
 
-  /** Only a requested run may grow the file, and it must not cause NOSPACE or fill the disk. */
-  readonly #mayGrow = (bytes: number): boolean =>
-    this.#waiting.length > 0 && !this.#isSpaceShort(bytes);
+  /** Only a requested run may grow the file, and it must not fill the disk. */
+  readonly #mayGrow = (bytes: number): boolean => {
+    const disk = this.#quota?.().disk;
+    if (this.#waiting.length === 0 || disk === undefined) return false;
+    return !disk.isShort && disk.freeBytes >= bytes;
+  };
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 

@@ -221,7 +221,7 @@ export class ReplicaStorage {
     this.#version.tick(clock.monotonicMs(), this.#snapshotter.durableIndex);
     this.#snapshotter.tick();
     this.committer.tick(clock.monotonicMs());
-    this.#defragmentation.tick((growthBytes) => this.quota.isSpaceShort(growthBytes));
+    this.#defragmentation.tick(() => this.quota);
     this.#cleaningStepsLeft = MAINTAIN_STEPS_PER_TICK;
     if (!this.#cleaning.step()) this.#platform.scheduler.add(this.#cleaning);
   }

@@ -267,11 +267,11 @@ export class ShardNode {
   }
 
   /** The quota limits the sum of the groups' files. */
-  readonly #isSpaceShort = (growthBytes: number): boolean => {
+  readonly #quota = (): Quota => {
     const { files, host } = this.#options;
     const { configuredBytes, disk } = host().storage.quota;
     const sizes = files.sizes(() => true);
-    return new Quota(sizes, configuredBytes, disk).isSpaceShort(growthBytes);
+    return new Quota(sizes, configuredBytes, disk);
   };
 
   readonly #tick = (): void => {
@@ -286,7 +286,7 @@ export class ShardNode {
       this.#mover.tick();
       this.#balancer.tick();
     }
-    for (const file of files.all.values()) file.tick(nowMs, this.#isSpaceShort);
+    for (const file of files.all.values()) file.tick(nowMs, this.#quota);
     const paused = [...this.#paused];
     this.#paused.clear();
     for (const group of paused) this.raft.resume(group);

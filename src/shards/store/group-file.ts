@@ -4,6 +4,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { POLL_MS, pollUntil } from "../../platform/sched/retry.ts";
 import { DefragmentationDriver } from "../../replica/compactor/defragmentation-driver.ts";
 import { type CommitLimits, Committer } from "../../state/apply/committer.ts";
+import type { Quota } from "../../state/apply/quota.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { GroupIndex } from "../protocol/group-index.ts";
 import { GroupState } from "../protocol/group-state.ts";
@@ -85,7 +86,7 @@ export class GroupFile {
   }
 
   /** Commits if the batch is old, and does maintenance. */
-  tick(nowMs: number, isSpaceShort: (growthBytes: number) => boolean): void {
+  tick(nowMs: number, quota: () => Quota): void {
     const committer = this.#committer;
     while ((this.#flushes[0]?.change ?? Infinity) <= committer.durable.index) {
       this.#flushes.shift()!.done();
@@ -94,7 +95,7 @@ export class GroupFile {
     if (this.#flushes.length > 0) this.changed();
     committer.tick(nowMs);
     committer.maintain();
-    this.#defragmentation.tick(isSpaceShort);
+    this.#defragmentation.tick(quota);
     this.sizeBytes = this.backend.sizeBytes;
   }
 

@@ -34,10 +34,9 @@ export class Quota {
     this.configuredBytes = configuredBytes;
   }
 
-  /** True if the quota or the disk is almost used up, once the database has grown by so much. */
-  isSpaceShort(growthBytes: number): boolean {
-    if (this.disk.isShort || this.disk.freeBytes < growthBytes) return true;
-    return !this.hasCapacity(growthBytes + this.configuredBytes * SHORT_PART);
+  /** True if the database has almost reached the quota, or the disk is almost full. */
+  get isSpaceShort(): boolean {
+    return this.disk.isShort || !this.hasCapacity(this.configuredBytes * SHORT_PART);
   }
 
   /**

@@ -69,7 +69,7 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
   assert.ok(world.clock.runUntil(() => store.pendingChanges > 0, LIMIT_MS));
   const { pendingOps } = database.backend;
   database.flush(() => {});
-  database.tick(Infinity, () => false);
+  database.tick(Infinity, () => member.host.storage.quota);
   node.driver.compactNow(() => {});
   assert.ok(database.backend.pendingOps >= pendingOps && pendingOps > 0);
   const count = world.call(machine, "Range", rangeBytes({ countOnly: true, revision: 2 }));

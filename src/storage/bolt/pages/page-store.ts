@@ -75,6 +75,8 @@ export interface PageStoreOptions extends CommitWriterOptions {
  */
 export class PageStore implements TreePages, PageSource {
   readonly pageBytes: number;
+  /** From this page on, the file is only the working space of a running defragmentation. */
+  borrowedFrom = Infinity;
   readonly longLeaves: LongLeaves;
   /** Batch number of the last commit that is on the disk. */
   durableBatch = 0;

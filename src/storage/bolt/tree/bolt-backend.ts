@@ -208,9 +208,13 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#pendingBytes + this.rewrittenBytes;
   }
 
-  /** As etcd counts it: up to the last page. The file may be longer, as it grows in steps. */
+  /**
+   * As etcd counts it for the quota: up to the last page, and without the working space of a
+   * defragmentation. The file may be longer, as it grows in steps.
+   */
   get sizeBytes(): number {
-    const { endPage, pageBytes } = this.#store;
+    const { endPage, borrowedFrom, pageBytes } = this.#store;
+    if (endPage > borrowedFrom) return Math.max(borrowedFrom * pageBytes, this.sizeInUseBytes);
     return endPage * pageBytes + this.#overlayBytes();
   }
 

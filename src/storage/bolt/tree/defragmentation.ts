@@ -164,6 +164,7 @@ export class Defragmentation {
   end(): void {
     this.#isEnded = true;
     this.#store.floor = 0;
+    this.#store.borrowedFrom = Infinity;
     this.#store.isShrinking = false;
   }
 
@@ -293,6 +294,7 @@ export class Defragmentation {
     const end = Math.min(doneEnd + WINDOW_PAGES, usedEnd);
     // Beside the evicted pages, concurrent writes go behind the window, so ask for twice its size.
     if (!this.mayGrow(2 * (end - doneEnd) * store.pageBytes)) return false;
+    store.borrowedFrom = Math.min(store.borrowedFrom, store.endPage);
     this.#window = { start: doneEnd, end };
     this.#passes = REPACKING_PASSES;
     this.#pass = -1;

@@ -9,12 +9,16 @@ import {
   fileBytes,
   newWorld,
   openIn,
+  PAGE_BYTES,
+  PATH,
   runToEnd,
   settle,
+  type World,
 } from "../../testing/defragmentation-world.ts";
+import { PageFile } from "../pages/page-file.ts";
 import type { BoltBackend } from "./bolt-backend.ts";
 
-const MIB = 1024 * 1024;
+const WINDOW_BYTES = 16 * 1024 * 1024;
 
 /** Writes `count` values, and deletes every second one. */
 function thinned(count: number, bytesOf: (main: number) => number) {
@@ -34,6 +38,14 @@ function thinned(count: number, bytesOf: (main: number) => number) {
 /** No value that stays fits into the gap that a deleted one leaves. */
 const alternating = (main: number): number => (main % 2 === 0 ? 300_000 : 200_000);
 
+/** The end of the pages, according to the newest commit on the disk. */
+function endPageOf({ disk }: World): number {
+  const file = disk.openSync(PATH, {});
+  const { endPage } = new PageFile(disk, file, PATH).meta;
+  disk.closeSync(file);
+  return endPage;
+}
+
 function checksumOf(backend: BoltBackend): number {
   let sum = 0;
   for (const cursor = backend.changes(); cursor.next();) sum = crc32(copyOfSpan(cursor.value), sum);
@@ -43,8 +55,11 @@ function checksumOf(backend: BoltBackend): number {
 test("gaps that are shorter than every value are closed, and the file grows little for that", () => {
   const { world, backend } = thinned(200, alternating);
   const content = checksumOf(backend);
-  const bytesMax = backend.sizeBytes + 16 * MIB;
-  runToEnd(world, backend, () => assert.ok(backend.sizeBytes <= bytesMax));
+  const sizeBefore = backend.sizeBytes;
+  runToEnd(world, backend, () => {
+    assert.ok(backend.sizeBytes <= sizeBefore, "the working space counts for the quota");
+    assert.ok(endPageOf(world) * PAGE_BYTES <= sizeBefore + WINDOW_BYTES);
+  });
   assert.ok(fileBytes(world) < 1.07 * backend.sizeInUseBytes, `${fileBytes(world)} bytes`);
   assert.equal(checksumOf(backend), content);
   assertSound(world.disk, "after");
@@ -62,14 +77,14 @@ test("a few values of any size leave no large gaps", () => {
 test("the file does not grow beside a reader, or if that is forbidden", () => {
   for (const hasReader of [true, false]) {
     const { world, backend } = thinned(20, alternating);
-    const before = backend.sizeBytes;
+    const before = endPageOf(world);
     if (hasReader) backend.openRoot();
     const work = backend.newDefragmentation();
     work.mayGrow = () => hasReader;
     while (["working", "commit"].includes(work.step(() => false))) {
       backend.commit();
       settle(world, backend);
-      assert.ok(backend.sizeBytes <= before, hasReader ? "beside a reader" : "when forbidden");
+      assert.ok(endPageOf(world) <= before, hasReader ? "beside a reader" : "when forbidden");
     }
   }
 });
