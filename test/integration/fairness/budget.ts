@@ -44,6 +44,7 @@ const SETTLE_STEP_MS = 200;
 const SETTLE_MAX_MS = 30_000;
 /** CPU time that an idle server may use within one step, in units of 10 ms. */
 const SETTLED_TICKS = 2;
+const TICK_NS = 10_000_000;
 
 /** A part of the memory budget, and an attack that uses it up. */
 export interface Part {
@@ -284,13 +285,14 @@ export const LONE_PARTS: readonly Part[] = [
 
 /**
  * Waits until the server uses little CPU time, and so has processed all input; at most
- * `SETTLE_MAX_MS`.
+ * `SETTLE_MAX_MS`. Its waits for a CPU count too, or a starved server would seem idle.
  */
 async function settled(pid: number): Promise<void> {
   const ticks = (): number => {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    return Number(fields[11]) + Number(fields[12]);
+    const waitedNs = Number(readFileSync(`/proc/${pid}/schedstat`, "latin1").split(" ")[1]);
+    return Number(fields[11]) + Number(fields[12]) + waitedNs / TICK_NS;
   };
   for (let waitedMs = 0; waitedMs < SETTLE_MAX_MS; waitedMs += SETTLE_STEP_MS) {
     const before = ticks();
