@@ -5,6 +5,7 @@ import { utf8 } from "../../../src/base/testing/bytes.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { GroupReader } from "../../../src/shards/protocol/group-reader.ts";
+import { Quota } from "../../../src/state/apply/quota.ts";
 import { text } from "../cluster/simulation/keys.ts";
 import type { ClusterWorld, Machine } from "../cluster/world.ts";
 import type { Outcome } from "../sim-member.ts";
@@ -14,6 +15,7 @@ const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 const DELETION = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: true });
 const LIMIT_MS = 30_000;
 const MIB = 1024 * 1024;
+const LARGE_DISK = { freeBytes: Infinity, isShort: false };
 
 /** Each look at the clock takes `ms`, so that time slices end. */
 function started(members: number, config: Partial<MemberConfig> & { shards: number }, ms = 0) {
@@ -69,7 +71,7 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
   assert.ok(world.clock.runUntil(() => store.pendingChanges > 0, LIMIT_MS));
   const { pendingOps } = database.backend;
   database.flush(() => {});
-  database.tick(Infinity, () => member.host.storage.quota);
+  database.tick(Infinity, () => new Quota(database.backend, -1, LARGE_DISK));
   node.driver.compactNow(() => {});
   assert.ok(database.backend.pendingOps >= pendingOps && pendingOps > 0);
   const count = world.call(machine, "Range", rangeBytes({ countOnly: true, revision: 2 }));

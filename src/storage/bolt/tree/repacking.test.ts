@@ -52,7 +52,7 @@ function checksumOf(backend: BoltBackend): number {
   return sum;
 }
 
-test("gaps that are shorter than every value are closed, and the file grows little for that", () => {
+test("gaps that are shorter than every value are closed, with little working space", () => {
   const { world, backend } = thinned(200, alternating);
   const content = checksumOf(backend);
   const sizeBefore = backend.sizeBytes;
