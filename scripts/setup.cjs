@@ -18,8 +18,6 @@ const MARKER = path.join(MODULES, ".skein-installed");
 const NPM_MARKER = path.join(MODULES, ".package-lock.json");
 const PACKAGED_NODE = path.join(MODULES, ".bin", "node");
 const MANIFEST = path.join(ROOT, "package.json");
-/** The clone's package.json, while `npm pack` has replaced it; see package/pack.ts. */
-const SAVED_MANIFEST = path.join(ROOT, "package.clone.json");
 /** How soon the install ends after the command that started it was killed. */
 const CALLER_CHECK_MS = 200;
 /** Not "ci": it demands lock entries for binaries of platforms that a mirror may not carry. */
@@ -136,13 +134,6 @@ async function install() {
   fs.writeFileSync(MARKER, fingerprint);
 }
 
-/** Undoes an interrupted `npm pack`, unless the user has restored package.json already. */
-function restoreManifest() {
-  if (!fs.existsSync(SAVED_MANIFEST)) return;
-  if (JSON.parse(fs.readFileSync(MANIFEST, "utf8")).private) remove(SAVED_MANIFEST);
-  else fs.renameSync(SAVED_MANIFEST, MANIFEST);
-}
-
 /** Builds the web console if it is missing, or older than its sources or the installed packages. */
 function updateConsole() {
   const build = path.join(ROOT, "console", "build.ts");
@@ -168,14 +159,11 @@ function endWithCaller() {
 
 async function main() {
   const isExclusive = process.argv.includes("--exclusive");
-  if (isExclusive || fs.existsSync(SAVED_MANIFEST) || !isInstalled()) {
+  if (isExclusive || !isInstalled()) {
     endWithCaller();
     await takeLock((pid) => say(`waiting for process ${pid}, which installs or builds here ...`));
-    restoreManifest();
     if (!isInstalled()) await install();
     if (isExclusive) shareLock(process.ppid);
-    // npm reads the built files after this script has ended.
-    if (process.env.npm_lifecycle_event === "prepack") shareLock(npmPid);
   }
   if (process.argv.includes("--console")) updateConsole();
 }

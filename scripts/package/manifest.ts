@@ -90,8 +90,6 @@ export function packedManifest(manifest: Manifest): object {
   return {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
     type: "commonjs",
-    // This leaves out the folder that pack.ts describes.
-    files: manifest.files.filter((name) => !name.startsWith("scripts/")),
     bin:
       manifest.bin &&
       Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),

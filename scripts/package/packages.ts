@@ -20,29 +20,23 @@ export interface ServerPackage {
   readonly components: readonly Component[];
 }
 
-/** Builds the console, and writes the server's `dist` into `folder`. */
-export async function buildServer(folder: string): Promise<ServerPackage> {
-  const [manifest, dist] = [readManifest(), path.join(folder, "dist")];
-  for (const each of [STAGE, dist]) {
-    rmSync(each, { recursive: true, force: true });
-    mkdirSync(each, { recursive: true });
-  }
+/** Builds the server's package in a folder of its own. */
+export async function stageServer(): Promise<ServerPackage> {
+  const manifest = readManifest();
+  const folder = path.join(STAGE, "server");
+  const dist = path.join(folder, "dist");
+  rmSync(STAGE, { recursive: true, force: true });
+  mkdirSync(dist, { recursive: true });
   await buildConsole();
   const components = bundledComponents(await writeBundle(manifest, dist));
   writeFileSync(path.join(dist, "THIRD-PARTY-NOTICES.txt"), noticesText(components));
   emitDeclarations(exportedSources(manifest), DECLARATIONS);
   copyTypes(exportedSources(manifest), DECLARATIONS, dist);
-  return { folder, components };
-}
-
-/** Builds the server's package in a folder of its own. */
-export async function stageServer(): Promise<ServerPackage> {
-  const server = await buildServer(path.join(STAGE, "server"));
   for (const name of ["console/dist", "LICENSE", "README.md", "README.zh-CN.md"]) {
-    cpSync(path.join(PACKAGE_ROOT, name), path.join(server.folder, name), { recursive: true });
+    cpSync(path.join(PACKAGE_ROOT, name), path.join(folder, name), { recursive: true });
   }
-  writeManifest(server.folder, packedManifest(readManifest()));
-  return server;
+  writeManifest(folder, packedManifest(manifest));
+  return { folder, components };
 }
 
 /** Uses the declarations that the server's build has left. Returns the package's folder. */

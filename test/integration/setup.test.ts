@@ -168,11 +168,10 @@ test("each failure names its cause, and lasts no longer than the cause", OPTIONS
   await works();
 });
 
-test("npm pack writes no tarball without its build, and says what to run", OPTIONS, async (t) => {
+test("npm pack writes no tarball, and says what to run", OPTIONS, async (t) => {
   const { root, start } = await newClone(t);
-  execFileSync("cp", ["-RP", path.join(ROOT, "scripts/package"), path.join(root, "scripts")]);
-  const { err, code } = await start("npm pack --ignore-scripts").ended;
-  assert.match(err, /ignore.scripts.*npm.run.package/);
+  const { err, code } = await start("npm pack --no-ignore-scripts").ended;
+  assert.match(err, /^skein: .*npm run package$/m);
   assert.notEqual(code, 0);
   assert.deepEqual(fs.globSync("*.tgz", { cwd: root }), []);
 });

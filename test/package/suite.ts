@@ -30,7 +30,7 @@ interface Setting {
   readonly project: string;
 }
 
-/** A copy, because `npm pack` replaces package.json for a moment, and other suites read it. */
+/** Copies the clone, so that a suite can build in it and change its files. */
 export async function copyClone(clone: string): Promise<void> {
   const files = await output(ROOT, ["git", "ls-files", "-zco", "--exclude-standard"]);
   for (const file of files.split("\0").filter(Boolean)) {
@@ -100,20 +100,12 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
       await output(dir, [await installNode(OLDEST_CLIENT_NODE), "-e", script]);
     }
   },
-  "npm pack makes the same files, and the first pages work after it was interrupted": async ({
-    clone,
-    tarball,
-  }) => {
+  "the first pages work, and their package has the files of the release": async (setting) => {
+    const { clone, tarball } = setting;
     const namesIn = (file: string) => output(clone, ["tar", "-tzf", file]);
-    await output(clone, ["npm", "pack"]);
-    assert.equal(await namesIn(path.basename(tarball)), await namesIn(tarball));
-    assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is restored");
-    // An interrupted `npm pack` leaves these two files.
-    cpSync(path.join(clone, "package.json"), path.join(clone, "package.clone.json"));
-    const unpack = ["tar", "--strip-components=1", "-xzf", path.basename(tarball)];
-    await output(clone, [...unpack, "package/package.json"]);
     await walkFirstPages(clone, await installNode(OLDEST_CLIENT_NODE));
-    assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is repaired");
+    assert.equal(await namesIn(path.basename(tarball)), await namesIn(tarball));
+    assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is unchanged");
   },
   "the installed programs work": ({ project }) =>
     usePrograms(path.join(project, "node_modules/.bin"), path.join(project, "run"), cleanEnv()),

@@ -5,7 +5,7 @@ const FENCE = /^(```|~~~)/;
 const LINK = /\[[^\]]*\]\(([^)\s]+)\)/g;
 /** A page as comments name it: by its path from the root. */
 const PAGE = /[\w./-]+\.md\b/g;
-const NPM_BUILT_IN = new Set(["install", "ci", "pack"]);
+const NPM_BUILT_IN = new Set(["install", "ci"]);
 
 /** Links lead somewhere; commands shown in fences exist. */
 export function checkMarkdown(project: Project): readonly Finding[] {
