@@ -1,11 +1,12 @@
 import { availableParallelism } from "node:os";
+import { isatty } from "node:tty";
 import type { Worker } from "node:worker_threads";
 import { startWorker } from "../../platform/node/assets.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import type { IoThreads } from "../../platform/node/io/io-threads.ts";
 import { defaultIoThreads } from "../../platform/node/io/thread-count.ts";
 import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
-import { exitProcess, notifyReady } from "../../platform/node/host.ts";
+import { exitProcess, notifyReady, programName } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { type Member, startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
@@ -30,6 +31,7 @@ import {
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
 import { startFields } from "./start-line.ts";
+import { isStartedByHand } from "./started-by-hand.ts";
 import { openEncryption } from "./encryption.ts";
 
 /** A complete configuration of the program. */
@@ -47,15 +49,25 @@ const EXIT_FAILURE = 1;
 /** Exit code after an internal error; the same as Go's after a panic. */
 const EXIT_CRASH = 2;
 
-/** A terminal alone does not show that a person reads along: `docker run -t` has one too. */
 const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
+
+/** True if a person reads the output. The server then prints its banner, and text on a terminal. */
+function isForPeople(): boolean {
+  if (IS_NPM_START) return true;
+  return isStartedByHand({
+    name: programName("skein"),
+    args: process.argv.slice(2),
+    env: process.env,
+    isTerminal: isatty(2),
+  });
+}
 
 /**
  * Makes the program's logger. If its outputs cannot be opened, that is logged to standard error,
  * and the process ends.
  */
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
-  const isTerminal = log.format === "auto" && IS_NPM_START && process.stderr.isTTY;
+  const isTerminal = log.format === "auto" && isForPeople() && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
   const level = isTerminal && log.isDefault === true ? "warn" : log.level;
   try {
@@ -111,8 +123,8 @@ export async function runServer(
     return;
   }
   // Containers merge stdout and stderr, where a banner would break a JSON log.
-  if ((IS_NPM_START || log.format === "console") && !log.outputs.includes("stdout")) {
-    const fromNpm = process.env["npm_lifecycle_event"] !== undefined;
+  if ((isForPeople() || log.format === "console") && !log.outputs.includes("stdout")) {
+    const fromNpm = IS_NPM_START;
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
