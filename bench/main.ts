@@ -13,6 +13,7 @@ import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
+import { writeSummary } from "./headline/record.ts";
 import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
 import { LARGE_USAGE, runLarge } from "./large/compare.ts";
 import { ONE_MEMBER } from "./large/one-member.ts";
@@ -47,6 +48,8 @@ const USAGE = `npm run bench -- [options]
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
   --seed N
+
+npm run bench -- summary: measures nothing; writes the summary and the chart from what is recorded
 
 ${KUBERNETES_USAGE}
 
@@ -175,6 +178,10 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv.length === 0) {
     const everyday = await runEveryday(["everyday", "--record"]);
     return Math.max(everyday, await runFull(parse(argv), "npm run bench"));
+  }
+  if (argv[0] === "summary") {
+    writeSummary();
+    return 0;
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "cores") return runCores(argv);

@@ -163,7 +163,8 @@ export function writeFirstSection(section: string): void {
 /** Separates the headline results from the sections that other commands write, one each. */
 const OWN_SECTIONS = "\n<!-- The sections below are written by commands of their own. -->\n";
 
-function ownSections(): string {
+/** The part of `bench/RESULTS.md` that follows the headline results. */
+export function ownSections(): string {
   const text = existsSync(FILE) ? readFileSync(FILE, "utf8") : "";
   const at = text.indexOf(OWN_SECTIONS);
   return at < 0 ? "" : text.slice(at);

@@ -6,7 +6,6 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
-import { recordHeadline } from "../headline/record.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
 import { PERF_ARGS } from "../perf.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
@@ -16,10 +15,9 @@ import { createCertificates, RECORDED_SKEIN, type StartOptions, versionOf } from
 import { startSubject, type Subject } from "./subject.ts";
 import {
   type Cost,
-  EIGHT_CORES_MODEL,
+  eightCoresText,
   NODE_MODEL,
   nodesCarried,
-  onEightCores,
   type RowName,
   ROWS,
 } from "./table.ts";
@@ -143,17 +141,11 @@ with many connections have ${significant(size.connections)}.`;
 }
 
 /** Uses the cluster with the last of the numbers of I/O threads. */
-function recordEightCores(results: Results, options: Options, argv: readonly string[]): void {
+function recordEightCores(results: Results, options: Options, origin: string): void {
   const skein = results.get(options["io-threads"].split(",").at(-1)!)!;
-  const rows = options.rows.map((row) => ({
-    label: ROWS[row].label.replace(/^./, (letter) => letter.toUpperCase()),
-    unit: "µs",
-    members: "3",
-    isKey: true,
-    ...onEightCores(row, skein.get(row)!, results.get(ETCD)!.get(row)!),
-  }));
-  const rates = "Eight cores: time per request, from CPU times, if etcd used all cores perfectly.";
-  recordHeadline("cores", { argv, dir: options.dir, rates, about: EIGHT_CORES_MODEL, rows });
+  const etcd = results.get(ETCD)!;
+  const costs = options.rows.map((row) => ({ row, skein: skein.get(row)!, etcd: etcd.get(row)! }));
+  writeSection("On eight cores, calculated", `${origin}\n\n${eightCoresText(costs)}`);
 }
 
 /** Returns the exit code: 1 if a row misses its target with every number of I/O threads. */
@@ -177,7 +169,7 @@ export async function runCores(argv: readonly string[]): Promise<number> {
     const origin = `\`npm run bench -- ${argv.join(" ")}\`, ${date}, commit ${commitLine(ROOT)}.
 Machine: ${machineLine(options.dir)}.`;
     const parts = [origin, markdownTable(headings, lines), about(options), NODE_MODEL];
-    recordEightCores(results, options, argv);
+    recordEightCores(results, options, origin);
     writeSection("CPU time by thread", [...parts, nodesOf(results)].join("\n\n"));
   }
   if (options.alone) return 0;

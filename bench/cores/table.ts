@@ -1,4 +1,5 @@
 /** The rows of `npm run bench -- cores`, and what follows from their figures. */
+import { markdownTable, significant } from "../report.ts";
 
 /**
  * A target is the highest acceptable ratio of Skein's main thread to all threads of etcd. At 0.125,
@@ -56,11 +57,64 @@ export function onEightCores(row: RowName, skein: Cost, etcd: Cost) {
   };
 }
 
-export const EIGHT_CORES_MODEL = `**These figures are calculated, not measured.** They follow from
-the [CPU times](#cpu-time-by-thread), and are the least time that a saturated leader needs for
-a request. For Skein, with I/O threads, that is the time of its main thread, or an eighth of all
-threads if that is more. For etcd it is an eighth of its CPU time, or a fifth for updates, which are
-partly serial. That favours etcd, which runs a compaction or a single list on about one core.`;
+/** The rows that are one long piece of work, which etcd does on about one core. */
+const LONG_REQUESTS: ReadonlySet<RowName> = new Set([
+  "list-500",
+  "list-10000",
+  "list-older",
+  "stream",
+  "catch-up",
+  "compaction",
+]);
+
+/**
+ * The range of Skein's time divided by etcd's, for one long request on an idle machine. It is
+ * empty for short requests, whose CPU times were measured with many in flight.
+ */
+export function oneAtATime(row: RowName, skein: Cost, etcd: Cost): string {
+  if (!LONG_REQUESTS.has(row)) return "";
+  const inParallel = Math.max(skein.main, skein.busiestOther) / etcd.all;
+  const inTurn = skein.all / etcd.all;
+  return `${inParallel.toFixed(2)} to ${inTurn.toFixed(2)}`;
+}
+
+const EIGHT_CORES_HEADINGS = [
+  "request",
+  "Skein, saturated, µs",
+  "etcd, saturated, µs",
+  "ratio, saturated",
+  "ratio, one request at a time",
+];
+
+const EIGHT_CORES_MODEL = `**These figures are calculated, not measured.** They follow from
+the [CPU times](#cpu-time-by-thread) of a leader with I/O threads.
+A ratio is Skein's time divided by etcd's.
+
+- **Saturated** is the least time for a request if there are enough requests to use all cores. For
+  Skein that is the time of its main thread, or an eighth of all threads if that is more. For etcd
+  it is an eighth of its CPU time, or a fifth for updates, which are partly serial.
+- **One request at a time** is a single list, catch-up or compaction. etcd runs it on about one
+  core, and so needs its whole CPU time. Skein needs at least the time of its busiest thread, and
+  at most that of all threads.
+  Compactions never run in parallel, so only this column applies to them.
+  Short requests have no figure here, because they were measured with many in flight.`;
+
+/** The table for eight cores with its explanation, in Markdown. */
+export function eightCoresText(
+  costs: readonly { row: RowName; skein: Cost; etcd: Cost }[],
+): string {
+  const lines = costs.map(({ row, skein, etcd }) => {
+    const saturated = onEightCores(row, skein, etcd);
+    return [
+      ROWS[row].label,
+      significant(saturated.skein),
+      significant(saturated.etcd),
+      (saturated.skein / saturated.etcd).toFixed(2),
+      oneAtATime(row, skein, etcd),
+    ];
+  });
+  return `${markdownTable(EIGHT_CORES_HEADINGS, lines)}\n\n${EIGHT_CORES_MODEL}`;
+}
 
 const PODS_PER_NODE = 10;
 /** Kubernetes reports a node's status, compacts and verifies its caches about this often. */

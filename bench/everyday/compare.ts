@@ -13,7 +13,6 @@ import { isMet, type Measured, tableOf } from "../headline/table.ts";
 import { buildPackage } from "../package.ts";
 import {
   ABOUT,
-  RATES,
   type Figure,
   type FigureId,
   FIGURES,
@@ -132,10 +131,10 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
     setups.flatMap((setup, at): Measured[] => {
       const of = (side: number) =>
         Number(median(samples[at]!.flatMap((both) => both[side]![figure] ?? [])).toPrecision(4));
-      const { label, unit, isKey, targets }: Figure = FIGURES[figure];
+      const { label, unit, targets }: Figure = FIGURES[figure];
       const members = `${setup.members}${setup.isTls ? ", mutual TLS" : ""}`;
       const target = targets[setup.members === 1 ? 0 : 1];
-      const row = { label, unit, isKey, members, target, skein: of(0), etcd: of(1) };
+      const row = { label, unit, members, target, skein: of(0), etcd: of(1) };
       return Number.isNaN(row.skein) ? [] : [row];
     }),
   );
@@ -159,7 +158,6 @@ export async function runEveryday(argv: readonly string[]): Promise<number> {
     recordHeadline("everyday", {
       argv,
       dir: options.dir,
-      rates: RATES,
       about: ABOUT,
       rows: medians,
     });

@@ -11,26 +11,24 @@ export interface Figure {
   readonly label: string;
   readonly unit: string;
   readonly targets: readonly number[];
-  readonly isKey?: boolean;
 }
 
 export const FIGURES = {
-  coldCpu: { label: "CPU, light load, first 30 s", unit: "ms/s", targets: [1, 1], isKey: true },
+  coldCpu: { label: "CPU, light load, first 30 s", unit: "ms/s", targets: [1, 1] },
   warmCpu: {
     label: "CPU, light load, after 2 min",
     unit: "ms/s",
     targets: [0.5, 0.5],
-    isKey: true,
   },
-  idleCpu: { label: "CPU, idle", unit: "ms/s", targets: [0.7, 0.7], isKey: true },
-  rss: { label: "Memory, light load", unit: "MiB", targets: [1.5, 1.5], isKey: true },
-  watchP99: { label: "Put to watch event, p99", unit: "ms", targets: [1, 1], isKey: true },
-  smallPut: { label: "CPU per saturating put of 256 B", unit: "µs", targets: [0.2], isKey: true },
+  idleCpu: { label: "CPU, idle", unit: "ms/s", targets: [0.7, 0.7] },
+  rss: { label: "Memory, light load", unit: "MiB", targets: [1.5, 1.5] },
+  coldWatchP99: { label: "Put to watch event, p99, cold", unit: "ms", targets: [1, 1] },
+  warmWatchP99: { label: "Put to watch event, p99, warm", unit: "ms", targets: [1, 1] },
+  smallPut: { label: "CPU per saturating put of 256 B", unit: "µs", targets: [0.2] },
   largePut: {
     label: "CPU per saturating put of 1 KiB",
     unit: "µs",
     targets: [0.2, 0.3],
-    isKey: true,
   },
   refused: { label: "Puts refused with 10,000 in flight", unit: "%", targets: [0, 0] },
   peakRss: { label: "Memory, peak with 10,000 in flight", unit: "MiB", targets: [] },
@@ -59,13 +57,11 @@ const LIGHT_RATE = 100;
 /** Time for a member to finish what it postponed under load. */
 const SETTLE_SECONDS = 8;
 const IDLE_SECONDS = 15;
+/** The watch load runs for three such periods. The first is cold, and the last is warm. */
 const WATCH_SECONDS = 5;
 const SATURATED_PUTS = 100_000;
 const KEYS = 1000;
 const VALUE_BYTES = 1024;
-
-/** For the caption of the chart. */
-export const RATES = "Light load: 100 puts and 100 gets a second. Saturating: 128 puts at a time.";
 
 /** The method, for bench/RESULTS.md. */
 export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and
@@ -75,7 +71,8 @@ Memory is the RSS of a member.
 1. Light load for 150 s: 100 puts of 1 KiB and 100 linearizable gets a second, to the leader, over
    1,000 keys. The first and the last 30 s are measured, and memory at the end.
 2. Idle for 15 s, after a pause of 8 s.
-3. 500 puts a second with one watcher, for 5 s, to the leader.
+3. 500 puts a second with one watcher, for 15 s, to the leader. The first 5 s are *cold*: Node has
+   not yet optimized the code for watches. The last 5 s are *warm*.
 4. 100,000 puts of each size, 128 at a time, to all members, after 50,000 that are not measured.
 5. 100,000 puts of 1 KiB, 10,000 at a time, to all members.
 
@@ -128,9 +125,14 @@ async function idle({ cluster, scale }: Subject): Promise<Values> {
 
 async function watch({ cluster, tls, scale }: Subject): Promise<Values> {
   const leader = { name: cluster.name, address: cluster.address.split(",")[0]!, pid: 0 };
-  const timing = { rate: 500, warmup: 0.25, seconds: WATCH_SECONDS * scale };
-  const flags = { ...timing, value: VALUE_BYTES, ...tls?.loadFlags };
-  return { watchP99: (await measureStreams(leader, "watch", flags)).p99_us / 1000 };
+  const seconds = WATCH_SECONDS * scale;
+  const p99MsAfter = async (warmup: number): Promise<number> => {
+    const flags = { rate: 500, warmup, seconds, value: VALUE_BYTES, ...tls?.loadFlags };
+    return (await measureStreams(leader, "watch", flags)).p99_us / 1000;
+  };
+  const coldWatchP99 = await p99MsAfter(0.25);
+  const warmWatchP99 = await p99MsAfter(seconds);
+  return { coldWatchP99, warmWatchP99 };
 }
 
 async function saturated(subject: Subject): Promise<Values> {

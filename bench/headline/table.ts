@@ -1,4 +1,4 @@
-/** The tables with which bench/RESULTS.md opens, and from which the README's chart is drawn. */
+/** The tables with which bench/RESULTS.md opens. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 
@@ -12,8 +12,6 @@ export interface Measured {
   readonly etcd: number;
   /** The highest acceptable Skein ÷ etcd, if there is one. */
   readonly target?: number | undefined;
-  /** True if the summary and the chart show the figure even if Skein wins it. */
-  readonly isKey?: boolean | undefined;
 }
 
 /** The record of one run. */
@@ -22,10 +20,6 @@ export interface Run {
   readonly origin: string;
   /** The release of etcd that Skein was compared with, such as "3.7.4". */
   readonly etcdVersion: string;
-  /** The cores that the members shared with the load generator. */
-  readonly cores: number;
-  /** The request rates in one sentence, for the chart's caption. */
-  readonly rates: string;
   /** The load and the method, in Markdown. */
   readonly about: string;
   readonly rows: readonly Measured[];
@@ -34,32 +28,12 @@ export interface Run {
 export const TITLES = {
   kubernetes: "A large Kubernetes cluster",
   everyday: "Everyday load",
-  cores: "On eight cores, calculated",
 };
 export type Benchmark = keyof typeof TITLES;
 export const HEADLINE_FILE = path.join(import.meta.dirname, "runs.json");
 
 export function readRuns(): Record<Benchmark, Run> {
   return JSON.parse(readFileSync(HEADLINE_FILE, "utf8")) as Record<Benchmark, Run>;
-}
-
-/**
- * The key figures of a run, and every figure that Skein loses, as Skein ÷ etcd. A ratio is
- * undefined if that size was not measured.
- */
-export function keyRatios({ rows }: Pick<Run, "rows">) {
-  const shown = rows.filter(({ isKey, skein, etcd }) => isKey === true || skein > etcd);
-  const byLabel = Map.groupBy(
-    rows.filter(({ label }) => shown.some((row) => row.label === label)),
-    ({ label }) => label,
-  );
-  return Array.from(byLabel, ([label, sizes]) => {
-    const [oneMember, threeMembers] = ["1", "3"].map((size) => {
-      const found = sizes.find(({ members }) => members === size);
-      return found && found.skein / found.etcd;
-    });
-    return { label, oneMember, threeMembers };
-  });
 }
 
 export function isMet({ skein, etcd, target }: Measured): boolean {

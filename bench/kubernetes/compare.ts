@@ -27,14 +27,14 @@ const GENERATOR_TIMEOUT_MS = 1_800_000;
 
 /** A target is the highest acceptable Skein ÷ etcd. */
 const FIGURES = {
-  cpu: { label: "CPU", unit: "ms/s", target: 0.5, isKey: true },
-  rss: { label: "Memory", unit: "MiB", target: 1, isKey: true },
+  cpu: { label: "CPU", unit: "ms/s", target: 0.5 },
+  rss: { label: "Memory", unit: "MiB", target: 1 },
   anonymous: { label: "Memory without mapped files", unit: "MiB" },
   peakRss: { label: "Memory, peak", unit: "MiB" },
   writeP50: { label: "Write, median", unit: "ms" },
-  writeP99: { label: "Write, p99", unit: "ms", target: 1, isKey: true },
+  writeP99: { label: "Write, p99", unit: "ms", target: 1 },
   writeWorst: { label: "Write, worst", unit: "ms" },
-  watchP99: { label: "Write to watch event, p99", unit: "ms", target: 1, isKey: true },
+  watchP99: { label: "Write to watch event, p99", unit: "ms", target: 1 },
   watchWorst: { label: "Write to watch event, worst", unit: "ms" },
   list: { label: "Paged list of all pods", unit: "s" },
   olderList: { label: "List of all objects at an older revision", unit: "s" },
@@ -52,11 +52,6 @@ export const KUBERNETES_USAGE = `npm run bench -- kubernetes [options]: a large 
   --alone            leave etcd out, for a profile
   --resume           after a failure, reuse the figures of each server that finished at this size
   --dir D --record   as above`;
-
-function ratesOf({ pods, rates }: Size): string {
-  const size = `5,000 nodes and ${Number(pods).toLocaleString("en-US")} pods`;
-  return `Kubernetes: ${size}, at ${100 * Number(rates)} % of their request rates.`;
-}
 
 function about({ pods, seconds, rates }: Size): string {
   const reduced =
@@ -157,8 +152,7 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
       etcd: etcd?.[id] ?? NaN,
     }));
     console.log(`\n${aligned(tableOf(rows))}`);
-    if (record)
-      recordHeadline("kubernetes", { argv, dir, rates: ratesOf(size), about: about(size), rows });
+    if (record) recordHeadline("kubernetes", { argv, dir, about: about(size), rows });
     return alone || rows.every(isMet) ? 0 : 1;
   } finally {
     rmSync(baseDir, { recursive: true, force: true });

@@ -1,0 +1,166 @@
+/** Collects the measured comparisons with etcd from the results, and selects those of the chart. */
+import { type Section, sectionsOf, type TableRow } from "./sections.ts";
+
+/** The chart has two bars for each topic. */
+const TOPICS = [
+  "Peak throughput",
+  "CPU time",
+  "Memory",
+  "Latency",
+  "Duration",
+  "Large values",
+] as const;
+type Topic = (typeof TOPICS)[number];
+
+interface Figure {
+  readonly topic: Topic;
+  readonly label: string;
+  /** Skein's cost divided by etcd's. Below 1, Skein is better. */
+  readonly ratio: number;
+}
+
+/** One figure that was measured on both servers. */
+export interface Comparison extends Figure {
+  /** The title of the section that has the figure. */
+  readonly section: string;
+}
+
+/** Figures in other units, such as counts of requests, are not compared. */
+const TOPIC_OF_UNIT: Readonly<Record<string, Topic>> = {
+  "ms/s": "CPU time",
+  µs: "CPU time",
+  MiB: "Memory",
+  ms: "Latency",
+  s: "Duration",
+};
+const MODES: Readonly<Record<string, string>> = {
+  plain: "without TLS",
+  tls: "with mutual TLS",
+  token: "with a token",
+  gateway: "through the JSON gateway",
+};
+/** Smaller values are in the other topics. Such a heading is "5,000 × 20 KB". */
+const LARGE_VALUES = /× (\d{2,} Ki?B|[\d.]+ MB)$/;
+
+/** The figure of a row whose name ends with its unit, such as "Write, p99, ms". */
+function byUnit(load: string, row: TableRow, ratio: number, note = ""): Figure[] {
+  const parts = row.name.split(", ");
+  const topic = TOPIC_OF_UNIT[parts.pop()!];
+  if (topic === undefined) return [];
+  const what = parts.join(", ").replace(/^[A-Z](?=[a-z])/, (letter) => letter.toLowerCase());
+  return [{ topic, label: `${load}: ${what}${note}`, ratio }];
+}
+
+/** The label of a cold delay also gives the warm one. */
+function everyday(row: TableRow, { rows }: Section): Figure[] {
+  const members = row.number("members");
+  const warmName = row.name.replace(", cold,", ", warm,");
+  const warm = rows.find(
+    (each) => each !== row && each.name === warmName && each.number("members") === members,
+  );
+  const note = warm === undefined ? "" : ` (warm: ${verdictOf(warm.number("ratio"))})`;
+  const load = members === 1 ? "One member" : `${members} members`;
+  return byUnit(load, row, row.number("ratio"), note);
+}
+
+function kubernetes(row: TableRow): Figure[] {
+  return byUnit("Simulated Kubernetes", row, row.number("ratio"));
+}
+
+function restart(row: TableRow, { title }: Section): Figure[] {
+  const label = `${title}, after ${row.name}`;
+  return [
+    { topic: "Duration", label, ratio: row.number("seconds") / row.number("etcd") },
+    { topic: "Memory", label: `${label}: RSS`, ratio: row.number("RSS") / row.number("its RSS") },
+  ];
+}
+
+function memory(row: TableRow, { title }: Section): Figure[] {
+  const label = `${title.replace("Memory,", "RSS with")}, ${row.name}`;
+  return [{ topic: "Memory", label, ratio: row.number("ratio") }];
+}
+
+function saturated(row: TableRow): Figure[] {
+  const calls = row.cells[1] === "range" ? "gets" : "puts";
+  const label = `One member: small ${calls}, 128 at a time, ${MODES[row.name] ?? row.name}`;
+  return [
+    { topic: "Peak throughput", label, ratio: 1 / row.number("ratio") },
+    { topic: "CPU time", label, ratio: row.number("CPU") / row.number("CPU", 1) },
+  ];
+}
+
+function threads(row: TableRow): Figure[] {
+  const label = `Leader of three: ${row.name}`;
+  return [{ topic: "CPU time", label, ratio: row.number("all ÷ etcd") }];
+}
+
+/** This table has a row for each server, and a column for each figure. */
+function freshMember(row: TableRow, { title, rows }: Section): Figure[] {
+  const etcd = rows.find(({ name }) => name.startsWith("etcd"));
+  if (row.name !== "skein" || etcd === undefined) return [];
+  return row.headings.slice(1).map((heading) => ({
+    topic: heading.startsWith("seconds") ? "Duration" : "Latency",
+    label: `${title}: ${heading}`,
+    ratio: row.number(heading) / etcd.number(heading),
+  }));
+}
+
+function large(row: TableRow, { title }: Section): Figure[] {
+  if (!row.headings.some((heading) => heading.startsWith("etcd"))) return [];
+  return byUnit(title.split(",")[0]!, row, row.number("skein") / row.number("etcd"));
+}
+
+function sizes(row: TableRow, { title }: Section): Figure[] {
+  const what = /^(CPU(?= of all)|wall time|memory)/.exec(row.name)?.[0];
+  if (what === undefined || !row.headings[0]!.startsWith("skein ÷ etcd")) return [];
+  const members = title.replace("Sizes of values", "");
+  return row.headings.flatMap((heading): Figure[] => {
+    const size = LARGE_VALUES.exec(heading)?.[1];
+    if (size === undefined) return [];
+    const label = `Values of ${size}${members}: ${what}, ${row.cells[1]}`;
+    return [{ topic: "Large values", label, ratio: row.number(heading) }];
+  });
+}
+
+/** The sections that measure the speed or the memory of both servers, by their titles' start. */
+const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figure[]>> = {
+  "A large Kubernetes cluster": kubernetes,
+  "Everyday load": everyday,
+  "Restart,": restart,
+  "Memory,": memory,
+  "TLS, tokens and the gateway": saturated,
+  "CPU time by thread": threads,
+  "A fresh member": freshMember,
+  "A large database": large,
+  "Replacing a member": large,
+  "Sizes of values": sizes,
+};
+
+/** All measured comparisons in `page`, which has the form of bench/RESULTS.md. */
+export function comparisonsOf(page: string): Comparison[] {
+  return sectionsOf(page).flatMap((section) => {
+    const read = Object.entries(READERS).find(([start]) => section.title.startsWith(start))?.[1];
+    if (read === undefined) return [];
+    return section.rows
+      .flatMap((row) => read(row, section))
+      .filter(({ ratio }) => ratio > 0 && Number.isFinite(ratio))
+      .map((figure) => ({ ...figure, section: section.title }));
+  });
+}
+
+/** Skein's best and then its worst comparison in each topic. */
+export function extremesOf(comparisons: readonly Comparison[]): Comparison[] {
+  const sorted = comparisons.toSorted((a, b) => a.ratio - b.ratio);
+  return TOPICS.flatMap((topic) => {
+    const own = sorted.filter((each) => each.topic === topic);
+    return own.filter((_, at) => at === 0 || at === own.length - 1);
+  });
+}
+
+/** A ratio of costs in words: 0.25 is "4.0× better", and 4 is "4.0× worse". */
+export function verdictOf(ratio: number): string {
+  const factor = Math.max(ratio, 1 / ratio);
+  const digits = factor.toFixed(factor < 10 ? 1 : 0);
+  if (digits === "1.0") return "the same";
+  return `${digits}× ${ratio < 1 ? "better" : "worse"}`;
+}
