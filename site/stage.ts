@@ -7,8 +7,8 @@ import { INDEXES, lacksTranslation, ROOT, routeFrom, routeOf, sidebarOf } from "
 
 /** Each home page goes on with a README, so that both say the same. */
 const HOME_PAGES = { "docs/index.md": "README.md", "docs/zh/index.md": "README.zh-CN.md" };
-/** What precedes the first bold paragraph of a README. A home page has its own introduction. */
-const INTRODUCTION = /^[^]*?\n(?=\*\*)/;
+/** What precedes the first picture of a README. A home page has its own introduction. */
+const INTRODUCTION = /^[^]*?\n(?=!\[)/;
 /** Comments hold the hidden steps of tested pages, which the search must not find. */
 const COMMENT = /^ *<!--[^]*?-->\n/gm;
 /** The words after a fence's language are for the tests too. */
