@@ -60,6 +60,8 @@ export interface ByteSocket {
   readonly copiesOnWrite?: boolean;
   /** If this returns true, written buffers may be reused even though bytes are still queued. */
   hasCopiedAll?(): boolean;
+  /** True if the queued bytes are on their way to the system, and do not wait for the reader. */
+  isKeepingUp?(): boolean;
   /** Sets the handler. Must be called in the event-loop iteration that delivered the socket. */
   attach(handler: SocketHandler): void;
   /**

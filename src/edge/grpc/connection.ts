@@ -174,7 +174,8 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     let left = FLUSH_SLICE_BYTES;
     while (left > 0 && !this.#blocked) {
       // No burst for a backlogged socket: it would only queue the bytes.
-      const bytes = h2.takeOutput(untilMs > 0 && socket.queuedBytes() === 0 ? untilMs : 0);
+      const isBurst = untilMs > 0 && (socket.queuedBytes() === 0 || socket.isKeepingUp?.());
+      const bytes = h2.takeOutput(isBurst ? untilMs : 0);
       if (bytes === null) break;
       left -= bytes.length;
       this.#write(bytes);

@@ -21,6 +21,8 @@ export interface WaitingWriter {
 export class ThreadOutbox implements RecordSink {
   /** For the input that waits in the paused connections of this thread. */
   readonly buffers = newRingBuffers();
+  /** The unacknowledged output of all connections, without `UNCOUNTED_BYTES_MAX` of each. */
+  writeAheadBytes = 0;
   readonly #ring: RingWriter;
   readonly #written: () => void;
   readonly #overflow = new Queue<Parameters<RingWriter["write"]>>();
@@ -39,7 +41,7 @@ export class ThreadOutbox implements RecordSink {
 
   /** Copies data into the ring, or returns false. */
   trySendData(id: number, bytes: Uint8Array): boolean {
-    return this.#write(Kind.data, id, 0, bytes);
+    return bytes.length <= this.#ring.payloadBytesMax && this.#write(Kind.data, id, 0, bytes);
   }
 
   /** Gives `writer` turns in `retry`, until it has nothing that it may send. */

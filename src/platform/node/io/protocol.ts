@@ -29,7 +29,7 @@ export const Kind = {
   destroyWhenSent: 9,
 } as const;
 
-/** The largest payload of a record: one read from a socket. */
+/** The largest payload of a record, apart from a burst of output: one read from a socket. */
 export const PAYLOAD_BYTES_MAX = 64 * 1024;
 /** Input is acknowledged in steps of this size, so that small requests need no acknowledgement. */
 export const READ_ACK_BYTES = 8 * 1024;

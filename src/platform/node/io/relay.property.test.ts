@@ -26,8 +26,9 @@ const SIZE_MAX = 100_000;
 
 test("in any schedule, bytes are counted and bounded, and each connection finishes alone", () => {
   const step = fc.tuple(fc.constantFrom(...Object.keys(ACTIONS)), fc.nat(2), fc.nat(SIZE_MAX));
-  const property = fc.property(fc.array(step, { size: "medium" }), (steps) => {
-    const rig = new RelayRig();
+  const ringSize = fc.constantFrom(2 ** 18, 2 ** 21);
+  const property = fc.property(fc.array(step, { size: "medium" }), ringSize, (steps, ringBytes) => {
+    const rig = new RelayRig(ringBytes);
     const all = [rig.open(), rig.open(), rig.open()];
     for (const [action, at, size] of steps) {
       ACTIONS[action]!(all[at]!, size, rig);
@@ -51,8 +52,9 @@ test("in any schedule, bytes are counted and bounded, and each connection finish
       assert.ok(system.isEnded && !system.isPaused && !one.isBlocked);
     }
     assert.equal(rig.context.readAheadBytes, 0);
+    assert.equal(rig.outbox.writeAheadBytes, 0);
   });
-  fc.assert(property, { numRuns: 60 });
+  fc.assert(property, { numRuns: 120 });
 });
 
 test("output counts above its allowance, and blocks the writer above the high-water mark", () => {

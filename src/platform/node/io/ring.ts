@@ -43,6 +43,11 @@ export class RingWriter {
     this.#bytes = Buffer.from(memory, CONTROL_BYTES);
   }
 
+  /** The size of the largest payload that `write` accepts. */
+  get payloadBytesMax(): number {
+    return this.#bytes.length / 2 - HEADER_BYTES;
+  }
+
   /** Appends a record of three 32-bit integers and a payload. False if the ring is too full. */
   write(kind: number, id: number, amount: number, payload?: Uint8Array): boolean {
     const capacity = this.#bytes.length;

@@ -15,6 +15,16 @@ import type { RingRecord } from "./ring.ts";
 export const WRITE_WINDOW_BYTES = 1024 * 1024;
 /** Up to this much unacknowledged output counts as sent, unless the thread reports a stall. */
 export const UNCOUNTED_BYTES_MAX = 64 * 1024;
+/**
+ * The high-water mark of a connection whose reader keeps up. One more burst of HTTP/2 frames fits
+ * into the window. With the usual mark, the two threads would wake each other for every burst.
+ */
+export const WRITE_AHEAD_HIGH_WATER_BYTES = 704 * 1024;
+/**
+ * What the connections of one thread write ahead together. Beyond it they have the usual mark, so
+ * many stalled readers hold hardly more memory than they would without threads.
+ */
+export const WRITE_AHEAD_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
  * The main thread's end of a connection whose socket is in an I/O thread; `Relay` is the other end.
@@ -80,16 +90,13 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
 
   write(bytes: Uint8Array): boolean {
     if (this.#state !== "open") return true;
-    for (let at = 0; at < bytes.length; at += PAYLOAD_BYTES_MAX) {
-      const isWhole = bytes.length <= PAYLOAD_BYTES_MAX;
-      const part = isWhole ? bytes : bytes.subarray(at, at + PAYLOAD_BYTES_MAX);
-      if (this.#unsent === null && this.#trySend(part)) continue;
-      (this.#unsent ??= new ChunkQueue()).push(part);
-      this.outbox.wait(this);
-    }
+    // The thread makes one system call for each record.
+    const isOneRecord = bytes.length > PAYLOAD_BYTES_MAX && this.#tryBurst(bytes);
+    if (!isOneRecord) this.#writeInParts(bytes);
     const queuedBytes = this.queuedBytes();
     this.#hasQueued ||= queuedBytes > 0;
-    this.#owesDrain ||= queuedBytes > WRITE_HIGH_WATER_BYTES;
+    const markBytes = this.isKeepingUp() ? WRITE_AHEAD_HIGH_WATER_BYTES : WRITE_HIGH_WATER_BYTES;
+    this.#owesDrain ||= queuedBytes > markBytes;
     return !this.#owesDrain;
   }
 
@@ -101,6 +108,11 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
 
   hasCopiedAll(): boolean {
     return this.#unsent === null;
+  }
+
+  isKeepingUp(): boolean {
+    if (this.#isStalled || this.#unsent !== null) return false;
+    return this.outbox.writeAheadBytes < WRITE_AHEAD_BYTES_MAX;
   }
 
   pause(): void {
@@ -155,7 +167,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     if (this.isGone) return;
     const { kind, length } = record;
     if (kind === Kind.ack || kind === Kind.stalled) {
-      this.#unackedBytes -= record.amount;
+      this.#addUnacked(-record.amount);
       assert(this.#unackedBytes >= 0, "an I/O thread has acknowledged bytes that it never got");
       this.#isStalled = kind === Kind.stalled;
       if (this.#unsent !== null) this.outbox.wait(this);
@@ -196,13 +208,34 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     (this.#pooled ??= new Set()).add(chunk);
   }
 
+  #tryBurst(bytes: Uint8Array): boolean {
+    const fitsWindow = this.#unackedBytes + bytes.length <= WRITE_WINDOW_BYTES;
+    return fitsWindow && this.isKeepingUp() && this.#trySend(bytes);
+  }
+
+  #writeInParts(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length; at += PAYLOAD_BYTES_MAX) {
+      const isWhole = bytes.length <= PAYLOAD_BYTES_MAX;
+      const part = isWhole ? bytes : bytes.subarray(at, at + PAYLOAD_BYTES_MAX);
+      if (this.#unsent === null && this.#trySend(part)) continue;
+      (this.#unsent ??= new ChunkQueue()).push(part);
+      this.outbox.wait(this);
+    }
+  }
+
   #trySend(part: Uint8Array): boolean {
     // A stalled thread would keep a buffer for each small write, so those are merged here.
     if (this.#isStalled && part.length < SMALL_CHUNK_BYTES) return false;
     if (this.#unackedBytes >= WRITE_WINDOW_BYTES) return false;
     if (!this.outbox.trySendData(this.id, part)) return false;
-    this.#unackedBytes += part.length;
+    this.#addUnacked(part.length);
     return true;
+  }
+
+  #addUnacked(bytes: number): void {
+    const before = Math.max(this.#unackedBytes, UNCOUNTED_BYTES_MAX);
+    this.#unackedBytes += bytes;
+    this.outbox.writeAheadBytes += Math.max(this.#unackedBytes, UNCOUNTED_BYTES_MAX) - before;
   }
 
   #sendEnd(): void {
@@ -223,7 +256,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
   #dropOutput(): void {
     this.#state = "gone";
     this.#unsent = null;
-    this.#unackedBytes = 0;
+    this.#addUnacked(-this.#unackedBytes);
   }
 
   #dropInput(): void {

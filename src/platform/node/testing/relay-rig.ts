@@ -150,14 +150,13 @@ class RigConnection implements SocketHandler {
   }
 }
 
-/** Two small rings, and any number of connections over them. */
+/** Two rings, and any number of connections over them. */
 export class RelayRig {
-  readonly #toThread = ringMemory(2 ** 18);
   readonly #toMain = ringMemory(2 ** 18);
-  readonly #threadReader = new RingReader(this.#toThread);
+  readonly #threadReader: RingReader;
   readonly #threadWriter = new RingWriter(this.#toMain);
   readonly #mainReader = new RingReader(this.#toMain);
-  readonly outbox = new ThreadOutbox(new RingWriter(this.#toThread), () => this.#activity++);
+  readonly outbox: ThreadOutbox;
   readonly #relays = new Map<number, Relay>();
   readonly #sockets: ThreadSocket[] = [];
   readonly #callbacks: (() => void)[] = [];
@@ -177,6 +176,13 @@ export class RelayRig {
     readAheadBytes: 0,
     forget: (id) => void this.#relays.delete(id),
   };
+
+  /** By default the ring to the thread is so small that it is often full. */
+  constructor(toThreadBytes = 2 ** 18) {
+    const toThread = ringMemory(toThreadBytes);
+    this.#threadReader = new RingReader(toThread);
+    this.outbox = new ThreadOutbox(new RingWriter(toThread), () => this.#activity++);
+  }
 
   open(): RigConnection {
     const id = this.#sockets.length;
