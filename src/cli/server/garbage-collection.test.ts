@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
+  BufferCollection,
   FloodCollection,
   LimitCollection,
   IdleCollection,
   MallocTrim,
+  YOUNG_BUFFER_BYTES,
   YoungGrowth,
 } from "./garbage-collection.ts";
 
@@ -101,4 +103,18 @@ test("the young generation may grow only under load, and V8 hears only of change
   const young = new YoungGrowth((factor) => factors.push(factor));
   for (const utilization of [0.01, 0.3, 0.9, 1, 0.1]) young.check(utilization);
   assert.deepEqual(factors, [1, 2, 1]);
+});
+
+test("new buffers cause one minor collection, whether or not it frees them", () => {
+  let collections = 0;
+  const collection = new BufferCollection(() => (collections += 1));
+  collection.check(100 * MIB);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES - 1);
+  assert.equal(collections, 0);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES);
+  assert.equal(collections, 1, "buffers that stay are not collected again");
+  collection.check(50 * MIB);
+  collection.check(50 * MIB + YOUNG_BUFFER_BYTES);
+  assert.equal(collections, 2, "growth counts from the lowest level");
 });

@@ -36,6 +36,8 @@ const TRIM_GROWTH_BYTES = 4 * 1024 * 1024;
 
 /** From this event-loop utilization on, a larger young generation saves CPU time that matters. */
 const GROWTH_UTILIZATION = 1 / 2;
+/** New buffers that are worth a minor collection: a quarter of what would start a full one. */
+export const YOUNG_BUFFER_BYTES = 12 * 1024 * 1024;
 
 /** The process statistics and controls that `IdleCollection` needs. */
 export interface ProcessMemory {
@@ -175,6 +177,28 @@ export class YoungGrowth {
 }
 
 /**
+ * Frees short-lived buffers, such as log entries, with a minor collection. Large values make few
+ * objects, so the young generation would not be full before their buffers start a full collection.
+ */
+export class BufferCollection {
+  readonly #collectYoung: () => void;
+  #baselineBytes = Infinity;
+
+  constructor(collectYoung: () => void) {
+    this.#collectYoung = collectYoung;
+  }
+
+  /** Call periodically with the memory of all buffers, including garbage. */
+  check(bufferBytes: number): void {
+    this.#baselineBytes = Math.min(this.#baselineBytes, bufferBytes);
+    if (bufferBytes < this.#baselineBytes + YOUNG_BUFFER_BYTES) return;
+    this.#collectYoung();
+    // V8 frees the buffers on another thread, so only a later check sees the result.
+    this.#baselineBytes = bufferBytes;
+  }
+}
+
+/**
  * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once
  * a second, when a timer of `clock` has woken it anyway.
  */
@@ -183,7 +207,10 @@ export function startCollections(
   limitBytes: number,
   callBytes: () => number,
 ): void {
-  const memory = memoryOfProcess();
+  v8.setFlagsFromString("--expose-gc");
+  const collect = vm.runInNewContext("gc") as NodeJS.GCFunction;
+  const memory = memoryOfProcess(() => collect());
+  const buffers = new BufferCollection(() => collect({ type: "minor" }));
   const idle = new IdleCollection(memory);
   const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
   const limit = new LimitCollection(limitBytes, memory, trimMalloc);
@@ -205,6 +232,7 @@ export function startCollections(
     flood.check(callBytes());
     resident = residentBytes();
     limit.check(resident);
+    buffers.check(v8.getHeapStatistics().external_memory);
     young.check((busyMs() - checkedBusyMs) / (performance.now() - checkedMs));
     checkedMs = performance.now();
     isWatching = busyMs() - checkedBusyMs >= intervalMs * (LOAD_BUSY_MS / FLOOD_CHECK_MS);
@@ -241,9 +269,7 @@ function residentBytes(): number {
   }
 }
 
-function memoryOfProcess(): ProcessMemory {
-  v8.setFlagsFromString("--expose-gc");
-  const collect = vm.runInNewContext("gc") as () => void;
+function memoryOfProcess(collect: () => void): ProcessMemory {
   let before = performance.eventLoopUtilization();
   return {
     utilization: () => {
@@ -256,6 +282,6 @@ function memoryOfProcess(): ProcessMemory {
       const { used_heap_size: heap, external_memory: external } = v8.getHeapStatistics();
       return heap + external;
     },
-    collect: () => collect(),
+    collect,
   };
 }

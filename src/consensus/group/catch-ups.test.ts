@@ -9,6 +9,7 @@ import { type Entry, type HardState, NO_CONF_STATE } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
+import { REPLICATED_BYTES_MAX } from "./catch-ups.ts";
 import { Group } from "./group.ts";
 
 const MIB = 1024 * 1024;
@@ -358,4 +359,22 @@ test("a newcomer is not left to itself while it lacks more than is kept for any 
   rig.isSilent = false;
   assert.ok(rig.catchUp());
   assert.equal(rig.snapshots.length, 1);
+});
+
+test("a leader keeps in memory what a follower or a reader lacks, and little else", () => {
+  const rig = new Rig();
+  const { recent } = rig.group;
+  rig.installSnapshot();
+  rig.write(10);
+  assert.ok(rig.catchUp());
+  rig.clock.runFor(200);
+  assert.equal(recent.payloadBytes, REPLICATED_BYTES_MAX);
+  rig.isSilent = true;
+  rig.write(8);
+  assert.equal(recent.payloadBytes, 8 * MIB);
+  recent.entriesForReaders = 5;
+  rig.isSilent = false;
+  assert.ok(rig.catchUp());
+  rig.clock.runFor(200);
+  assert.equal(recent.payloadBytes, 5 * MIB);
 });

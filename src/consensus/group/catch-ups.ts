@@ -22,6 +22,11 @@ const KEPT_FACTOR = 4;
 const CATCH_UP_MS = 30_000;
 /** Interval for telling the WAL which entries to retain, and checking disk space, in ms. */
 const RETENTION_CHECK_MS = 100;
+/**
+ * A leader keeps only so many bytes of entries that all its followers have. Large entries that
+ * stayed for longer would reach V8's old generation, where only a full collection frees them.
+ */
+export const REPLICATED_BYTES_MAX = 2 * 1024 * 1024;
 
 /** A Raft snapshot that is being sent to a follower, or that the follower has received. */
 interface SentSnapshot {
@@ -141,6 +146,7 @@ export class CatchUps {
     // Other replicas of this process share the account.
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
     recent.forget(applied, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
+    this.#forgetReplicated(raft);
     // Anything beyond that is not applied yet, and is bounded by the `proposals` cap.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));
     const isLeader = raft.state === StateType.leader;
@@ -154,6 +160,15 @@ export class CatchUps {
     recent.offerFrom(Math.max(needed, this.#lostBefore));
     const offersOlder = isLeader && recent.firstIndex() <= recent.olderIndex;
     if (offersOlder || this.#ahead.isBusy) this.#readFor(raft);
+  }
+
+  /** Only a leader knows which entries all members have. */
+  #forgetReplicated({ state, log, tracker }: Raft): void {
+    const { recent } = this.#options;
+    if (state !== StateType.leader || recent.payloadBytes <= REPLICATED_BYTES_MAX) return;
+    let index = log.applied - recent.entriesForReaders;
+    for (const { match } of tracker.peers) index = Math.min(index, match);
+    recent.forget(index, Number.POSITIVE_INFINITY, REPLICATED_BYTES_MAX);
   }
 
   /**
