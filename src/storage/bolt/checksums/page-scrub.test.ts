@@ -47,3 +47,24 @@ test(`a scrub sees no damage amid writes, and then each flipped value (SEED=${SE
     pass();
   }
 });
+
+test("a scrub turns to the damage that a snapshot has met", () => {
+  const clock = new VirtualClock();
+  const disk = new VirtualDisk({ clock, seed: SEED, latencyMs: { min: 0.1, max: 1 } });
+  disk.mkdirSync("d");
+  const backend = openBolt({ disk, path: "d/db", onFailure: assert.fail });
+  for (let key = 0; key < KEYS; key += 1) {
+    backend.put("lease", Buffer.from(`${key}`), Buffer.alloc(100_000, "x"));
+  }
+  backend.commit();
+  clock.runFor(1000);
+  const scrub = backend.newScrub();
+  for (let step = 0; step < 4; step += 1) scrub.verify();
+  disk.flip("d/db", 50_000, 1);
+  assert.doesNotThrow(() => scrub.verify(), "the scrub has passed that page");
+  const snapshot = backend.openSnapshot();
+  assert.throws(() => {
+    while (snapshot.read(new Uint8Array(32_768)) > 0);
+  }, BoltError);
+  assert.throws(() => scrub.verify(), BoltError);
+});

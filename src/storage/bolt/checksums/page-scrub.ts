@@ -7,11 +7,13 @@ import { type PageChecksums, UNKNOWN_CHECKSUM } from "./page-checksums.ts";
 
 /** Bytes that one `verify` reads: about a third of a millisecond. */
 const STEP_BYTES = 256 * 1024;
+/** This distance before a page contains a page boundary, even with the largest values. */
+const RUN_UP_BYTES = 16 * 1024 * 1024;
 
 export interface PageScrubOptions {
   readonly disk: Disk;
   readonly file: FileId;
-  readonly pages: Pick<PageFile, "pageBytes" | "endPage" | "damaged">;
+  readonly pages: Pick<PageFile, "pageBytes" | "endPage" | "damaged" | "lastDamaged">;
   readonly checksums: PageChecksums;
   readonly isFree: (id: number) => boolean;
   /** The pages that are not on the disk yet. */
@@ -46,6 +48,7 @@ export class PageScrub {
   verify(): number {
     const { disk, file, pages, checksums, isFree, unwritten } = this.#options;
     const { pageBytes, endPage } = pages;
+    this.#turnToDamage();
     const first = this.#startOfUnwritten(this.#position);
     // One wait for the whole step, instead of one for each page.
     admitRead(disk, file, first * pageBytes, Math.min(STEP_BYTES, (endPage - first) * pageBytes));
@@ -58,7 +61,10 @@ export class PageScrub {
         ? pageBytes
         : (unwritten.get(id)?.length ?? this.#intact(id, buffer));
       if (bytes === 0 && isAtBoundary && checksums.get(id) !== UNKNOWN_CHECKSUM) {
-        throw pages.damaged(id, WRONG_CHECKSUM);
+        const error = pages.damaged(id, WRONG_CHECKSUM);
+        // The scrub is at that page already.
+        pages.lastDamaged = null;
+        throw error;
       }
       isAtBoundary = bytes > 0;
       if (isAtBoundary) passed = id;
@@ -66,6 +72,18 @@ export class PageScrub {
     }
     this.#position = id < endPage ? passed : META_PAGES;
     return (id - first) * pageBytes;
+  }
+
+  /**
+   * A snapshot survives the damage that it meets, and a pass over 30 GB would need 40 hours to get
+   * there. The page may have been reused since, so the scrub goes back far enough to judge it anew.
+   */
+  #turnToDamage(): void {
+    const { pages } = this.#options;
+    if (pages.lastDamaged === null) return;
+    const id = Math.min(pages.lastDamaged, pages.endPage);
+    this.#position = Math.max(META_PAGES, id - RUN_UP_BYTES / pages.pageBytes);
+    pages.lastDamaged = null;
   }
 
   /** The disk still has older pages below an unwritten one, and their checksums may match. */

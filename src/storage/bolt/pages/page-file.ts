@@ -74,6 +74,8 @@ export class PageFile implements PageSource {
   endPage: number;
   readonly path: string;
   readonly longLeaves = null;
+  /** The page of the latest error, which `PageScrub` verifies before all others. */
+  lastDamaged: number | null = null;
   /** The share of this file's memory that is left for a `ValueCache`. */
   readonly valueBytesMax: number;
   /** If set, it gets the outline of each long leaf that is verified or written. */
@@ -324,6 +326,7 @@ export class PageFile implements PageSource {
 
   /** An error about page `id`. */
   damaged(id: number, message: string): BoltError {
+    this.lastDamaged = id;
     return new BoltError({
       code: "damaged",
       message,
