@@ -507,6 +507,7 @@ export class Replica implements Stores {
       hook: () => this.#keySpace,
       events: this.#applyEvents(shared),
       times,
+      replyBytesMax: this.#platform.memory.replyBytesMax,
       learnersMax: this.#config.maxLearners,
       applyConfChange: (change) => this.group.applyConfChange(change),
     });

@@ -260,6 +260,7 @@ export class Service implements RpcService {
       access,
       replies: shared.replies,
       memory: shared.replyMemory,
+      replyBytesMax: this.#options.platform.memory.replyBytesMax,
       txnTimes,
     });
     return new KvService({

@@ -17,6 +17,8 @@ const TOTAL_BYTES_MAX = 1024 * MIB;
 const GUARANTEED_FRACTION = 1 / 8;
 /** Beside the accounts, the buffer pool may keep this part of the budget for a few seconds. */
 const POOLED_FRACTION = 1 / 8;
+/** The part of the memory limit for one reply. Its chunks can take half as much again. */
+const REPLY_FRACTION = 1 / 4;
 /** Client connections: more than etcd's tests of scale use. */
 const CONNECTIONS_MAX = 40_000;
 /** Of the memory limit. An idle connection takes a fifth of this, outside the budget. */
@@ -286,6 +288,14 @@ export class MemoryBudget {
   /** What may be queued for one peer: a slow one must leave space for the other three of five. */
   get peerQueueBytesMax(): number {
     return this.capBytes("peerQueues") / 4;
+  }
+
+  /**
+   * The largest reply that is built in memory, even if it is alone in its account. Transactions and
+   * deletions have such replies, and the database may be many times larger than the memory.
+   */
+  get replyBytesMax(): number {
+    return Math.max(this.limitBytes, MEMORY_LIMIT_ADVISED_BYTES) * REPLY_FRACTION;
   }
 
   /** The fixed upper bound of an account. */

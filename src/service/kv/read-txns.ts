@@ -42,6 +42,8 @@ export interface ReadTxnsOptions {
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
   readonly memory: MemoryAccount;
+  /** See `MemoryBudget.replyBytesMax`. */
+  readonly replyBytesMax?: number;
   readonly txnTimes?: ReadTimes;
 }
 
@@ -182,7 +184,7 @@ export class ReadTxns {
       txn.view.close();
       txn.view = view;
     }
-    txn.run = this.#executor.newRun(true, revision);
+    txn.run = this.#executor.newRun(true, revision, this.#options.replyBytesMax);
     return yield* this.#executor.runInSteps(plan, txn.run);
   }
 

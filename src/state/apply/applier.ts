@@ -1,7 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { ANONYMOUS, type AuthInfo, type AuthStore } from "../auth/auth-store.ts";
-import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import type { Alarms } from "../membership/alarms.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -44,7 +43,6 @@ import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
 import { LongTxn } from "../kv/txn/long-txn.ts";
 import { prescanTxn } from "../kv/txn/prescan.ts";
 import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
-import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Entry, type V2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
@@ -66,6 +64,8 @@ export interface ApplierOptions {
   readonly store: KvStore;
   /** The reads of the store, if the caller of `apply` heeds `wait`. Otherwise all reads block. */
   readonly reads?: DiskReads;
+  /** See `MemoryBudget.replyBytesMax`. It decides only the reply, and never what is written. */
+  readonly replyBytesMax?: number;
   /** The database below the store, for everything that is not a key. */
   readonly backend: Backend;
   readonly committer: Committer;
@@ -335,7 +335,7 @@ export class Applier implements StateMachine {
     }
     const hasCapacity = this.#options.quota.hasCapacity(cost);
     store.begin();
-    const run = this.#executor.newRun(isWanted);
+    const run = this.#executor.newRun(isWanted, store.currentRevision, this.#options.replyBytesMax);
     const result = yield* this.#executor.runInSteps(plan, run);
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
@@ -358,16 +358,17 @@ export class Applier implements StateMachine {
   }
 
   *#applyDelete(requestId: number, request: DeleteRangeRequest): Sliced<void> {
-    const prevKvs = request.prevKv && this.#results.wants(requestId) ? new ChunkWriter() : null;
-    if (prevKvs) yield* this.#values.fetching({ case: "requestDeleteRange", value: request }, true);
-    this.#store.begin();
-    const deleted = yield* this.#executor.deleteInSteps(request, prevKvs);
-    const revision = this.#store.end();
-    if (request.prevKv) this.#store.counts.txns += 1;
-    this.#results.deleted(requestId, revision, {
-      deleted,
-      prevKvs: prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs),
-    });
+    const store = this.#store;
+    const isWanted = request.prevKv && this.#results.wants(requestId);
+    if (isWanted)
+      yield* this.#values.fetching({ case: "requestDeleteRange", value: request }, true);
+    store.begin();
+    const run = this.#executor.newRun(isWanted, store.currentRevision, this.#options.replyBytesMax);
+    const { deleted, prevKvs } = yield* this.#executor.delete(request, run);
+    const revision = store.end();
+    if (request.prevKv) store.counts.txns += 1;
+    if (run.failure !== null) this.#fail(requestId, run.failure);
+    else this.#results.deleted(requestId, revision, { deleted, prevKvs });
   }
 
   #applyGrant(requestId: number, request: LeaseGrantRequest, cost: number): void {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ChunkWriter } from "../../../base/chunk-writer.ts";
+import { inOneGo } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
@@ -9,6 +10,7 @@ import {
   createPutRequest,
   createRangeRequest,
   decodeDeleteRangeResponse,
+  RangeRequestSortOrder,
 } from "../../../proto/gen/etcdserverpb.ts";
 import { newKeyState } from "../../mvcc/types.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
@@ -85,6 +87,35 @@ test("the ranges of one transaction share a limit; one alone may be larger", () 
   assert.equal(run(plan(put, range, clear)), false);
   assert.equal(store.find(newSpan(Uint8Array.of(98)), store.currentRevision, newKeyState()), false);
 });
+
+const EVERYTHING = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+
+test("a deletion whose reply does not fit in memory stops collecting it, and deletes all", () => {
+  const store = storeWith(Array.from({ length: 20 }, () => 300_000));
+  const executor = new Executor(store, new RangeReader(store), false);
+  const request = { ...createDeleteRangeRequest(), ...EVERYTHING, prevKv: true };
+  const run = executor.newRun(true, store.currentRevision, 1_000_000);
+  store.begin();
+  const { deleted, prevKvs } = inOneGo(executor.delete(request, run));
+  store.end();
+  assert.equal(run.failure, "replyTooLarge");
+  assert.equal(deleted, 20);
+  assert.ok(prevKvs.bytes < 2_000_000, `${prevKvs.bytes} bytes were collected`);
+});
+
+for (const sortOrder of [RangeRequestSortOrder.NONE, RangeRequestSortOrder.DESCEND]) {
+  test(`one range of a transaction must fit in memory, in sort order ${sortOrder}`, () => {
+    const store = storeWith(Array.from({ length: 20 }, () => 300_000));
+    const executor = new Executor(store, new RangeReader(store), true);
+    const value = { ...createRangeRequest(), ...EVERYTHING, sortOrder };
+    const op = { request: { case: "requestRange", value } } as const;
+    const plan = { succeeded: true, steps: [{ op, nested: null }] };
+    const fitting = executor.newRun(true, store.currentRevision, 7_000_000);
+    assert.equal(typeof inOneGo(executor.runInSteps(plan, fitting)), "object");
+    const tooLarge = executor.newRun(true, store.currentRevision, 1_000_000);
+    assert.equal(inOneGo(executor.runInSteps(plan, tooLarge)), "replyTooLarge");
+  });
+}
 
 test("keys with large earlier values are deleted a few in a step", () => {
   const store = storeWith(Array.from({ length: 20 }, () => 300_000));

@@ -36,6 +36,8 @@ export interface TxnRun {
   readonly wanted: boolean;
   /** The revision that it reads if it writes nothing. */
   readonly revision: number;
+  /** The memory that this member can give its reply, even if one operation needs all of it. */
+  readonly memoryBytesMax: number;
   /** Bytes of its reply so far. */
   replyBytes: number;
   /** The memory that the range in progress is expected to need. */
@@ -43,6 +45,9 @@ export interface TxnRun {
   failure: TxnFailure | null;
   ops: number;
 }
+
+/** The result of a deletion. */
+type DeleteResult = OpResult & { readonly op: "deleteRange" };
 
 /** Executes validated operations. Puts and deletes need an open store write; ranges do not. */
 export class Executor {
@@ -79,8 +84,20 @@ export class Executor {
   }
 
   /** `wanted`: a call waits for the result. `revision`: where a read-only transaction reads. */
-  newRun(wanted: boolean, revision = this.#store.currentRevision): TxnRun {
-    return { wanted, revision, replyBytes: 0, rangeBytes: 0, failure: null, ops: 0 };
+  newRun(
+    wanted: boolean,
+    revision = this.#store.currentRevision,
+    memoryBytesMax = Infinity,
+  ): TxnRun {
+    return {
+      wanted,
+      revision,
+      memoryBytesMax,
+      replyBytes: 0,
+      rangeBytes: 0,
+      failure: null,
+      ops: 0,
+    };
   }
 
   /** Like `run`, in steps. All writes are made even if the response cannot be built. */
@@ -109,9 +126,13 @@ export class Executor {
     return newTxnResult(plan.succeeded, responses);
   }
 
-  /** False once earlier operations have exceeded the limit. The first operation always fits. */
-  #hasCapacity(run: TxnRun): boolean {
+  /**
+   * False once earlier operations have exceeded the limit, or once the reply does not fit in memory
+   * together with the `opBytes` that the present operation has produced.
+   */
+  #hasCapacity(run: TxnRun, opBytes = 0): boolean {
     if (run.replyBytes > this.#replyBytesMax) run.failure = "replyTooLarge";
+    if (run.replyBytes + opBytes > run.memoryBytesMax) run.failure = "replyTooLarge";
     return run.failure === null;
   }
 
@@ -144,14 +165,22 @@ export class Executor {
     return prev;
   }
 
-  /** Deletes all of a range; appends their earlier KeyValues to `prevKvs` unless it is null. */
-  *deleteInSteps(request: DeleteRangeRequest, prevKvs: ByteWriter | null): Sliced<number> {
+  /**
+   * Deletes all of a range. Appends the earlier KeyValues to `prevKvs`, unless it is null, for as
+   * long as `hasCapacity` returns true.
+   */
+  *deleteInSteps(
+    request: DeleteRangeRequest,
+    prevKvs: ByteWriter | null,
+    hasCapacity = (): boolean => true,
+  ): Sliced<number> {
     this.#store.counts.deletes += 1;
     if (request.prevKv) this.#store.counts.ranges += 1;
     for (let deleted = 0; ;) {
-      const step = this.deleteRange(request, STEP_KEYS, prevKvs);
+      const out = prevKvs !== null && hasCapacity() ? prevKvs : null;
+      const step = this.deleteRange(request, STEP_KEYS, out);
       deleted += step;
-      if (step === 0 || (prevKvs === null && step < STEP_KEYS)) return deleted;
+      if (step === 0 || (out === null && step < STEP_KEYS)) return deleted;
       yield;
     }
   }
@@ -188,7 +217,7 @@ export class Executor {
   *#runOther({ op, nested }: TxnStep, run: TxnRun): Sliced<OpResult> {
     if (nested !== null) return { op: "txn", result: yield* this.#runPlan(nested, run) };
     const { request } = op;
-    if (request?.case === "requestDeleteRange") return yield* this.#delete(request.value, run);
+    if (request?.case === "requestDeleteRange") return yield* this.delete(request.value, run);
     if (request?.case === "requestRange") return yield* this.#range(request.value, run);
     return { op: "range", revision: 0, body: NO_CHUNKS };
   }
@@ -215,6 +244,10 @@ export class Executor {
     const steps = reader.writeInSteps(request, at, out);
     let step = steps.next();
     for (; step.done !== true; step = steps.next()) {
+      if (!this.#hasCapacity(run, out.totalBytes)) {
+        steps.return(false);
+        return { op: "range", revision: 0, body: NO_CHUNKS };
+      }
       run.rangeBytes = Math.max(reader.expectedBytes, out.totalBytes);
       yield;
     }
@@ -229,10 +262,12 @@ export class Executor {
     return this.#isReadOnly ? run.revision : this.#store.readRevision;
   }
 
-  *#delete(request: DeleteRangeRequest, run: TxnRun): Sliced<OpResult> {
+  /** Deletes all of a range. The result is complete only if `run.failure` is null afterwards. */
+  *delete(request: DeleteRangeRequest, run: TxnRun): Sliced<DeleteResult> {
     const prevKvs =
       run.wanted && request.prevKv && this.#hasCapacity(run) ? new ChunkWriter() : null;
-    const deleted = yield* this.deleteInSteps(request, prevKvs);
+    const hasCapacity = (): boolean => this.#hasCapacity(run, prevKvs?.totalBytes);
+    const deleted = yield* this.deleteInSteps(request, prevKvs, hasCapacity);
     const chunks = prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs);
     run.replyBytes += chunks.bytes;
     return { op: "deleteRange", revision: this.#revisionSoFar(run), deleted, prevKvs: chunks };
