@@ -146,7 +146,8 @@ function restoreManifest() {
 /** Builds the web console if it is missing, or older than its sources or the installed packages. */
 function updateConsole() {
   const build = path.join(ROOT, "console", "build.ts");
-  const sources = ["console/src", "src/programs/keyspace"].map((name) => path.join(ROOT, name));
+  const shared = ["src/doctor", "src/kubernetes", "src/remote-store", "src/undo"];
+  const sources = ["console/src", ...shared].map((name) => path.join(ROOT, name));
   const changedMs = (file) => fs.statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const builtMs = changedMs(path.join(ROOT, "console", "dist", "index.html.gz"));
   const inputs = sources.flatMap((dir) =>

@@ -13,7 +13,7 @@ import path from "node:path";
 
 /** Kubernetes 1.37. It never reuses a field number, so the table also fits older releases. */
 export const VERSION = "v0.37.2";
-const OUTPUT = new URL("../../src/programs/keyspace/gen/kubernetes-schemas.ts", import.meta.url);
+const OUTPUT = new URL("../../src/kubernetes/gen/schemas.ts", import.meta.url);
 /** Types that have their own JSON form, which the decoder knows by these names. */
 const CUSTOM = /^(?:\w+\.)?(Time|MicroTime|Quantity|IntOrString|FieldsV1|RawExtension)$/;
 

@@ -5,7 +5,7 @@ import { appendFile } from "node:fs/promises";
 import { parse } from "yaml";
 import { humanBytes } from "../../src/base/units.ts";
 import { withTempDir } from "../integration/program.ts";
-import { json, pod, secret, TERMINATING } from "../../src/programs/keyspace/testing/objects.ts";
+import { json, pod, secret, TERMINATING } from "../../src/kubernetes/testing/objects.ts";
 import { lookTwice } from "./undo-scenarios.ts";
 import { eventually, go, press, type Scenario, see, type World } from "./world.ts";
 

@@ -1,6 +1,6 @@
 /** Stands in for Kubernetes in the guides: `create`, `scale`, `claim` or `delete`. */
 import { Client } from "../../src/client/index.ts";
-import { json, ownedBy, TERMINATING } from "../../src/programs/keyspace/testing/objects.ts";
+import { json, ownedBy, TERMINATING } from "../../src/kubernetes/testing/objects.ts";
 
 using client = new Client({ endpoints: "127.0.0.1:2379", timeoutMs: 60_000 });
 

@@ -1,10 +1,10 @@
-/** The facts and the keys for `src/programs/doctor`, which the console shares with skeinctl. */
+/** The facts and the keys for `src/doctor`, which the console shares with skeinctl. */
 import { type Metrics, parseMetrics } from "../../../src/base/metrics/scrape.ts";
-import type { ConnectionFlags } from "../../../src/programs/doctor/commands.ts";
-import { compareRevisions, type Reading } from "../../../src/programs/doctor/compare/revisions.ts";
-import { type ExaminedMember, type Facts, spareOf } from "../../../src/programs/doctor/facts.ts";
-import { onlyKey, type Source, type Version } from "../../../src/programs/doctor/space/source.ts";
-import { memberIdOf, type Vitals, vitalsOf } from "../../../src/programs/doctor/vitals.ts";
+import type { ConnectionFlags } from "../../../src/doctor/commands.ts";
+import { compareRevisions, type Reading } from "../../../src/doctor/compare/revisions.ts";
+import { type ExaminedMember, type Facts, spareOf } from "../../../src/doctor/facts.ts";
+import { onlyKey, type Source, type Version } from "../../../src/doctor/space/source.ts";
+import { memberIdOf, type Vitals, vitalsOf } from "../../../src/doctor/vitals.ts";
 import type { KeyRange } from "../lib/bytes.ts";
 import { hexId, t } from "../lib/i18n.ts";
 import { memberName, type MemberStatus, memberStatuses, status } from "./cluster.ts";

@@ -1,5 +1,5 @@
 /** Keys and leases. */
-import type { Kv } from "../../../src/programs/keyspace/store.ts";
+import type { Kv } from "../../../src/remote-store/store.ts";
 import { type Bytes, type KeyRange, singleKey } from "../lib/bytes.ts";
 import { call } from "./gateway.ts";
 

@@ -1,6 +1,6 @@
 /** What serves the page: a member, or `skeinctl console`. */
 import { computed, signal } from "@preact/signals";
-import type { ExaminedFile } from "../../../src/programs/doctor/diagnosis.ts";
+import type { ExaminedFile } from "../../../src/doctor/diagnosis.ts";
 
 /** A member sets none of the fields. */
 export interface Server {

@@ -1,7 +1,7 @@
 /** The panel beside the tree: one key, or one prefix. */
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { isEncrypted, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { isEncrypted, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import { isReadOnly, isSnapshot } from "../api/server.ts";

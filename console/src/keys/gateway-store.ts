@@ -1,6 +1,6 @@
-/** The cluster as `src/programs/keyspace` sees it, which the console shares with skeinctl. */
-import { scanPages } from "../../../src/programs/keyspace/scan.ts";
-import type { KeyEvent, Store, Write } from "../../../src/programs/keyspace/store.ts";
+/** The cluster as `src/undo` sees it, which the console shares with skeinctl. */
+import { scanPages } from "../../../src/remote-store/scan.ts";
+import type { KeyEvent, Store, Write } from "../../../src/remote-store/store.ts";
 import { ApiError, call, Code, hasCode } from "../api/gateway.ts";
 import { decodeKv, type Kv, lease, type WireKv, wireRange } from "../api/kv.ts";
 import { watch, type WatchEvent } from "../api/watch.ts";

@@ -1,14 +1,11 @@
 /** Selects a deleted key. It is loaded on demand, because it brings Kubernetes' schemas. */
-import { REGISTRY_PREFIX } from "../../../src/programs/keyspace/kubernetes-keys.ts";
-import { isStoredObject } from "../../../src/programs/keyspace/kubernetes.ts";
-import {
-  namespaceScope,
-  namespaceSelection,
-} from "../../../src/programs/keyspace/namespace/objects.ts";
-import { objectOf } from "../../../src/programs/keyspace/objects/object.ts";
-import { atRevision, beforeDeletion, clusterHistory } from "../../../src/programs/keyspace/past.ts";
-import type { Scope } from "../../../src/programs/keyspace/take-back.ts";
-import type { Selection } from "../../../src/programs/keyspace/undo-types.ts";
+import { REGISTRY_PREFIX } from "../../../src/kubernetes/keys.ts";
+import { isStoredObject } from "../../../src/kubernetes/recognize.ts";
+import { namespaceScope, namespaceSelection } from "../../../src/undo/namespace/objects.ts";
+import { objectOf } from "../../../src/undo/objects/object.ts";
+import { atRevision, beforeDeletion, clusterHistory } from "../../../src/undo/past.ts";
+import type { Scope } from "../../../src/undo/take-back.ts";
+import type { Selection } from "../../../src/undo/undo-types.ts";
 import { get } from "../api/kv.ts";
 import { type Bytes, singleKey } from "../lib/bytes.ts";
 import { STORE } from "./gateway-store.ts";

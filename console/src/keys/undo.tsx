@@ -1,13 +1,9 @@
 /** Undo of a prefix, a deletion or one version: a preview, and then the result. */
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { type Span, takeBack, writtenSpans } from "../../../src/programs/keyspace/take-back.ts";
-import {
-  applyUndo,
-  type SkipReason,
-  type UndoResult,
-} from "../../../src/programs/keyspace/undo-apply.ts";
-import { planUndo, type UndoPlan } from "../../../src/programs/keyspace/undo-plan.ts";
-import type { Change, Selection, UndoNotes } from "../../../src/programs/keyspace/undo-types.ts";
+import { type Span, takeBack, writtenSpans } from "../../../src/undo/take-back.ts";
+import { applyUndo, type SkipReason, type UndoResult } from "../../../src/undo/undo-apply.ts";
+import { planUndo, type UndoPlan } from "../../../src/undo/undo-plan.ts";
+import type { Change, Selection, UndoNotes } from "../../../src/undo/undo-types.ts";
 import { revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";

@@ -2,7 +2,7 @@
 import { diffLines } from "diff";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
@@ -27,7 +27,7 @@ const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 /** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
 async function objectYaml(value: Bytes, showsSecrets: boolean): Promise<string | null> {
   if (kubernetesObject(value) === null && !holdsSecret(value)) return null;
-  const { shownYaml } = await import("../../../src/programs/keyspace/kubernetes-yaml.ts");
+  const { shownYaml } = await import("../../../src/kubernetes/yaml.ts");
   return shownYaml(value, showsSecrets);
 }
 

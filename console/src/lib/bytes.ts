@@ -1,5 +1,5 @@
 /** Keys and values, and their forms as text. */
-import type { Bytes, KeyRange } from "../../../src/programs/keyspace/store.ts";
+import type { Bytes, KeyRange } from "../../../src/remote-store/store.ts";
 
 export type { Bytes, KeyRange };
 

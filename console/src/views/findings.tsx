@@ -4,8 +4,8 @@ import {
   type ConnectionFlags,
   displayed,
   isRepeated,
-} from "../../../src/programs/doctor/commands.ts";
-import type { Diagnosis } from "../../../src/programs/doctor/diagnosis.ts";
+} from "../../../src/doctor/commands.ts";
+import type { Diagnosis } from "../../../src/doctor/diagnosis.ts";
 import {
   adviceOf,
   filled,
@@ -13,7 +13,7 @@ import {
   FINDINGS,
   UNCHECKED,
   type Values,
-} from "../../../src/programs/doctor/texts.ts";
+} from "../../../src/doctor/texts.ts";
 import { login } from "../api/gateway.ts";
 import { isSnapshot } from "../api/server.ts";
 import { size, t, type Text, translated } from "../lib/i18n.ts";

@@ -1,8 +1,8 @@
 /** What the member that served the page is busy with, from the service skeinpb.Insight. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { LiveWrites } from "../../../src/programs/doctor/space/live-writes.ts";
-import { ALL_KEYS } from "../../../src/programs/doctor/space/source.ts";
+import { LiveWrites } from "../../../src/doctor/space/live-writes.ts";
+import { ALL_KEYS } from "../../../src/doctor/space/source.ts";
 import { SOURCE } from "../api/doctor.ts";
 import { call, needsSkein } from "../api/gateway.ts";
 import { type Bytes, escaped, unescaped } from "../lib/bytes.ts";

@@ -1,7 +1,7 @@
 import type { Activity } from "../../../src/base/metrics/activity.ts";
-import { diagnose } from "../../../src/programs/doctor/diagnosis.ts";
-import { type Facts, failuresTolerated, isHeard } from "../../../src/programs/doctor/facts.ts";
-import type { Finding } from "../../../src/programs/doctor/texts.ts";
+import { diagnose } from "../../../src/doctor/diagnosis.ts";
+import { type Facts, failuresTolerated, isHeard } from "../../../src/doctor/facts.ts";
+import type { Finding } from "../../../src/doctor/texts.ts";
 import { backupStatus } from "../api/backup.ts";
 import {
   alarmsOf,

@@ -1,6 +1,6 @@
 /** The overview of a snapshot file: what `skeinctl doctor --snapshot` prints. */
-import type { ExaminedFile } from "../../../src/programs/doctor/diagnosis.ts";
-import { partsOf } from "../../../src/programs/doctor/space/parts.ts";
+import type { ExaminedFile } from "../../../src/doctor/diagnosis.ts";
+import { partsOf } from "../../../src/doctor/space/parts.ts";
 import { number, size, t } from "../lib/i18n.ts";
 import { Page } from "../ui/parts.tsx";
 import { Findings, NotChecked } from "./findings.tsx";

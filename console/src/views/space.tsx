@@ -2,18 +2,13 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import {
-  databasesOf,
-  type Facts,
-  quotaShare,
-  storedBytesMax,
-} from "../../../src/programs/doctor/facts.ts";
-import { estimatesOf, partsOf } from "../../../src/programs/doctor/space/parts.ts";
-import { ALL_KEYS } from "../../../src/programs/doctor/space/source.ts";
-import { surveySpace } from "../../../src/programs/doctor/space/survey.ts";
-import type { Row, Space } from "../../../src/programs/doctor/space/tally.ts";
-import { totalBytes } from "../../../src/programs/doctor/space/usage.ts";
-import type { Writer } from "../../../src/programs/doctor/space/writers.ts";
+import { databasesOf, type Facts, quotaShare, storedBytesMax } from "../../../src/doctor/facts.ts";
+import { estimatesOf, partsOf } from "../../../src/doctor/space/parts.ts";
+import { ALL_KEYS } from "../../../src/doctor/space/source.ts";
+import { surveySpace } from "../../../src/doctor/space/survey.ts";
+import type { Row, Space } from "../../../src/doctor/space/tally.ts";
+import { totalBytes } from "../../../src/doctor/space/usage.ts";
+import type { Writer } from "../../../src/doctor/space/writers.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { SOURCE } from "../api/doctor.ts";
 import { escaped } from "../lib/bytes.ts";

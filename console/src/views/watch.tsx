@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv } from "../api/kv.ts";

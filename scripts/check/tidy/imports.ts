@@ -24,6 +24,8 @@ const BELOW_PROGRAMS = [
   "edge",
   "client",
 ];
+/** Undo and the doctor also run in a browser, which cannot use the client library. */
+const BELOW_UNDO = ["base", "proto", "wire", "remote-store", "kubernetes"];
 
 /** The table of ARCHITECTURE.md, "Who may import whom". Own folder always. */
 const ALLOWED: Readonly<Record<string, Allowance>> = {
@@ -53,7 +55,13 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   member: { values: [...BELOW_MEMBER, "platform/node", "client", "shards"], types: ["federation"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire", "x509"] },
+  "remote-store": { values: ["wire"] },
+  kubernetes: { values: ["base", "proto", "remote-store"] },
+  undo: { values: BELOW_UNDO },
+  doctor: { values: BELOW_UNDO },
+  "doctor/node": { values: [...BELOW_UNDO, "client", "programs/common"] },
   programs: { values: BELOW_PROGRAMS },
+  "programs/console": { values: [...BELOW_PROGRAMS, "doctor"] },
   "cli/programs": { values: [...BELOW_PROGRAMS, "programs", "cli/common", "cli/server"] },
   // Flags, tables and exit codes in Go's manner.
   "cli/common": { values: ["base", "platform/node"], types: ["replica"] },
@@ -82,8 +90,10 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 
       "cli/common",
       "cli/utl",
-      "programs/keyspace",
-      "programs/doctor",
+      "remote-store",
+      "kubernetes",
+      "undo",
+      "doctor",
       "embed/store-server.ts",
       // `migrate plan` asks the server's flag parser.
       "cli/server/flags/report.ts",
@@ -106,7 +116,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
 const NODE_HOMES = [
   /^src\/platform\/node\//,
-  /^src\/(cli|embed|programs|x509)\//,
+  /^src\/(cli|doctor|embed|kubernetes|programs|undo|x509)\//,
   /^src\/client\/tls\.ts$/,
 ];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */

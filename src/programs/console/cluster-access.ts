@@ -14,7 +14,7 @@ import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { methodIdOf, type MethodPath } from "../../rpc/methods.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import { jsonReply } from "../../wire/http1/reply.ts";
-import { dialable, type Examiner } from "../doctor/node/examiner.ts";
+import { dialable, type Examiner } from "../../doctor/node/examiner.ts";
 import { unaryHandler } from "../grpc-proxy/handlers.ts";
 import { memberMetrics } from "../grpc-proxy/member-metrics.ts";
 import type { Login } from "../grpc-proxy/own-calls.ts";

@@ -14,10 +14,10 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Code } from "../../rpc/rpc.ts";
 import { jsonReply, notFound } from "../../wire/http1/reply.ts";
 import { type FindTime, TIME_PATH, timeReply } from "./time-route.ts";
-import type { ConnectionFlags } from "../doctor/commands.ts";
-import type { ExaminedFile } from "../doctor/diagnosis.ts";
-import type { Facts } from "../doctor/facts.ts";
-import type { Examiner } from "../doctor/node/examiner.ts";
+import type { ConnectionFlags } from "../../doctor/commands.ts";
+import type { ExaminedFile } from "../../doctor/diagnosis.ts";
+import type { Facts } from "../../doctor/facts.ts";
+import type { Examiner } from "../../doctor/node/examiner.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
 import { READ_ONLY } from "./read-only.ts";
 

@@ -5,8 +5,8 @@ import { globSync, readFileSync } from "node:fs";
 import { parse } from "yaml";
 import { moduleDir } from "../../../scripts/generate/kubernetes-schemas.ts";
 import type { LongResult } from "../../../scripts/test/long.ts";
-import { kubernetesYaml } from "../../../src/programs/keyspace/kubernetes-yaml.ts";
-import { kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { kubernetesYaml } from "../../../src/kubernetes/yaml.ts";
+import { kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 
 /** Compares our YAML of each protobuf file with the JSON file beside it. */
 export function run(): Promise<LongResult> {

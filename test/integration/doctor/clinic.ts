@@ -4,7 +4,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EXIT_CODES, type Report } from "../../../src/cli/ctl/doctor/report.ts";
 import { Client } from "../../../src/client/index.ts";
-import type { Finding } from "../../../src/programs/doctor/texts.ts";
+import type { Finding } from "../../../src/doctor/texts.ts";
 import {
   type Maker,
   type Process,

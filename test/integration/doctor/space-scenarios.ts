@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { parseMetrics, total } from "../../../src/base/metrics/scrape.ts";
 import { ops } from "../../../src/client/index.ts";
-import { clientSource } from "../../../src/programs/doctor/node/client-source.ts";
-import { LiveWrites } from "../../../src/programs/doctor/space/live-writes.ts";
-import { ALL_KEYS, type Source } from "../../../src/programs/doctor/space/source.ts";
+import { clientSource } from "../../../src/doctor/node/client-source.ts";
+import { LiveWrites } from "../../../src/doctor/space/live-writes.ts";
+import { ALL_KEYS, type Source } from "../../../src/doctor/space/source.ts";
 import type { Maker } from "../../compat/cluster/processes.ts";
 import { startConsole } from "../../console/skeinctl.ts";
 import { freePort } from "../server-process.ts";

@@ -5,7 +5,7 @@ import { readdirSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { parseAllDocuments } from "yaml";
 import { startMember } from "../../../src/embed/embedded-member.ts";
-import { json, pod, secret, TERMINATING } from "../../../src/programs/keyspace/testing/objects.ts";
+import { json, pod, secret, TERMINATING } from "../../../src/kubernetes/testing/objects.ts";
 import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";

@@ -11,7 +11,7 @@
 // binding of a Pod, or a write to etcd that bypasses the API server.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Tree } from "../../../programs/keyspace/kubernetes-decode.ts";
+import type { Tree } from "../../../kubernetes/decode.ts";
 import { differingNames, type ObjectVersion, treeOf } from "./object-change.ts";
 
 /** The API server ends a request after a minute. An older entry is from an earlier write. */

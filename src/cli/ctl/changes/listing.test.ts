@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyValue } from "../../../client/key-value.ts";
-import { secret } from "../../../programs/keyspace/testing/objects.ts";
+import { secret } from "../../../kubernetes/testing/objects.ts";
 import { createKeyValue } from "../../../proto/gen/mvccpb.ts";
 import { FlagSet } from "../../common/flags.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";

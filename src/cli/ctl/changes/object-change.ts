@@ -1,9 +1,9 @@
 // A put of a Kubernetes object, decoded.
 
 import { isDeepStrictEqual } from "node:util";
-import { decodeObject, type Tree } from "../../../programs/keyspace/kubernetes-decode.ts";
-import { kubernetesObject } from "../../../programs/keyspace/kubernetes.ts";
-import type { Bytes } from "../../../programs/keyspace/store.ts";
+import { decodeObject, type Tree } from "../../../kubernetes/decode.ts";
+import { kubernetesObject } from "../../../kubernetes/recognize.ts";
+import type { Bytes } from "../../../remote-store/store.ts";
 
 /** The API server maintains these fields of `metadata` for every writer. */
 const BOOKKEEPING: ReadonlySet<string> = new Set([

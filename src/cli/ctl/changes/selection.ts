@@ -1,10 +1,6 @@
 // Which changes the arguments of `changes` select.
 
-import {
-  isInNamespace,
-  REGISTRY_PREFIX,
-  registryPrefix,
-} from "../../../programs/keyspace/kubernetes-keys.ts";
+import { isInNamespace, REGISTRY_PREFIX, registryPrefix } from "../../../kubernetes/keys.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import type { Span } from "../../utl/backup/span.ts";

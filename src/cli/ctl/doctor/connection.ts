@@ -1,8 +1,8 @@
 // What the commands that examine a cluster take from skeinctl's flags.
 
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import type { ConnectionFlags } from "../../../programs/doctor/commands.ts";
-import { Examiner } from "../../../programs/doctor/node/examiner.ts";
+import type { ConnectionFlags } from "../../../doctor/commands.ts";
+import { Examiner } from "../../../doctor/node/examiner.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { environmentName } from "../command/environment.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { diagnose } from "../../../programs/doctor/diagnosis.ts";
-import { databasesOf, type Facts } from "../../../programs/doctor/facts.ts";
-import type { Space } from "../../../programs/doctor/space/tally.ts";
-import { factsOf, MB, spaceOf } from "../../../programs/doctor/testing/facts.ts";
+import { diagnose } from "../../../doctor/diagnosis.ts";
+import { databasesOf, type Facts } from "../../../doctor/facts.ts";
+import type { Space } from "../../../doctor/space/tally.ts";
+import { factsOf, MB, spaceOf } from "../../../doctor/testing/facts.ts";
 import { FlagSet } from "../../common/flags.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";

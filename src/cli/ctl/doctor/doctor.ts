@@ -1,16 +1,11 @@
 import { toByteString } from "../../../base/go/go-text.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { diagnose } from "../../../programs/doctor/diagnosis.ts";
-import {
-  databasesOf,
-  type Facts,
-  memberToSurvey,
-  storedBytesMax,
-} from "../../../programs/doctor/facts.ts";
-import { clientSource, readableRanges } from "../../../programs/doctor/node/client-source.ts";
-import { takeHashes } from "../../../programs/doctor/node/comparison.ts";
-import { surveySpace, type SurveyOptions } from "../../../programs/doctor/space/survey.ts";
-import { ROWS_MAX, type Space } from "../../../programs/doctor/space/tally.ts";
+import { diagnose } from "../../../doctor/diagnosis.ts";
+import { databasesOf, type Facts, memberToSurvey, storedBytesMax } from "../../../doctor/facts.ts";
+import { clientSource, readableRanges } from "../../../doctor/node/client-source.ts";
+import { takeHashes } from "../../../doctor/node/comparison.ts";
+import { surveySpace, type SurveyOptions } from "../../../doctor/space/survey.ts";
+import { ROWS_MAX, type Space } from "../../../doctor/space/tally.ts";
 import { ToolError } from "../../common/exit.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import { applyEnvironment } from "../command/environment.ts";

@@ -1,15 +1,11 @@
 // `skeinctl doctor --snapshot FILE`. A file is read completely, so nothing is estimated.
 
-import {
-  diagnoseFile,
-  type Diagnosis,
-  type ExaminedFile,
-} from "../../../programs/doctor/diagnosis.ts";
-import { changeOf } from "../../../programs/doctor/node/client-source.ts";
-import { KeySums } from "../../../programs/doctor/space/key-sums.ts";
-import { SpaceTally } from "../../../programs/doctor/space/tally.ts";
-import { Writers, WRITERS_REVISIONS } from "../../../programs/doctor/space/writers.ts";
-import { critical } from "../../../programs/doctor/texts.ts";
+import { diagnoseFile, type Diagnosis, type ExaminedFile } from "../../../doctor/diagnosis.ts";
+import { changeOf } from "../../../doctor/node/client-source.ts";
+import { KeySums } from "../../../doctor/space/key-sums.ts";
+import { SpaceTally } from "../../../doctor/space/tally.ts";
+import { Writers, WRITERS_REVISIONS } from "../../../doctor/space/writers.ts";
+import { critical } from "../../../doctor/texts.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
 import type { Io } from "../io.ts";

@@ -2,17 +2,11 @@
 
 import { fromByteString } from "../../../base/go/go-text.ts";
 import { humanBytes } from "../../../base/units.ts";
-import { commandLines, type ConnectionFlags } from "../../../programs/doctor/commands.ts";
-import type { Diagnosis } from "../../../programs/doctor/diagnosis.ts";
-import { type Database, type Facts, failuresTolerated } from "../../../programs/doctor/facts.ts";
-import type { Space } from "../../../programs/doctor/space/tally.ts";
-import {
-  adviceOf,
-  filled,
-  type Finding,
-  FINDINGS,
-  UNCHECKED,
-} from "../../../programs/doctor/texts.ts";
+import { commandLines, type ConnectionFlags } from "../../../doctor/commands.ts";
+import type { Diagnosis } from "../../../doctor/diagnosis.ts";
+import { type Database, type Facts, failuresTolerated } from "../../../doctor/facts.ts";
+import type { Space } from "../../../doctor/space/tally.ts";
+import { adviceOf, filled, type Finding, FINDINGS, UNCHECKED } from "../../../doctor/texts.ts";
 
 /** The exit codes of monitoring plugins. */
 export const EXIT_CODES = { healthy: 0, warning: 1, critical: 2, unknown: 3 } as const;

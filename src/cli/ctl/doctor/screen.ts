@@ -1,13 +1,13 @@
 // What `skeinctl doctor` prints. All text from the cluster passes through `printable`.
 
 import { humanBytes } from "../../../base/units.ts";
-import { displayed, isRepeated } from "../../../programs/doctor/commands.ts";
-import { leaderOf, quotaShare, revisionOf } from "../../../programs/doctor/facts.ts";
-import { versionsOf } from "../../../programs/doctor/member-rules.ts";
-import { SPACE_FINDINGS } from "../../../programs/doctor/space-rules.ts";
-import { estimatesOf, partsOf } from "../../../programs/doctor/space/parts.ts";
-import type { Row, Space } from "../../../programs/doctor/space/tally.ts";
-import { totalBytes } from "../../../programs/doctor/space/usage.ts";
+import { displayed, isRepeated } from "../../../doctor/commands.ts";
+import { leaderOf, quotaShare, revisionOf } from "../../../doctor/facts.ts";
+import { versionsOf } from "../../../doctor/member-rules.ts";
+import { SPACE_FINDINGS } from "../../../doctor/space-rules.ts";
+import { estimatesOf, partsOf } from "../../../doctor/space/parts.ts";
+import type { Row, Space } from "../../../doctor/space/tally.ts";
+import { totalBytes } from "../../../doctor/space/usage.ts";
 import { fit, printable } from "../top/layout.ts";
 import type { Report } from "./report.ts";
 

@@ -1,5 +1,5 @@
 import type { Client, KeyValue } from "../../../client/index.ts";
-import { join } from "../../../programs/keyspace/scan.ts";
+import { join } from "../../../remote-store/scan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { ProgressBar } from "../../common/progress.ts";

@@ -1,7 +1,7 @@
 import { humanBytes } from "../../../base/units.ts";
-import { clientSource } from "../../../programs/doctor/node/client-source.ts";
-import { endOfPrefix } from "../../../programs/doctor/space/source.ts";
-import { surveyKeys } from "../../../programs/doctor/space/survey.ts";
+import { clientSource } from "../../../doctor/node/client-source.ts";
+import { endOfPrefix } from "../../../doctor/space/source.ts";
+import { surveyKeys } from "../../../doctor/space/survey.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import { toByteString } from "../../../base/go/go-text.ts";

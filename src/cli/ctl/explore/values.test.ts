@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pod, secret } from "../../../programs/keyspace/testing/objects.ts";
+import { pod, secret } from "../../../kubernetes/testing/objects.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 import { ValuePrinter } from "./values.ts";

@@ -2,13 +2,9 @@
 
 import { structuredPatch } from "diff";
 import { toByteString } from "../../../base/go/go-text.ts";
-import { shownYaml } from "../../../programs/keyspace/kubernetes-yaml.ts";
-import {
-  holdsSecret,
-  isEncrypted,
-  kubernetesObject,
-} from "../../../programs/keyspace/kubernetes.ts";
-import type { Kv } from "../../../programs/keyspace/store.ts";
+import { shownYaml } from "../../../kubernetes/yaml.ts";
+import { holdsSecret, isEncrypted, kubernetesObject } from "../../../kubernetes/recognize.ts";
+import type { Kv } from "../../../remote-store/store.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { word } from "./scan.ts";
 

@@ -1,7 +1,7 @@
 import { goDuration, toByteString } from "../../../base/go/go-text.ts";
 import type { Client, EtcdError, Member } from "../../../client/index.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { refuseProxy } from "../../../programs/doctor/node/examiner.ts";
+import { refuseProxy } from "../../../doctor/node/examiner.ts";
 import { CLUSTER_FLAG } from "../command/endpoint.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
 import { Exit, ToolError } from "../../common/exit.ts";

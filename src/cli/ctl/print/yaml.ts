@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { KeyValue } from "../../../client/index.ts";
-import { shownYaml, yamlText } from "../../../programs/keyspace/kubernetes-yaml.ts";
-import { holdsSecret } from "../../../programs/keyspace/kubernetes.ts";
+import { shownYaml, yamlText } from "../../../kubernetes/yaml.ts";
+import { holdsSecret } from "../../../kubernetes/recognize.ts";
 import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
 import { byteText } from "./simple.ts";

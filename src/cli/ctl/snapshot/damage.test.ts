@@ -3,7 +3,7 @@ import { appendFileSync, chmodSync, readFileSync, writeFileSync } from "node:fs"
 import { test, type TestContext } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { testMember } from "../../../embed/testing.ts";
-import { json, secret } from "../../../programs/keyspace/testing/objects.ts";
+import { json, secret } from "../../../kubernetes/testing/objects.ts";
 import { SnapshotFile } from "../../utl/snapshot-reader.ts";
 import { machineWith, PATH, snapshotBytes } from "../../utl/testing/machine.ts";
 import { ctl } from "../testing/ctl.ts";

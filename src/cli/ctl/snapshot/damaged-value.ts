@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
-import { decodeObject } from "../../../programs/keyspace/kubernetes-decode.ts";
-import { kubernetesObject } from "../../../programs/keyspace/kubernetes.ts";
+import { decodeObject } from "../../../kubernetes/decode.ts";
+import { kubernetesObject } from "../../../kubernetes/recognize.ts";
 import { byteText } from "../print/simple.ts";
 
 /** An API server writes the keys of a custom resource in alphabetical order. */

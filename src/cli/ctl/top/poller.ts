@@ -1,9 +1,9 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
 import * as insight from "../../../client/insight.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import { clientSource } from "../../../programs/doctor/node/client-source.ts";
-import { LiveWrites, type WritesReport } from "../../../programs/doctor/space/live-writes.ts";
-import { ALL_KEYS } from "../../../programs/doctor/space/source.ts";
+import { clientSource } from "../../../doctor/node/client-source.ts";
+import { LiveWrites, type WritesReport } from "../../../doctor/space/live-writes.ts";
+import { ALL_KEYS } from "../../../doctor/space/source.ts";
 import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
 
 /** The time limit of one request. A member that is down must not freeze the screen for long. */

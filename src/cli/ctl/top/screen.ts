@@ -6,7 +6,7 @@ import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
 import type { ActivityResponse } from "../../../client/insight.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";
-import type { WritesReport } from "../../../programs/doctor/space/live-writes.ts";
+import type { WritesReport } from "../../../doctor/space/live-writes.ts";
 import { fit, type Line, type Panel, panelLines, printable, tableLines } from "./layout.ts";
 import type { ClusterView, MemberView } from "./poller.ts";
 

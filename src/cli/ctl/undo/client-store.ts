@@ -6,7 +6,7 @@ import {
   ops,
   WatchCompactedError,
 } from "../../../client/index.ts";
-import type { KeyEvent, KeyRange, Kv, Store, Write } from "../../../programs/keyspace/store.ts";
+import type { KeyEvent, KeyRange, Kv, Store, Write } from "../../../remote-store/store.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { PAGE_BYTES } from "../explore/scan.ts";
 import { byteText } from "../print/simple.ts";

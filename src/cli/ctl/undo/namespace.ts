@@ -1,7 +1,7 @@
 // Selects the objects of `undo --namespace`, and chooses the source and the revision for them.
 
-import { REGISTRY_PREFIX } from "../../../programs/keyspace/kubernetes-keys.ts";
-import type { NamespaceGoal } from "../../../programs/keyspace/namespace/deletion.ts";
+import { REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
+import type { NamespaceGoal } from "../../../undo/namespace/deletion.ts";
 import {
   namespaceKey,
   namespaceScope,
@@ -9,11 +9,11 @@ import {
   type NamespaceTarget,
   type NamespaceUndo,
   readerAt,
-} from "../../../programs/keyspace/namespace/objects.ts";
-import { fieldsOf } from "../../../programs/keyspace/objects/object.ts";
-import { folderRange } from "../../../programs/keyspace/store.ts";
-import { takeBack } from "../../../programs/keyspace/take-back.ts";
-import { UndoError } from "../../../programs/keyspace/undo-types.ts";
+} from "../../../undo/namespace/objects.ts";
+import { fieldsOf } from "../../../undo/objects/object.ts";
+import { folderRange } from "../../../remote-store/store.ts";
+import { takeBack } from "../../../undo/take-back.ts";
+import { UndoError } from "../../../undo/undo-types.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { ProgressBar } from "../../common/progress.ts";
 import type { Invocation } from "../io.ts";

@@ -1,17 +1,12 @@
 // Selects the keys of an undo that names a key, a prefix or a range.
 
 import { prefixEnd } from "../../../client/index.ts";
-import { isStoredObject } from "../../../programs/keyspace/kubernetes.ts";
-import {
-  atRevision,
-  beforeDeletions,
-  deletedObjects,
-  type Past,
-} from "../../../programs/keyspace/past.ts";
-import { firstOf } from "../../../programs/keyspace/scan.ts";
-import { type Bytes, isOneKey, type KeyRange, oneKey } from "../../../programs/keyspace/store.ts";
-import { takeBack } from "../../../programs/keyspace/take-back.ts";
-import { type Selection, UndoError } from "../../../programs/keyspace/undo-types.ts";
+import { isStoredObject } from "../../../kubernetes/recognize.ts";
+import { atRevision, beforeDeletions, deletedObjects, type Past } from "../../../undo/past.ts";
+import { firstOf } from "../../../remote-store/scan.ts";
+import { type Bytes, isOneKey, type KeyRange, oneKey } from "../../../remote-store/store.ts";
+import { takeBack } from "../../../undo/take-back.ts";
+import { type Selection, UndoError } from "../../../undo/undo-types.ts";
 import { checkRangeFlags, keyBytes } from "../command/key-args.ts";
 import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";

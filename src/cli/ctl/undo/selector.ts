@@ -1,12 +1,12 @@
 // What the two ways to name the keys of an undo share.
 
-import { registryPrefix } from "../../../programs/keyspace/kubernetes-keys.ts";
-import { isTerminating, objectOf } from "../../../programs/keyspace/objects/object.ts";
-import { waitOf } from "../../../programs/keyspace/objects/rules.ts";
-import { firstOf } from "../../../programs/keyspace/scan.ts";
-import { type Bytes, type Kv, oneKey, type Store } from "../../../programs/keyspace/store.ts";
-import { parseSpans, type Span } from "../../../programs/keyspace/take-back.ts";
-import type { Selection } from "../../../programs/keyspace/undo-types.ts";
+import { registryPrefix } from "../../../kubernetes/keys.ts";
+import { isTerminating, objectOf } from "../../../undo/objects/object.ts";
+import { waitOf } from "../../../undo/objects/rules.ts";
+import { firstOf } from "../../../remote-store/scan.ts";
+import { type Bytes, type Kv, oneKey, type Store } from "../../../remote-store/store.ts";
+import { parseSpans, type Span } from "../../../undo/take-back.ts";
+import type { Selection } from "../../../undo/undo-types.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import type { UndoContext, UndoSource } from "./source.ts";

@@ -5,9 +5,9 @@ import {
   type NamespaceGoal,
   namespaceGoal,
   type Version,
-} from "../../../programs/keyspace/namespace/deletion.ts";
-import { clusterHistory, type History, type Past } from "../../../programs/keyspace/past.ts";
-import type { Bytes, KeyRange, Store } from "../../../programs/keyspace/store.ts";
+} from "../../../undo/namespace/deletion.ts";
+import { clusterHistory, type History, type Past } from "../../../undo/past.ts";
+import type { Bytes, KeyRange, Store } from "../../../remote-store/store.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type HistoryQuery, readHistory } from "../explore/history.ts";

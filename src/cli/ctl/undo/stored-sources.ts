@@ -1,14 +1,10 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
 import { type Client, EtcdError } from "../../../client/index.ts";
-import {
-  type Deletion,
-  namespaceGoal,
-  type Version,
-} from "../../../programs/keyspace/namespace/deletion.ts";
-import type { Scan } from "../../../programs/keyspace/namespace/objects.ts";
-import type { KeyRange } from "../../../programs/keyspace/store.ts";
-import { hasOtherHistory } from "../../../programs/keyspace/undo-plan.ts";
+import { type Deletion, namespaceGoal, type Version } from "../../../undo/namespace/deletion.ts";
+import type { Scan } from "../../../undo/namespace/objects.ts";
+import type { KeyRange } from "../../../remote-store/store.ts";
+import { hasOtherHistory } from "../../../undo/undo-plan.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { type BackupKeys, openBackupKeys, versionsInBackups } from "../../utl/backup/read-keys.ts";
 import { timeText } from "../../utl/backup/source.ts";

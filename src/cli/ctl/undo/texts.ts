@@ -2,12 +2,12 @@
 
 import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
 import { EtcdError } from "../../../client/index.ts";
-import { REGISTRY_PREFIX } from "../../../programs/keyspace/kubernetes-keys.ts";
-import { isOneKey, type Kv } from "../../../programs/keyspace/store.ts";
-import { type Span, spansText } from "../../../programs/keyspace/take-back.ts";
-import type { SkipReason, UndoResult } from "../../../programs/keyspace/undo-apply.ts";
-import type { UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
-import type { Change, LeftOut, UndoNotes } from "../../../programs/keyspace/undo-types.ts";
+import { REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
+import { isOneKey, type Kv } from "../../../remote-store/store.ts";
+import { type Span, spansText } from "../../../undo/take-back.ts";
+import type { SkipReason, UndoResult } from "../../../undo/undo-apply.ts";
+import type { UndoPlan } from "../../../undo/undo-plan.ts";
+import type { Change, LeftOut, UndoNotes } from "../../../undo/undo-types.ts";
 import { errorText } from "../command/session.ts";
 import { word } from "../explore/scan.ts";
 import type { ValuePrinter } from "../explore/values.ts";

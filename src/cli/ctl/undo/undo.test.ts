@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { startMember } from "../../../embed/embedded-member.ts";
-import { json, secret, TERMINATING } from "../../../programs/keyspace/testing/objects.ts";
+import { json, secret, TERMINATING } from "../../../kubernetes/testing/objects.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 

@@ -1,10 +1,10 @@
-// The command line of an undo. `programs/keyspace` plans and applies it.
+// The command line of an undo. `src/undo` plans and applies it.
 
 import { EtcdError } from "../../../client/index.ts";
-import { type Span, writtenSpans } from "../../../programs/keyspace/take-back.ts";
-import { applyUndo } from "../../../programs/keyspace/undo-apply.ts";
-import { leftOutOf, planUndo, type UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
-import { UndoError } from "../../../programs/keyspace/undo-types.ts";
+import { type Span, writtenSpans } from "../../../undo/take-back.ts";
+import { applyUndo } from "../../../undo/undo-apply.ts";
+import { leftOutOf, planUndo, type UndoPlan } from "../../../undo/undo-plan.ts";
+import { UndoError } from "../../../undo/undo-types.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";

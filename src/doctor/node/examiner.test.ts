@@ -1,0 +1,142 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { type Client, EtcdError, GrpcCode } from "../../client/index.ts";
+import { parseEndpoint } from "../../client/transport/endpoint.ts";
+import { readableRanges } from "./client-source.ts";
+import { dialable, Examiner } from "./examiner.ts";
+
+const TIMEOUT = new EtcdError(GrpcCode.deadlineExceeded, "late");
+const DENIED = new EtcdError(GrpcCode.permissionDenied, "etcdserver: permission denied");
+const NO_USER = new EtcdError(GrpcCode.invalidArgument, "etcdserver: user name is empty");
+/** Nothing listens on these ports. Member 1 advertises port 1, and member 2 port 2. */
+const url = (port: number): string => `http://127.0.0.1:${port}`;
+const MEMBERS = [2, 1].map((id) => ({
+  id: BigInt(id),
+  name: `m${id}`,
+  clientURLs: [url(id)],
+  peerURLs: [],
+}));
+
+/** What answers at a port, and which of its calls fail. */
+interface Server extends Partial<Record<"status" | "list" | "read", EtcdError>> {
+  readonly id: number;
+  readonly clusterId?: bigint;
+  readonly index?: number;
+}
+
+function clientOf(server: Server | undefined): Client {
+  const { id = 0, clusterId = 7n, index = 50 } = server ?? {};
+  const header = { memberId: BigInt(id), clusterId };
+  const answer = (value: object, error?: EtcdError) => () =>
+    server && !error ? Promise.resolve({ header, ...value }) : Promise.reject(error ?? TIMEOUT);
+  const shards = [
+    [1, 2, 3],
+    [1, 2],
+  ].map((available) => ({ available, members: [1, 2, 3] }));
+  return {
+    maintenance: {
+      status: answer(
+        { leader: 1n, raftIndex: index, raftAppliedIndex: index, errors: [] },
+        server?.status,
+      ),
+    },
+    cluster: { memberList: answer({ members: id === 0 ? [{ id: 0n }] : MEMBERS }, server?.list) },
+    kv: { range: answer({}, server?.read) },
+    shards: { status: answer({ shards }) },
+    federation: {
+      status: answer({ role: id === 1 ? "none" : "standby", serving: true, problem: "p" }),
+    },
+    connectionErrors: () => (server ? "" : "refused"),
+  } as unknown as Client;
+}
+
+function examine(given: number[], servers: Record<number, Server>, metricsUrls = [url(9)]) {
+  const client = { endpoints: given.map(url) };
+  const examiner = new Examiner({ client, timeoutMs: 60_000, metricsUrls, sampleMs: 0 });
+  examiner.client = (endpoint) => clientOf(servers[Number(endpoint.at(-1))]);
+  return examiner.examine();
+}
+
+test("a member is recognized by the id in its answer, never by its address", async () => {
+  const cases: [string, Record<number, Server>, number[]?][] = [
+    ["2 answers 0", { 2: { id: 2 } }],
+    ["2 answers 30 late", { 2: { id: 2, index: 20, read: TIMEOUT } }],
+    ["2 answers 0", { 2: { id: 2, read: DENIED } }],
+    ["2 answers", { 2: { id: 2, status: DENIED } }],
+    ["2 silent", { 2: { id: 2, status: TIMEOUT } }],
+    ["2 unreachable", {}, [2, 1]],
+    ["2 unreachable", { 2: { id: 1 } }],
+    ["2 unreachable", { 3: { id: 2, clusterId: 8n } }, [1, 3]],
+    ["3 answers 0", { 3: { id: 2 } }, [3]],
+  ];
+  for (const [expected, servers, given = [1]] of cases) {
+    const { members } = await examine(given, { 1: { id: 1 }, ...servers });
+    const { endpoint, contact, state, readError } = members[1]!;
+    assert.equal(
+      [endpoint.at(-1), contact, state?.lagEntries, readError].join(" ").trim(),
+      expected,
+    );
+  }
+});
+
+test("a missing list and a foreign endpoint are facts, but a refused login is not", async () => {
+  const alone = await examine([2], { 2: { id: 2, list: TIMEOUT } });
+  assert.deepEqual(
+    [alone.listError, alone.members.map(({ id }) => id), alone.federation],
+    ["late", ["2"], { isServing: true, problem: "p" }],
+  );
+  const mixed = await examine([1, 3], { 1: { id: 1 }, 3: { id: 3, clusterId: 8n } });
+  assert.deepEqual(
+    [mixed.foreignEndpoints, mixed.spareReplicas, mixed.federation],
+    [[url(3)], 0, null],
+  );
+  await assert.rejects(examine([2, 1], { 1: { id: 1, status: NO_USER, list: NO_USER } }), NO_USER);
+});
+
+test("a proxy is not taken for a dead cluster", () =>
+  assert.rejects(examine([1], { 1: { id: 0 } }), /gRPC proxy/));
+
+test("metrics from another port go to the member that they name", async () => {
+  await using server = createServer((_, response) =>
+    response.end('etcd_server_id{server_id="2"} 1'),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const urls = [url(9), url((server.address() as AddressInfo).port)];
+  const { members } = await examine([1], { 1: { id: 1 }, 2: { id: 2 } }, urls);
+  assert.deepEqual(
+    members.map(({ vitals }) => vitals !== null),
+    [false, true],
+  );
+});
+
+test("a user who has connected with TLS is not led to a URL without it", () => {
+  const hosts = (given: string) =>
+    dialable(["http://a", "https://b", "x:y:z"], [parseEndpoint(given, false)]).map(
+      (each) => each.authority,
+    );
+  assert.deepEqual([hosts("http://g"), hosts("https://g")], [["a", "b"], ["b"]]);
+});
+
+test("a user who may not read everything gets the ranges with a right to read", async () => {
+  const permissions = [
+    ["read", "a", ""],
+    ["write", "b", "c"],
+    ["readwrite", "d", "\0"],
+  ].map(([type, key, end]) => ({
+    type,
+    key: Buffer.from(key!),
+    rangeEnd: Buffer.from(end!),
+  }));
+  const auth = { userGet: async () => ({ roles: ["r"] }), roleGet: async () => ({ permissions }) };
+  const ranges = (read: EtcdError, user?: string) =>
+    readableRanges(Object.assign(clientOf({ id: 1, read }), { auth }), user, 1);
+  assert.deepEqual(await ranges(DENIED, "u"), [
+    { start: "a", end: "a\0" },
+    { start: "d", end: "" },
+  ]);
+  assert.deepEqual(await ranges(TIMEOUT, "u"), [{ start: "", end: "" }]);
+  await assert.rejects(ranges(DENIED), DENIED);
+});

@@ -1,0 +1,76 @@
+// What the doctor takes from a member's `/metrics`.
+
+import { increase, type Metrics, quantile, total } from "../base/metrics/scrape.ts";
+
+/** A summary of a histogram. */
+export interface Durations {
+  readonly count: number;
+  readonly medianMs: number;
+  readonly p99Ms: number;
+}
+
+/** Durations between two scrapes, and since the member's start. */
+export interface Latency {
+  readonly recent: Durations;
+  readonly overall: Durations;
+}
+
+/** Member ids are hexadecimal. */
+export interface Vitals {
+  readonly isSkein: boolean;
+  readonly hasLeader: boolean;
+  readonly quotaBytes: number;
+  /** The time of the last compaction since the member's start, or 0. */
+  readonly compactedAtMs: number;
+  /** The time of the member's start, or 0 if it is unknown. */
+  readonly startedAtMs: number;
+  /** The calls of HashKV that it has begun, and not ended. */
+  readonly runningHashes: number;
+  readonly walSync: Latency;
+  readonly commit: Latency;
+  /** The round trips to the members that this one is connected to, by their ids. */
+  readonly peers: Readonly<Record<string, Latency>>;
+}
+
+/** The id of the member that `metrics` describe. */
+export function memberIdOf(metrics: Metrics): string | undefined {
+  return labelsOf(metrics, /^etcd_server_id\{server_id="(\w+)"/)[0];
+}
+
+/** The first group of `pattern`, for each matching series that is not zero. */
+function labelsOf(metrics: Metrics, pattern: RegExp): string[] {
+  return [...metrics].flatMap(([series, value]) => (value > 0 && pattern.exec(series)?.[1]) || []);
+}
+
+/** Compares two scrapes of one member. Without a first scrape, nothing counts as recent. */
+export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
+  const gain = increase(before ?? after, after);
+  const latency = (name: string, label = ""): Latency => {
+    const buckets = new RegExp(`^${name}_seconds_bucket.*${label}`);
+    const durations = (metrics: Metrics): Durations => ({
+      count: total(metrics, new RegExp(`^${name}_seconds_count.*${label}`)),
+      medianMs: 1000 * (quantile(metrics, buckets, 0.5) ?? 0),
+      p99Ms: 1000 * (quantile(metrics, buckets, 0.99) ?? 0),
+    });
+    return { recent: durations(gain), overall: durations(after) };
+  };
+  // The connection to a frozen peer stays active for a while, but a leader misses its answers.
+  const expectsAnswers = before !== null && after.get("etcd_server_is_leader") === 1;
+  const heard = labelsOf(gain, /^etcd_network_peer_received_bytes_total\{From="(\w+)"/);
+  const peers = labelsOf(after, /^etcd_network_active_peers\{.*Remote="(\w+)"/)
+    .filter((id) => !expectsAnswers || heard.includes(id))
+    .map((id) => [id, latency("etcd_network_peer_round_trip_time", `To="${id}"`)] as const);
+  return {
+    isSkein: [...after.keys()].some((series) => series.startsWith("skein_")),
+    hasLeader: after.get("etcd_server_has_leader") === 1,
+    quotaBytes: after.get("etcd_server_quota_backend_bytes") ?? 0,
+    compactedAtMs: 1000 * (after.get("etcd_debugging_mvcc_db_compaction_last") ?? 0),
+    startedAtMs: 1000 * (after.get("process_start_time_seconds") ?? 0),
+    runningHashes:
+      total(after, /^grpc_server_started_total\{.*"HashKV"/) -
+      total(after, /^grpc_server_handled_total\{.*"HashKV"/),
+    walSync: latency("etcd_disk_wal_fsync_duration"),
+    commit: latency("etcd_disk_backend_commit_duration"),
+    peers: Object.fromEntries(peers),
+  };
+}

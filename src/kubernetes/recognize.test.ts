@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { kubernetesYaml, shownYaml } from "./yaml.ts";
+import { holdsSecret, kubernetesObject } from "./recognize.ts";
+import { field, json as resource, pod, secret, stored } from "./testing/objects.ts";
+
+function yamlOf(value: string): string | null {
+  const object = kubernetesObject(value);
+  return object && kubernetesYaml(object, false);
+}
+
+test("a custom resource is recognized, and keeps its large numbers", () => {
+  const metadata = '"metadata":{"name":"w","namespace":"n"}';
+  const json = `{"apiVersion":"a.io/v1","kind":"Widget",${metadata},"id":9007199254740993}`;
+  assert.equal(kubernetesObject(json)?.name, "n/w");
+  assert.match(yamlOf(json)!, /^apiVersion: a.io\/v1\nid: 9007199254740993\nkind: Widget\n/);
+});
+
+test("fields without a schema are shown by number", () => {
+  const value = stored("Future", field(1, field(1, "a")) + field(2, `${field(1, "b")}\x10\x07`));
+  const spec = "field 2:\n  field 1: b\n  field 2: 7\n";
+  assert.equal(yamlOf(value), `apiVersion: v1\n${spec}kind: Future\nmetadata:\n  name: a\n`);
+});
+
+test("damaged protobuf throws nothing", () => {
+  const whole = pod("web", "web:1");
+  const damage = fc.uint8Array({ maxLength: 12 }).map((bytes) => String.fromCharCode(...bytes));
+  const check = (at: number, bytes: string): void =>
+    void yamlOf(whole.slice(0, at) + bytes + whole.slice(at + bytes.length));
+  fc.assert(fc.property(fc.nat(whole.length), damage, check), { numRuns: 1000 });
+});
+
+test("a Secret is hidden wherever it is, and a reference to one is not", () => {
+  const manifest = { kind: "Secret", data: { a: "hunter" } };
+  const hidden = [
+    secret("hunter"),
+    stored("Secret", field(9, "hunter")),
+    resource("u", {}, { items: [null, manifest] }),
+    resource("u", {}, { spec: { kind: "Secret", stringData: "hunter" } }),
+    resource("u", { annotations: { applied: JSON.stringify(manifest) } }),
+    "kind: 'Secret'\ndata:\n  a: hunter",
+  ];
+  const shown = [
+    resource("u", {}, { ref: { kind: "Secret", name: "hunter" } }),
+    resource("u", {}, { kind: "SecretStore", data: "hunter" }),
+    "hunter",
+  ];
+  for (const value of [...hidden, ...shown]) {
+    const isShown = (isAsked: boolean) =>
+      /hunter|aHVudGVy/.test(shownYaml(value, isAsked) ?? value);
+    const isPublic = shown.includes(value);
+    assert.deepEqual(
+      [holdsSecret(value), isShown(false), isShown(true)],
+      [!isPublic, isPublic, true],
+      value,
+    );
+  }
+  assert.match(shownYaml(secret("a"), false)!, /password: \(hidden\)\nkind: Secret\n.*name: db/s);
+});

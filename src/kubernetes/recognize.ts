@@ -1,0 +1,129 @@
+// Recognizes the values that a Kubernetes API server stores. It needs no schemas.
+
+import type { Bytes } from "../remote-store/store.ts";
+
+/** A protobuf object begins with these bytes. A `runtime.Unknown` message follows. */
+const MAGIC = "k8s\0";
+/** The tag "self-described CBOR", with which a custom resource begins if it is not JSON. */
+const CBOR_MAGIC = "\xd9\xd9\xf7";
+const DECODER = new TextDecoder();
+/** The bytes of the two wire types that have a fixed size. */
+const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
+
+/** A value that is a Kubernetes object. */
+export interface KubernetesObject {
+  readonly apiVersion: string;
+  readonly kind: string;
+  /** `namespace/name`, or `name` for an object without a namespace. */
+  readonly name: string;
+  readonly encoding: "protobuf" | "json";
+  /** The encoded object, without an envelope. */
+  readonly body: Bytes;
+}
+
+/** The content of a protobuf field: a varint as a signed 64-bit number, or bytes. */
+export type WireValue = bigint | Bytes;
+
+/** Decodes UTF-8. Invalid bytes become U+FFFD. */
+export function textOf(bytes: Bytes): string {
+  if (!/[\x80-\xff]/.test(bytes)) return bytes;
+  return DECODER.decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)));
+}
+
+/** Yields the number and the content of each field. @throws SyntaxError if one is malformed. */
+export function* wireFields(message: Bytes): Generator<[number, WireValue]> {
+  let at = 0;
+  const varint = (): bigint => {
+    for (let [value, shift] = [0n, 0n]; at < message.length && shift < 64n; shift += 7n) {
+      const byte = message.charCodeAt(at++);
+      value |= BigInt(byte & 127) << shift;
+      if (byte < 128) return value;
+    }
+    throw new SyntaxError("a protobuf varint has no end");
+  };
+  while (at < message.length) {
+    const tag = Number(varint());
+    const [number, wireType] = [Math.floor(tag / 8), tag % 8];
+    if (wireType === 0) {
+      yield [number, BigInt.asIntN(64, varint())];
+      continue;
+    }
+    const size = wireType === 2 ? Number(varint()) : (FIXED_BYTES[wireType] ?? Infinity);
+    if (at + size > message.length) throw new SyntaxError("a protobuf field is malformed");
+    yield [number, message.slice(at, (at += size))];
+  }
+}
+
+/** A length-delimited field; empty if it is absent or malformed. */
+function field(message: Bytes, wanted: number): Bytes {
+  try {
+    for (const [number, value] of wireFields(message)) {
+      if (number === wanted && typeof value === "string") return value;
+    }
+  } catch {
+    // A damaged Secret must still be recognized, so that it stays hidden.
+  }
+  return "";
+}
+
+function nameOf(...parts: unknown[]): string {
+  return parts.filter((each) => typeof each === "string" && each !== "").join("/");
+}
+
+function fromProtobuf(envelope: Bytes): KubernetesObject | null {
+  const text = (message: Bytes, number: number): string => textOf(field(message, number));
+  const [type, body] = [field(envelope, 1), field(envelope, 2)];
+  const [apiVersion, kind, metadata] = [text(type, 1), text(type, 2), field(body, 1)];
+  const name = nameOf(text(metadata, 3), text(metadata, 1));
+  return kind === "" ? null : { apiVersion, kind, name, encoding: "protobuf", body };
+}
+
+function fromJson(body: Bytes): KubernetesObject | null {
+  type Parsed = { apiVersion?: unknown; kind?: unknown; metadata?: Record<string, unknown> };
+  try {
+    const { apiVersion, kind, metadata } = JSON.parse(textOf(body)) as Parsed;
+    if (typeof apiVersion !== "string" || typeof kind !== "string" || kind === "") return null;
+    const name = nameOf(metadata?.["namespace"], metadata?.["name"]);
+    return { apiVersion, kind, name, encoding: "json", body };
+  } catch {
+    return null;
+  }
+}
+
+/** Identifies a built-in object (protobuf) or a custom resource (JSON); null for other values. */
+export function kubernetesObject(value: Bytes): KubernetesObject | null {
+  if (value.startsWith(MAGIC)) return fromProtobuf(value.slice(MAGIC.length));
+  return value.includes('"apiVersion"') ? fromJson(value) : null;
+}
+
+/** True if the API server has encrypted the value. */
+export function isEncrypted(value: Bytes): boolean {
+  return value.startsWith("k8s:enc:");
+}
+
+/**
+ * True if the API server has encrypted the value, or has stored it in CBOR, which is not decoded.
+ */
+export function isOpaque(value: Bytes): boolean {
+  return isEncrypted(value) || value.startsWith(CBOR_MAGIC);
+}
+
+/** True if an API server has written the value. A manifest that a user has stored has no UID. */
+export function isStoredObject(value: Bytes): boolean {
+  if (value.startsWith(MAGIC) || isOpaque(value)) return true;
+  return value.includes('"uid":') && kubernetesObject(value) !== null;
+}
+
+/** True if `text` has the manifest of a Secret, in JSON or YAML, and also if that is quoted. */
+export function hasSecretManifest(text: string): boolean {
+  return /kind[\\"'\s]*:[\\"'\s]*Secret\b/.test(text) && /(?<!meta)[dD]ata[\\"'\s]*:/.test(text);
+}
+
+/**
+ * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
+ * The key plays no part, so this holds under every prefix.
+ */
+export function holdsSecret(value: Bytes): boolean {
+  if (!value.includes("Secret")) return false;
+  return hasSecretManifest(value) || kubernetesObject(value)?.kind === "Secret";
+}

@@ -1,0 +1,110 @@
+// Reads the objects of Kubernetes API servers, at one revision.
+
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
+import { isStoredObject } from "../../kubernetes/recognize.ts";
+import { firstOf } from "../../remote-store/scan.ts";
+import {
+  type Bytes,
+  folderRange,
+  type KeyRange,
+  oneKey,
+  type Scan,
+} from "../../remote-store/store.ts";
+import { objectOf, resourceFolder, type StoredObject } from "./object.ts";
+
+/** Each key or folder of another program costs a request. Few stores have more at their top. */
+const OTHER_FOLDERS_MAX = 1000;
+
+/** The resources that have objects. */
+export interface Resources {
+  /** The first object of each. */
+  readonly firsts: readonly StoredObject[];
+  /** The prefixes that have Namespace objects. Each is a cluster; any other extends a cluster. */
+  readonly clusters: readonly Bytes[];
+  /** False if permissions or the limit have ended the search outside the reader's own prefix. */
+  readonly isComplete: boolean;
+  /** The keys of all prefixes, or only those of the reader's own if the user may read no others. */
+  readonly permitted: KeyRange;
+}
+
+/**
+ * The objects below all prefixes. Keys and folders are absolute, and a folder ends with a slash.
+ */
+export class ObjectReader {
+  readonly scan: Scan;
+  /** The prefix below which a key is known to be an object's. */
+  readonly prefix: Bytes;
+  #resources: Promise<Resources> | undefined;
+
+  constructor(scan: Scan, prefix: Bytes) {
+    this.scan = scan;
+    this.prefix = prefix;
+  }
+
+  /** The object with this key. */
+  get(key: Bytes): Promise<StoredObject | undefined> {
+    return firstOf(this.#objects(oneKey(key)));
+  }
+
+  /** The objects below a folder such as `/registry/pods/shop/`. */
+  list(folder: Bytes): AsyncGenerator<StoredObject> {
+    return this.#objects(folderRange(folder));
+  }
+
+  /** True if an API server keeps Namespace objects below `prefix`. */
+  async isCluster(prefix: Bytes): Promise<boolean> {
+    const first = await firstOf(this.scan(folderRange(`${prefix}namespaces/`)));
+    return first !== undefined && isStoredObject(first.value);
+  }
+
+  /** Reads one key of each resource and skips the others, so a large cluster costs little. */
+  resources(): Promise<Resources> {
+    return (this.#resources ??= this.#findResources());
+  }
+
+  async #findResources(): Promise<Resources> {
+    const firsts: StoredObject[] = [];
+    const own = folderRange(this.prefix);
+    let isComplete = await this.#walk(own, firsts);
+    // An API server puts a slash before its prefix.
+    let permitted = folderRange("/");
+    try {
+      const before = await this.#walk({ start: "/", end: own.start }, firsts);
+      const after = await this.#walk({ start: own.end, end: permitted.end }, firsts);
+      isComplete &&= before && after;
+    } catch (error) {
+      if (!isErrorNamed(error, "PermissionDenied")) throw error;
+      isComplete = false;
+      permitted = own;
+    }
+    const namespaces = firsts.filter(({ resource }) => resource === "namespaces");
+    return { firsts, clusters: namespaces.map(({ prefix }) => prefix), isComplete, permitted };
+  }
+
+  /** Adds the first object of each resource to `firsts`. False if it has stopped at the limit. */
+  async #walk({ start, end }: KeyRange, firsts: StoredObject[]): Promise<boolean> {
+    for (let others = 0; start < end;) {
+      const kv = await firstOf(this.scan({ start, end }));
+      if (kv === undefined) break;
+      const object = objectOf(kv, this.prefix);
+      if (object !== null) {
+        firsts.push(object);
+        start = folderRange(resourceFolder(object)).end;
+        continue;
+      }
+      if (++others > OTHER_FOLDERS_MAX) return false;
+      // An API server has a few other keys, such as `health`. Another program's folder is skipped.
+      const top = kv.key.slice(0, kv.key.indexOf("/", 1) + 1);
+      const isKnown = [this, ...firsts].some(({ prefix }) => prefix.startsWith(top));
+      start = isKnown ? `${kv.key}\0` : folderRange(top).end;
+    }
+    return true;
+  }
+
+  async *#objects(keys: KeyRange): AsyncGenerator<StoredObject> {
+    for await (const kv of this.scan(keys)) {
+      const object = objectOf(kv, this.prefix);
+      if (object !== null) yield object;
+    }
+  }
+}
