@@ -26,6 +26,18 @@ const BELOW_PROGRAMS = [
 ];
 /** Undo and the doctor also run in a browser, which cannot use the client library. */
 const BELOW_UNDO = ["base", "proto", "wire", "remote-store", "kubernetes"];
+/** Work on files needs the formats and the state machine, but no running member. */
+const BELOW_OFFLINE = [
+  "base",
+  "proto",
+  "platform",
+  "platform/node",
+  "storage",
+  "state",
+  "federation",
+  "shards",
+  "programs/backup",
+];
 
 /** The table of ARCHITECTURE.md, "Who may import whom". Own folder always. */
 const ALLOWED: Readonly<Record<string, Allowance>> = {
@@ -62,8 +74,9 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "doctor/node": { values: [...BELOW_UNDO, "client", "programs/common"] },
   programs: { values: BELOW_PROGRAMS },
   "programs/console": { values: [...BELOW_PROGRAMS, "doctor"] },
+  offline: { values: BELOW_OFFLINE, types: ["raft"] },
   "cli/programs": { values: [...BELOW_PROGRAMS, "programs", "cli/common", "cli/server"] },
-  // Flags, tables and exit codes in Go's manner.
+  // Flags and tables in Go's manner.
   "cli/common": { values: ["base", "platform/node"], types: ["replica"] },
   "cli/server": {
     values: [
@@ -77,7 +90,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "cli/cluster": {
-    values: ["client", "platform/node", "cli/common", "cli/server"],
+    values: ["base/terminal", "client", "platform/node", "cli/common", "cli/server"],
     types: ["platform"],
   },
   "cli/ctl": {
@@ -90,6 +103,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 
       "cli/common",
       "cli/utl",
+      "offline",
       "remote-store",
       "kubernetes",
       "undo",
@@ -101,10 +115,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "cli/utl": {
-    values: [
-      ...["storage", "state", "base", "proto", "platform", "platform/node"],
-      ...["cli/common", "programs/backup", "federation", "shards"],
-    ],
+    values: [...BELOW_OFFLINE, "offline", "cli/common"],
     types: ["raft"],
   },
   "cli/bench": { values: ["client", "base", "platform", "platform/node"] },
@@ -116,7 +127,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
 const NODE_HOMES = [
   /^src\/platform\/node\//,
-  /^src\/(cli|doctor|embed|kubernetes|programs|undo|x509)\//,
+  /^src\/(cli|doctor|embed|kubernetes|offline|programs|undo|x509)\//,
   /^src\/client\/tls\.ts$/,
 ];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */

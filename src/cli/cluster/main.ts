@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { exitProcess } from "../../platform/node/host.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { HelpRequest, UsageError } from "../common/flags.ts";
 import { HELP, readOptions } from "./options.ts";
 import { runCluster } from "./run.ts";

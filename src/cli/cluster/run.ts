@@ -2,7 +2,7 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DEFAULT_CLIENT_PORT, layOut, type MemberPorts } from "./layout.ts";
 import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";

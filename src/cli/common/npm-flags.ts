@@ -1,4 +1,4 @@
-import { Exit, ToolError } from "./exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "./flags.ts";
 
 /** Flag names that are also npm settings, so their variables may come from an `.npmrc`. */

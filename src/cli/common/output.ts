@@ -1,6 +1,6 @@
 import { writeSync } from "node:fs";
 import { exitProcess } from "../../platform/node/host.ts";
-import { Exit } from "./exit.ts";
+import { Exit } from "../../base/terminal/exit.ts";
 
 const STDERR = 2;
 /** The exit code that shells report when a closed pipe has ended a program: 128 + SIGPIPE. */

@@ -1,6 +1,6 @@
 import { loadCertificates, TlsConfigError } from "../../client/index.ts";
 import type { ClientOptions, TlsOptions } from "../../client/index.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";

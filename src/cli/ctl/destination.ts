@@ -1,6 +1,6 @@
 // The connection to a second cluster, for `make-mirror` and `diff`.
 import { Client, type ClientOptions } from "../../client/index.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSpec } from "../common/flags.ts";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import { certificates, identity } from "./access.ts";

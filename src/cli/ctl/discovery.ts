@@ -1,5 +1,5 @@
 import { lookupClientEndpoints } from "../../platform/resolver.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";

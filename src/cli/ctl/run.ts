@@ -1,6 +1,6 @@
 import { execute } from "../common/command-tree.ts";
 import { rootCommand } from "./command/root.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Io } from "./io.ts";
 import { ALLOW_DAMAGED_FLAG, checkSnapshotFlag } from "./snapshot/flags.ts";

@@ -4,7 +4,7 @@ import { BackupService } from "../../programs/backup/backup-service.ts";
 import { Members } from "../../programs/backup/members.ts";
 import { BACKUP_KEY_FLAGS, openRepository } from "../../programs/backup/repository.ts";
 import { BackupError } from "../../programs/backup/target.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";

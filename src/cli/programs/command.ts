@@ -2,7 +2,7 @@
 
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { type CommandNode, execute } from "../common/command-tree.ts";
-import { ToolError } from "../common/exit.ts";
+import { ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import { redactUrls } from "../../base/secrets.ts";

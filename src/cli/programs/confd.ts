@@ -14,7 +14,7 @@ import {
 } from "../../programs/confd/http-backends.ts";
 import { ConfigError, loadResources, type Resource } from "../../programs/confd/resource.ts";
 import { V3Backend } from "../../programs/confd/v3-backend.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import type { ProgramCommand } from "./command.ts";

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramContext } from "./run-program.ts";

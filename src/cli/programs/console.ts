@@ -10,7 +10,7 @@ import { CONSOLE_PATH } from "../../edge/http/console.ts";
 import { ClusterAccess } from "../../programs/console/cluster-access.ts";
 import { ConsoleRoutes, type ConsoleRoutesOptions } from "../../programs/console/routes.ts";
 import { behindSecretPath } from "../../programs/console/secret-path.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { FlagSet } from "../common/flags.ts";
 import { userOf } from "./connect.ts";
 import { parseAddress, serveStreamingHttp } from "./listen.ts";

@@ -12,7 +12,7 @@ import { isDnsName } from "../../programs/consul/dns/zone.ts";
 import { REGISTRY_NODE } from "../../programs/consul/model/registry.ts";
 import type { AgentRecord } from "../../programs/consul/store/records.ts";
 import type { Prefixes } from "../../programs/consul/store/tables.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";

@@ -3,7 +3,7 @@
 import { nodePlatform } from "../../client/node-socket.ts";
 import type { TlsOptions } from "../../client/platform.ts";
 import { type DiscoveredEndpoint, lookupClientEndpoints } from "../../platform/resolver.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
 import type { ProgramContext } from "./run-program.ts";

@@ -4,7 +4,7 @@ import { addressOf, isLoopback, isUnspecified } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
 import { TcpProxy } from "../../programs/tcp-proxy/tcp-proxy.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
 import { discover, DISCOVERY_FLAGS } from "./discover.ts";

@@ -16,7 +16,7 @@ import { Dispatcher } from "../../rpc/dispatcher.ts";
 import { memberMetrics } from "../../programs/grpc-proxy/member-metrics.ts";
 import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramCommand } from "./command.ts";

@@ -10,7 +10,7 @@ import type { HttpHandler, HttpReply, HttpRequest } from "../../platform/http.ts
 import { logRequestFault } from "../../platform/logger.ts";
 import type { ByteSocket, Listener } from "../../platform/network.ts";
 import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../platform/tls.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { flag } from "./command.ts";
 import type { ProgramContext } from "./run-program.ts";

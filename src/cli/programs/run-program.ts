@@ -4,7 +4,7 @@ import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import { createNodeLogger, type NodeLogger } from "../../platform/node/logger.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import { type ProcessPlatform, withResources } from "../../platform/sched/resources.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
 import { endBySignal } from "../common/process-one.ts";
 import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/signals.ts";

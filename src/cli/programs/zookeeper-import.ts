@@ -6,7 +6,7 @@ import { readDirectories } from "../../programs/zookeeper/import/directories.ts"
 import { ZkImportError } from "../../programs/zookeeper/import/files.ts";
 import { zxidText } from "../../programs/zookeeper/import/recover.ts";
 import { writeTree } from "../../programs/zookeeper/import/write.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { writeOut } from "../common/output.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type Invocation, type ProgramCommand } from "./command.ts";

@@ -5,7 +5,7 @@ import { explain } from "../../programs/zookeeper/instance.ts";
 import { ZkDataError } from "../../programs/zookeeper/store/formats.ts";
 import { StoreLink } from "../../programs/zookeeper/store/link.ts";
 import { repair } from "../../programs/zookeeper/store/repair.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";

@@ -7,7 +7,7 @@ import type { TlsEndpoint } from "../../platform/tls.ts";
 import type { ZkPort } from "../../programs/zookeeper/server/port.ts";
 import { ZooKeeperServer } from "../../programs/zookeeper/zookeeper.ts";
 import { lazy } from "../common/command-tree.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";

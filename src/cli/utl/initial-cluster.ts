@@ -2,7 +2,7 @@ import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { Crypto } from "../../platform/crypto.ts";
 import type { RestoredCluster } from "../../storage/restore/restore.ts";
 import type { MemberRecord } from "../../storage/schema/members.ts";
-import { ToolError, Exit } from "../common/exit.ts";
+import { ToolError, Exit } from "../../base/terminal/exit.ts";
 import { comparableUrl, parseUrl } from "../../base/address.ts";
 import { quoted } from "./print/print.ts";
 

@@ -1,10 +1,10 @@
-import { checkFile } from "../../storage/encryption/directory.ts";
+import type { World } from "../../offline/world.ts";
 import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
 import { MasterKeys } from "../../storage/encryption/header.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { KEY_FLAGS } from "../common/key-flags.ts";
-import { type Command, type Invocation, textFlag, type World } from "./world.ts";
+import { type Command, type Invocation, textFlag } from "./invocation.ts";
 
 /** Loads the keys that `KEY_FLAGS` name; null if they name none. @throws ToolError. */
 export async function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {
@@ -37,14 +37,4 @@ export async function worldWithKeys({ world, flags }: Invocation): Promise<World
   const keys = await masterKeysOf(flags);
   if (keys === null) return world;
   return { ...world, disk: new EncryptedDisk(world.disk, keys, { readsPlainFiles: true }) };
-}
-
-/**
- * Checks that the command has the key of `path`, if that is encrypted. Returns false for a plain
- * file although a key was given. @throws EncryptionError, DiskError.
- */
-export function matchesKeys({ disk }: World, path: string): boolean {
-  if (disk instanceof EncryptedDisk) return checkFile(disk.inner, path, disk.keys) !== "plain";
-  checkFile(disk, path, null);
-  return true;
 }

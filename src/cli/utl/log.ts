@@ -1,4 +1,4 @@
-import type { World } from "./world.ts";
+import type { World } from "../../offline/world.ts";
 
 /**
  * Writes a log line to standard error, in the format of etcdutl: time, level, name, message, and

@@ -2,7 +2,7 @@ import type { Obstacle } from "../../base/old-etcd.ts";
 import { inOneGo } from "../../base/sliced.ts";
 import { readingV2Store } from "../../state/apply/v2-store.ts";
 import { walExists } from "../../storage/wal/wal.ts";
-import { type Invocation, textFlag } from "./world.ts";
+import { type Invocation, textFlag } from "./invocation.ts";
 
 /** What the server would object to in the v2 store of `--data-dir`, or null. Its etcd may run. */
 export function directoryObstacle({ flags, world: { disk } }: Invocation): Obstacle | null {

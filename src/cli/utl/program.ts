@@ -1,4 +1,5 @@
 import { createHash, randomBytes } from "node:crypto";
+import type { World } from "../../offline/world.ts";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
@@ -8,7 +9,6 @@ import type { Digest } from "../../platform/crypto.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { runAsChild } from "../common/process-one.ts";
 import { runUtl } from "./run.ts";
-import type { World } from "./world.ts";
 
 const STDOUT = 1;
 const STDERR = 2;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import type { World } from "../../offline/world.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
@@ -14,7 +15,6 @@ import {
   writeSnapshot,
 } from "../../storage/restore/testing/rig.ts";
 import { runUtl } from "./run.ts";
-import type { World } from "./world.ts";
 
 const CHANGES = someChanges(400);
 

@@ -1,9 +1,9 @@
+import type { World } from "../../offline/world.ts";
 import { execute } from "../common/command-tree.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
-import { toolErrorOf } from "./failure.ts";
+import { toolErrorOf } from "../../offline/failure.ts";
 import { rootCommand } from "./command/root.ts";
-import type { World } from "./world.ts";
 
 /** Runs skeinutl once. @returns the exit code; only bugs are thrown. */
 export async function runUtl(

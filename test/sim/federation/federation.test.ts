@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Replay } from "../../../src/cli/utl/backup/replay.ts";
-import type { World } from "../../../src/cli/utl/world.ts";
+import { Replay } from "../../../src/offline/backup/replay.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
+import type { World } from "../../../src/offline/world.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
 import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { LocalKeySpace } from "../../../src/replica/key-space/local.ts";

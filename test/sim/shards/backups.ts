@@ -1,7 +1,7 @@
 // Follows the change stream under faults, and compares its replay with what the cluster executed.
 
 import { copyOfSpan, newSpan } from "../../../src/base/span.ts";
-import type { Replay } from "../../../src/cli/utl/backup/replay.ts";
+import type { Replay } from "../../../src/offline/backup/replay.ts";
 import { decodeHashKVResponse, type HashKVResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import { Code } from "../../../src/rpc/rpc.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { joinBytes } from "../../../src/base/span.ts";
-import { Replay } from "../../../src/cli/utl/backup/replay.ts";
+import { Replay } from "../../../src/offline/backup/replay.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";

@@ -1,5 +1,5 @@
 import { type Auth, type CallOptions, EtcdError } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { AuthPrinter } from "./auth-print.ts";

@@ -1,5 +1,5 @@
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";

@@ -1,4 +1,4 @@
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -1,8 +1,8 @@
 // `changes` lists the puts and deletions of a span, from a cluster, a snapshot file or a backup.
 
 import { WatchCompactedError } from "../../../client/index.ts";
-import { Exit } from "../../common/exit.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { Exit } from "../../../base/terminal/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";

@@ -1,11 +1,11 @@
 // `--from` of the commands that list changes. Only that flag loads the state machine.
 
 import { KeyValue } from "../../../client/key-value.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import type { RecordedChange } from "../../utl/backup/read-changes.ts";
+import type { RecordedChange } from "../../../offline/backup/read-changes.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
-import type { Span } from "../../utl/backup/span.ts";
+import type { Span } from "../../../offline/backup/span.ts";
 import type { Invocation } from "../io.ts";
 import { localTime } from "./times.ts";
 

@@ -1,7 +1,7 @@
 // Times as people type and read them. A time without a zone is in this machine's zone.
 
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
-import type { RecordedChange } from "../../utl/backup/read-changes.ts";
+import type { RecordedChange } from "../../../offline/backup/read-changes.ts";
 
 const TIME = /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(:\d\d)?(\.\d+)?(Z|[+-]\d\d:\d\d)?$/;
 const SECOND_MS = 1000;

@@ -1,6 +1,6 @@
 import type { AlarmResult, Client } from "../../../client/index.ts";
 import type { Command, Invocation } from "../io.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "./session.ts";
 
 /** Stands for all alarms of all members. */

@@ -1,7 +1,7 @@
 import type { Command, Invocation } from "../io.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 

@@ -1,7 +1,7 @@
 import type { DeleteOptions } from "../../../client/index.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { checkRangeFlags, keyBytes } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";

@@ -3,7 +3,7 @@ import { refusalsOf } from "../print/rows.ts";
 import type { Client } from "../../../client/index.ts";
 import { goDuration, toByteString } from "../../../base/go/go-text.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/printer.ts";
 import { ALARM_NAMES } from "../print/simple.ts";

@@ -1,6 +1,6 @@
 import type { FlagSet } from "../../common/flags.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Io } from "../io.ts";
 import { log } from "../log.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";

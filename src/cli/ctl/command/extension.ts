@@ -1,7 +1,7 @@
 // What the commands share that etcdctl does not have, and that only Skein members answer.
 
 import { EtcdError } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 import type { Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";

@@ -3,7 +3,7 @@ import type { Kv } from "../../../client/index.ts";
 import type { Command, Invocation } from "../io.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { checkRangeFlags, keyBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";

@@ -1,6 +1,6 @@
 import type { KeySelector } from "../../../client/index.ts";
 import type { FlagSet } from "../../common/flags.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 
 /** Larger numbers are clamped to this. No revision or count reaches it. */
 const EXACT_MAX = 2n ** 53n;

@@ -1,5 +1,5 @@
 import type { Command, Invocation } from "../io.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { isSerializable } from "./get.ts";
 import {
   MEMBER_ADD,

@@ -2,7 +2,7 @@ import type { PutOptions } from "../../../client/index.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { rawBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";

@@ -2,7 +2,7 @@ import { compare } from "../../../client/index.ts";
 import type { Condition, Relation } from "../../../client/index.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote, goUnquote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { rawBytes, saturated } from "./key-args.ts";
 
 /** Where etcdctl ends with a stack trace and this exit code, this tool prints a plain message. */

@@ -1,7 +1,7 @@
 import { ops } from "../../../client/index.ts";
 import type { Condition, Op } from "../../../client/index.ts";
 import { FlagSet, HelpRequest, UsageError } from "../../common/flags.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { DEL_FLAGS, delOperation } from "./del.ts";
 import { GET_FLAGS, getOperation } from "./get.ts";

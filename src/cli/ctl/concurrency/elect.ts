@@ -1,5 +1,5 @@
 import { Election } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -1,5 +1,5 @@
 import { Mutex } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -1,6 +1,6 @@
 import { NotOwnerError, Session } from "../../../client/index.ts";
 import type { Client } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Invocation } from "../io.ts";
 import { log } from "../log.ts";

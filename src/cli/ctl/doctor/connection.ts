@@ -3,7 +3,7 @@
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import type { ConnectionFlags } from "../../../doctor/commands.ts";
 import { Examiner } from "../../../doctor/node/examiner.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { environmentName } from "../command/environment.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";

@@ -6,8 +6,8 @@ import { clientSource, readableRanges } from "../../../doctor/node/client-source
 import { takeHashes } from "../../../doctor/node/comparison.ts";
 import { surveySpace, type SurveyOptions } from "../../../doctor/space/survey.ts";
 import { ROWS_MAX, type Space } from "../../../doctor/space/tally.ts";
-import { ToolError } from "../../common/exit.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import { boundedFlag } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";

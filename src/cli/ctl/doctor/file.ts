@@ -6,8 +6,8 @@ import { KeySums } from "../../../doctor/space/key-sums.ts";
 import { SpaceTally } from "../../../doctor/space/tally.ts";
 import { Writers, WRITERS_REVISIONS } from "../../../doctor/space/writers.ts";
 import { critical } from "../../../doctor/texts.ts";
-import { ProgressBar } from "../../common/progress.ts";
-import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
+import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { Io } from "../io.ts";
 import { ALARM_NAMES, byteText } from "../print/simple.ts";
 

@@ -1,8 +1,8 @@
 import type { Client, KeyValue } from "../../../client/index.ts";
 import { join } from "../../../remote-store/scan.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import {

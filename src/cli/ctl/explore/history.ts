@@ -1,8 +1,8 @@
 // `history` replays a watch, the only API that also reports deletions and a key's earlier lives.
 import { type Client, WatchCompactedError } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
-import { ProgressBar } from "../../common/progress.ts";
-import { ALWAYS } from "../../utl/backup/span.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
+import { ALWAYS } from "../../../offline/backup/span.ts";
 import { type Change, changesInBackup, FROM_FLAGS, readsBackup } from "../changes/from-backup.ts";
 import { timeFields, timeWord } from "../changes/times.ts";
 import { applyEnvironment } from "../command/environment.ts";

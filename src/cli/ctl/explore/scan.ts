@@ -1,6 +1,6 @@
 // Reads all keys under a prefix in pages. It uses only Range, which every etcd version has.
 import { EtcdError, type KeyValue, type Kv } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { goQuote, hexEscaped } from "../../../base/go/go-text.ts";
 
 /** A tool has memory to spare, and etcd counts all remaining keys for each page. */

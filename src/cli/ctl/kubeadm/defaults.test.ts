@@ -6,7 +6,7 @@ import { stringify } from "yaml";
 import { startMember } from "../../../embed/embedded-member.ts";
 import { TestAuthority } from "../../../platform/node/testing/authority.ts";
 import { loadAll } from "../../common/command-tree.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { FlagSet } from "../../common/flags.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";
 import { rootCommand } from "../command/root.ts";

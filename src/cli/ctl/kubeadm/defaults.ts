@@ -2,7 +2,7 @@
 
 import { toByteString } from "../../../base/go/go-text.ts";
 import { quoted } from "../../../doctor/commands.ts";
-import { ToolError } from "../../common/exit.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
 import { environmentName } from "../command/environment.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -3,7 +3,7 @@
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { toByteString } from "../../../base/go/go-text.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { StaticPod } from "./static-pod.ts";
 
 const MANIFESTS = "/etc/kubernetes/manifests";

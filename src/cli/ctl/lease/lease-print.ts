@@ -5,7 +5,7 @@ import type {
   ResponseHeader,
   TimeToLiveResult,
 } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import type { Invocation } from "../io.ts";
 import { leaseHex } from "../print/fields.ts";

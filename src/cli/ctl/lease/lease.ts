@@ -1,5 +1,5 @@
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { saturated } from "../command/key-args.ts";

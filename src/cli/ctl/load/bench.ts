@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { errorText, withErrorTexts, withSession } from "../command/session.ts";

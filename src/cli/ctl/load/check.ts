@@ -1,9 +1,9 @@
 // `check perf` and `check datascale`, with etcdctl's workloads, thresholds and texts.
 import { randomFillSync } from "node:crypto";
 import type { Client } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { certificates } from "../access.ts";
 import { rawBytes } from "../command/key-args.ts";

@@ -1,7 +1,7 @@
 // The load generator of `bench` and `check`.
 import { type Client, EtcdError } from "../../../client/index.ts";
-import { ToolError } from "../../common/exit.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { errorText, type Session } from "../command/session.ts";
 import type { Io } from "../io.ts";
 import { Latencies } from "./latencies.ts";

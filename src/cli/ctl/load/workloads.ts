@@ -1,7 +1,7 @@
 // The workloads of `bench`. Each writes only below `Bench.prefix`.
 import { hash, randomBytes } from "node:crypto";
 import type { Client } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { isSerializable } from "../command/get.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";

@@ -4,9 +4,9 @@ import type { Command, Invocation, Io } from "../io.ts";
 import { refuseProxy } from "../../../doctor/node/examiner.ts";
 import { CLUSTER_FLAG } from "../command/endpoint.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { defragmentInTurn, type DefragTarget, RECOVERY_MS_MAX } from "./rolling-defrag.ts";
 
 /** A long `--command-timeout` is meant for the work, not for finding out that a member is down. */

@@ -1,5 +1,5 @@
 import { type DowngradeAction, type DowngradeResult, encodeResult } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { header, object, quoted } from "../print/json.ts";

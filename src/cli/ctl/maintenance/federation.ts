@@ -1,5 +1,5 @@
 import type { CallOptions, Federation, FederationStatus } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goDuration, toByteString } from "../../../base/go/go-text.ts";

@@ -1,5 +1,5 @@
 import { EtcdError, GrpcCode, type Member } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -1,6 +1,6 @@
 import { encodeResult } from "../../../client/index.ts";
 import type { Client, MoveLeaderResult } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";

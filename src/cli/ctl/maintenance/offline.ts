@@ -1,18 +1,18 @@
 // The commands that etcdctl had until 3.5 and that work on files. They run skeinutl's code.
-import { ToolError } from "../../common/exit.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
 import { FlagSet } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { DEFRAG } from "../../utl/command/defrag.ts";
 import { RESTORE } from "../../utl/command/snapshot-restore.ts";
 import { STATUS } from "../../utl/command/snapshot-status.ts";
-import { toolErrorOf } from "../../utl/failure.ts";
+import { toolErrorOf } from "../../../offline/failure.ts";
 import { withKeys } from "../../utl/keys.ts";
 import { realWorld } from "../../utl/program.ts";
 import {
   type Command as UtlCommand,
   type Invocation as UtlInvocation,
   TIMEOUT_FLAG,
-} from "../../utl/world.ts";
+} from "../../utl/invocation.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import type { Command, Invocation } from "../io.ts";
 

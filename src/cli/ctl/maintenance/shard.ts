@@ -1,5 +1,5 @@
 import type { ShardInfo, Shards, ShardStatus } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 import { humanBytes } from "../../../base/units.ts";

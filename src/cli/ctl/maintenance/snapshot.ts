@@ -4,8 +4,8 @@ import { fromByteString, goDuration, toByteString } from "../../../base/go/go-te
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import { extension } from "../../common/command-tree.ts";
-import { ProgressBar } from "../../common/progress.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io, NewFile } from "../io.ts";
 import { log } from "../log.ts";
 

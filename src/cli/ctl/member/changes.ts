@@ -1,6 +1,6 @@
 import { encodeResult, EtcdError } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { parseUrl } from "../../../base/address.ts";
 import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";

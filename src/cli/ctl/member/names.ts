@@ -3,7 +3,7 @@
 import { parseUint64 } from "../../../base/go/go-number.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import type { Client } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 
 type Members = readonly { readonly id: bigint; readonly name: string }[];
 

@@ -1,4 +1,4 @@
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";
 import { errorText, logConnectionErrors, withSession } from "../command/session.ts";

@@ -10,7 +10,7 @@ import type {
   TxnResult,
   WatchEvent,
 } from "../../../client/index.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 
 /** The result of `endpoint health` for one endpoint. */

@@ -1,6 +1,6 @@
 import { statSync } from "node:fs";
 import { fromByteString } from "../../../base/go/go-text.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 

@@ -1,9 +1,9 @@
 // Load this module with `import()`: it brings the storage engine.
 
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { worldWithKeys } from "../../utl/keys.ts";
-import { type ReadOptions, SnapshotFile } from "../../utl/snapshot-reader.ts";
+import { type ReadOptions, SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { Invocation } from "../io.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { ALLOW_DAMAGED_FLAG, isFile } from "./flags.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Client } from "../../../client/index.ts";
 import { serveStore } from "../../../embed/store-server.ts";
 import { realWorld } from "../../utl/program.ts";
-import { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 

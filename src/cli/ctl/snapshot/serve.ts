@@ -1,7 +1,7 @@
 // Load this module with `import()`: it brings a part of the server.
 
 import { serveStore, type StoreServer } from "../../../embed/store-server.ts";
-import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { Invocation } from "../io.ts";
 import { openSnapshotFile } from "./open.ts";
 

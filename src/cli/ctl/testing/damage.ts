@@ -11,9 +11,9 @@ import { PageFile } from "../../../storage/bolt/pages/page-file.ts";
 import { readRevisionKey } from "../../../storage/bolt/pages/revision-key.ts";
 import { readBuckets } from "../../../storage/bolt/tree/bucket-trees.ts";
 import { TreeCursor } from "../../../storage/bolt/tree/tree-cursor.ts";
-import { ToolError } from "../../common/exit.ts";
-import { SnapshotFile, storedRange } from "../../utl/snapshot-reader.ts";
-import { machineWith, PATH } from "../../utl/testing/machine.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
+import { SnapshotFile, storedRange } from "../../../offline/snapshot-reader.ts";
+import { machineWith, PATH } from "../../../offline/testing/machine.ts";
 import { isDamagedObject } from "../snapshot/damaged-value.ts";
 
 const SECTOR_BYTES = 512;

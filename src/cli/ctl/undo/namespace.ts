@@ -15,7 +15,7 @@ import { folderRange } from "../../../remote-store/store.ts";
 import { takeBack } from "../../../undo/take-back.ts";
 import { UndoError } from "../../../undo/undo-types.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import type { Invocation } from "../io.ts";
 import { isFile } from "../snapshot/flags.ts";
 import { currentOf, prefixOf, refuse, type Selector, stateText } from "./selector.ts";

@@ -7,7 +7,7 @@ import { firstOf } from "../../../remote-store/scan.ts";
 import { type Bytes, type Kv, oneKey, type Store } from "../../../remote-store/store.ts";
 import { parseSpans, type Span } from "../../../undo/take-back.ts";
 import type { Selection } from "../../../undo/undo-types.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import type { UndoContext, UndoSource } from "./source.ts";
 

@@ -1,14 +1,14 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
 import { type Client, EtcdError } from "../../../client/index.ts";
+import { timeText } from "../../../offline/backup/times.ts";
 import { type Deletion, namespaceGoal, type Version } from "../../../undo/namespace/deletion.ts";
 import type { Scan } from "../../../undo/namespace/objects.ts";
 import type { KeyRange } from "../../../remote-store/store.ts";
 import { hasOtherHistory } from "../../../undo/undo-plan.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type BackupKeys, openBackupKeys, versionsInBackups } from "../../utl/backup/read-keys.ts";
-import { timeText } from "../../utl/backup/source.ts";
-import { storedChanges, storedRange } from "../../utl/snapshot-reader.ts";
+import { storedChanges, storedRange } from "../../../offline/snapshot-reader.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { openSnapshotFile } from "../snapshot/open.ts";

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import type { TlsOptions } from "../../../client/index.ts";
 import { type HttpAnswer, sendHttp } from "../../../programs/common/http-client.ts";
-import { ToolError } from "../../common/exit.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { discoveredEndpoints } from "../discovery.ts";

@@ -1,7 +1,7 @@
 // The commands for keys and directories, with the output of etcdctl 3.4.
 
 import { posix } from "node:path";
-import { ToolError } from "../../common/exit.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { goJsonString } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -2,7 +2,7 @@
 
 import { versionLine } from "../../common/builtin-commands.ts";
 import { execute } from "../../common/command-tree.ts";
-import { ToolError } from "../../common/exit.ts";
+import { ToolError } from "../../../base/terminal/exit.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { findMember } from "../member/names.ts";

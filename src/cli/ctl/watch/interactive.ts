@@ -1,5 +1,5 @@
 import type { Client } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { FlagSet, HelpRequest, UsageError } from "../../common/flags.ts";
 import { splitWords } from "../command/txn-language.ts";
 import type { Io } from "../io.ts";

@@ -1,5 +1,5 @@
 import type { KeySelector, WatchOptions } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";

@@ -5,7 +5,7 @@ import {
   WatchCompactedError,
 } from "../../../client/index.ts";
 import type { Client, WatchBatch, WatchEvent } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";

@@ -1,10 +1,16 @@
 // What skeinctl asks a whole target about its changes.
 
+import { newProgress } from "../../../offline/world.ts";
 import { findChangeTime, type SeenChange } from "../../../programs/backup/change-time.ts";
-import { type Invocation, newProgress, textFlag } from "../world.ts";
-import { type ChangeQuery, readChanges } from "./read-changes.ts";
+import { type Invocation, textFlag } from "../invocation.ts";
+import { type ChangeQuery, readChanges } from "../../../offline/backup/read-changes.ts";
 import { openSource } from "./source.ts";
-import { mayBeWithin, readingsOf, type Span, uncoveredParts } from "./span.ts";
+import {
+  mayBeWithin,
+  readingsOf,
+  type Span,
+  uncoveredParts,
+} from "../../../offline/backup/span.ts";
 
 /**
  * Reports the changes of a span in `--from`, the oldest first, and prints what the backups lack.

@@ -1,8 +1,9 @@
+import { timeText } from "../../../offline/backup/times.ts";
 import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
-import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { openSource, SOURCE_FLAGS } from "./source.ts";
 
 const HEADER = ["BACKUP", "FROM", "TO", "REVISIONS", "SIZE"];
 /** Missing files that are named for each backup. */

@@ -4,19 +4,21 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
+import { choose, recordsRevision } from "../../../offline/backup/restore.ts";
+import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
+import { parseTime } from "../../../offline/backup/times.ts";
+import { newProgress } from "../../../offline/world.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
-import { type Invocation, newProgress, textFlag } from "../world.ts";
-import { readChanges } from "./read-changes.ts";
-import { END, type Goal, rebuild } from "./rebuild.ts";
-import { Replay } from "./replay.ts";
-import { choose, parseTime, recordsRevision } from "./restore.ts";
+import { type Invocation, textFlag } from "../invocation.ts";
+import { readChanges } from "../../../offline/backup/read-changes.ts";
+import { END, type Goal, rebuild } from "../../../offline/backup/rebuild.ts";
+import { Replay } from "../../../offline/backup/replay.ts";
 import { openSource } from "./source.ts";
-import { withScratchKey } from "./verify.ts";
 
 /** The keys of a backup at one revision. */
 export interface BackupKeys {

@@ -2,8 +2,8 @@ import { CatalogWriter } from "../../../programs/backup/catalog-writer.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { openRepository } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
-import { Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
+import { Exit } from "../../../base/terminal/exit.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { SOURCE_FLAGS } from "./source.ts";
 
 async function run({ flags, world }: Invocation): Promise<number> {

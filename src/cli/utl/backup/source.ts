@@ -9,7 +9,7 @@ import {
 } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { type Invocation, textFlag } from "../world.ts";
+import { type Invocation, textFlag } from "../invocation.ts";
 
 /** The flags that `openSource` reads. */
 export const SOURCE_FLAGS: readonly FlagSpec[] = [
@@ -44,9 +44,4 @@ export async function openSource(
   const { location } = repository.target;
   if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);
   throw new BackupError(`${location} has no backup; it must be the --to of a skein backup`);
-}
-
-/** A time in UTC, rounded down to seconds. `--to-time` accepts it. */
-export function timeText(timeMs: number): string {
-  return new Date(timeMs).toISOString().replace(/\.\d+Z$/, "Z");
 }

@@ -1,19 +1,17 @@
 import { randomUUID } from "node:crypto";
 import { tmpdir } from "node:os";
-import { nodeCiphers } from "../../../platform/node/ciphers.ts";
-import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
-import { MasterKeys } from "../../../storage/encryption/header.ts";
+import { restoreBackup } from "../../../offline/backup/restore.ts";
+import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
+import { newProgress, type World } from "../../../offline/world.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { CATALOG_COPY, type Repository } from "../../../programs/backup/repository.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
-import { toolErrorOf } from "../failure.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { toolErrorOf } from "../../../offline/failure.ts";
 import { clusterOf } from "../initial-cluster.ts";
-import { type Command, type Invocation, newProgress, textFlag, type World } from "../world.ts";
-import { END } from "./rebuild.ts";
-import { restoreBackup } from "./restore.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { END } from "../../../offline/backup/rebuild.ts";
 import { openSource, SOURCE_FLAGS } from "./source.ts";
 
-const KEY_BYTES = 32;
 const PEER_URL = "http://localhost:2380";
 
 /** Restores a backup into `dataDir`, removes that, and describes what was checked. */
@@ -36,12 +34,6 @@ async function drill(world: World, repository: Repository, backup: Backup, dataD
     progress.end();
     disk.removeTreeSync(dataDir);
   }
-}
-
-/** Encrypts with a key that is then forgotten, so that temporary files reveal no secrets. */
-export function withScratchKey(world: World): World {
-  const keys = new MasterKeys(nodeCiphers, [nodeCiphers.randomBytes(KEY_BYTES)]);
-  return { ...world, disk: new EncryptedDisk(world.disk, keys) };
 }
 
 async function run(invocation: Invocation): Promise<number> {

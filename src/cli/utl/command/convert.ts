@@ -1,12 +1,13 @@
 import { relative } from "node:path";
+import { newProgress } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { masterKeysOf } from "../keys.ts";
 import { logInfo } from "../log.ts";
-import { lockFile } from "../open-database.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+import { lockFile } from "../../../offline/open-database.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
 
 /** All files in `dirs` are converted. A key that is encrypted with itself is lost. */
 function refuseKeyIn(dirs: readonly string[], keyFile: string): void {

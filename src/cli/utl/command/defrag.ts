@@ -1,12 +1,12 @@
+import { newProgress, type World } from "../../../offline/world.ts";
 import { listGroupFiles } from "../../../storage/member-dirs.ts";
 import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { humanBytes } from "../../../base/units.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
-import { toolErrorOf } from "../failure.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { toolErrorOf } from "../../../offline/failure.ts";
 import { logInfo } from "../log.ts";
-import { openLocked } from "../open-database.ts";
-import type { World } from "../world.ts";
+import { openLocked } from "../../../offline/open-database.ts";
 
 /** How the progress of each stage is shown. */
 const STAGE_TEXTS: Readonly<Record<DefragmentationStage, string>> = {

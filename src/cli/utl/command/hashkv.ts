@@ -1,3 +1,4 @@
+import { newProgress, type World } from "../../../offline/world.ts";
 import { openStore } from "../../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { crc32c } from "../../../base/crc32c.ts";
@@ -5,12 +6,11 @@ import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
 import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
-import { refuseSharded } from "../open-database.ts";
-import { openSource } from "../source/open-source.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { refuseSharded } from "../../../offline/open-database.ts";
+import { openSource } from "../../../offline/source/open-source.ts";
 import { formatOf, hashText, type KvHash } from "../print/print.ts";
-import type { World } from "../world.ts";
 
 /** Changes that are hashed before the clock is read again. */
 const STEP_CHANGES = 100_000;

@@ -1,3 +1,4 @@
+import type { World } from "../../../offline/world.ts";
 import { decodeInternalRaftRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../../proto/wire.ts";
 import type { Entry } from "../../../raft/types.ts";
@@ -19,12 +20,12 @@ import {
   versionText,
 } from "../../../storage/schema/version.ts";
 import { readWal, validSnapshots } from "../../../storage/wal/wal.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { logInfo } from "../log.ts";
-import { openLocked } from "../open-database.ts";
+import { openLocked } from "../../../offline/open-database.ts";
 import { quoted } from "../print/print.ts";
-import { type Command, type Invocation, textFlag, type World } from "../world.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
 
 /** The lowest target. It is also the last version that does not store its own number. */
 const V3_5: Version = { major: 3, minor: 5 };

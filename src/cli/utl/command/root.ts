@@ -1,7 +1,7 @@
 import { builtinCommands } from "../../common/builtin-commands.ts";
 import { extension, lazy } from "../../common/command-tree.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { type Command, type Invocation, TIMEOUT_FLAG } from "../world.ts";
+import { type Command, type Invocation, TIMEOUT_FLAG } from "../invocation.ts";
 
 const GLOBAL_FLAGS: readonly FlagSpec[] = [
   TIMEOUT_FLAG,

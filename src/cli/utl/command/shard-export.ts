@@ -1,13 +1,14 @@
 import { dirname, resolve } from "node:path";
+import { newProgress, type World } from "../../../offline/world.ts";
 import { type Exported, ExportError, exportShards } from "../../../shards/export/export.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
 import type { MemberDirs } from "../../../storage/member-dirs.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";
-import { openLocked, warnOfChecksums } from "../open-database.ts";
-import { type Command, type Invocation, newProgress, type World } from "../world.ts";
+import { openLocked, warnOfChecksums } from "../../../offline/open-database.ts";
+import type { Command, Invocation } from "../invocation.ts";
 
 const FLAGS: readonly FlagSpec[] = [
   {

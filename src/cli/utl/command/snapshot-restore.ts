@@ -1,3 +1,4 @@
+import { newProgress, type World } from "../../../offline/world.ts";
 import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alarms.ts";
 import { DiskError, type FileId } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
@@ -5,16 +6,14 @@ import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
 import { withoutUnit } from "../../common/size.ts";
 import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
-import { refuseSharded, warnOfChecksums } from "../open-database.ts";
-import type { World } from "../world.ts";
+import { matchesKeys, refuseSharded, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
-import { matchesKeys } from "../keys.ts";
-import { openSource } from "../source/open-source.ts";
+import { openSource } from "../../../offline/source/open-source.ts";
 
 /** The flags that `destinationOf` reads. */
 export const DESTINATION_FLAGS: readonly FlagSpec[] = [

@@ -1,3 +1,4 @@
+import { newProgress, type World } from "../../../offline/world.ts";
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
 import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
@@ -5,12 +6,11 @@ import {
   readSnapshotStatus,
   type SnapshotStatus,
 } from "../../../storage/restore/snapshot-status.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
-import { refuseSharded } from "../open-database.ts";
-import { openSource } from "../source/open-source.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { refuseSharded } from "../../../offline/open-database.ts";
+import { openSource } from "../../../offline/source/open-source.ts";
 import { formatOf, statusText } from "../print/print.ts";
-import type { World } from "../world.ts";
 
 /** Reads the status. @throws SnapshotFileError with etcd's text when pages are damaged. */
 function statusOf(world: World, file: number, path: string): SnapshotStatus {

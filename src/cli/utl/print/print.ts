@@ -1,7 +1,7 @@
 import { humanBytes } from "../../../base/units.ts";
 import type { SnapshotReport } from "../../../storage/restore/snapshot-check.ts";
 import type { SnapshotStatus } from "../../../storage/restore/snapshot-status.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goJsonString, goQuote } from "../../../base/go/go-text.ts";
 

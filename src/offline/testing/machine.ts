@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { nodeCrypto } from "../../../platform/node/crypto.ts";
-import { VirtualClock } from "../../../sim/world/clock.ts";
-import { VirtualDisk } from "../../../sim/world/disk.ts";
-import * as rig from "../../../storage/restore/testing/rig.ts";
+import { nodeCrypto } from "../../platform/node/crypto.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { VirtualDisk } from "../../sim/world/disk.ts";
 import type { World } from "../world.ts";
+import * as rig from "../../storage/restore/testing/rig.ts";
 
 /** The file of `machineWith`. */
 export const PATH = "/snap";

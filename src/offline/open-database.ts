@@ -1,13 +1,13 @@
 import { resolve } from "node:path";
-import { DiskError } from "../../platform/disk.ts";
-import type { FileId } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { checksumsPathOf } from "../../storage/member-dirs.ts";
-import { CountedPages } from "../../storage/restore/counted-pages.ts";
-import { ToolError, Exit } from "../common/exit.ts";
+import { DiskError } from "../platform/disk.ts";
+import type { FileId } from "../platform/disk.ts";
+import { BoltError } from "../storage/bolt/pages/error.ts";
+import { EncryptedDisk } from "../storage/encryption/encrypted-disk.ts";
+import { checksumsPathOf } from "../storage/member-dirs.ts";
+import { CountedPages } from "../storage/restore/counted-pages.ts";
+import { Exit, ToolError } from "../base/terminal/exit.ts";
+import { checkFile, notEncrypted } from "../storage/encryption/directory.ts";
 import type { World } from "./world.ts";
-import { notEncrypted } from "../../storage/encryption/directory.ts";
-import { matchesKeys } from "./keys.ts";
 
 /** How often the lock is tried again, as by bbolt, ms. */
 const RETRY_MS = 50;
@@ -112,4 +112,14 @@ function lockedError(path: string): ToolError {
   const why = `${path} is locked by a server or another tool`;
   const what = "Stop it, wait longer (--timeout), or work on a snapshot (snapshot save)";
   return new ToolError(Exit.error, `timeout: ${why}. ${what}.`);
+}
+
+/**
+ * Checks that the command has the key of `path`, if that is encrypted. Returns false for a plain
+ * file although a key was given. @throws EncryptionError, DiskError.
+ */
+export function matchesKeys({ disk }: World, path: string): boolean {
+  if (disk instanceof EncryptedDisk) return checkFile(disk.inner, path, disk.keys) !== "plain";
+  checkFile(disk, path, null);
+  return true;
 }

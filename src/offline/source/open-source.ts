@@ -1,7 +1,7 @@
 // The one place where a command opens a snapshot or a database that it only reads.
 
-import type { FileId } from "../../../platform/disk.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import type { FileId } from "../../platform/disk.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DAMAGE_REMEDY } from "../failure.ts";
 import { openLocked } from "../open-database.ts";
 import type { World } from "../world.ts";

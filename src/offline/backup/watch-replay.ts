@@ -1,7 +1,7 @@
 // What a restore does about the things that a watch cannot carry (ADR 0064).
 
-import type { Backup } from "../../../programs/backup/catalog.ts";
-import { timeText } from "./source.ts";
+import type { Backup } from "../../programs/backup/catalog.ts";
+import { timeText } from "./times.ts";
 
 /**
  * The TTL of a lease that had ended before the backup could ask for it. A client that is still

@@ -3,12 +3,12 @@
 import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
-import type { ChangeTime } from "../../../programs/backup/change-time.ts";
-import { decodeKeyValue, type KeyValue } from "../../../proto/gen/mvccpb.ts";
-import type { KvStore } from "../../../state/mvcc/store/store.ts";
+import { type ByteSpan, copyOfSpan, newSpan } from "../../base/span.ts";
+import type { ChangeTime } from "../../programs/backup/change-time.ts";
+import { decodeKeyValue, type KeyValue } from "../../proto/gen/mvccpb.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { END, rebuild, type Rebuild } from "./rebuild.ts";
-import { withScratchKey } from "./verify.ts";
+import { withScratchKey } from "./scratch-key.ts";
 
 /** A put or a deletion. For a deletion, `kv` has only `key` and `modRevision`. */
 export interface RecordedChange {

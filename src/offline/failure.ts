@@ -1,13 +1,13 @@
-import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
-import { DiskError } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
-import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
-import { SchemaError } from "../../storage/schema/error.ts";
-import { WalError } from "../../storage/wal/wal.ts";
-import { BackupError } from "../../programs/backup/target.ts";
-import { Exit, ToolError } from "../common/exit.ts";
-import { EncryptionError } from "../../storage/encryption/directory.ts";
+import { DamagedStoreError } from "../state/mvcc/store/restore.ts";
+import { DiskError } from "../platform/disk.ts";
+import { BoltError } from "../storage/bolt/pages/error.ts";
+import { DamagedDatabaseError } from "../storage/restore/defragment.ts";
+import { SnapshotFileError } from "../storage/restore/snapshot-file.ts";
+import { SchemaError } from "../storage/schema/error.ts";
+import { WalError } from "../storage/wal/wal.ts";
+import { BackupError } from "../programs/backup/target.ts";
+import { Exit, ToolError } from "../base/terminal/exit.ts";
+import { EncryptionError } from "../storage/encryption/directory.ts";
 
 /** Go's texts for errors of the system. */
 const SYSTEM_TEXTS: Readonly<Record<string, string>> = {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { backupOf } from "../../../programs/backup/testing/backups.ts";
+import { backupOf } from "../../programs/backup/testing/backups.ts";
 import { END } from "./rebuild.ts";
 import { choose, requireNotEmptied } from "./restore.ts";
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { nodeCrypto } from "../../platform/node/crypto.ts";
-import * as rig from "../../storage/restore/testing/rig.ts";
-import { ToolError } from "../common/exit.ts";
+import { nodeCrypto } from "../platform/node/crypto.ts";
+import * as rig from "../storage/restore/testing/rig.ts";
+import { ToolError } from "../base/terminal/exit.ts";
 import { SnapshotFile, storedRange } from "./snapshot-reader.ts";
 import type { World } from "./world.ts";
 

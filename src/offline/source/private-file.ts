@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { tmpdir } from "node:os";
-import { humanBytes } from "../../../base/units.ts";
-import { DiskError, type FileId } from "../../../platform/disk.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { humanBytes } from "../../base/units.ts";
+import { DiskError, type FileId } from "../../platform/disk.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { toolErrorOf } from "../failure.ts";
 import type { World } from "../world.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { backupOf } from "../../../programs/backup/testing/backups.ts";
+import { backupOf } from "../../programs/backup/testing/backups.ts";
 import { ALWAYS, mayBeWithin, readingsOf, uncoveredParts } from "./span.ts";
 
 const BACKUPS = [backupOf(10, 22), backupOf(20, 30), backupOf(40, 50)];

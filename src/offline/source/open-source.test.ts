@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { someChanges } from "../../../storage/restore/testing/rig.ts";
+import { someChanges } from "../../storage/restore/testing/rig.ts";
 import { machineWith, PATH, snapshotBytes } from "../testing/machine.ts";
 import { openSource } from "./open-source.ts";
 

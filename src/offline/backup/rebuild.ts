@@ -1,18 +1,18 @@
 // Makes a database file from one backup: its snapshot, and then its changes up to a goal.
 
-import { REVISION_BUMP } from "../../../federation/state.ts";
-import { type Backup, changesFiles, snapshotFiles } from "../../../programs/backup/catalog.ts";
-import type { ChangeTime } from "../../../programs/backup/change-time.ts";
+import { REVISION_BUMP } from "../../federation/state.ts";
+import { type Backup, changesFiles, snapshotFiles } from "../../programs/backup/catalog.ts";
+import type { ChangeTime } from "../../programs/backup/change-time.ts";
 import {
   decodeBatches,
   FILE_BYTES,
   type Repository,
   type StoredBatch,
-} from "../../../programs/backup/repository.ts";
-import { BackupError } from "../../../programs/backup/target.ts";
-import { proofAfter } from "../../../programs/backup/watch/digests.ts";
-import type { KvStore } from "../../../state/mvcc/store/store.ts";
-import type { ProgressBar } from "../../common/progress.ts";
+} from "../../programs/backup/repository.ts";
+import { BackupError } from "../../programs/backup/target.ts";
+import { proofAfter } from "../../programs/backup/watch/digests.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import type { ProgressBar } from "../../base/terminal/progress.ts";
 import type { World } from "../world.ts";
 import { Replay } from "./replay.ts";
 

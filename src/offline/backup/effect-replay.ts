@@ -1,9 +1,9 @@
-import { inOneGo } from "../../../base/sliced.ts";
-import { BackupError } from "../../../programs/backup/target.ts";
-import { decodeEffectData, type Effect } from "../../../proto/gen/skeinpb.ts";
-import type { LogRequest } from "../../../proto/log-request.ts";
-import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
-import type { KvStore } from "../../../state/mvcc/store/store.ts";
+import { inOneGo } from "../../base/sliced.ts";
+import { BackupError } from "../../programs/backup/target.ts";
+import { decodeEffectData, type Effect } from "../../proto/gen/skeinpb.ts";
+import type { LogRequest } from "../../proto/log-request.ts";
+import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
 
 /**
  * Applies the effects that a sharded cluster has sent, in place of their entries (ADR 0034), and

@@ -1,7 +1,7 @@
 // Decides which backups and changes belong to a span of revisions and time.
 
-import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
-import type { ChangeTime } from "../../../programs/backup/change-time.ts";
+import { type Backup, hasGap } from "../../programs/backup/catalog.ts";
+import type { ChangeTime } from "../../programs/backup/change-time.ts";
 
 /** All four bounds are included. An open bound is 0 or Infinity. */
 export interface Span {

@@ -3,10 +3,10 @@
 import { PassThrough, type Transform } from "node:stream";
 import { finished } from "node:stream/promises";
 import { crc32, createGunzip, createInflateRaw } from "node:zlib";
-import type { FileId } from "../../../platform/disk.ts";
-import { META_PAGE_BYTES, readMeta } from "../../../storage/bolt/pages/meta.ts";
-import { ENCRYPTED_MAGIC } from "../../../storage/encryption/header.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import type { FileId } from "../../platform/disk.ts";
+import { META_PAGE_BYTES, readMeta } from "../../storage/bolt/pages/meta.ts";
+import { ENCRYPTED_MAGIC } from "../../storage/encryption/header.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DAMAGE_REMEDY } from "../failure.ts";
 import { newProgress, type World } from "../world.ts";
 import { type Format, formatOf } from "./formats.ts";

@@ -1,0 +1,112 @@
+// Chooses the backup that reaches a goal, and makes a data directory from it.
+
+import { type Backup, beforeHistoryOf, chainOf } from "../../programs/backup/catalog.ts";
+import { BackupError } from "../../programs/backup/target.ts";
+import { beginRestore } from "../../storage/restore/half-restored.ts";
+import { removeRestored, restore, type Restore } from "../../storage/restore/restore.ts";
+import { type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
+import { timeText } from "./times.ts";
+
+/**
+ * Clients may have seen the revisions of an earlier restore, which was bumped too. Returns the
+ * multiple of `step` that takes `backup` at least half a step beyond `revisionMax`.
+ */
+export function bumpBeyond(revisionMax: number, backup: Backup, step: number): number {
+  return step * (1 + Math.round((revisionMax - backup.start.revision) / step));
+}
+
+/** True if a replay of the backup's changes can stop at `revision`. */
+export function recordsRevision({ start, end, hasChanges }: Backup, revision: number): boolean {
+  return hasChanges && start.revision <= revision && revision <= end.revision;
+}
+
+/** The newest backup that reaches the goal. @throws BackupError, also if that is ambiguous. */
+export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
+  const hasRevision = (backup: Backup): boolean => recordsRevision(backup, revision);
+  const chosen = backups.findLast((backup) =>
+    revision === Infinity ? backup.start.timeMs <= timeMs : hasRevision(backup),
+  );
+  if (chosen !== undefined) {
+    const other = beforeHistoryOf(backups, chosen).findLast(hasRevision);
+    if (other === undefined) return chosen;
+    throw new BackupError(
+      `${other.id} and ${chosen.id} both have a revision ${revision}, because the cluster was ` +
+        "restored, replaced or switched over between them; choose one with --backup",
+    );
+  }
+  if (revision === Infinity) {
+    const oldest = new Date(backups[0]!.start.timeMs).toISOString();
+    throw new BackupError(`no backup is that old; the oldest is from ${oldest}`);
+  }
+  const remedy = backups.some(({ hasChanges }) => hasChanges)
+    ? "backup list shows the revisions and gaps"
+    : "choose a snapshot of etcd with --to-time or --backup";
+  throw new BackupError(`no backup has revision ${revision}; ${remedy}`);
+}
+
+/**
+ * A cluster that has lost its disks may start empty, and is then backed up like any other. A script
+ * would go on after a warning, and put that cluster in the place of the lost one.
+ * @throws BackupError if the revisions of `backup` are below those of an earlier history.
+ */
+export function requireNotEmptied(backups: readonly Backup[], backup: Backup): void {
+  const earlier = beforeHistoryOf(backups, backup).findLast(
+    ({ end }) => end.revision > backup.end.revision,
+  );
+  if (earlier === undefined) return;
+  throw new BackupError(
+    `the cluster was emptied, restored or replaced after ${timeText(earlier.end.completeMs)}, ` +
+      "and its revision fell. Nothing was restored. For its data from before " +
+      `(revision ${earlier.end.revision}), add --backup ${earlier.id}. For its newest data ` +
+      `(revision ${backup.end.revision}), add --backup ${backup.id}`,
+  );
+}
+
+/** What `restoreBackup` needs. The cluster may depend on the state that was reached. */
+export interface BackupRestore extends Omit<Rebuild, "path"> {
+  readonly destination: Omit<Restore, "source" | "skipDigest" | "cluster">;
+  readonly cluster: (rebuilt: Rebuilt) => Restore["cluster"];
+  /** Makes a sharded directory instead of an ordinary one. */
+  readonly restoreShards?: typeof restore | undefined;
+}
+
+/** Makes a data directory, or removes all that it has made. @throws as `rebuild` and `restore`. */
+export async function restoreBackup(
+  work: BackupRestore,
+): Promise<Rebuilt & { readonly clusterId: bigint }> {
+  const { destination, progress } = work;
+  const { disk, dataDir } = destination;
+  // In the data directory, which has capacity for a database and is as private as one.
+  const replicaDir = work.restoreShards === undefined ? dataDir : `${dataDir}/shards/control`;
+  const path = `${replicaDir}/member/replay.db`;
+  try {
+    disk.mkdirSync(`${replicaDir}/member`);
+    beginRestore(disk, replicaDir);
+    const rebuilt = await rebuild({ ...work, path });
+    progress.end();
+    const cluster = work.cluster(rebuilt);
+    const replayed = { ...destination, source: path, skipDigest: true, cluster };
+    const clusterId = (work.restoreShards ?? restore)(replayed);
+    disk.unlinkSync(path);
+    return { ...rebuilt, clusterId };
+  } catch (error) {
+    progress.end();
+    removeRestored(destination);
+    throw error;
+  }
+}
+
+/** Names the last backup of the history before `backup`, if there is one. */
+export function historyWarning(backups: readonly Backup[], backup: Backup): string {
+  const certain = beforeHistoryOf(backups, backup).at(-1);
+  const possible = backups[backups.findIndex((each) => chainOf(each) === chainOf(backup)) - 1];
+  const warning = (earlier: Backup | undefined, verb: string): string =>
+    earlier === undefined
+      ? ""
+      : `Warning: the cluster ${verb} restored, emptied or replaced after ` +
+        timeText(earlier.end.completeMs) +
+        (earlier.clusterId === backup.clusterId ? "" : ", or a standby took its place") +
+        ". For its data from before " +
+        `(revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`;
+  return warning(certain, "was") + (possible === certain ? "" : warning(possible, "may have been"));
+}
