@@ -1,8 +1,8 @@
 import { checkLimits, string, wrongType } from "./arguments.ts";
-import { Auth } from "./auth.ts";
+import { Auth } from "./admin/auth.ts";
 import { Channel, closedError } from "./transport/channel.ts";
 import type { CallOptions, ChannelOptions, Credentials, RetryNotice } from "./transport/channel.ts";
-import { Cluster } from "./cluster.ts";
+import { Cluster } from "./admin/cluster.ts";
 import type { Keepalive } from "./transport/connection.ts";
 import {
   CERTIFICATE_CREDENTIALS,
@@ -24,7 +24,7 @@ import { KeySpace } from "./key-space.ts";
 import type { Kv } from "./kv.ts";
 import { KeepAlives } from "./lease/keep-alives.ts";
 import type { Lease } from "./lease/lease.ts";
-import { Maintenance } from "./maintenance.ts";
+import { Maintenance } from "./admin/maintenance.ts";
 import { loadCertificates } from "./tls.ts";
 import { sharedAbortController } from "./node-signal.ts";
 import { nodePlatform } from "./node-socket.ts";
@@ -35,9 +35,9 @@ import { type WatchBatch, Watches, type WatchOptions } from "./watch.ts";
 import type { Bytes } from "./types.ts";
 import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
-import { Changes } from "./changes.ts";
-import { Federation } from "./federation.ts";
-import { Settings } from "./settings.ts";
+import { Changes } from "./admin/changes.ts";
+import { Federation } from "./admin/federation.ts";
+import { Settings } from "./admin/settings.ts";
 import { MAX_RECEIVE_BYTES, type Method, METHODS } from "./transport/method.ts";
 import { ANSWER_LIFE_MS, ShardRouter } from "./shards/router.ts";
 import { Shards } from "./shards/shards.ts";

@@ -42,14 +42,14 @@ import type {
   ResponseHeader,
   TxnResult,
 } from "./types.ts";
-import { PERMISSION_TYPES } from "./auth.ts";
+import { PERMISSION_TYPES } from "./admin/auth.ts";
 import type {
   AuthResult,
   AuthStatusResult,
   PermissionsResult,
   RolesResult,
   UsersResult,
-} from "./auth.ts";
+} from "./admin/auth.ts";
 import type { WatchEvent } from "./watch.ts";
 
 function rangeResponse(result: RangeResult): RangeResponse {

@@ -1,5 +1,5 @@
 /** The client library: `import { Client } from "skeindb/client"`. See docs/reference/client.md. */
-export { PERMISSION_TYPES } from "./auth.ts";
+export { PERMISSION_TYPES } from "./admin/auth.ts";
 export type {
   Auth,
   AuthResult,
@@ -10,7 +10,7 @@ export type {
   PermissionType,
   RolesResult,
   UsersResult,
-} from "./auth.ts";
+} from "./admin/auth.ts";
 export type {
   ChangeBatch,
   ChangePosition,
@@ -18,11 +18,11 @@ export type {
   CommittedEntry,
   EntryEffect,
   PositionedSnapshot,
-} from "./changes.ts";
+} from "./admin/changes.ts";
 export { Client } from "./client.ts";
 export type { ClientOptions } from "./client.ts";
 export type { CallOptions, RetryNotice } from "./transport/channel.ts";
-export type { Cluster } from "./cluster.ts";
+export type { Cluster } from "./admin/cluster.ts";
 export type { Keepalive } from "./transport/connection.ts";
 export { Election } from "./concurrency/election.ts";
 export type { ElectionRunOptions, Leader, Leadership } from "./concurrency/election.ts";
@@ -44,7 +44,7 @@ export type {
   FederationRole,
   FederationStatus,
   Promotion,
-} from "./federation.ts";
+} from "./admin/federation.ts";
 export type {
   DrainStatus,
   ShardInfo,
@@ -61,14 +61,14 @@ export type { Kv, PrefixOptions, RangeChunk, TxnBuilder } from "./kv.ts";
 export type { KeyScan, ScanOptions } from "./recipes/scan.ts";
 export type { KeptLease } from "./lease/kept-lease.ts";
 export type { Lease, LeaseListResult, LeaseResult, TimeToLiveResult } from "./lease/lease.ts";
-export type { Maintenance } from "./maintenance.ts";
+export type { Maintenance } from "./admin/maintenance.ts";
 export type {
   DeleteDenial,
   MemberFeatures,
   Settings,
   SettingsChangeResult,
   SettingsResult,
-} from "./settings.ts";
+} from "./admin/settings.ts";
 export { loadCertificates, TlsConfigError } from "./tls.ts";
 export { compare, ops } from "./ops.ts";
 export type { Condition, Op, Relation, TxnParts } from "./ops.ts";

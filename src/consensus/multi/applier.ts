@@ -8,10 +8,10 @@ import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, EntryType, NONE } from "../../raft/types.ts";
 import { type Context, Payload, TAG_BYTES } from "./context.ts";
 import { FormatError, Reader } from "./encoding.ts";
-import type { Base } from "./group-log.ts";
+import type { Base } from "./log/group-log.ts";
 import { afterChange, type Membership, type Position } from "./membership.ts";
 import type { GroupRequests } from "./requests.ts";
-import { SnapshotReader } from "./snapshot-files.ts";
+import { SnapshotReader } from "./log/snapshot-files.ts";
 import type { SnapshotSink, StateMachine } from "./types.ts";
 
 /** Entries between two looks at the clock. */

@@ -4,8 +4,8 @@ import type { Random } from "../../platform/random.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { uint32At, type Directory } from "./files.ts";
 import type { NodeLinks } from "./links.ts";
-import type { SharedLog } from "./shared-log.ts";
-import type { SnapshotFiles } from "./snapshot-files.ts";
+import type { SharedLog } from "./log/shared-log.ts";
+import type { SnapshotFiles } from "./log/snapshot-files.ts";
 import type { Tuning } from "./types.ts";
 
 /** What all replicas of a node share. */

@@ -9,7 +9,7 @@ import { Message, MessageType } from "../../raft/message.ts";
 import { EntryType, NONE } from "../../raft/types.ts";
 import { type Context, Tags } from "./context.ts";
 import { damaged, Directory, StateLostError } from "./files.ts";
-import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
+import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./log/group-log.ts";
 import { Incarnations, UNKNOWN } from "./incarnations.ts";
 import { NodeLinks } from "./links.ts";
 import {
@@ -21,8 +21,8 @@ import {
 } from "./membership.ts";
 import { Kind, type Notice, type Packet, reversed, type Route } from "./packets.ts";
 import { GroupReplica, type ReplicaEvents } from "./replica.ts";
-import { SharedLog } from "./shared-log.ts";
-import { SnapshotFiles } from "./snapshot-files.ts";
+import { SharedLog } from "./log/shared-log.ts";
+import { SnapshotFiles } from "./log/snapshot-files.ts";
 import { GroupSnapshotReceiver, GroupSnapshotSender } from "./snapshot-transfers.ts";
 import { Truncation } from "./truncation.ts";
 import type { MultiRaftOptions, StateMachine, Tuning } from "./types.ts";

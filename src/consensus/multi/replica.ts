@@ -14,7 +14,7 @@ import { needsDurability } from "../group/durable-log.ts";
 import { GroupApplier } from "./applier.ts";
 import { type Context, serialOf } from "./context.ts";
 import { ForkedLeader } from "./forked-leader.ts";
-import { type Base, FIRST_TERM, type GroupLog, snapshotAt } from "./group-log.ts";
+import { type Base, FIRST_TERM, type GroupLog, snapshotAt } from "./log/group-log.ts";
 import { continueMove, isQuiet, replicatedIndex } from "./leader.ts";
 import { LostStates } from "./lost-states.ts";
 import { ascending, hasRemoved, isMoving, type Membership } from "./membership.ts";

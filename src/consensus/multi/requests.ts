@@ -6,7 +6,7 @@
 
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import { type Context, Payload, serialOf } from "./context.ts";
-import { ENTRY_OVERHEAD_BYTES } from "./group-log.ts";
+import { ENTRY_OVERHEAD_BYTES } from "./log/group-log.ts";
 import { type Done, type ErrorCode, MultiRaftError } from "./types.ts";
 
 /** Proposals leave in batches of this size, which is also the size of a MsgApp. */

@@ -7,11 +7,11 @@ import { DiskWait } from "../../platform/disk-reads.ts";
 import { beforeCreating, isStalled } from "../../platform/disk.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Context } from "./context.ts";
-import type { Base } from "./group-log.ts";
+import type { Base } from "./log/group-log.ts";
 import type { Position } from "./membership.ts";
 import { type Block, type BlockAck, Kind, reversed, type Route } from "./packets.ts";
 import type { GroupReplica } from "./replica.ts";
-import { BlockSource, isLastBlock, type SnapshotWriter } from "./snapshot-files.ts";
+import { BlockSource, isLastBlock, type SnapshotWriter } from "./log/snapshot-files.ts";
 
 /** Snapshots that a node sends at a time, each to another node. Each pins an old state. */
 const SENDS_MAX = 2;

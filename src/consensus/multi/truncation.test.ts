@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { stub } from "../../base/testing/stub.ts";
 import type { Context } from "./context.ts";
 import { Directory } from "./files.ts";
-import { ENTRY_OVERHEAD_BYTES } from "./group-log.ts";
+import { ENTRY_OVERHEAD_BYTES } from "./log/group-log.ts";
 import type { GroupReplica } from "./replica.ts";
-import { SnapshotFiles, SnapshotReader } from "./snapshot-files.ts";
+import { SnapshotFiles, SnapshotReader } from "./log/snapshot-files.ts";
 import { baseAt, entriesFrom, newDirectory, newLog } from "./testing/logs.ts";
 import { Truncation } from "./truncation.ts";
 

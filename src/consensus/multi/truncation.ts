@@ -4,7 +4,7 @@
 import type { Context } from "./context.ts";
 import type { Position } from "./membership.ts";
 import type { GroupReplica } from "./replica.ts";
-import { BlockSource, isLastBlock } from "./snapshot-files.ts";
+import { BlockSource, isLastBlock } from "./log/snapshot-files.ts";
 
 /** One group may use this share of `logBytes`. Reclaiming a segment rewrites its log in one go. */
 const GROUP_SHARE_MAX = 1 / 4;

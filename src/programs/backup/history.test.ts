@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32c } from "../../base/crc32c.ts";
-import type { CommittedEntry } from "../../client/changes.ts";
+import type { CommittedEntry } from "../../client/admin/changes.ts";
 import { GrpcCode } from "../../client/errors.ts";
 import { EtcdError } from "../../client/index.ts";
 import * as etcd from "../../proto/gen/etcdserverpb.ts";

@@ -3,7 +3,7 @@
 // The proof is a log entry with a request, because its request id is random.
 
 import { crc32c } from "../../base/crc32c.ts";
-import type { CommittedEntry } from "../../client/changes.ts";
+import type { CommittedEntry } from "../../client/admin/changes.ts";
 import { GrpcCode } from "../../client/errors.ts";
 import { type ChangeBatch, EtcdError } from "../../client/index.ts";
 import { decodeControl } from "../../proto/gen/federationpb.ts";

@@ -1,4 +1,4 @@
-import type { CommittedEntry, EntryEffect } from "../../client/changes.ts";
+import type { CommittedEntry, EntryEffect } from "../../client/admin/changes.ts";
 import { KeyError, loadKeys } from "../../platform/node/encryption-key.ts";
 import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";

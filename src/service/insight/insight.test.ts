@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { utf8Text } from "../../base/testing/bytes.ts";
 import type { Client } from "../../client/index.ts";
-import * as insight from "../../client/insight.ts";
+import * as insight from "../../client/admin/insight.ts";
 import { testMember } from "../../embed/testing.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";

@@ -10,8 +10,8 @@ import type { CallMemory } from "./call-memory.ts";
 import { byGroup, CutReader, type CutReaderOptions, Overtaken } from "./cut-reader.ts";
 import { Failure, type Flow } from "./flows.ts";
 import { Freezes, type FreezesOptions } from "./freezes.ts";
-import { groupRange } from "./range-merge.ts";
-import { Responses } from "./txn-response.ts";
+import { groupRange } from "./response/range-merge.ts";
+import { Responses } from "./response/txn-response.ts";
 import { Windows } from "./windows.ts";
 import type { WriteBatches, WriteOutcome } from "./write-batches.ts";
 

@@ -21,11 +21,11 @@ import { DECODED_KV_BYTES, READ_PAGE_BYTES } from "../protocol/group-reader.ts";
 import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
 import type { CallMemory } from "./call-memory.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-import { firstGroupRange, groupRange, shortGroups } from "./range-merge.ts";
-import { weightOf } from "./response-chunks.ts";
+import { firstGroupRange, groupRange, shortGroups } from "./response/range-merge.ts";
+import { weightOf } from "./response/response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 import { settled, type GroupClient } from "./group-client.ts";
-import type { Responses } from "./txn-response.ts";
+import type { Responses } from "./response/txn-response.ts";
 
 /** Each group is first asked for this much. Most reads need no more, so many can run at once. */
 const FIRST_PAGE_BYTES = 32 * 1024;

@@ -34,7 +34,12 @@ import { GetBatches, isGet } from "./get-batches.ts";
 import type { GroupClient } from "./group-client.ts";
 import type { Permissions } from "./permissions.ts";
 import { Windows } from "./windows.ts";
-import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
+import {
+  encodeInSteps,
+  encodeResponse,
+  type Response,
+  weightOf,
+} from "./response/response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 import type { WriteBatches } from "./write-batches.ts";
 

@@ -3,7 +3,7 @@
 import { inOneGo } from "../../base/sliced.ts";
 import { compareBytes } from "../../base/text.ts";
 import { Payload, TAG_BYTES } from "../../consensus/multi/context.ts";
-import type { GroupLog } from "../../consensus/multi/group-log.ts";
+import type { GroupLog } from "../../consensus/multi/log/group-log.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { writeFileSync } from "node:fs";
-import { Changes } from "../../../src/client/changes.ts";
+import { Changes } from "../../../src/client/admin/changes.ts";
 import { EtcdError, GrpcCode } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { ctl } from "../undo/ctl.ts";

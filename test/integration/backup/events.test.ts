@@ -1,7 +1,7 @@
 /** Single events of operators. `npm run long -- backup --only events` combines them at random. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Changes } from "../../../src/client/changes.ts";
+import { Changes } from "../../../src/client/admin/changes.ts";
 import { GrpcCode } from "../../../src/client/errors.ts";
 import { EtcdError, ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";

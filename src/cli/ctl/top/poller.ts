@@ -1,5 +1,5 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
-import * as insight from "../../../client/insight.ts";
+import * as insight from "../../../client/admin/insight.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { clientSource } from "../../../doctor/node/client-source.ts";
 import { LiveWrites, type WritesReport } from "../../../doctor/space/live-writes.ts";

@@ -4,7 +4,7 @@ import { refusalsOf } from "../print/rows.ts";
 import { bytesToKeyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
-import type { ActivityResponse } from "../../../client/insight.ts";
+import type { ActivityResponse } from "../../../client/admin/insight.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";
 import type { WritesReport } from "../../../doctor/space/live-writes.ts";
 import { fit, type Line, type Panel, panelLines, printable, tableLines } from "./layout.ts";

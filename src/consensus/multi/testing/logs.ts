@@ -3,7 +3,7 @@ import { type Entry, EntryType } from "../../../raft/types.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk, type VirtualDiskOptions } from "../../../sim/world/disk.ts";
 import { Directory } from "../files.ts";
-import { type Base, GroupLog } from "../group-log.ts";
+import { type Base, GroupLog } from "../log/group-log.ts";
 import { firstMembership } from "../membership.ts";
 
 export const membership = firstMembership([1n, 2n, 2n ** 64n - 2n]);

@@ -1,4 +1,4 @@
-import type { CommittedEntry, EntryEffect } from "../../../client/changes.ts";
+import type { CommittedEntry, EntryEffect } from "../../../client/admin/changes.ts";
 import { createKeyValue, encodeKeyValueToBytes, type Event } from "../../../proto/gen/mvccpb.ts";
 import { type EffectData, encodeEffectDataToBytes } from "../../../proto/gen/skeinpb.ts";
 import { addToDigest, encodeDigests, type KeysDigest } from "./digests.ts";

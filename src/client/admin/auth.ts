@@ -1,13 +1,13 @@
-import * as pb from "../proto/gen/etcdserverpb.ts";
-import { EtcdError, GrpcCode } from "./errors.ts";
-import { string } from "./arguments.ts";
-import { withJson } from "./json.ts";
-import { selectKeys } from "./keys.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import type { Policy } from "./transport/method.ts";
-import type { Rpc } from "./transport/rpc.ts";
-import type { Bytes, KeySelector, ResponseHeader } from "./types.ts";
-import { checkOptions, SELECTOR_OPTIONS } from "./transport/options.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { EtcdError, GrpcCode } from "../errors.ts";
+import { string } from "../arguments.ts";
+import { withJson } from "../json.ts";
+import { selectKeys } from "../keys.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { Policy } from "../transport/method.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import type { Bytes, KeySelector, ResponseHeader } from "../types.ts";
+import { checkOptions, SELECTOR_OPTIONS } from "../transport/options.ts";
 
 /** The permission types, indexed by their value in authpb.Permission.Type. */
 export const PERMISSION_TYPES = ["read", "write", "readwrite"] as const;

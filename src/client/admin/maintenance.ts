@@ -18,12 +18,12 @@ import {
   encodeSnapshotRequestToBytes,
   encodeMoveLeaderRequestToBytes,
   encodeStatusRequestToBytes,
-} from "../proto/gen/etcdserverpb.ts";
-import { id64, integer, oneOf, string } from "./arguments.ts";
-import { withJson } from "./json.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import { METHODS } from "./transport/method.ts";
-import type { Rpc } from "./transport/rpc.ts";
+} from "../../proto/gen/etcdserverpb.ts";
+import { id64, integer, oneOf, string } from "../arguments.ts";
+import { withJson } from "../json.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import { METHODS } from "../transport/method.ts";
+import type { Rpc } from "../transport/rpc.ts";
 import type {
   AlarmMember,
   AlarmResult,
@@ -35,7 +35,7 @@ import type {
   MoveLeaderResult,
   SnapshotPiece,
   StatusResult,
-} from "./types.ts";
+} from "../types.ts";
 
 /**
  * The Maintenance API. Calls go round-robin; to address one member, use a client with only that

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Prng } from "../../base/prng.ts";
-import { TERM_UNKNOWN } from "../../raft/log/storage.ts";
-import type { Entry } from "../../raft/types.ts";
+import { Prng } from "../../../base/prng.ts";
+import { TERM_UNKNOWN } from "../../../raft/log/storage.ts";
+import type { Entry } from "../../../raft/types.ts";
 import { ENTRY_OVERHEAD_BYTES, type GroupLog } from "./group-log.ts";
 import { SnapshotFiles } from "./snapshot-files.ts";
-import { baseAt, entriesFrom, membership, newDirectory, newLog } from "./testing/logs.ts";
+import { baseAt, entriesFrom, membership, newDirectory, newLog } from "../testing/logs.ts";
 
 const ENTRY_BYTES = 10 + ENTRY_OVERHEAD_BYTES;
 

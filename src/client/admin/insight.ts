@@ -1,11 +1,11 @@
 // Calls of skeinpb.Insight. They need the root role, and describe the member that answers, so use a
 // client with one endpoint. An etcd server answers Unimplemented.
 
-import * as pb from "../proto/gen/skeinpb.ts";
-import type { Client } from "./client.ts";
-import type { CallOptions } from "./transport/channel.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import type { Client } from "../client.ts";
+import type { CallOptions } from "../transport/channel.ts";
 
-export type { ActivityResponse, SizesResponse, Traffic } from "../proto/gen/skeinpb.ts";
+export type { ActivityResponse, SizesResponse, Traffic } from "../../proto/gen/skeinpb.ts";
 
 /** The busiest keys, prefixes and clients, slow requests, and lagging watchers. */
 export async function activity(

@@ -1,11 +1,11 @@
 // The oldest part of a leader's tail, in a temporary file. Without it, a follower would need one
 // snapshot after another if the writes during a transfer did not fit into memory.
 
-import { ByteWriter } from "../../base/byte-writer.ts";
-import { DiskError, type FileId } from "../../platform/disk.ts";
-import type { Entry } from "../../raft/types.ts";
-import { Reader, writeEntries, written } from "./encoding.ts";
-import { type Directory, HEADER_BYTES, readFrame, sealFrame } from "./files.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import { DiskError, type FileId } from "../../../platform/disk.ts";
+import type { Entry } from "../../../raft/types.ts";
+import { Reader, writeEntries, written } from "../encoding.ts";
+import { type Directory, HEADER_BYTES, readFrame, sealFrame } from "../files.ts";
 
 /** Entries of one term. */
 interface Frame {

@@ -1,13 +1,13 @@
-import { createResponseHeader } from "../proto/gen/etcdserverpb.ts";
-import * as pb from "../proto/gen/skeinpb.ts";
+import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
 import type { KeyRange } from "./auth.ts";
-import { withJson } from "./json.ts";
-import { selectKeys } from "./keys.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import type { Policy } from "./transport/method.ts";
-import type { Rpc } from "./transport/rpc.ts";
-import type { ResponseHeader } from "./types.ts";
-import { callOptionsOf, checkOptions, SELECTOR_OPTIONS } from "./transport/options.ts";
+import { withJson } from "../json.ts";
+import { selectKeys } from "../keys.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { Policy } from "../transport/method.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import type { ResponseHeader } from "../types.ts";
+import { callOptionsOf, checkOptions, SELECTOR_OPTIONS } from "../transport/options.ts";
 
 /** Users with `role` may not delete `key`, or the keys in [key, rangeEnd). */
 export interface DeleteDenial {

@@ -1,9 +1,9 @@
 // Builds the response of a transaction from what the groups have answered.
 
-import type { Sliced } from "../../base/sliced.ts";
-import * as pb from "../../proto/gen/etcdserverpb.ts";
-import { STEP_BYTES } from "../../state/kv/steps.ts";
-import type { TxnPlan } from "../../state/kv/txn/plan.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import { STEP_BYTES } from "../../../state/kv/steps.ts";
+import type { TxnPlan } from "../../../state/kv/txn/plan.ts";
 import { inKeyOrder, mergeRanges } from "./range-merge.ts";
 import { type Response, weightOf } from "./response-chunks.ts";
 

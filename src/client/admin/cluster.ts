@@ -8,13 +8,13 @@ import {
   encodeMemberPromoteRequestToBytes,
   encodeMemberRemoveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
-} from "../proto/gen/etcdserverpb.ts";
-import { id64, string, wrongType } from "./arguments.ts";
-import { withJson } from "./json.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import { type Method, METHODS } from "./transport/method.ts";
-import type { Rpc } from "./transport/rpc.ts";
-import type { Id, MemberAddResult, MemberListResult } from "./types.ts";
+} from "../../proto/gen/etcdserverpb.ts";
+import { id64, string, wrongType } from "../arguments.ts";
+import { withJson } from "../json.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import { type Method, METHODS } from "../transport/method.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import type { Id, MemberAddResult, MemberListResult } from "../types.ts";
 
 /** Cluster membership. The cluster accepts one change at a time. */
 export class Cluster {

@@ -1,12 +1,12 @@
 // Splits a range request for several groups, and merges their responses by etcd's rules.
 
-import type { Sliced } from "../../base/sliced.ts";
-import { compareBytes } from "../../base/text.ts";
-import type { RangeRequest, RangeResponse } from "../../proto/gen/etcdserverpb.ts";
-import type { KeyValue } from "../../proto/gen/mvccpb.ts";
-import { EMPTY_BYTES } from "../../proto/wire.ts";
-import { planRange, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
-import { sortInSteps } from "../protocol/sort.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import { compareBytes } from "../../../base/text.ts";
+import type { RangeRequest, RangeResponse } from "../../../proto/gen/etcdserverpb.ts";
+import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
+import { EMPTY_BYTES } from "../../../proto/wire.ts";
+import { planRange, SortOrder, SortTarget } from "../../../state/kv/range/range-plan.ts";
+import { sortInSteps } from "../../protocol/sort.ts";
 
 type Order = (a: KeyValue, b: KeyValue) => number;
 

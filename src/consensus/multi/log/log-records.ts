@@ -3,13 +3,13 @@
 // A `state` or `tombstone` record holds all that is known about a group, so the group's earlier
 // records are no longer needed. An `append` record adds to the last `state`.
 
-import type { ByteWriter } from "../../base/byte-writer.ts";
-import type { Entry, HardState } from "../../raft/types.ts";
-import { rewriteRange } from "../../storage/wal/repair.ts";
-import { FormatError, Reader, writeEntries } from "./encoding.ts";
-import { bodyLength, damaged, type Directory, HEADER_BYTES, readFrame } from "./files.ts";
+import type { ByteWriter } from "../../../base/byte-writer.ts";
+import type { Entry, HardState } from "../../../raft/types.ts";
+import { rewriteRange } from "../../../storage/wal/repair.ts";
+import { FormatError, Reader, writeEntries } from "../encoding.ts";
+import { bodyLength, damaged, type Directory, HEADER_BYTES, readFrame } from "../files.ts";
 import { GroupLog, type Tombstone } from "./group-log.ts";
-import { readMembership, readPosition, writeMembership, writePosition } from "./membership.ts";
+import { readMembership, readPosition, writeMembership, writePosition } from "../membership.ts";
 
 const RecordType = { state: 1, append: 2, tombstone: 3 } as const;
 

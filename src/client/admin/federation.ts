@@ -1,11 +1,11 @@
-import * as pb from "../proto/gen/skeinpb.ts";
-import { withJson } from "./json.ts";
-import { headerOf } from "./ops.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import type { Policy } from "./transport/method.ts";
-import type { Rpc } from "./transport/rpc.ts";
-import type { ResponseHeader } from "./types.ts";
-import { callOptionsOf } from "./transport/options.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import { withJson } from "../json.ts";
+import { headerOf } from "../ops.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { Policy } from "../transport/method.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import type { ResponseHeader } from "../types.ts";
+import { callOptionsOf } from "../transport/options.ts";
 
 /** By the numbers of skeinpb.FederationRole and skeinpb.SynchronousState. */
 const ROLES = ["none", "primary", "standby"] as const;

@@ -4,12 +4,12 @@
 // The oldest segment is reclaimed by writing the state of the groups that still need it again,
 // from memory. So an idle group never pins a segment.
 
-import { assert } from "../../base/assert.ts";
-import { ByteWriter } from "../../base/byte-writer.ts";
-import type { Clock } from "../../platform/clock.ts";
-import type { DiskOp, FileId } from "../../platform/disk.ts";
-import type { Entry } from "../../raft/types.ts";
-import { type Directory, HEADER_BYTES, sealFrame } from "./files.ts";
+import { assert } from "../../../base/assert.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import type { Clock } from "../../../platform/clock.ts";
+import type { DiskOp, FileId } from "../../../platform/disk.ts";
+import type { Entry } from "../../../raft/types.ts";
+import { type Directory, HEADER_BYTES, sealFrame } from "../files.ts";
 import { GroupLog } from "./group-log.ts";
 import {
   type GroupState,

@@ -1,11 +1,11 @@
-import * as pb from "../proto/gen/skeinpb.ts";
-import { id64 } from "./arguments.ts";
-import { withJson } from "./json.ts";
-import type { CallOptions } from "./transport/channel.ts";
-import type { Method } from "./transport/method.ts";
-import { callOptionsOf } from "./transport/options.ts";
-import type { Rpc } from "./transport/rpc.ts";
-import type { Id, ResponseHeader } from "./types.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import { id64 } from "../arguments.ts";
+import { withJson } from "../json.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { Method } from "../transport/method.ts";
+import { callOptionsOf } from "../transport/options.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import type { Id, ResponseHeader } from "../types.ts";
 
 const STREAM: Method = { path: "/skeinpb.Changes/Stream", policy: "read" };
 const SNAPSHOT: Method = { path: "/skeinpb.Changes/Snapshot", policy: "read" };

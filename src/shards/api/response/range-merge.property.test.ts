@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ByteWriter } from "../../base/byte-writer.ts";
-import { Prng } from "../../base/prng.ts";
-import { inOneGo } from "../../base/sliced.ts";
-import { newSpan } from "../../base/span.ts";
-import * as pb from "../../proto/gen/etcdserverpb.ts";
-import { RangeReader } from "../../state/kv/range/range-reader.ts";
-import { openStore } from "../../state/mvcc/store/kv-store.ts";
-import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import { Prng } from "../../../base/prng.ts";
+import { inOneGo } from "../../../base/sliced.ts";
+import { newSpan } from "../../../base/span.ts";
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import { RangeReader } from "../../../state/kv/range/range-reader.ts";
+import { openStore } from "../../../state/mvcc/store/kv-store.ts";
+import type { KvStore } from "../../../state/mvcc/store/store.ts";
+import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { firstGroupRange, mergeRanges, groupRange, shortGroups } from "./range-merge.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);

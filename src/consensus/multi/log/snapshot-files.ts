@@ -1,13 +1,13 @@
 // Snapshots as sequences of blocks. A block is one frame in a file and one packet on the network:
 // a byte that marks the last block, then chunks of the state machine with their lengths.
 
-import { assert } from "../../base/assert.ts";
-import { ByteWriter } from "../../base/byte-writer.ts";
-import type { DiskOp, FileId } from "../../platform/disk.ts";
+import { assert } from "../../../base/assert.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import type { DiskOp, FileId } from "../../../platform/disk.ts";
 import { Backlog } from "./backlog.ts";
-import { Reader, writeBytes, written } from "./encoding.ts";
-import { damaged, type Directory, HEADER_BYTES, readFrame, sealFrame } from "./files.ts";
-import { PAYLOAD_BYTES_MAX, type SnapshotSink } from "./types.ts";
+import { Reader, writeBytes, written } from "../encoding.ts";
+import { damaged, type Directory, HEADER_BYTES, readFrame, sealFrame } from "../files.ts";
+import { PAYLOAD_BYTES_MAX, type SnapshotSink } from "../types.ts";
 
 /** A block ends at this size. Making or restoring one takes a few milliseconds. */
 const BLOCK_BYTES = 256 * 1024;

@@ -1,12 +1,12 @@
 // Encodes large responses in steps. Encoded protobuf messages merge when they are concatenated.
 
-import { ByteWriter } from "../../base/byte-writer.ts";
-import type { Sliced } from "../../base/sliced.ts";
-import * as pb from "../../proto/gen/etcdserverpb.ts";
-import type { KeyValue } from "../../proto/gen/mvccpb.ts";
-import { STEP_BYTES } from "../../state/kv/steps.ts";
-import type { Chunks } from "../../state/kv/txn/result.ts";
-import { DECODED_KV_BYTES } from "../protocol/group-reader.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
+import { STEP_BYTES } from "../../../state/kv/steps.ts";
+import type { Chunks } from "../../../state/kv/txn/result.ts";
+import { DECODED_KV_BYTES } from "../../protocol/group-reader.ts";
 
 /** TxnResponse.responses, and the fields of ResponseOp. */
 const TAG_RESPONSES = 0x1a;

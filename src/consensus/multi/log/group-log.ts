@@ -6,13 +6,13 @@
 // The tail is covered by the state machine's snapshot. A leader keeps it while a follower needs it.
 // What does not fit into memory moves to the backlog, which ends at `offset`.
 
-import { assert } from "../../base/assert.ts";
-import { endWithin } from "../../raft/log/sizes.ts";
-import { type Storage, TERM_UNKNOWN } from "../../raft/log/storage.ts";
-import { type ConfState, type Entry, type HardState, NO_DATA } from "../../raft/types.ts";
-import type { Snapshot } from "../../raft/types.ts";
+import { assert } from "../../../base/assert.ts";
+import { endWithin } from "../../../raft/log/sizes.ts";
+import { type Storage, TERM_UNKNOWN } from "../../../raft/log/storage.ts";
+import { type ConfState, type Entry, type HardState, NO_DATA } from "../../../raft/types.ts";
+import type { Snapshot } from "../../../raft/types.ts";
 import type { Backlog } from "./backlog.ts";
-import type { Membership, Position } from "./membership.ts";
+import type { Membership, Position } from "../membership.ts";
 import type { SnapshotFiles } from "./snapshot-files.ts";
 
 /** A backlog grows to this many times the size of a snapshot. Another snapshot is then cheaper. */

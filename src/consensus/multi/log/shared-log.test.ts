@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { Prng } from "../../base/prng.ts";
-import { VirtualClock } from "../../sim/world/clock.ts";
-import { VirtualDisk } from "../../sim/world/disk.ts";
-import { Directory } from "./files.ts";
+import { Prng } from "../../../base/prng.ts";
+import { VirtualClock } from "../../../sim/world/clock.ts";
+import { VirtualDisk } from "../../../sim/world/disk.ts";
+import { Directory } from "../files.ts";
 import { GroupLog } from "./group-log.ts";
 import type { GroupState } from "./log-records.ts";
 import { SharedLog } from "./shared-log.ts";
-import { baseAt, entriesFrom, membership, newDirectory, newLog } from "./testing/logs.ts";
+import { baseAt, entriesFrom, membership, newDirectory, newLog } from "../testing/logs.ts";
 
 const GROUPS = 200;
 

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ByteWriter } from "../../base/byte-writer.ts";
-import { written } from "./encoding.ts";
-import { HEADER_BYTES, sealFrame } from "./files.ts";
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import { written } from "../encoding.ts";
+import { HEADER_BYTES, sealFrame } from "../files.ts";
 import { GroupLog } from "./group-log.ts";
 import { LogReplay, writeAppend, writeState } from "./log-records.ts";
-import { entriesFrom, membership, newDirectory, newLog } from "./testing/logs.ts";
+import { entriesFrom, membership, newDirectory, newLog } from "../testing/logs.ts";
 
 type Write = (out: ByteWriter) => void;
 const state: Write = (out) => writeState(out, newLog());
