@@ -7,9 +7,9 @@ import { decodeTxnRequest } from "../proto/gen/etcdserverpb.ts";
 import type { Interceptor } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
-import type { MethodPath } from "../rpc/methods.ts";
+import type { PathWith } from "../rpc/methods.ts";
+import { isReadOnly } from "../rpc/reads.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
-import { isReadOnly } from "../service/kv/check.ts";
 import { isLongTxn } from "../state/kv/txn/long-txn.ts";
 
 const CHECK_MS = 1000;
@@ -18,7 +18,7 @@ const REMEDY =
   "The member continues by itself when the operation ends.";
 
 /** The common writes. The others, such as changes of users, time out as they do in etcd. */
-const REFUSED_METHODS: ReadonlySet<string> = new Set<MethodPath>([
+const REFUSED_METHODS: ReadonlySet<string> = new Set<PathWith<"effect", "write">>([
   "etcdserverpb.KV/Put",
   "etcdserverpb.KV/DeleteRange",
   "etcdserverpb.KV/Compact",

@@ -1,6 +1,7 @@
 /** The method table: everything that is known about a method without running it. */
 import { assert } from "../base/assert.ts";
 import { methodEntries, type MethodEntry } from "../proto/gen/services.ts";
+import { AUTH_METHODS } from "./method-table/auth-methods.ts";
 import type { Lane, MethodRules } from "./method-table/columns.ts";
 import { ETCD_METHODS } from "./method-table/etcd-methods.ts";
 import { SKEIN_METHODS } from "./method-table/skein-methods.ts";
@@ -23,7 +24,7 @@ export interface RpcMethod extends MethodEntry, MethodRules {
   readonly path: string;
 }
 
-const RULES = { ...ETCD_METHODS, ...SKEIN_METHODS };
+const RULES = { ...ETCD_METHODS, ...AUTH_METHODS, ...SKEIN_METHODS };
 
 /** The path of a method in `METHODS`. */
 export type MethodPath = keyof typeof RULES;
@@ -59,32 +60,4 @@ export function methodIdOf(path: string): number {
 /** True if the client sends a stream of messages instead of one request. */
 export function isClientStreaming({ kind }: RpcMethod): boolean {
   return kind === "bidiStream" || kind === "clientStream";
-}
-
-/** Methods that change nothing, so that they may be repeated when the outcome is unknown. */
-const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
-  "etcdserverpb.KV/Range",
-  "etcdserverpb.KV/RangeStream",
-  "etcdserverpb.Watch/Watch",
-  "etcdserverpb.Lease/LeaseKeepAlive",
-  "etcdserverpb.Lease/LeaseTimeToLive",
-  "etcdserverpb.Lease/LeaseLeases",
-  "etcdserverpb.Cluster/MemberList",
-  "etcdserverpb.Maintenance/Status",
-  "etcdserverpb.Maintenance/Snapshot",
-  "etcdserverpb.Auth/Authenticate",
-  "etcdserverpb.Auth/AuthStatus",
-  "v3electionpb.Election/Leader",
-  "skeinpb.Changes/Stream",
-  "skeinpb.Changes/Snapshot",
-]);
-
-/** True if the method changes neither keys nor permissions. */
-export function isRead(path: MethodPath): boolean {
-  return READS.has(path);
-}
-
-/** True if a second call with the same requests does no harm. That holds for all streams. */
-export function isRepeatable({ kind, path }: RpcMethod): boolean {
-  return kind !== "unary" || isRead(path as MethodPath);
 }

@@ -7,7 +7,8 @@
 //   CANCEL           Canceled, or DeadlineExceeded if the client's deadline has passed.
 //   INTERNAL_ERROR   Internal. The outcome is unknown, and clients do not repeat a write.
 
-import { isRepeatable, type RpcMethod } from "../../rpc/methods.ts";
+import type { RpcMethod } from "../../rpc/methods.ts";
+import { isRepeatable } from "../../rpc/reads.ts";
 import { Code } from "../../rpc/rpc.ts";
 import { ErrorCode } from "../../wire/h2/types.ts";
 

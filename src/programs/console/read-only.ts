@@ -7,7 +7,8 @@ import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { Interceptor } from "../../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { hasTooManyFields } from "../../rpc/field-limit.ts";
-import type { MethodPath } from "../../rpc/methods.ts";
+import type { MethodPath, PathWith } from "../../rpc/methods.ts";
+import { isReadRequest } from "../../rpc/reads.ts";
 import { Code } from "../../rpc/rpc.ts";
 
 const REFUSAL: WireError = {
@@ -15,7 +16,8 @@ const REFUSAL: WireError = {
   message: "skein: this console is read-only; start skeinctl console without --read-only",
 };
 
-const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
+/** The methods that the console needs. The compiler accepts only reads of the method table. */
+const ALLOWED: ReadonlySet<MethodPath> = new Set<PathWith<"effect", "read">>([
   "etcdserverpb.KV/Range",
   "etcdserverpb.Watch/Watch",
   "etcdserverpb.Lease/LeaseTimeToLive",
@@ -36,25 +38,13 @@ const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
   "skeinpb.Shards/Status",
 ]);
 
-/** True if both branches have only ranges, at every depth. */
-function onlyReads(outermost: pb.TxnRequest): boolean {
-  const transactions = [outermost];
-  for (const { success, failure } of transactions) {
-    for (const { request } of [...success, ...failure]) {
-      if (request?.case === "requestTxn") transactions.push(request.value);
-      else if (request?.case !== "requestRange") return false;
-    }
-  }
-  return true;
-}
-
 /** Refuses every call that could change the cluster. It judges the bytes that are forwarded. */
 export const READ_ONLY: Interceptor = {
   admit({ method }, bytes, start, end) {
     const path = method.path as MethodPath;
-    if (path !== "etcdserverpb.KV/Txn") return READS.has(path) ? null : REFUSAL;
+    if (path !== "etcdserverpb.KV/Txn") return ALLOWED.has(path) ? null : REFUSAL;
     const isLong = hasTooManyFields(method.request, bytes, start, end).next().done !== true;
     if (isLong) return WIRE_ERRORS.tooManyOps;
-    return onlyReads(pb.decodeTxnRequest(bytes, start, end)) ? null : REFUSAL;
+    return isReadRequest(path, pb.decodeTxnRequest(bytes, start, end)) ? null : REFUSAL;
   },
 };

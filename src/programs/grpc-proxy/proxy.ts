@@ -7,7 +7,8 @@ import { createShardRoutes, encodeShardRoutesToBytes } from "../../proto/gen/ske
 import type { Call, Handler, RpcService } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
-import { isRead, type MethodPath, type RpcMethod } from "../../rpc/methods.ts";
+import type { MethodPath, RpcMethod } from "../../rpc/methods.ts";
+import { isRead } from "../../rpc/reads.ts";
 import { Code } from "../../rpc/rpc.ts";
 import { coalesce } from "./coalesce.ts";
 import { forwardStream, KeepAliveStream, streamHandler, unaryHandler } from "./handlers.ts";

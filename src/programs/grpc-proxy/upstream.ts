@@ -6,7 +6,8 @@ import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
-import { isRead, type MethodPath } from "../../rpc/methods.ts";
+import type { MethodPath } from "../../rpc/methods.ts";
+import { isRead, isReadOnly } from "../../rpc/reads.ts";
 import { type CallId, Code, needsLeader } from "../../rpc/rpc.ts";
 import type { Namespace } from "./namespace.ts";
 import { type Logger, logRequestFault } from "../../platform/logger.ts";
@@ -44,8 +45,7 @@ const BLOCKING: ReadonlySet<MethodPath> = new Set<MethodPath>([
 
 /** True if it has only ranges. `request` is one that a member has accepted. */
 export function isReadOnlyTxn(request: Uint8Array): boolean {
-  const { success, failure } = decodeTxnRequest(request, 0, request.length);
-  return [...success, ...failure].every((op) => op.request?.case === "requestRange");
+  return isReadOnly(decodeTxnRequest(request, 0, request.length));
 }
 
 /** The metadata of a client's call that is passed on to the cluster. */

@@ -1,14 +1,14 @@
 import { decodeRangeRequest, decodeTxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Interceptor } from "../../rpc/call.ts";
-import type { MethodPath } from "../../rpc/methods.ts";
+import type { PathWith } from "../../rpc/methods.ts";
+import { isReadOnly } from "../../rpc/reads.ts";
 import { Code } from "../../rpc/rpc.ts";
-import { isReadOnly } from "../../service/kv/check.ts";
 import { isSerializable } from "../../service/kv/kv-service.ts";
 import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
 import type { ForkGuard } from "./fork-guard.ts";
 
 /** These methods promise the current state of keys or leases, whatever their request says. */
-const ALWAYS_CURRENT: ReadonlySet<string> = new Set<MethodPath>([
+const ALWAYS_CURRENT: ReadonlySet<string> = new Set<PathWith<"effect", "read">>([
   "etcdserverpb.Lease/LeaseTimeToLive",
   "etcdserverpb.Lease/LeaseLeases",
   "v3electionpb.Election/Leader",

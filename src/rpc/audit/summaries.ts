@@ -14,6 +14,7 @@ import {
   type RequestOf,
   type RpcMethod,
 } from "../methods.ts";
+import { isReadRequest } from "../reads.ts";
 import { bytesField, type Fields, hexId, keyFields, truncate } from "./fields.ts";
 import { peerFields, peerResponseFields } from "./peer-summary.ts";
 import { TxnSummary } from "./txn-summary.ts";
@@ -33,16 +34,16 @@ export const PEER = "skeinpb.Federation/Peer";
 const TAG_HEADER = 0x0a;
 const TAG_SUCCEEDED = 0x10;
 
-const read = (fields?: Fields): RequestSummary => ({ isWrite: false, fields });
-const write = (fields?: Fields): RequestSummary => ({ isWrite: true, fields });
-
-const range = (r: pb.RangeRequest) => read({ ...keyFields(r), revision: r.revision || undefined });
+const noFields = () => undefined;
+const range = (r: pb.RangeRequest) => ({ ...keyFields(r), revision: r.revision || undefined });
 const user = (name: string) => ({ user: truncate(name) });
 const role = (name: string) => ({ role: truncate(name) });
-const acquire = (r: { name: Uint8Array; lease: bigint }) =>
-  write({ ...bytesField("name", r.name), lease: hexId(r.lease) });
+const acquire = (r: { name: Uint8Array; lease: bigint }) => ({
+  ...bytesField("name", r.name),
+  lease: hexId(r.lease),
+});
 const asLeader = ({ leader }: { leader: LeaderKey | undefined }) =>
-  write(leader && { ...bytesField("name", leader.name), ...keyFields(leader) });
+  leader && { ...bytesField("name", leader.name), ...keyFields(leader) };
 
 /** A URL may have a password before its host. */
 function peerUrls(urls: readonly string[]): Fields {
@@ -54,109 +55,101 @@ function enumName(values: Readonly<Record<string, number>>, value: number): stri
 }
 
 /** The type makes a row mandatory for each new method. */
-const SUMMARIES: {
-  readonly [Path in Exclude<MethodPath, typeof TXN>]: (request: RequestOf<Path>) => RequestSummary;
+const FIELDS: {
+  readonly [Path in Exclude<MethodPath, typeof TXN>]: (
+    request: RequestOf<Path>,
+  ) => Fields | undefined;
 } = {
   "etcdserverpb.KV/Range": range,
   "etcdserverpb.KV/RangeStream": range,
-  "etcdserverpb.KV/Put": (r) => write({ ...keyFields(r), lease: hexId(r.lease) }),
-  "etcdserverpb.KV/DeleteRange": (r) => write(keyFields(r)),
-  "etcdserverpb.KV/Compact": (r) => write({ revision: r.revision }),
-  "etcdserverpb.Watch/Watch": () => read(),
-  "etcdserverpb.Lease/LeaseGrant": (r) => write({ lease: hexId(r.id), ttl: r.ttl }),
-  "etcdserverpb.Lease/LeaseRevoke": (r) => write({ lease: hexId(r.id) }),
-  "etcdserverpb.Lease/LeaseKeepAlive": () => read(),
-  "etcdserverpb.Lease/LeaseTimeToLive": (r) => read({ lease: hexId(r.id) }),
-  "etcdserverpb.Lease/LeaseLeases": () => read(),
-  "etcdserverpb.Cluster/MemberAdd": (r) => write({ ...peerUrls(r.peerURLs), learner: r.isLearner }),
-  "etcdserverpb.Cluster/MemberRemove": (r) => write({ member: hexId(r.id) }),
-  "etcdserverpb.Cluster/MemberUpdate": (r) =>
-    write({ member: hexId(r.id), ...peerUrls(r.peerURLs) }),
-  "etcdserverpb.Cluster/MemberList": () => read(),
-  "etcdserverpb.Cluster/MemberPromote": (r) => write({ member: hexId(r.id) }),
+  "etcdserverpb.KV/Put": (r) => ({ ...keyFields(r), lease: hexId(r.lease) }),
+  "etcdserverpb.KV/DeleteRange": (r) => keyFields(r),
+  "etcdserverpb.KV/Compact": (r) => ({ revision: r.revision }),
+  "etcdserverpb.Watch/Watch": noFields,
+  "etcdserverpb.Lease/LeaseGrant": (r) => ({ lease: hexId(r.id), ttl: r.ttl }),
+  "etcdserverpb.Lease/LeaseRevoke": (r) => ({ lease: hexId(r.id) }),
+  "etcdserverpb.Lease/LeaseKeepAlive": noFields,
+  "etcdserverpb.Lease/LeaseTimeToLive": (r) => ({ lease: hexId(r.id) }),
+  "etcdserverpb.Lease/LeaseLeases": noFields,
+  "etcdserverpb.Cluster/MemberAdd": (r) => ({ ...peerUrls(r.peerURLs), learner: r.isLearner }),
+  "etcdserverpb.Cluster/MemberRemove": (r) => ({ member: hexId(r.id) }),
+  "etcdserverpb.Cluster/MemberUpdate": (r) => ({ member: hexId(r.id), ...peerUrls(r.peerURLs) }),
+  "etcdserverpb.Cluster/MemberList": noFields,
+  "etcdserverpb.Cluster/MemberPromote": (r) => ({ member: hexId(r.id) }),
   "etcdserverpb.Maintenance/Alarm": (r) => ({
-    isWrite: r.action !== pb.AlarmRequestAlarmAction.GET,
-    fields: {
-      action: enumName(pb.AlarmRequestAlarmAction, r.action),
-      alarm: enumName(pb.AlarmType, r.alarm),
-      member: hexId(r.memberID),
-    },
+    action: enumName(pb.AlarmRequestAlarmAction, r.action),
+    alarm: enumName(pb.AlarmType, r.alarm),
+    member: hexId(r.memberID),
   }),
-  "etcdserverpb.Maintenance/Status": () => read(),
-  "etcdserverpb.Maintenance/Defragment": () => write(),
-  "etcdserverpb.Maintenance/Hash": () => read(),
-  "etcdserverpb.Maintenance/HashKV": () => read(),
-  "etcdserverpb.Maintenance/Snapshot": () => read(),
-  "etcdserverpb.Maintenance/MoveLeader": (r) => write({ member: hexId(r.targetID) }),
-  "etcdserverpb.Maintenance/Downgrade": (r) =>
-    write({
-      action: enumName(pb.DowngradeRequestDowngradeAction, r.action),
-      version: truncate(r.version),
-    }),
-  "etcdserverpb.Auth/AuthEnable": () => write(),
-  "etcdserverpb.Auth/AuthDisable": () => write(),
-  "etcdserverpb.Auth/AuthStatus": () => read(),
-  "etcdserverpb.Auth/Authenticate": (r) => read(user(r.name)),
-  "etcdserverpb.Auth/UserAdd": (r) => write(user(r.name)),
-  "etcdserverpb.Auth/UserGet": (r) => read(user(r.name)),
-  "etcdserverpb.Auth/UserList": () => read(),
-  "etcdserverpb.Auth/UserDelete": (r) => write(user(r.name)),
-  "etcdserverpb.Auth/UserChangePassword": (r) => write(user(r.name)),
-  "etcdserverpb.Auth/UserGrantRole": (r) => write({ ...user(r.user), ...role(r.role) }),
-  "etcdserverpb.Auth/UserRevokeRole": (r) => write({ ...user(r.name), ...role(r.role) }),
-  "etcdserverpb.Auth/RoleAdd": (r) => write(role(r.name)),
-  "etcdserverpb.Auth/RoleGet": (r) => read(role(r.role)),
-  "etcdserverpb.Auth/RoleList": () => read(),
-  "etcdserverpb.Auth/RoleDelete": (r) => write(role(r.role)),
-  "etcdserverpb.Auth/RoleGrantPermission": ({ name, perm }) =>
-    write({
-      ...role(name),
-      permission: perm && enumName(PermissionType, perm.permType),
-      ...(perm && keyFields(perm)),
-    }),
-  "etcdserverpb.Auth/RoleRevokePermission": (r) => write({ ...role(r.role), ...keyFields(r) }),
-  "grpc.health.v1.Health/Check": () => read(),
-  "grpc.health.v1.Health/List": () => read(),
-  "grpc.health.v1.Health/Watch": () => read(),
-  "skeinpb.Changes/Stream": () => read(),
-  "skeinpb.Changes/Snapshot": () => read(),
-  "skeinpb.Federation/Status": () => read(),
-  "skeinpb.Federation/Configure": () => write(),
-  "skeinpb.Federation/Remove": (r) => write({ cluster: truncate(r.name) }),
-  "skeinpb.Federation/Switchover": (r) => write({ cluster: truncate(r.name) }),
-  "skeinpb.Federation/Promote": (r) => (r.dryRun ? read() : write()),
-  "skeinpb.Federation/Rejoin": () => write(),
-  "skeinpb.Federation/Divergence": () => read(),
-  [PEER]: (r) => {
-    const fields = peerFields(r, (path, bytes) => summarize(path, bytes, 0, bytes.length).fields);
-    return { isWrite: fields !== undefined, fields };
-  },
-  "skeinpb.Insight/Activity": () => read(),
-  "skeinpb.Insight/Sizes": (r) => read(keyFields({ key: r.prefix })),
-  "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
-  "skeinpb.Members/Statuses": () => read(),
-  "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
-  "skeinpb.Shards/Routes": () => read(),
-  "skeinpb.Shards/KeyHash": () => read(),
-  "skeinpb.Shards/Rules": () => read(),
-  "skeinpb.Shards/SetRule": (r) =>
-    write({ ...bytesField("prefix", r.prefix), segments: r.segments }),
+  "etcdserverpb.Maintenance/Status": noFields,
+  "etcdserverpb.Maintenance/Defragment": noFields,
+  "etcdserverpb.Maintenance/Hash": noFields,
+  "etcdserverpb.Maintenance/HashKV": noFields,
+  "etcdserverpb.Maintenance/Snapshot": noFields,
+  "etcdserverpb.Maintenance/MoveLeader": (r) => ({ member: hexId(r.targetID) }),
+  "etcdserverpb.Maintenance/Downgrade": (r) => ({
+    action: enumName(pb.DowngradeRequestDowngradeAction, r.action),
+    version: truncate(r.version),
+  }),
+  "etcdserverpb.Auth/AuthEnable": noFields,
+  "etcdserverpb.Auth/AuthDisable": noFields,
+  "etcdserverpb.Auth/AuthStatus": noFields,
+  "etcdserverpb.Auth/Authenticate": (r) => user(r.name),
+  "etcdserverpb.Auth/UserAdd": (r) => user(r.name),
+  "etcdserverpb.Auth/UserGet": (r) => user(r.name),
+  "etcdserverpb.Auth/UserList": noFields,
+  "etcdserverpb.Auth/UserDelete": (r) => user(r.name),
+  "etcdserverpb.Auth/UserChangePassword": (r) => user(r.name),
+  "etcdserverpb.Auth/UserGrantRole": (r) => ({ ...user(r.user), ...role(r.role) }),
+  "etcdserverpb.Auth/UserRevokeRole": (r) => ({ ...user(r.name), ...role(r.role) }),
+  "etcdserverpb.Auth/RoleAdd": (r) => role(r.name),
+  "etcdserverpb.Auth/RoleGet": (r) => role(r.role),
+  "etcdserverpb.Auth/RoleList": noFields,
+  "etcdserverpb.Auth/RoleDelete": (r) => role(r.role),
+  "etcdserverpb.Auth/RoleGrantPermission": ({ name, perm }) => ({
+    ...role(name),
+    permission: perm && enumName(PermissionType, perm.permType),
+    ...(perm && keyFields(perm)),
+  }),
+  "etcdserverpb.Auth/RoleRevokePermission": (r) => ({ ...role(r.role), ...keyFields(r) }),
+  "grpc.health.v1.Health/Check": noFields,
+  "grpc.health.v1.Health/List": noFields,
+  "grpc.health.v1.Health/Watch": noFields,
+  "skeinpb.Changes/Stream": noFields,
+  "skeinpb.Changes/Snapshot": noFields,
+  "skeinpb.Federation/Status": noFields,
+  "skeinpb.Federation/Configure": noFields,
+  "skeinpb.Federation/Remove": (r) => ({ cluster: truncate(r.name) }),
+  "skeinpb.Federation/Switchover": (r) => ({ cluster: truncate(r.name) }),
+  "skeinpb.Federation/Promote": noFields,
+  "skeinpb.Federation/Rejoin": noFields,
+  "skeinpb.Federation/Divergence": noFields,
+  [PEER]: (r) => peerFields(r, (path, bytes) => summarize(path, bytes, 0, bytes.length).fields),
+  "skeinpb.Insight/Activity": noFields,
+  "skeinpb.Insight/Sizes": (r) => keyFields({ key: r.prefix }),
+  "skeinpb.Members/Demote": (r) => ({ member: hexId(r.id) }),
+  "skeinpb.Members/Statuses": noFields,
+  "skeinpb.Members/TransferLeader": (r) => ({ member: hexId(r.targetID) }),
+  "skeinpb.Shards/Routes": noFields,
+  "skeinpb.Shards/KeyHash": noFields,
+  "skeinpb.Shards/Rules": noFields,
+  "skeinpb.Shards/SetRule": (r) => ({ ...bytesField("prefix", r.prefix), segments: r.segments }),
   "skeinpb.Shards/Drain": (r) =>
-    r.action === 0 ? read() : write({ member: hexId(r.id), undo: r.action === 2 }),
-  "skeinpb.Shards/Status": () => read(),
-  "skeinpb.Settings/Get": () => read(),
-  "skeinpb.Settings/MemberFeatures": () => read(),
-  "skeinpb.Settings/FeatureEnable": (r) => write({ feature: truncate(r.name) }),
-  "skeinpb.Settings/FeatureDisable": (r) => write({ feature: truncate(r.name) }),
-  "skeinpb.Settings/RoleDenyDelete": (r) => write({ ...role(r.role), ...keyFields(r) }),
-  "skeinpb.Settings/RoleAllowDelete": (r) => write({ ...role(r.role), ...keyFields(r) }),
+    r.action === 0 ? undefined : { member: hexId(r.id), undo: r.action === 2 },
+  "skeinpb.Shards/Status": noFields,
+  "skeinpb.Settings/Get": noFields,
+  "skeinpb.Settings/MemberFeatures": noFields,
+  "skeinpb.Settings/FeatureEnable": (r) => ({ feature: truncate(r.name) }),
+  "skeinpb.Settings/FeatureDisable": (r) => ({ feature: truncate(r.name) }),
+  "skeinpb.Settings/RoleDenyDelete": (r) => ({ ...role(r.role), ...keyFields(r) }),
+  "skeinpb.Settings/RoleAllowDelete": (r) => ({ ...role(r.role), ...keyFields(r) }),
   "v3electionpb.Election/Campaign": acquire,
   "v3electionpb.Election/Proclaim": asLeader,
-  "v3electionpb.Election/Leader": (r) => read(bytesField("name", r.name)),
-  "v3electionpb.Election/Observe": (r) => read(bytesField("name", r.name)),
+  "v3electionpb.Election/Leader": (r) => bytesField("name", r.name),
+  "v3electionpb.Election/Observe": (r) => bytesField("name", r.name),
   "v3electionpb.Election/Resign": asLeader,
   "v3lockpb.Lock/Lock": acquire,
-  "v3lockpb.Lock/Unlock": (r) => write(keyFields(r)),
+  "v3lockpb.Lock/Unlock": (r) => keyFields(r),
 };
 
 /** Summarizes a request. A malformed one has no fields; the service reports the error. */
@@ -169,7 +162,7 @@ export function summarizeRequest(
   try {
     return summarize(method.path as MethodPath, bytes, start, end);
   } catch (error) {
-    if (error instanceof ProtoError) return read();
+    if (error instanceof ProtoError) return { isWrite: false, fields: undefined };
     throw error;
   }
 }
@@ -180,11 +173,15 @@ function summarize(
   start: number,
   end: number,
 ): RequestSummary {
-  if (path !== TXN) {
-    return SUMMARIES[path](METHODS[methodIdOf(path)]!.decode(bytes, start, end) as never);
+  if (path === TXN) {
+    const { isWrite, fields, isTruncated } = new TxnSummary(bytes, start, end);
+    return { isWrite, fields, isTruncated };
   }
-  const { isWrite, fields, isTruncated } = new TxnSummary(bytes, start, end);
-  return { isWrite, fields, isTruncated };
+  const request = METHODS[methodIdOf(path)]!.decode(bytes, start, end) as never;
+  const fields = FIELDS[path](request);
+  // Most messages between clusters are routine, and those have no fields.
+  const isWrite = path === PEER ? fields !== undefined : !isReadRequest(path, request);
+  return { isWrite, fields };
 }
 
 /**

@@ -17,6 +17,16 @@ export type Access =
   | "atApply"
   | "root";
 
+/** What a call can change. The functions of `rpc/reads.ts` interpret this column. */
+export type Effect =
+  /** Nothing that a client can read. A login is a read too: it only issues a token. */
+  | "read"
+  /** Only the time at which a lease expires, so a second call does no harm. */
+  | "renewal"
+  /** Some requests of the method read, and others write. */
+  | "byRequest"
+  | "write";
+
 /** Priority under overload, highest first. */
 export type Lane = "liveness" | "normal" | "bulk";
 
@@ -27,6 +37,7 @@ export interface MethodRules {
    * @throws ProtoError
    */
   readonly decode: (bytes: Uint8Array, start: number, end: number) => unknown;
+  readonly effect: Effect;
   readonly access: Access;
   readonly lane: Lane;
   /** A call may last indefinitely, so a graceful shutdown does not wait for it. */

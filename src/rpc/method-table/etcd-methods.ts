@@ -4,10 +4,11 @@ import * as election from "../../proto/gen/v3electionpb.ts";
 import * as lock from "../../proto/gen/v3lockpb.ts";
 import type { MethodRules } from "./columns.ts";
 
-/** The rows of etcd's methods. */
+/** The rows of etcd's methods, except those of the Auth service. */
 export const ETCD_METHODS = {
   "etcdserverpb.KV/Range": {
     decode: pb.decodeRangeRequest,
+    effect: "read",
     access: "keys",
     lane: "normal",
     isLongLived: false,
@@ -17,6 +18,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.KV/RangeStream": {
     decode: pb.decodeRangeRequest,
+    effect: "read",
     access: "keys",
     lane: "bulk",
     isLongLived: false,
@@ -26,6 +28,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.KV/Put": {
     decode: pb.decodePutRequest,
+    effect: "write",
     access: "keys",
     lane: "normal",
     isLongLived: false,
@@ -35,6 +38,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.KV/DeleteRange": {
     decode: pb.decodeDeleteRangeRequest,
+    effect: "write",
     access: "keys",
     lane: "normal",
     isLongLived: false,
@@ -44,6 +48,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.KV/Txn": {
     decode: pb.decodeTxnRequest,
+    effect: "byRequest",
     access: "keys",
     lane: "normal",
     isLongLived: false,
@@ -53,6 +58,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.KV/Compact": {
     decode: pb.decodeCompactionRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -62,6 +68,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Watch/Watch": {
     decode: pb.decodeWatchRequest,
+    effect: "read",
     access: "perMessage",
     lane: "normal",
     isLongLived: true,
@@ -71,6 +78,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Lease/LeaseGrant": {
     decode: pb.decodeLeaseGrantRequest,
+    effect: "write",
     access: "authenticated",
     lane: "normal",
     isLongLived: false,
@@ -80,6 +88,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Lease/LeaseRevoke": {
     decode: pb.decodeLeaseRevokeRequest,
+    effect: "write",
     access: "leaseKeys",
     lane: "normal",
     isLongLived: false,
@@ -89,6 +98,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Lease/LeaseKeepAlive": {
     decode: pb.decodeLeaseKeepAliveRequest,
+    effect: "renewal",
     access: "perMessage",
     lane: "liveness",
     isLongLived: true,
@@ -98,6 +108,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Lease/LeaseTimeToLive": {
     decode: pb.decodeLeaseTimeToLiveRequest,
+    effect: "read",
     access: "leaseKeys",
     lane: "normal",
     isLongLived: false,
@@ -107,6 +118,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Lease/LeaseLeases": {
     decode: pb.decodeLeaseLeasesRequest,
+    effect: "read",
     access: "leaseKeys",
     lane: "bulk",
     isLongLived: false,
@@ -116,6 +128,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Cluster/MemberAdd": {
     decode: pb.decodeMemberAddRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -125,6 +138,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Cluster/MemberRemove": {
     decode: pb.decodeMemberRemoveRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -134,6 +148,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Cluster/MemberUpdate": {
     decode: pb.decodeMemberUpdateRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -143,6 +158,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Cluster/MemberList": {
     decode: pb.decodeMemberListRequest,
+    effect: "read",
     access: "authenticated",
     lane: "normal",
     isLongLived: false,
@@ -152,6 +168,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Cluster/MemberPromote": {
     decode: pb.decodeMemberPromoteRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -161,6 +178,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Alarm": {
     decode: pb.decodeAlarmRequest,
+    effect: "byRequest",
     access: "rootToChange",
     lane: "normal",
     isLongLived: false,
@@ -170,6 +188,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Status": {
     decode: pb.decodeStatusRequest,
+    effect: "read",
     access: "authenticated",
     lane: "liveness",
     isLongLived: false,
@@ -179,6 +198,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Defragment": {
     decode: pb.decodeDefragmentRequest,
+    effect: "write",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -188,6 +208,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Hash": {
     decode: pb.decodeHashRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -197,6 +218,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/HashKV": {
     decode: pb.decodeHashKVRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -206,6 +228,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Snapshot": {
     decode: pb.decodeSnapshotRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -215,6 +238,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/MoveLeader": {
     decode: pb.decodeMoveLeaderRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -224,6 +248,7 @@ export const ETCD_METHODS = {
   },
   "etcdserverpb.Maintenance/Downgrade": {
     decode: pb.decodeDowngradeRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -231,161 +256,9 @@ export const ETCD_METHODS = {
     onShards: "refused",
     withoutData: "refused",
   },
-  "etcdserverpb.Auth/AuthEnable": {
-    decode: pb.decodeAuthEnableRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/AuthDisable": {
-    decode: pb.decodeAuthDisableRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/AuthStatus": {
-    decode: pb.decodeAuthStatusRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/Authenticate": {
-    decode: pb.decodeAuthenticateRequest,
-    access: "none",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "allowed",
-  },
-  "etcdserverpb.Auth/UserAdd": {
-    decode: pb.decodeAuthUserAddRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserGet": {
-    decode: pb.decodeAuthUserGetRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserList": {
-    decode: pb.decodeAuthUserListRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserDelete": {
-    decode: pb.decodeAuthUserDeleteRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserChangePassword": {
-    decode: pb.decodeAuthUserChangePasswordRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserGrantRole": {
-    decode: pb.decodeAuthUserGrantRoleRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/UserRevokeRole": {
-    decode: pb.decodeAuthUserRevokeRoleRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleAdd": {
-    decode: pb.decodeAuthRoleAddRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleGet": {
-    decode: pb.decodeAuthRoleGetRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleList": {
-    decode: pb.decodeAuthRoleListRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "withReads",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleDelete": {
-    decode: pb.decodeAuthRoleDeleteRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleGrantPermission": {
-    decode: pb.decodeAuthRoleGrantPermissionRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
-  "etcdserverpb.Auth/RoleRevokePermission": {
-    decode: pb.decodeAuthRoleRevokePermissionRequest,
-    access: "atApply",
-    lane: "normal",
-    isLongLived: false,
-    onLearner: "refused",
-    onShards: "usual",
-    withoutData: "refused",
-  },
   "grpc.health.v1.Health/Check": {
     decode: health.decodeHealthCheckRequest,
+    effect: "read",
     access: "none",
     lane: "liveness",
     isLongLived: false,
@@ -395,6 +268,7 @@ export const ETCD_METHODS = {
   },
   "grpc.health.v1.Health/List": {
     decode: health.decodeHealthListRequest,
+    effect: "read",
     access: "none",
     lane: "liveness",
     isLongLived: false,
@@ -404,6 +278,7 @@ export const ETCD_METHODS = {
   },
   "grpc.health.v1.Health/Watch": {
     decode: health.decodeHealthCheckRequest,
+    effect: "read",
     access: "none",
     lane: "liveness",
     isLongLived: true,
@@ -413,6 +288,7 @@ export const ETCD_METHODS = {
   },
   "v3electionpb.Election/Campaign": {
     decode: election.decodeCampaignRequest,
+    effect: "write",
     access: "delegated",
     lane: "normal",
     isLongLived: true,
@@ -422,6 +298,7 @@ export const ETCD_METHODS = {
   },
   "v3electionpb.Election/Proclaim": {
     decode: election.decodeProclaimRequest,
+    effect: "write",
     access: "delegated",
     lane: "normal",
     isLongLived: false,
@@ -431,6 +308,7 @@ export const ETCD_METHODS = {
   },
   "v3electionpb.Election/Leader": {
     decode: election.decodeLeaderRequest,
+    effect: "read",
     access: "keys",
     lane: "normal",
     isLongLived: true,
@@ -440,6 +318,7 @@ export const ETCD_METHODS = {
   },
   "v3electionpb.Election/Observe": {
     decode: election.decodeLeaderRequest,
+    effect: "read",
     access: "keys",
     lane: "normal",
     isLongLived: true,
@@ -449,6 +328,7 @@ export const ETCD_METHODS = {
   },
   "v3electionpb.Election/Resign": {
     decode: election.decodeResignRequest,
+    effect: "write",
     access: "delegated",
     lane: "normal",
     isLongLived: false,
@@ -458,6 +338,7 @@ export const ETCD_METHODS = {
   },
   "v3lockpb.Lock/Lock": {
     decode: lock.decodeLockRequest,
+    effect: "write",
     access: "delegated",
     lane: "normal",
     isLongLived: true,
@@ -467,6 +348,7 @@ export const ETCD_METHODS = {
   },
   "v3lockpb.Lock/Unlock": {
     decode: lock.decodeUnlockRequest,
+    effect: "write",
     access: "delegated",
     lane: "normal",
     isLongLived: false,

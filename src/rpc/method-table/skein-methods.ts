@@ -6,6 +6,7 @@ import type { MethodRules } from "./columns.ts";
 export const SKEIN_METHODS = {
   "skeinpb.Changes/Stream": {
     decode: skein.decodeChangesRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: true,
@@ -15,6 +16,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Changes/Snapshot": {
     decode: skein.decodeSeedRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -24,6 +26,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Status": {
     decode: skein.decodeFederationStatusRequest,
+    effect: "read",
     access: "authenticated",
     lane: "liveness",
     isLongLived: false,
@@ -33,6 +36,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Configure": {
     decode: skein.decodeConfigureRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -42,6 +46,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Remove": {
     decode: skein.decodeClusterName,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -51,6 +56,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Switchover": {
     decode: skein.decodeClusterName,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -60,6 +66,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Promote": {
     decode: skein.decodePromoteRequest,
+    effect: "byRequest",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -69,6 +76,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Rejoin": {
     decode: skein.decodeRejoinRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -78,6 +86,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Divergence": {
     decode: skein.decodeDivergenceRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -87,6 +96,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Federation/Peer": {
     decode: skein.decodePeerMessage,
+    effect: "write",
     access: "root",
     lane: "liveness",
     isLongLived: false,
@@ -96,6 +106,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Insight/Activity": {
     decode: skein.decodeActivityRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -105,6 +116,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Insight/Sizes": {
     decode: skein.decodeSizesRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -114,6 +126,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Members/Demote": {
     decode: pb.decodeMemberPromoteRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -123,6 +136,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Members/Statuses": {
     decode: pb.decodeStatusRequest,
+    effect: "read",
     access: "authenticated",
     lane: "normal",
     isLongLived: false,
@@ -132,6 +146,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Members/TransferLeader": {
     decode: pb.decodeMoveLeaderRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -141,6 +156,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/Get": {
     decode: skein.decodeGetRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -150,6 +166,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/MemberFeatures": {
     decode: skein.decodeMemberFeaturesRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -159,6 +176,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/FeatureEnable": {
     decode: skein.decodeFeatureRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -168,6 +186,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/FeatureDisable": {
     decode: skein.decodeFeatureRequest,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -177,6 +196,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/RoleDenyDelete": {
     decode: skein.decodeDeleteDenial,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -186,6 +206,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Settings/RoleAllowDelete": {
     decode: skein.decodeDeleteDenial,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -195,6 +216,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/Routes": {
     decode: skein.decodeShardRoutesRequest,
+    effect: "read",
     access: "authenticated",
     lane: "liveness",
     isLongLived: false,
@@ -204,6 +226,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/Rules": {
     decode: skein.decodeShardRulesRequest,
+    effect: "read",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -213,6 +236,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/SetRule": {
     decode: skein.decodeShardRule,
+    effect: "write",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -222,6 +246,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/KeyHash": {
     decode: pb.decodeHashRequest,
+    effect: "read",
     access: "root",
     lane: "bulk",
     isLongLived: false,
@@ -231,6 +256,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/Drain": {
     decode: skein.decodeShardDrainRequest,
+    effect: "byRequest",
     access: "root",
     lane: "normal",
     isLongLived: false,
@@ -240,6 +266,7 @@ export const SKEIN_METHODS = {
   },
   "skeinpb.Shards/Status": {
     decode: skein.decodeShardStatusRequest,
+    effect: "read",
     access: "authenticated",
     lane: "normal",
     isLongLived: false,

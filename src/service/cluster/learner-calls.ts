@@ -1,8 +1,8 @@
 import type { ByteSpan } from "../../base/span.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { Call } from "../../rpc/call.ts";
+import { isReadOnly, isReadRequest } from "../../rpc/reads.ts";
 import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
-import { isReadOnly } from "../kv/check.ts";
 
 /**
  * Whether a learner accepts `call`. `learnerReads` is the flag --learner-reads.
@@ -25,7 +25,7 @@ export function isServedByLearner(
       return isReadOnly(pb.decodeTxnRequest(bytes, start, end));
     case "etcdserverpb.Maintenance/Alarm":
       if (!learnerReads) return false;
-      return pb.decodeAlarmRequest(bytes, start, end).action === pb.AlarmRequestAlarmAction.GET;
+      return isReadRequest(method.path, pb.decodeAlarmRequest(bytes, start, end));
     default:
       return learnerReads;
   }

@@ -33,7 +33,6 @@ const PREFIX = /^\/?(?:[^/]*\/){1,3}/;
 
 /** Methods whose request names a key or a lock in the field `key` or `name`. */
 const HAS_KEY = /\/(Range|RangeStream|Put|DeleteRange|Lock|Unlock|Campaign|Leader|Observe)$/;
-const IS_READ = /\/(Range|Hash|Leader)|Health|Insight|(Observe|Watch|Get|List|Status|Leases|Live)$/;
 
 /** The name of a client in reports. A client's port changes with every connection. */
 export function clientName({ user, address }: Caller): string {
@@ -159,7 +158,7 @@ interface Request {
 
 /** A transaction counts for the key of its first comparison, or else of its first operation. */
 function describe(method: RpcMethod, bytes: Uint8Array, start: number, end: number): Request {
-  const isWrite = !IS_READ.test(method.path);
+  const isWrite = method.effect !== "read";
   try {
     if (method.path === "etcdserverpb.KV/Txn") {
       const { decoded, isWrite } = new TxnSummary(bytes, start, end);

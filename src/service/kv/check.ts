@@ -88,15 +88,6 @@ function* checkOpsInSteps(
   return null;
 }
 
-/** Whether a transaction has nothing but ranges in its branches. */
-export function isReadOnly({ success, failure }: TxnRequest): boolean {
-  return success.every(isRange) && failure.every(isRange);
-}
-
-function isRange({ request }: RequestOp): boolean {
-  return request?.case === "requestRange";
-}
-
 /** The limits that remain at one nesting level. */
 interface Allowance {
   readonly opsMax: number;
