@@ -1,5 +1,6 @@
 // Turns steps into lines that can be pasted into the shell in which the doctor ran.
 
+import { maskControls } from "../base/terminal/escape.ts";
 import type { Step } from "./texts.ts";
 
 /** How the user has connected. It has no password and no token. */
@@ -13,7 +14,7 @@ export interface ConnectionFlags {
 /** Names and URLs come from the cluster, and must not be able to run anything in a shell. */
 export function quoted(word: string): string {
   if (/^[\w@%+=:,./-]+$/.test(word)) return word;
-  return `'${word.replace(/\p{C}/gu, "?").replaceAll("'", "'\\''")}'`;
+  return `'${maskControls(word).replaceAll("'", "'\\''")}'`;
 }
 
 function assignment(flag: string, value: string): string {

@@ -4,7 +4,8 @@ import path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { fit, printable } from "../../src/cli/ctl/top/layout.ts";
+import { printable } from "../../src/base/terminal/escape.ts";
+import { fit } from "../../src/cli/ctl/top/layout.ts";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
 
 const MAIN = path.join(import.meta.dirname, "../../src/cli/ctl/main.ts");

@@ -1,6 +1,8 @@
 // Finds the one file in a zip archive (PKWARE's APPNOTE.TXT, section 4.3). Zip libraries begin at
 // the directory at the archive's end, so they cannot read an archive that was cut short.
 
+import { maskControls } from "../../base/terminal/escape.ts";
+
 /** Returns up to `count` bytes of the archive. */
 export type ReadAt = (offset: number, count: number) => Buffer;
 
@@ -107,7 +109,7 @@ function onlyFile(entries: readonly Listed[]): Listed {
   const files = entries.filter(isFile);
   if (files.length === 1) return files[0]!;
   if (files.length === 0) throw new ZipError("is a zip archive without a file. Use another one");
-  const names = files.slice(0, SHOWN_NAMES).map(({ name }) => name.replaceAll(/\p{C}/gu, "?"));
+  const names = files.slice(0, SHOWN_NAMES).map(({ name }) => maskControls(name));
   if (files.length > SHOWN_NAMES) names.push("and more");
   throw new ZipError(
     `is a zip archive of several files (${names.join(", ")}). ` +

@@ -1,5 +1,6 @@
 // What `skeinctl doctor` prints. All text from the cluster passes through `printable`.
 
+import { printable } from "../../../base/terminal/escape.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { displayed, isRepeated } from "../../../doctor/commands.ts";
 import { leaderOf, quotaShare, revisionOf } from "../../../doctor/facts.ts";
@@ -8,7 +9,7 @@ import { SPACE_FINDINGS } from "../../../doctor/space-rules.ts";
 import { estimatesOf, partsOf } from "../../../doctor/space/parts.ts";
 import type { Row, Space } from "../../../doctor/space/tally.ts";
 import { totalBytes } from "../../../doctor/space/usage.ts";
-import { fit, printable } from "../top/layout.ts";
+import { fit } from "../top/layout.ts";
 import type { Report } from "./report.ts";
 
 /** ANSI styles, and the cells that tell the parts apart without colour. */

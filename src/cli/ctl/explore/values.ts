@@ -2,6 +2,7 @@
 
 import { structuredPatch } from "diff";
 import { toByteString } from "../../../base/go/go-text.ts";
+import { printableYaml } from "../../../base/terminal/escape.ts";
 import { shownYaml } from "../../../kubernetes/yaml.ts";
 import { holdsSecret, isEncrypted, kubernetesObject } from "../../../kubernetes/recognize.ts";
 import type { Kv } from "../../../remote-store/store.ts";
@@ -12,8 +13,6 @@ import { word } from "./scan.ts";
 const CONTEXT_LINES = 3;
 /** A comparison takes quadratic time. With more changed lines, both objects are shown whole. */
 const CHANGED_LINES_MAX = 1000;
-/** Characters that a terminal may act on. The YAML library leaves some of them unescaped. */
-const CONTROLS = /(?!\t)[\p{Cc}\p{Bidi_Control}]/gu;
 
 /** Every command that makes a `ValuePrinter` has this flag. */
 export const SHOW_SECRETS_FLAG: FlagSpec = {
@@ -25,12 +24,8 @@ export const SHOW_SECRETS_FLAG: FlagSpec = {
 
 type Stored = Pick<Kv, "value">;
 
-function escaped(character: string): string {
-  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-}
-
 function indented(lines: readonly string[]): string {
-  return toByteString(lines.map((line) => `  ${line.replaceAll(CONTROLS, escaped)}\n`).join(""));
+  return toByteString(lines.map((line) => `  ${printableYaml(line)}\n`).join(""));
 }
 
 function signed(sign: string, yaml: string | null): string[] {

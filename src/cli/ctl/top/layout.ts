@@ -1,5 +1,7 @@
 // Arranges tables on a terminal screen. All text from the cluster passes through `printable`.
 
+import { printable } from "../../../base/terminal/escape.ts";
+
 /** A table with a heading. The first column gets the width that the others leave. */
 export interface Panel {
   readonly headings: readonly string[];
@@ -15,15 +17,6 @@ const GUTTER = "    ";
 const CELL_COLUMNS_MAX = 28;
 /** Characters that take two cells: East Asian scripts, full-width forms and emoji. */
 const WIDE = /[\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\uff01-\uff60\u{1f300}-\u{3fffd}]/u;
-
-/** Escapes what could control the terminal or has no width. */
-export function printable(value: Uint8Array | string): string {
-  const text = typeof value === "string" ? value : new TextDecoder().decode(value);
-  return text.replace(/[\p{C}\p{M}\p{Zl}\p{Zp}]/gu, (char) => {
-    const hex = char.codePointAt(0)!.toString(16);
-    return hex.length <= 2 ? `\\x${hex.padStart(2, "0")}` : `\\u{${hex}}`;
-  });
-}
 
 function widthOf(text: string): number {
   let width = 0;

@@ -1,5 +1,6 @@
 // What `skeinctl top` shows. A pure function of the cluster's state and the terminal's size.
 
+import { printable } from "../../../base/terminal/escape.ts";
 import { refusalsOf } from "../print/rows.ts";
 import { bytesToKeyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
@@ -7,7 +8,7 @@ import type { StatusResult } from "../../../client/index.ts";
 import type { ActivityResponse } from "../../../client/admin/insight.ts";
 import { fromByteString } from "../../../base/go/go-text.ts";
 import type { WritesReport } from "../../../doctor/space/live-writes.ts";
-import { fit, type Line, type Panel, panelLines, printable, tableLines } from "./layout.ts";
+import { fit, type Line, type Panel, panelLines, tableLines } from "./layout.ts";
 import type { ClusterView, MemberView } from "./poller.ts";
 
 /** A rate from a shorter time than this is mostly chance. */

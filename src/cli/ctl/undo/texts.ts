@@ -1,6 +1,7 @@
 // What `undo` prints. All texts are byte strings.
 
 import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
+import { maskControls } from "../../../base/terminal/escape.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
 import { isOneKey, type Kv } from "../../../remote-store/store.ts";
@@ -79,13 +80,13 @@ export function changeLine({ kind, key, current, past }: Change, printer: ValueP
 }
 
 /** A sentence with names from stored objects, as a byte string that is safe on a terminal. */
-export function printable(text: string): string {
-  return toByteString(text.replaceAll(/\p{C}/gu, "?"));
+export function safeSentence(text: string): string {
+  return toByteString(maskControls(text));
 }
 
 /** The line for a Kubernetes object that the undo does not put back. */
 export function leftOutLine({ kv, reason }: LeftOut, isHex: boolean): string {
-  return `! ${word(kv.key, isHex)} is left out: ${printable(reason)}.\n`;
+  return `! ${word(kv.key, isHex)} is left out: ${safeSentence(reason)}.\n`;
 }
 
 /** The lines for the Kubernetes objects that need no write. */
@@ -149,7 +150,7 @@ export function failureText(error: Error, fallback: string): string {
   if (error.cause instanceof EtcdError && error.name === "UndoError") {
     return failureText(error.cause, fallback);
   }
-  if (!(error instanceof EtcdError)) return `${printable(error.message)}. ${fallback}`;
+  if (!(error instanceof EtcdError)) return `${safeSentence(error.message)}. ${fallback}`;
   return `${errorText(error)}. ${REMEDIES[error.code] ?? fallback}`;
 }
 

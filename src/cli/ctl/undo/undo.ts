@@ -143,7 +143,7 @@ async function preview(context: UndoContext, selector: Selector): Promise<Previe
     io.out(texts.leftOutLine(each, values.isHex) + (showsObjects ? values.block(each.kv) : ""));
   }
   io.out(texts.unwrittenText(plan.notes) + texts.planText(plan));
-  for (const text of plan.notes.cautions) warn(texts.printable(text));
+  for (const text of plan.notes.cautions) warn(texts.safeSentence(text));
   return { plan, prefix };
 }
 
