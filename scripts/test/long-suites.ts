@@ -19,7 +19,7 @@ export interface LongSuiteEntry {
 
 /**
  * Every suite by name. CI starts them in this order, so the longest come first. long-runs.ts has
- * their sizes and arguments for a release.
+ * their sizes and arguments for a release, and suite-groups.ts has their groups.
  */
 export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   flags: {

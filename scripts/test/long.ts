@@ -6,6 +6,7 @@ import { randomInt } from "node:crypto";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { LONG_SUITES } from "./long-suites.ts";
+import { SUITE_GROUPS } from "./suite-groups.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // Suites start many processes: those after the first find the modules compiled.
@@ -74,10 +75,13 @@ export function parseLongArgs(
 }
 
 function usage(): string {
-  const lines = Object.entries(LONG_SUITES).map(
-    ([name, suite]) => `  ${name.padEnd(22)} ${suite.what}`,
-  );
-  return `npm run long -- SUITE [--seed N] [--size ci|full]\nsuites:\n${lines.join("\n")}`;
+  const lines = ["npm run long -- SUITE [--seed N] [--size ci|full]"];
+  for (const { title, proves, suites } of SUITE_GROUPS) {
+    lines.push("", `${title}. ${proves}`);
+    for (const name of suites) lines.push(`  ${name.padEnd(22)} ${LONG_SUITES[name]!.what}`);
+  }
+  lines.push("", "test/README.md says which suites to run after which change.");
+  return lines.join("\n");
 }
 
 async function runSuite(name: string, options: LongOptions): Promise<LongResult> {
