@@ -8,7 +8,8 @@ const TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/
 
 /** Parses a time with a zone to ms since the epoch; null if it is invalid. */
 export function parseTime(text: string): number | null {
-  const [timeMs, day] = [Date.parse(text), TIME.exec(text)?.[1]];
+  const timeMs = Date.parse(text);
+  const day = TIME.exec(text)?.[1];
   if (day === undefined || Number.isNaN(timeMs)) return null;
   // Date.parse turns February 30 into a day of March.
   return timeText(Date.parse(day)).startsWith(day) ? timeMs : null;
