@@ -5,7 +5,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../proto/gen/etcdserverpb.ts";
-import { ShardDrainRequestAction } from "../proto/gen/skeinpb.ts";
+import { SKEIN_READ_REQUESTS } from "./method-table/skein-methods.ts";
 import {
   methodIdOf,
   type MethodPath,
@@ -32,8 +32,7 @@ const READ_REQUESTS: {
 } = {
   "etcdserverpb.KV/Txn": hasOnlyRangesAtEveryDepth,
   "etcdserverpb.Maintenance/Alarm": ({ action }) => action === AlarmRequestAlarmAction.GET,
-  "skeinpb.Federation/Promote": ({ dryRun }) => dryRun,
-  "skeinpb.Shards/Drain": ({ action }) => action === ShardDrainRequestAction.GET,
+  ...SKEIN_READ_REQUESTS,
 };
 
 /** True if this request changes no stored data. */

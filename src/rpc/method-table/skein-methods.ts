@@ -275,3 +275,10 @@ export const SKEIN_METHODS = {
     withoutData: "allowed",
   },
 } satisfies Record<string, MethodRules>;
+
+/** Which requests are reads, for the rows above whose effect is `byRequest`. */
+export const SKEIN_READ_REQUESTS = {
+  "skeinpb.Federation/Promote": ({ dryRun }: skein.PromoteRequest) => dryRun,
+  "skeinpb.Shards/Drain": ({ action }: skein.ShardDrainRequest) =>
+    action === skein.ShardDrainRequestAction.GET,
+};
