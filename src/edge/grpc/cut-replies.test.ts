@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
-import { isRepeatable, METHODS } from "../../rpc/methods.ts";
+import { METHODS } from "../../rpc/methods.ts";
 import { PartsSource } from "../../rpc/parts.ts";
+import { isRepeatable } from "../../rpc/reads.ts";
 import { type ByteSource, type CallId, Code } from "../../rpc/rpc.ts";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { ErrorCode } from "../../wire/h2/types.ts";
@@ -143,19 +144,38 @@ test("clients are told to repeat only these methods, of which none changes store
   assert.deepEqual(paths.sort(), [
     "Auth/AuthStatus",
     "Auth/Authenticate",
+    "Auth/RoleGet",
+    "Auth/RoleList",
+    "Auth/UserGet",
+    "Auth/UserList",
     "Changes/Snapshot",
     "Changes/Stream",
     "Cluster/MemberList",
     "Election/Leader",
     "Election/Observe",
+    "Federation/Divergence",
+    "Federation/Status",
+    "Insight/Activity",
+    "Insight/Sizes",
     "KV/Range",
     "KV/RangeStream",
     "Lease/LeaseKeepAlive",
     "Lease/LeaseLeases",
     "Lease/LeaseTimeToLive",
+    "Maintenance/Hash",
+    "Maintenance/HashKV",
     "Maintenance/Snapshot",
     "Maintenance/Status",
+    "Members/Statuses",
+    "Settings/Get",
+    "Settings/MemberFeatures",
+    "Shards/KeyHash",
+    "Shards/Routes",
+    "Shards/Rules",
+    "Shards/Status",
     "Watch/Watch",
+    "health.v1.Health/Check",
+    "health.v1.Health/List",
     "health.v1.Health/Watch",
   ]);
 });

@@ -1,14 +1,14 @@
-// The command line of an undo. `programs/keyspace` plans and applies it.
+// The command line of an undo. `src/undo` plans and applies it.
 
 import { EtcdError } from "../../../client/index.ts";
-import { type Span, writtenSpans } from "../../../programs/keyspace/take-back.ts";
-import { applyUndo } from "../../../programs/keyspace/undo-apply.ts";
-import { leftOutOf, planUndo, type UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
-import { UndoError } from "../../../programs/keyspace/undo-types.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { type Span, writtenSpans } from "../../../undo/take-back.ts";
+import { applyUndo } from "../../../undo/undo-apply.ts";
+import { leftOutOf, planUndo, type UndoPlan } from "../../../undo/undo-plan.ts";
+import { UndoError } from "../../../undo/undo-types.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
 import { boundedFlag } from "../command/key-args.ts";
 import { type Session, withSession } from "../command/session.ts";
@@ -143,7 +143,7 @@ async function preview(context: UndoContext, selector: Selector): Promise<Previe
     io.out(texts.leftOutLine(each, values.isHex) + (showsObjects ? values.block(each.kv) : ""));
   }
   io.out(texts.unwrittenText(plan.notes) + texts.planText(plan));
-  for (const text of plan.notes.cautions) warn(texts.printable(text));
+  for (const text of plan.notes.cautions) warn(texts.safeSentence(text));
   return { plan, prefix };
 }
 
