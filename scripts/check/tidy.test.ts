@@ -32,7 +32,7 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ["a late import of tls", "dialing", { "src/cli/a.ts": 'load("node:tls");' }],
   ["a second tls.connect", "dialing", { "src/client/tls.ts": "nodeTls().connect(options);" }],
   ["the types of tls", null, { "src/cli/a.ts": 'import type { A } from "node:tls"; a.fetch();' }],
-  ["a literal spread", "spread", { "test/a.ts": "use({ ...{ a, b } });" }],
+  ["a literal spread", "folding", { "test/a.ts": "use({ ...{ a, b } });" }],
   ["a context spread into a part", "spread", { "src/service/a.ts": "new A({ ...context, b });" }],
   ["a changed copy of a value", null, { "src/service/a.ts": "use({ ...value, b });" }],
   ["five core files name a feature", null, many(5, "src/service", "use(shards);")],

@@ -10,6 +10,7 @@ import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkDialing } from "./tidy/dialing.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkFigures } from "./tidy/figures.ts";
+import { checkFolding } from "./tidy/folding.ts";
 import { checkImports } from "./tidy/imports.ts";
 import { checkCitations, checkMarkdown } from "./tidy/markdown.ts";
 import { checkNames } from "./tidy/names.ts";
@@ -29,6 +30,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkDialing(project),
     ...checkSizes(project),
     ...checkWiring(project),
+    ...checkFolding(project),
     ...checkNames(project),
     ...checkExports(project),
     ...checkClassNames(project),

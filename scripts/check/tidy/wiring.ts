@@ -26,9 +26,8 @@ const WIRED = /^src\/(rpc|state|consensus|service|replica|member|federation|shar
 
 /** Mentions of the two features in the core, imports of composition roots, and spreads. */
 export function checkWiring(project: Project): readonly Finding[] {
-  const sources = project.sources.filter(({ path }) => !isGenerated(path));
-  const code = sources.filter(({ path }) => !isTest(path));
-  return [...checkMentions(code), ...code.flatMap(checkRoots), ...sources.flatMap(checkSpreads)];
+  const code = project.sources.filter(({ path }) => !isGenerated(path) && !isTest(path));
+  return [...checkMentions(code), ...code.flatMap(checkRoots), ...code.flatMap(checkSpreads)];
 }
 
 function checkMentions(sources: readonly SourceFile[]): Finding[] {
@@ -61,19 +60,13 @@ function checkRoots({ path, imports }: SourceFile): Finding[] {
 /** The compiler does not report a misspelt or overwritten option that comes from a spread. */
 function checkSpreads(source: SourceFile): Finding[] {
   const { path } = source;
+  if (!WIRED.test(path)) return [];
   const findings: Finding[] = [];
   const report = (offset: number, message: string): void => {
     findings.push({ path, line: source.lineOf(offset), rule: "spread", message });
   };
-  const isWiring = WIRED.test(path) && !isTest(path);
   walk(source.program, (node) => {
-    if (node.type === "SpreadElement") {
-      let value = node.argument;
-      while (value.type === "ParenthesizedExpression") value = value.expression;
-      if (value.type === "ObjectExpression")
-        report(node.start, "write the fields without `...{ }`");
-    }
-    if (!isWiring || node.type !== "NewExpression") return;
+    if (node.type !== "NewExpression") return;
     for (const argument of node.arguments) {
       for (const field of argument.type === "ObjectExpression" ? argument.properties : []) {
         if (field.type !== "SpreadElement" || field.argument.type === "CallExpression") continue;
