@@ -11,19 +11,25 @@ import { load, type LoadFlags, type LoadResult } from "../loader.ts";
 import { exactCpuMs } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 
-/** 512 requests in flight for each member. */
-const [CONNECTIONS_PER_MEMBER, IN_FLIGHT_PER_CONNECTION] = [4, 128];
+/** The connections that the load opens to each member. */
+const CONNECTIONS_PER_MEMBER = 4;
+/** With four connections, each member has 512 requests in flight. */
+const IN_FLIGHT_PER_CONNECTION = 128;
 /** Puts choose among this many keys. Their routes must fit into one argument of 128 KiB. */
 const PUT_KEYS = 100_000;
 /** The keys of gets and updates: few enough that most updates find a previous value. */
 const OTHER_KEYS = 12_000;
 /** As in Kubernetes, each API server watches each resource, with previous values. */
-const [API_SERVERS, RESOURCES] = [3, 12];
+const API_SERVERS = 3;
+/** The kinds of resources that are watched. */
+const RESOURCES = 12;
 /** Gets and updates follow the warm-up with puts, so this part of it compiles the rest. */
 const SECOND_WARMUP_PART = 1 / 8;
 const LONE_PUTS = 1000;
-/** Members that wait for a core of this machine must not cause elections or time-outs. */
-const [ELECTION_TIMEOUT_MS, CALL_TIMEOUT_MS] = [3000, 60_000];
+/** A member that waits for a core of this machine must not cause an election. */
+const ELECTION_TIMEOUT_MS = 3000;
+/** A member that waits for a core of this machine must not make a call time out. */
+const CALL_TIMEOUT_MS = 60_000;
 /** A load ends by its count. One that takes much longer than this is killed. */
 const LOAD_SECONDS_MAX = 300;
 /** The voters of the control group. */

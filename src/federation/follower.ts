@@ -218,8 +218,11 @@ export class Follower {
     this.#open(session, { path: "/skeinpb.Changes/Snapshot", request }, (message) => {
       const { position, remainingBytes, blob } = pb.decodeSeedResponse(message, 0, message.length);
       this.problem.set("");
-      if (position !== undefined)
-        return void ([seed.position, leftBytes] = [position, remainingBytes]);
+      if (position !== undefined) {
+        seed.position = position;
+        leftBytes = remainingBytes;
+        return;
+      }
       if (leftBytes === 0 && blob.length === DIGEST_BYTES) {
         if (compareBytes(blob, digest.finish()) !== 0) return this.#end(session, "a wrong digest");
         session.call!.cancel();

@@ -33,7 +33,8 @@ async function recipes(world: World): Promise<void> {
   await Promise.all(ids.map((id) => world.put(`cache/item-${id}`, "v", id)));
   const lock = await new Mutex(client, "q/deploy").lock();
   const uploads = new Semaphore(client, "q/uploads", 2);
-  const [permit] = [await uploads.acquire(), await uploads.acquire()];
+  const permit = await uploads.acquire();
+  await uploads.acquire();
   await new Election(client, "q/cron").campaign("node-a");
   await new Election(client, "q/numbered").campaign("2");
   const page = await world.open("locks");

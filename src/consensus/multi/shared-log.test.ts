@@ -102,7 +102,8 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
   let current = disk;
   for (let term = 2; term < 20; term += 1) {
     const log = reopen((current = current.crash("power")), clock);
-    const [idle, busy] = [log.get(0), log.get(1)] as [GroupLog, GroupLog];
+    const idle = log.get(0) as GroupLog;
+    const busy = log.get(1) as GroupLog;
     assert.deepEqual([idle.live, busy.term(2)], [entriesFrom(2, [1], KIB), term - 1]);
     assert.equal(log.liveBytes, idle.bytes + busy.bytes);
     log.append(busy, entriesFrom(2, [term], 800));

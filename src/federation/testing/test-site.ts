@@ -8,8 +8,12 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import type { Context } from "../context.ts";
 import { type Change, FederatedState } from "../state.ts";
 
-/** The ids of the sites. A cluster's id is the same number. */
-export const [EAST, WEST, NORTH] = [1, 2, 3];
+/** The id of the first site, and of its cluster. */
+export const EAST = 1;
+/** The id of the second site, and of its cluster. */
+export const WEST = 2;
+/** The id of the third site, and of its cluster. */
+export const NORTH = 3;
 /** The lineage that `federation` begins. */
 export const LINEAGE = 77;
 

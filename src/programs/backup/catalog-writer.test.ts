@@ -69,7 +69,8 @@ test("a backup leaves both catalogs before its files go, unless the target is fu
   assert.deepEqual(await listed(), [20, 30]);
   [disk.isFull, disk.operations] = [true, []];
   await CatalogWriter.open(repository, 30);
-  assert.deepEqual([disk.operations, await listed()], [["remove", CATALOG, CATALOG_COPY], [30]]);
+  assert.deepEqual(await listed(), [30]);
+  assert.deepEqual(disk.operations, ["remove", CATALOG, CATALOG_COPY]);
 });
 
 test("a backup expires only in favour of a whole, saved one that continues it", async () => {

@@ -14,8 +14,12 @@ const LOWEST_KEY = Uint8Array.of(0);
  * and operations take some 20 ms: twice what two levels hold with the default `--max-txn-ops`.
  */
 const TXN_PARTS_MAX = PARTS_PER_STEP / 2;
-/** The tags of `success` and `failure` in a TxnRequest, and of `request_txn` in a RequestOp. */
-const [SUCCESS_TAG, FAILURE_TAG, NESTED_TAG] = [0x12, 0x1a, 0x22];
+/** The tag of `success` in a TxnRequest. */
+const SUCCESS_TAG = 0x12;
+/** The tag of `failure` in a TxnRequest. */
+const FAILURE_TAG = 0x1a;
+/** The tag of `request_txn` in a RequestOp. */
+const NESTED_TAG = 0x22;
 
 /** Counts the parts of an encoded transaction at all depths, without decoding them. */
 function hasTooManyParts(txn: Uint8Array): boolean {

@@ -74,7 +74,8 @@ function decodeField(shape: string, type: string, values: readonly WireValue[]):
   if (shape === "") return decodeValue(type, values.at(-1)!);
   if (shape === "[]") return values.map((each) => decodeValue(type, each));
   const entries = values.map(grouped).map((entry) => {
-    const [key = "", value = ""] = [entry.get(1)?.[0], entry.get(2)?.[0]];
+    const [key = ""] = entry.get(1) ?? [];
+    const [value = ""] = entry.get(2) ?? [];
     return [textOf(bytesOf(key)), decodeValue(type, value)] as const;
   });
   return Object.fromEntries(entries);

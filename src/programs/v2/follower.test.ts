@@ -155,9 +155,8 @@ for (const [rule, error, problem, next] of [
     assert.deepEqual(bugs, error === BUG ? [BUG.stack] : []);
     scan.resolve();
     await settle();
-    assert.deepEqual(
-      [events.slice(2), updates, await follower.problem()],
-      [[next], ["/a=~1000"], null],
-    );
+    assert.deepEqual(events.slice(2), [next]);
+    assert.equal(await follower.problem(), null);
+    assert.deepEqual(updates, ["/a=~1000"]);
   });
 }

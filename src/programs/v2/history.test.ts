@@ -79,10 +79,9 @@ test("a removed watcher gets nothing, and a reset ends the others and forgets al
   history.reset(5);
   history.add(eventOf(5, "set /a"), NONE);
   history.remove(kept.watcher);
-  assert.deepEqual(
-    [removed.seen, kept.seen, watch(history, { since: 5 }).seen],
-    [[], [9, "end"], [5]],
-  );
+  assert.deepEqual(watch(history, { since: 5 }).seen, [5]);
+  assert.deepEqual(removed.seen, []);
+  assert.deepEqual(kept.seen, [9, "end"]);
   assert.throws(() => watch(history, { since: 4 }), { errorCode: 401 });
 });
 
@@ -90,5 +89,6 @@ test("a closed history ends present and later watchers", () => {
   const history = new EventHistory(Infinity);
   const { seen } = watch(history);
   history.close();
-  assert.deepEqual([seen, watch(history).seen], [["end"], ["end"]]);
+  assert.deepEqual(watch(history).seen, ["end"]);
+  assert.deepEqual(seen, ["end"]);
 });

@@ -65,7 +65,8 @@ export function asInGo(name: string, value: Value): unknown {
 /** The reason if two answers differ only in the last digit of a duration. */
 export function roundingReason(ours: Answer, theirs: Answer): string | undefined {
   const name = "grpc-keepalive-timeout";
-  const [a, b] = [ours.value, theirs.value] as (Record<string, number> | undefined)[];
+  const a = ours.value as Record<string, number> | undefined;
+  const b = theirs.value as Record<string, number> | undefined;
   if (!a || !b || !isDeepStrictEqual({ ...a, [name]: 0 }, { ...b, [name]: 0 })) return undefined;
   const isClose = Math.abs(a[name]! - b[name]!) <= 1 + Math.abs(b[name]!) * 1e-15;
   return isClose ? "durations are milliseconds in floating point" : undefined;

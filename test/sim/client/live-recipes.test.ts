@@ -281,7 +281,8 @@ scenario(
   "config: a misspelt key is reported once, also without onError",
   async ({ world, connect }) => {
     const client = connect();
-    const [errors, warnings]: string[][] = [[], []];
+    const errors: string[] = [];
+    const warnings: string[] = [];
     client.platform.warn = (message) => warnings.push(message);
     await client.kv.put("c/prot", 1);
     const defaults = { port: 80 };

@@ -105,7 +105,8 @@ scenario(
     await world.sleep(100);
     stop.abort();
     await Promise.all(runs);
-    assert.deepEqual([leaders, await election.leader()], [[true], null]);
+    assert.equal(await election.leader(), null);
+    assert.deepEqual(leaders, [true]);
   },
 );
 

@@ -275,7 +275,9 @@ test("in synchronous mode a write is invisible until the standby has it, or is d
   const events = calls.watch(e, 4);
   const outcomes = beginPut(e, "b");
   world.clock.runFor(3000);
-  assert.deepEqual([outcomes, events, calls.get(e, "b")], [[], [], undefined]);
+  assert.equal(calls.get(e, "b"), undefined);
+  assert.deepEqual(outcomes, []);
+  assert.deepEqual(events, []);
   world.kill(east.hosts);
   world.start(east.hosts);
   assert.equal(calls.get(e, "b"), undefined);

@@ -116,7 +116,9 @@ test("a split on slow disks proposes each page once, and repeats only a page in 
     else ask(member, request, onAnswer);
   };
   splitAll(world);
-  assert.deepEqual([ledger.routing.all, world.get(machine, "k")], [[1, 2], "v"]);
+  const groups = ledger.routing.all;
+  assert.equal(world.get(machine, "k"), "v");
+  assert.deepEqual(groups, [1, 2]);
   assert.deepEqual(
     pages.filter((page) => page.endsWith("/3")),
     ["1/3", "2/3"],

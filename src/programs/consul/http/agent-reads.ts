@@ -18,8 +18,10 @@ import { agentCheckView, agentServiceView } from "./views.ts";
 
 /** The version of Consul whose answers this program gives. */
 const VERSION = "1.7.3";
-/** The states of a member in Consul's gossip protocol. */
-const [ALIVE, FAILED] = [1, 4];
+/** The state of a running member in Consul's gossip protocol. */
+const ALIVE = 1;
+/** The state of a failed member in Consul's gossip protocol. */
+const FAILED = 4;
 const WORST_FIRST = ["critical", "maintenance", "warning", "passing"];
 const HTTP_STATUSES: Readonly<Record<string, number>> = { passing: 200, warning: 429 };
 

@@ -8,8 +8,10 @@ import { type Field, jute, recordedFiles, snapshotOf, storedNode } from "../test
 import { openSnapshot, transactionsOf } from "./files.ts";
 import { decodeTxnHeader, FuzzyTree } from "./replay.ts";
 
-/** Sessions of the server with the id 255. As doubles, they would be equal. */
-const [ANN, BOB] = [0xff0001dd_ce460000n, 0xff0001dd_ce460001n];
+/** A session of the server with the id 255. */
+const ANN = 0xff0001dd_ce460000n;
+/** The next session of that server. As doubles, the two ids would be equal. */
+const BOB = 0xff0001dd_ce460001n;
 const ACL = [1, 31, "world", "anyone"];
 
 function treeOf(...nodes: Field[][]) {

@@ -218,7 +218,10 @@ function decodeParts<T>(
 ): T[] {
   const parts: T[] = [];
   for (;;) {
-    const [op, isDone] = [input.int(), input.bool(), input.int()];
+    const op = input.int();
+    const isDone = input.bool();
+    // The header ends with an error code, which has no meaning in a request.
+    input.int();
     if (isDone) return parts;
     if (!allowed.includes(op)) throw new JuteError(`a multi cannot have an operation ${op}`);
     parts.push(decode(op, input));

@@ -86,7 +86,8 @@ test("the stored form of an ACL is ASCII, and has a limit", () => {
 test("a bounded number of short ACLs is shared", () => {
   const table = new AclTable();
   const of = (id: unknown) => table.of([entry(`sasl:${String(id)}`)]);
-  const [first] = [of("a"), of("b")];
+  const first = of("a");
+  of("b");
   assert.equal(of("a"), first);
   assert.notEqual(of("a".repeat(2000)), of("a".repeat(2000)));
   for (let id = 0; id < 1024; id++) of(id);

@@ -151,7 +151,8 @@ scenario("an instance writes on only with a new lease, and each batch once", asy
 
 scenario("a confirmation waits for all batches, also those of a vanished instance", async () => {
   const z = await writer(undefined, "z");
-  const [b] = [await writer(z.prefix, "b"), await writer(z.prefix, "c")];
+  const b = await writer(z.prefix, "b");
+  await writer(z.prefix, "c");
   await z.kv.put("instances/copied", "{}");
   z.watch.lagMs = 2000;
   await b.open(2);

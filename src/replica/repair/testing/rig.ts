@@ -28,8 +28,10 @@ import { makeDurableDirectory } from "../../storage/directories.ts";
 import { Marks } from "../marks.ts";
 import { Routine, type Steps } from "../routine.ts";
 
-/** The cluster's history, and one that has forked from it. */
-export const [HISTORY, FORK] = ["1-1-3-1,2-4-20-7", "1-1-3-1,2-4-9-8"];
+/** The cluster's history. */
+export const HISTORY = "1-1-3-1,2-4-20-7";
+/** A history that has forked from the cluster's. */
+export const FORK = "1-1-3-1,2-4-9-8";
 const PEER_PORT = 2380;
 const RUN_MS = 60_000;
 const BODY_BYTES_MAX = 4096;

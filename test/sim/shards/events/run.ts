@@ -25,8 +25,10 @@ const MEMBERS = 5;
 const PUTS = 30;
 /** About one of these puts has 4 KiB to 1 MiB. */
 const LARGE_CHANCE = 0.03;
-/** Time for a request in a healthy cluster, and for elections and restarts. */
-const [REQUEST_MS, SETTLE_MS] = [100, 3000];
+/** The time for a request in a healthy cluster. */
+const REQUEST_MS = 100;
+/** The time for elections and restarts. */
+const SETTLE_MS = 3000;
 const SETTLE_ROUNDS_MAX = 10;
 
 /**
