@@ -75,7 +75,8 @@ export function parseUrl(given: string, portMax = PORT_MAX): Parsed<MemberUrl> {
     return { error: `URL address does not have the form "host:port": ${written}` };
   }
   if (path !== "") return { error: `URL must not contain a path: ${written}` };
-  const [host, port] = [parts[0], Number(parts[1])];
+  const host = parts[0];
+  const port = Number(parts[1]);
   if (port > portMax) return { error: `port above ${portMax}: ${written}` };
   return { value: { scheme, address: { kind: "tcp", host, port }, text } };
 }

@@ -61,7 +61,9 @@ test("a read gives up only inside an attempt, and fetches only the blocks that i
   device.reads.admit(1, 100, 1);
   assert.equal(device.read(40, 10), wait);
   assert.notEqual(device.read(40, 10, "", 2), wait);
-  assert.deepEqual([wait.isOver, device.finish(), wait.isOver], [false, [20, 40], true]);
+  assert.equal(wait.isOver, false);
+  assert.deepEqual(device.finish(), [20, 40]);
+  assert.equal(wait.isOver, true);
   assert.equal(device.read(15, 37), null);
   assert.throws(() => device.reads.attempt(() => assert.fail("other")), /other/u);
   assert.throws(() => readingAhead(() => assert.fail("other")), /other/u);
@@ -69,7 +71,8 @@ test("a read gives up only inside an attempt, and fetches only the blocks that i
 });
 
 test("a wait calls the listeners that were not cancelled", () => {
-  const [wait, calls] = [new DiskWait(), [] as number[]];
+  const wait = new DiskWait();
+  const calls = [] as number[];
   const listeners = [1, 2].map((id) => () => void calls.push(id));
   for (const listener of listeners) wait.listen(listener);
   wait.forget(listeners[0]!);
@@ -117,7 +120,8 @@ test("owners take turns, and a read that finds the queue full tries again after 
   device.finish();
   assert.ok(overflow.isOver);
   const { offsets } = device.batches[0]!;
-  assert.deepEqual([offsets.length, offsets.slice(0, 3)], [limits.BATCH_BLOCKS, [100, 10, 110]]);
+  assert.equal(offsets.length, limits.BATCH_BLOCKS);
+  assert.deepEqual(offsets.slice(0, 3), [100, 10, 110]);
   for (let file = 2; file < 20; file += 1) {
     assert.equal(device.read(100, 10_000, `${file}`, file)?.isOver, false);
   }

@@ -56,7 +56,8 @@ export function listGroupFiles(disk: Pick<Disk, "listSync">, dir: string): Group
   for (const name of disk.listSync(dir)) {
     const match = /^(\d+)-(\d+)\.db$/u.exec(name);
     if (match === null) continue;
-    const [group, generation] = [Number(match[1]), Number(match[2])];
+    const group = Number(match[1]);
+    const generation = Number(match[2]);
     if (generation < (newest.get(group)?.generation ?? 0)) continue;
     newest.set(group, { group, generation, path: `${dir}/${name}` });
   }

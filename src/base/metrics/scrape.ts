@@ -32,11 +32,13 @@ export function quantile(metrics: Metrics, buckets: RegExp, fraction: number): n
   }
   const rank = (counts.get(Infinity) ?? 0) * fraction;
   if (rank === 0) return null;
-  let [lower, below] = [0, 0];
+  let lower = 0;
+  let below = 0;
   for (const [bound, count] of [...counts].sort(([a], [b]) => a - b)) {
     if (bound === Infinity) break;
     if (count >= rank) return lower + ((bound - lower) * (rank - below)) / (count - below);
-    [lower, below] = [bound, count];
+    lower = bound;
+    below = count;
   }
   return lower;
 }

@@ -428,7 +428,9 @@ test("slow, partial and foreign first bytes", () => {
   assert.equal(silent.closed, false);
   assert.equal(wrongFrame.goaway?.code, 1);
   rig.run(126_000);
-  assert.deepEqual([silent.closed, slow.closed, noSettings.closed], [true, true, true]);
+  assert.equal(silent.closed, true);
+  assert.equal(slow.closed, true);
+  assert.equal(noSettings.closed, true);
   assert.equal(rig.server.connections, 0);
   assertAlive(rig);
   // A preface may come in pieces.

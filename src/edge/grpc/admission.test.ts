@@ -113,7 +113,8 @@ test("a closed connection releases its reservations at once", () => {
 
 test("a stalled sender delays others briefly, and fails only if it is in the way", () => {
   const { rig, held } = newRig();
-  const [harmless, greedy] = [stall(rig, 1), stall(rig, 20)];
+  const harmless = stall(rig, 1);
+  const greedy = stall(rig, 20);
   connect(rig).send(LARGE);
   rig.run(300);
   assert.equal(held.length, 1);

@@ -76,7 +76,8 @@ test("after the slice, connections continue round robin, and none reads more mea
   a!.send(6);
   assert.equal(rig.order.join(""), "aa");
   b!.send(2);
-  assert.deepEqual([a!.isPaused, b!.isPaused], [true, true]);
+  assert.equal(a!.isPaused, true);
+  assert.equal(b!.isPaused, true);
   assert.equal(rig.iterate(), "ab");
   // A small piece of input waits for one round only.
   c!.send(1);

@@ -51,7 +51,8 @@ test("a large write that waits for memory pauses its connection, unless that ren
   const firstFrame = grpcMessage(new Uint8Array(60 * KIB)).subarray(0, 100);
   for (const path of [PATHS.watch, PATHS.keepAlive]) {
     const rig = new ServerRig({ memoryBytes: 256 * KIB });
-    const [other, own] = [connect(rig), connect(rig)];
+    const other = connect(rig);
+    const own = connect(rig);
     const stream = own.open(path);
     for (let i = 0; i < 100; i++) other.open(PATHS.range);
     for (const { open, send } of [other, own]) send(open(PATHS.range), firstFrame);
@@ -74,6 +75,7 @@ for (const limit of ["memoryBytes", "connectionMemoryBytes"]) {
     const block = grpcBlock(PATHS.range, ["token", "ann"]);
     proxy.send(headers(801, block, false), data(801, grpcMessage("q"), true));
     rig.settle();
-    assert.deepEqual([proxy.outcome(1), proxy.outcome(801)], ["nothing", "[q] 0"]);
+    assert.equal(proxy.outcome(1), "nothing");
+    assert.equal(proxy.outcome(801), "[q] 0");
   });
 }

@@ -96,7 +96,8 @@ test("a producer is told to wait and when to go on", () => {
 
 for (const end of ["a status", "a reset"]) {
   test(`a source that waits for the disk is not polled, and ends with ${end}`, () => {
-    const [rig, source] = [new ServerRig(), new LetterSource(1000)];
+    const rig = new ServerRig();
+    const source = new LetterSource(1000);
     const calls = rig.service.sink as CallTable;
     source.wait = new DiskWait();
     rig.service.onRequest = (_id, callId) => calls.replyFrom(callId, 1000, source);
@@ -105,7 +106,8 @@ for (const end of ["a status", "a reset"]) {
     rig.settle();
     client.send(windowUpdate(1, 1000));
     rig.settle();
-    assert.deepEqual([source.pulls, source.releases], [1, 0]);
+    assert.equal(source.pulls, 1);
+    assert.equal(source.releases, 0);
     if (end === "a status") source.wait.end();
     // The store is closed, as for the install of a Raft snapshot.
     else for (const message of calls.pulled.values()) message.fail(source.failure);

@@ -129,7 +129,8 @@ function lateReader(): { rig: ServerRig; client: RawClient; slabsOut: Set<Uint8A
   const rig = new ServerRig();
   const slabsOut = new Set<Uint8Array>();
   const slabs = rig.server.core.buffers;
-  const [take, give] = [slabs.take.bind(slabs), slabs.give.bind(slabs)];
+  const take = slabs.take.bind(slabs);
+  const give = slabs.give.bind(slabs);
   slabs.take = (bytes) => {
     const slab = take(bytes);
     if (slab.length > 64 * 1024) slabsOut.add(slab);
@@ -177,7 +178,8 @@ test("in one iteration a watch sends what its socket takes, and little more", ()
   client.server.capacityBytes = KERNEL_BYTES;
   client.send(windowUpdate(0, WINDOW_BYTES), headers(1, grpcBlock(PATHS.watch), false));
   rig.settle();
-  const [callId, { calls }] = [rig.service.callIds[0]!, rig.server.core.dispatcher];
+  const callId = rig.service.callIds[0]!;
+  const { calls } = rig.server.core.dispatcher;
   const message = grpcMessage("x".repeat(2 * REPLY_BYTES));
   let bytes = 0;
   while (bytes < 2 * KERNEL_BYTES && calls.sendFramed(callId, message, 0, message.length, 1)) {

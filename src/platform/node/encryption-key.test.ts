@@ -5,7 +5,8 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { keyId, loadKeys } from "./encryption-key.ts";
 
-const [FIRST, SECOND] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(0xfb)];
+const FIRST = new Uint8Array(32).fill(1);
+const SECOND = new Uint8Array(32).fill(0xfb);
 const base64 = (key: Uint8Array): string => Buffer.from(key).toString("base64");
 
 function fileWith(t: TestContext, text: string): string {

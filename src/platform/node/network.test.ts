@@ -103,7 +103,8 @@ both("a paused socket brings nothing; resumed, everything, in order", async (t) 
   await until(() => accepted.length === 1);
   const other = await client(t, port);
   await until(() => accepted.length === 2);
-  const [paused, open] = [accepted[0]!, accepted[1]!];
+  const paused = accepted[0]!;
+  const open = accepted[1]!;
   sender.write("a");
   await until(() => paused.text === "a");
   paused.socket.pause();

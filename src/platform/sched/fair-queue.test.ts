@@ -23,7 +23,8 @@ for (const [rule, clients, served, dropped] of [
 ] as const) {
   test(rule, () => {
     const order = (take?: "takeHeaviest") => rig(...clients.split(",")).drain(take);
-    assert.deepEqual([order().join(""), order("takeHeaviest").join("")], [served, dropped]);
+    assert.equal(order().join(""), served);
+    assert.equal(order("takeHeaviest").join(""), dropped);
   });
 }
 
@@ -31,7 +32,8 @@ test("a deleted entry is neither served nor dropped", () => {
   const { queue, drain } = rig("a", "b");
   queue.delete(0);
   assert.deepEqual(drain(), [1]);
-  assert.deepEqual([queue.takeLightest(), queue.takeHeaviest()], [undefined, undefined]);
+  assert.equal(queue.takeLightest(), undefined);
+  assert.equal(queue.takeHeaviest(), undefined);
 });
 
 test("served entries count against their client until the queue is empty", () => {
@@ -59,5 +61,6 @@ test("a queue that is never empty forgets its counts beyond 16,384 clients", () 
     for (const name of ["heavy", "light"]) queue.add(name, [name], name);
     return queue.takeLightest();
   };
-  assert.deepEqual([servedAfter(16_384), servedAfter(16_385)], ["light", "heavy"]);
+  assert.equal(servedAfter(16_384), "light");
+  assert.equal(servedAfter(16_385), "heavy");
 });

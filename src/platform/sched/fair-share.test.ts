@@ -61,7 +61,8 @@ test("whatever others take, a light user keeps its part and a new connection get
 });
 
 test("a flood of connections spares users, other hosts and busy clients", () => {
-  const [clock, table] = [new VirtualClock(), new ClientTable(50)];
+  const clock = new VirtualClock();
+  const table = new ClientTable(50);
   const evicted: string[] = [];
   const connect = (remoteAddress: string, inputs = 1): void => {
     const evict = (): void => (evicted.push(remoteAddress), table.remove(connection));
@@ -81,7 +82,8 @@ test("a flood of connections spares users, other hosts and busy clients", () => 
 
 test("connections with one address, to two listeners or a unix socket, are evicted by age", () => {
   for (const addresses of [["a:1", "a:2", "a:3", "a:3", "a:4"], Array<string>(5).fill("@")]) {
-    const [clock, table] = [new VirtualClock(), new ClientTable(4)];
+    const clock = new VirtualClock();
+    const table = new ClientTable(4);
     const evicted: number[] = [];
     for (const [at, remoteAddress] of addresses.entries()) {
       const evict = (): void => void evicted.push(at);
@@ -173,7 +175,8 @@ test("a claim that has no holding yet is passed over", () => {
 test("nobody is evicted if the holdings are less than half of the use", () => {
   for (const other of [10, 11]) {
     const { share, claim } = fullLimit(["ann a:1 10"], other);
-    assert.deepEqual([share.canReclaim(), claim("bob a:2 1")], [other === 10, other === 10]);
+    assert.equal(share.canReclaim(), other === 10);
+    assert.equal(claim("bob a:2 1"), other === 10);
   }
   assert.equal(fullLimit([]).share.canReclaim(), false);
 });
@@ -215,5 +218,6 @@ test("a limit that counts only holdings keeps its ranking after an eviction", ()
   const share = new FairShare(clock, () => (rankings++, Array(8).fill(holdingOf("ann a:1 10"))));
   share.reclaim({ user: "bob", address: "a:2" }, 1, 0);
   clock.runFor(0);
-  assert.deepEqual([share.canReclaim(), rankings], [true, 1]);
+  assert.equal(share.canReclaim(), true);
+  assert.equal(rankings, 1);
 });

@@ -22,7 +22,8 @@ test("only a request that is alone may exceed the cap", () => {
   assert.equal(account.tryTake(50, 150), true);
   assert.equal(account.tryTake(1), false);
   account.release(101);
-  assert.deepEqual([account.tryTake(1), account.tryTake(1)], [true, false]);
+  assert.equal(account.tryTake(1), true);
+  assert.equal(account.tryTake(1), false);
 });
 
 test("accounts share the total, and each keeps a guaranteed part", () => {
@@ -41,11 +42,13 @@ test("accounts share the total, and each keeps a guaranteed part", () => {
 test("a closed scope returns its memory exactly once", () => {
   const budget = new MemoryBudget(Infinity, { replies: 100 });
   const scope = budget.scope();
-  const [closing, staying] = [scope.account("replies"), budget.scope().account("replies")];
+  const closing = scope.account("replies");
+  const staying = budget.scope().account("replies");
   closing.take(80);
   assert.equal(staying.tryTake(30), false);
   scope.close();
   assert.equal(staying.tryTake(30), true);
   closing.release(80);
-  assert.deepEqual([budget.usedBytes, staying.usedBytes], [30, 30]);
+  assert.equal(budget.usedBytes, 30);
+  assert.equal(staying.usedBytes, 30);
 });

@@ -14,7 +14,8 @@ const CASES: [string, (scheduler: Scheduler, task: Task, owner?: string) => void
 for (const [name, act, expected] of CASES) {
   test(`a task that waits for the disk ${name}`, () => {
     for (const owner of [undefined, "client"]) {
-      const [clock, wait] = [new VirtualClock(), new DiskWait()];
+      const clock = new VirtualClock();
+      const wait = new DiskWait();
       const scheduler = new Scheduler(clock);
       let steps = 0;
       const task = { step: () => ++steps > 1 || wait };

@@ -37,7 +37,8 @@ test("each priority gets its slice in every iteration, and no more", () => {
   const { scheduler, task, iterate } = newRig();
   scheduler.add(task("i", 100, SLICE_MS.input / 3), "input");
   scheduler.add(task("b", 100, SLICE_MS.liveness / 2), "liveness");
-  assert.deepEqual([iterate(), iterate()], ["iiibb", "iiibb"]);
+  assert.equal(iterate(), "iiibb");
+  assert.equal(iterate(), "iiibb");
 });
 
 for (const priority of ["bulk", "background"] as const) {
@@ -70,7 +71,8 @@ test("an owner with many tasks gets as many steps as an owner with one", () => {
 
 test("scopes share one slice, and stopping one leaves the other running", () => {
   const { scheduler, task, iterate } = newRig();
-  const [first, second] = [scheduler.scope(), scheduler.scope()];
+  const first = scheduler.scope();
+  const second = scheduler.scope();
   const costMs = SLICE_MS.background / 4;
   for (const name of "123") first.add(task(name, 100, costMs), "background", name);
   second.add(task("b", 100, costMs));
@@ -83,7 +85,9 @@ test("scopes share one slice, and stopping one leaves the other running", () => 
 
 test("a task is queued once, and not run after it is dropped", () => {
   const { scheduler, task, iterate } = newRig();
-  const [a, b, c] = [task("a", 1), task("b", 1), task("c", 1)];
+  const a = task("a", 1);
+  const b = task("b", 1);
+  const c = task("c", 1);
   for (const each of [a, a, b]) scheduler.add(each);
   scheduler.add(c, "watch", "owner");
   scheduler.drop(b);

@@ -92,10 +92,12 @@ test("the gaps between writes are not filled to the brim", () => {
 
 test("it stands still while writes pile up, and makes up for that in short rows", () => {
   const slicesMs = slicesBeside({ writesAt: stalledWrites(400, 500), othersMs: 0.01 });
-  assert.deepEqual([shareOf(slicesMs, 405, 500), shareOf(slicesMs)], [0, 30]);
+  assert.equal(shareOf(slicesMs, 405, 500), 0);
+  assert.equal(shareOf(slicesMs), 30);
   const isRowOf = (count: number) =>
     slicesMs.some((ms, at) => isAfter(slicesMs[at + count - 1], ms, (count - 1) * 0.5));
-  assert.deepEqual([isRowOf(4), isRowOf(5)], [true, false]);
+  assert.equal(isRowOf(4), true);
+  assert.equal(isRowOf(5), false);
 });
 
 function isAfter(ms: number, earlierMs: number, gapMs: number): boolean {
@@ -106,7 +108,8 @@ test("writes that never end, as without a quorum, put it off for a quarter of a 
   const single = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 100 ? 7 : 8 });
   for (const writesAt of [stalledWrites(100, Infinity), single]) {
     const slicesMs = slicesBeside({ writesAt });
-    assert.deepEqual([shareOf(slicesMs, 105, 345), shareOf(slicesMs, 400, 1000)], [0, 30]);
+    assert.equal(shareOf(slicesMs, 105, 345), 0);
+    assert.equal(shareOf(slicesMs, 400, 1000), 30);
   }
 });
 

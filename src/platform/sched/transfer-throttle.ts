@@ -169,10 +169,14 @@ class WriteAge {
 
   #sample(nowMs: number): void {
     const { appliedIndex, lastIndex } = this.#writes();
-    if (lastIndex !== this.#lastIndex) [this.#lastIndex, this.#lastMs] = [lastIndex, nowMs];
+    if (lastIndex !== this.#lastIndex) {
+      this.#lastIndex = lastIndex;
+      this.#lastMs = nowMs;
+    }
     // A new leader may have truncated the log before the marked entry.
     if (appliedIndex < Math.min(this.#markIndex, lastIndex)) return;
     this.#sinceMs = appliedIndex >= lastIndex ? nowMs : Math.min(this.#markMs, nowMs);
-    [this.#markIndex, this.#markMs] = [lastIndex, nowMs];
+    this.#markIndex = lastIndex;
+    this.#markMs = nowMs;
   }
 }

@@ -35,5 +35,6 @@ test("a batch shares its work, and each of its reads has the whole wait", () => 
   const startMs = clock.monotonicMs();
   clock.spentMs = 18;
   times.batch(startMs, 4);
-  assert.deepEqual([worked, answered], [["4 × 2"], ["4 × 18"]]);
+  assert.deepEqual(worked, ["4 × 2"]);
+  assert.deepEqual(answered, ["4 × 18"]);
 });

@@ -20,7 +20,8 @@ function split(valueBytes: readonly number[], bytesMax: number): unknown[] {
   const body = pb.encodeWatchResponseToBytes({ ...pb.createWatchResponse(), events });
   return responses.fragments(9, watchIdOf(5n), body, bytesMax).map((bytes) => {
     const response = pb.decodeWatchResponse(bytes, 0, bytes.length);
-    assert.deepEqual([response.header!.revision, response.watchId], [9, 5n]);
+    assert.equal(response.header!.revision, 9);
+    assert.equal(response.watchId, 5n);
     return [response.fragment, ...response.events.map(({ kv }) => kv!.value.length)];
   });
 }

@@ -266,8 +266,12 @@ function randomWork(backend: Backend, seed: number): void {
     } else if (dice < 40) {
       assert.equal(backend.delete("lease", key), twin.plain.delete(toHex(key)), message);
     } else if (dice < 75) {
-      if (below(3) === 0) sub += 1;
-      else [main, sub] = [main + 1 + below(3), 0];
+      if (below(3) === 0) {
+        sub += 1;
+      } else {
+        main = main + 1 + below(3);
+        sub = 0;
+      }
       const isTombstone = below(5) === 0;
       const value = String(below(1e9)).repeat(below(below(10) === 0 ? 3000 : 20));
       append(backend, main, sub, value, isTombstone);

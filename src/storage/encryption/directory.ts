@@ -33,7 +33,8 @@ export function segmentPaths(disk: Disk, member: MemberDirs): string[] {
 
 /** Everything in and below `member/` or `shards/`, and the WAL directory. @throws DiskError. */
 export function listMember(disk: Disk, member: MemberDirs): { files: string[]; dirs: string[] } {
-  const [files, dirs] = [new Set<string>(), new Set<string>()];
+  const files = new Set<string>();
+  const dirs = new Set<string>();
   const visit = (path: string): void => {
     let names: string[];
     try {

@@ -16,7 +16,8 @@ test("a scan gives the same changes from a few buffers, and refuses a damaged le
   const scan = (Pages: typeof CountedPages) => {
     const pages = new Pages(disk, disk.openSync("/snap", {}), "/snap");
     const cursor = new ReadOnlyBackend(pages).changes();
-    const [values, buffers] = [[] as Uint8Array[], new Set()];
+    const values = [] as Uint8Array[];
+    const buffers = new Set();
     while (cursor.next()) {
       // Another reader of the file must not disturb the cursor.
       pages.viewRaw(0);
@@ -25,7 +26,8 @@ test("a scan gives the same changes from a few buffers, and refuses a damaged le
     }
     return { values, buffers: buffers.size };
   };
-  const [cached, scanned] = [scan(CountedPages), scan(ScannedPages)];
+  const cached = scan(CountedPages);
+  const scanned = scan(ScannedPages);
   assert.deepEqual(scanned.values, cached.values);
   assert.ok(cached.buffers > 200 && scanned.buffers < 5, `${cached.buffers} ${scanned.buffers}`);
   const bytes = bytesOf(disk, "/snap");

@@ -50,7 +50,8 @@ function pairsOf(disk: Disk): string[] {
 test("the same content in fewer pages, none of them free, also after a power loss", () => {
   const rig = newRig();
   makeDatabase(rig.disk, DB, someChanges(3000), 10);
-  const [before, pairs] = [statusOf(rig.disk), pairsOf(rig.disk)];
+  const before = statusOf(rig.disk);
+  const pairs = pairsOf(rig.disk);
   defragmentDb(rig.disk);
   const disk = rig.disk.crash("power");
   const after = statusOf(disk);
@@ -58,7 +59,8 @@ test("the same content in fewer pages, none of them free, also after a power los
   assert.ok(after.totalSize < before.totalSize);
   assert.deepEqual(pairsOf(disk), pairs);
   const { problems, freePages } = checkDatabase(new PageFile(disk, disk.openSync(DB, {}), DB));
-  assert.deepEqual([problems, freePages], [[], 0]);
+  assert.deepEqual(problems, []);
+  assert.equal(freePages, 0);
   assert.deepEqual(disk.listSync("/"), ["db"]);
 });
 

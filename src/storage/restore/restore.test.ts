@@ -108,7 +108,8 @@ test("what a restore wrote is there after a power loss: members, log, file, inde
     confState: { voters: [3n, 5n], ...confState },
   });
   const { snapshot } = new SnapDirectory(disk, "/data/member/snap").loadNewest(() => true);
-  assert.deepEqual([snapshot?.index, snapshot?.confState.voters], [2, [3n, 5n]]);
+  assert.equal(snapshot?.index, 2);
+  assert.deepEqual(snapshot?.confState.voters, [3n, 5n]);
 });
 
 test("the snapshot is not changed, and its old members are gone", () => {
@@ -201,7 +202,8 @@ test("a restore clears each alarm, and then cannot join members that etcdutl has
       skipDigest: true,
       onAlarms: (all) => reported.push(...all),
     });
-    assert.deepEqual([readAlarms(open(DB)), reported], [[], alarms]);
+    assert.deepEqual(readAlarms(open(DB)), []);
+    assert.deepEqual(reported, alarms);
     assert.notEqual(restore({ ...work, dataDir: "/b", walDir: "/b/wal" }), CLUSTER.clusterId);
   }
 });

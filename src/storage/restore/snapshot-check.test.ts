@@ -36,12 +36,15 @@ test("a sound snapshot, with and without digest; the file is not changed", () =>
   const bytes = bytesOf(rig.disk, "/snap");
   const stages = new Set<CheckStage>();
   const report = check(rig, stages);
-  assert.deepEqual([report.problems, report.digest], [[], "right"]);
-  assert.deepEqual([report.changes, report.revision], [500, 501]);
+  assert.deepEqual(report.problems, []);
+  assert.equal(report.digest, "right");
+  assert.equal(report.changes, 500);
+  assert.equal(report.revision, 501);
   assert.deepEqual([...stages], ["digest", "pages", "contents"]);
   assert.deepEqual(bytesOf(rig.disk, "/snap"), bytes);
   writeFile(rig.disk, "/snap", bytes.slice(0, -32));
-  assert.deepEqual([check(rig).problems, check(rig).digest], [[], "absent"]);
+  assert.deepEqual(check(rig).problems, []);
+  assert.equal(check(rig).digest, "absent");
 });
 
 test("every flipped byte of a snapshot is reported without a crash", () => {

@@ -32,7 +32,9 @@ const VERSION_KEY = "storageVersion";
  */
 export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   const keys = new LiveKeys();
-  let [hash, revision, version] = [0, 0, ""];
+  let hash = 0;
+  let revision = 0;
+  let version = "";
   for (const [name, root] of readBuckets(pages, pages.meta.rootPage)) {
     const nameBytes = Buffer.from(name, "latin1");
     hash = crc32cUpdate(hash, nameBytes, 0, nameBytes.length);

@@ -62,7 +62,8 @@ test("what no log can reach is refused, and named", () => {
       () => readConsistentIndex(backend),
       (error) => {
         assert.ok(error instanceof SchemaError);
-        assert.deepEqual([error.bucket, error.key], ["meta", key]);
+        assert.equal(error.bucket, "meta");
+        assert.equal(error.key, key);
         assert.match(error.problem, problem);
         assert.match(error.message, /\(bucket meta, key \w+\)\. Restore /u);
         return true;

@@ -111,7 +111,8 @@ function pairs(backend: Backend, bucket: PlainBucket): [string, string][] {
   const found: [string, string][] = [];
   const cursor = backend.cursor(bucket);
   while (cursor.next()) {
-    const [key, value] = [copyOfSpan(cursor.key), copyOfSpan(cursor.value)];
+    const key = copyOfSpan(cursor.key);
+    const value = copyOfSpan(cursor.value);
     found.push([Buffer.from(key).toString(), Buffer.from(value).toString()]);
   }
   return found;
@@ -217,7 +218,8 @@ test("a removed member is remembered, known before or not", () => {
     [5n],
   );
   clearMembers(backend);
-  assert.deepEqual([readMembers(backend), readRemovedMembers(backend)], [[], []]);
+  assert.deepEqual(readMembers(backend), []);
+  assert.deepEqual(readRemovedMembers(backend), []);
 });
 
 test("hostile values are refused", () => {
@@ -303,7 +305,8 @@ test("random members come back as they were", () => {
   for (let i = 0; i < 500; i++) {
     const high = BigInt(prng.below(2 ** 31)) >> BigInt(prng.below(31));
     const id = ((high << 33n) | BigInt(prng.below(2 ** 31))) + 1n;
-    const [name, isLearner] = [text(), prng.below(2) === 0];
+    const name = text();
+    const isLearner = prng.below(2) === 0;
     const member = { id, name, isLearner, peerUrls: list(), clientUrls: list() };
     const backend = openMemoryBackend();
     writeMember(backend, member);

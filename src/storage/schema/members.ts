@@ -41,7 +41,8 @@ export function readMembers(reader: BackendReader): MemberRecord[] {
   const members: MemberRecord[] = [];
   const cursor = reader.cursor("members");
   while (cursor.next()) {
-    const [key, value] = [copyOfSpan(cursor.key), copyOfSpan(cursor.value)];
+    const key = copyOfSpan(cursor.key);
+    const value = copyOfSpan(cursor.value);
     if (!isSettingsRecord(key, value)) members.push(decodeMember(key, value));
   }
   return members.sort((a, b) => (a.id < b.id ? -1 : 1));

@@ -61,10 +61,8 @@ test("everything that was written is read, of a root as well", () => {
     learnersNext: [],
     autoLeave: false,
   };
-  const [downgrade, alarm] = [
-    { isEnabled: false, targetVersion: "" },
-    { memberId: 5n, type: 1 },
-  ];
+  const downgrade = { isEnabled: false, targetVersion: "" };
+  const alarm = { memberId: 5n, type: 1 };
   writeConsistentIndex(backend, { index: 23, term: 2 });
   writeConfState(backend, confState);
   writeMember(backend, { ...member, isLearner: false });
@@ -104,10 +102,9 @@ test("a version that Skein does not know is refused before anything else is look
       () => readSchema(backend),
       (error) => {
         assert.ok(error instanceof SchemaError);
-        assert.deepEqual(
-          [error.bucket, error.key, error.problem],
-          ["meta", "storageVersion", problem],
-        );
+        assert.equal(error.bucket, "meta");
+        assert.equal(error.key, "storageVersion");
+        assert.equal(error.problem, problem);
         assert.match(error.remedy, /the version that wrote it/u);
         return true;
       },

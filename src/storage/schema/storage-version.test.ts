@@ -70,7 +70,8 @@ test("the version is what is written; else a term means 3.5", () => {
     if (text !== null) put(backend, text);
     const found = readStorageVersion(backend);
     const version = found.version === null ? null : versionText(found.version);
-    assert.deepEqual([version, found.isWritten], [expected, isWritten], `${text}, ${term}`);
+    assert.equal(version, expected, `${text}, ${term}`);
+    assert.equal(found.isWritten, isWritten, `${text}, ${term}`);
   }
   const bytes = openMemoryBackend();
   bytes.put("meta", utf8("storageVersion"), fromHex("ff00"));

@@ -35,7 +35,8 @@ export function compareVersions(a: Version, b: Version): number {
 
 /** True if both texts are versions, and `a` is the lower one. */
 export function isLowerVersion(a: string | null, b: string | null): boolean {
-  const [first, second] = [parseVersion(a ?? ""), parseVersion(b ?? "")];
+  const first = parseVersion(a ?? "");
+  const second = parseVersion(b ?? "");
   return first !== null && second !== null && compareVersions(first, second) < 0;
 }
 

@@ -86,14 +86,17 @@ test("saved, listed, loaded: by term first, then by index", () => {
     ],
   );
   const { snapshot, broken } = rig.snaps.loadNewest(ANY);
-  assert.deepEqual([snapshot?.term, snapshot?.index, broken], [3, 100, []]);
+  assert.equal(snapshot?.term, 3);
+  assert.equal(snapshot?.index, 100);
+  assert.deepEqual(broken, []);
   assert.equal(Buffer.from(snapshot!.data).toString(), "tree of 3 and 100");
   const asked: unknown[] = [];
   const older = rig.snaps.loadNewest((index, term) => {
     asked.push([index, term]);
     return index === 300 && term === 2;
   });
-  assert.deepEqual([older.snapshot?.term, older.snapshot?.index], [2, 300]);
+  assert.equal(older.snapshot?.term, 2);
+  assert.equal(older.snapshot?.index, 300);
   assert.deepEqual(asked, [
     [100, 3],
     [900, 2],
@@ -158,7 +161,8 @@ test("a rename that fails is told and does not stop the search", () => {
   rig.disk.faults.readOnly = true;
   const { snapshot, broken } = rig.snaps.loadNewest(ANY);
   assert.equal(snapshot?.index, 100);
-  assert.deepEqual([broken.length, broken[0]?.renamedTo], [1, null]);
+  assert.equal(broken.length, 1);
+  assert.equal(broken[0]?.renamedTo, null);
   assert.ok(broken[0]?.error instanceof SnapError);
 });
 

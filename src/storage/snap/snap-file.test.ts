@@ -166,7 +166,8 @@ function dataWithCrcZero(snapshot: SnapFile): Uint8Array {
   /** By highest bit of an effect on the checksum: the effect, and the data bits that cause it. */
   const basis = new Map<number, { effect: number; bits: bigint }>();
   const reduce = (effect: number, bits: bigint): { effect: number; bits: bigint } => {
-    let [left, used] = [effect, bits];
+    let left = effect;
+    let used = bits;
     for (let bit = 31; bit >= 0 && left !== 0; bit -= 1) {
       const known = basis.get(bit);
       if (known === undefined || (left >>> bit) % 2 === 0) continue;

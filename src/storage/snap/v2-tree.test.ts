@@ -37,7 +37,8 @@ const MINIMUM =
 
 function membershipOf(bytes: Uint8Array): V2Membership {
   const { members, removed, clusterVersion, hasOtherContent, dataPaths } = decodeV2Tree(bytes);
-  assert.deepEqual([hasOtherContent, dataPaths], [false, []]);
+  assert.equal(hasOtherContent, false);
+  assert.deepEqual(dataPaths, []);
   return { members, removed, clusterVersion };
 }
 
@@ -127,7 +128,9 @@ test("history, statistics and an id in the attributes are not looked at", () => 
   const tree = treeOf({ members: node({ e765e731bd1bb1a3: node({ ...RAFT, attributes }) }) });
   const { members, clusterVersion, hasOtherContent } = decodeV2Tree(tree);
   const member = { ...A, peerUrls: ["http://p"], clientUrls: [] };
-  assert.deepEqual([members, clusterVersion, hasOtherContent], [[member], null, false]);
+  assert.deepEqual(members, [member]);
+  assert.equal(clusterVersion, null);
+  assert.equal(hasOtherContent, false);
 });
 
 test("names of fields count in any case, as in Go", () => {
@@ -158,12 +161,10 @@ test("other content is ignored and reported", () => {
   ];
   for (const [what, tree, hasOtherContent, hasV2Data] of cases) {
     const found = decodeV2Tree(tree);
-    assert.deepEqual(
-      [found.hasOtherContent, found.dataPaths.length > 0],
-      [hasOtherContent, hasV2Data],
-      what,
-    );
-    assert.deepEqual([found.members.length, found.members[0]?.id], [1, 10n], what);
+    assert.equal(found.hasOtherContent, hasOtherContent, what);
+    assert.equal(found.dataPaths.length > 0, hasV2Data, what);
+    assert.equal(found.members.length, 1, what);
+    assert.equal(found.members[0]?.id, 10n, what);
   }
 });
 

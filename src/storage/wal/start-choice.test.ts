@@ -232,7 +232,9 @@ test("the record of the start may be in an earlier segment than its entry, in a 
   rig.writeFile(name, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) - 100));
   const opened = openWal(rig.walOptions(), { appliedIndex: 21, choose: (newest) => newest! });
   rig.wal = opened.wal;
-  assert.deepEqual([opened.start.index, opened.repaired, opened.snapshotFound], [20, true, true]);
+  assert.equal(opened.start.index, 20);
+  assert.equal(opened.repaired, true);
+  assert.equal(opened.snapshotFound, true);
   rig.close();
 });
 
@@ -247,5 +249,6 @@ test("the oldest segment is read, too, when later ones have lower indexes in the
   rig.close();
   rig.disk.unlinkSync(`${rig.dir}/0000000000000000-0000000000000000.wal`);
   const opened = openWal(rig.walOptions(), { appliedIndex: 10, choose: (newest) => newest! });
-  assert.deepEqual([opened.start.index, opened.entries.length], [10, 20]);
+  assert.equal(opened.start.index, 10);
+  assert.equal(opened.entries.length, 20);
 });

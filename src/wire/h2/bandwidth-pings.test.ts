@@ -33,7 +33,8 @@ test("with little output, a bandwidth ping is answered once, at the next tick", 
 test("the answer never waits once the client's window could grow", () => {
   const early = newServer();
   early.connection.receive(BANDWIDTH_PING);
-  assert.deepEqual([early.send(20_000), early.send(20_000)], [[], [PAYLOAD]]);
+  assert.deepEqual(early.send(20_000), []);
+  assert.deepEqual(early.send(20_000), [PAYLOAD]);
   early.connection.receive(BANDWIDTH_PING);
   assert.deepEqual(early.answers(), []);
 

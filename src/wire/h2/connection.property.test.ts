@@ -112,7 +112,8 @@ class Answering extends Recorder {
     const { how, replyBytes, pieceBytes } = this.calls[(id - 1) / 2];
     const body = bodyOf(id, replyBytes);
     if (how === "reply") {
-      const [start, end] = [Math.min(3, body.length), body.length];
+      const start = Math.min(3, body.length);
+      const end = body.length;
       const parts = { prefix: body.subarray(0, start), bytes: body, start, end };
       this.connection.sendReply(id, { ...parts, headerBlock: answer, trailerBlock: trailer });
       return;

@@ -170,7 +170,8 @@ describe("pulled bodies", () => {
     rig.connection.sendHeaders(1, answer, false);
     rig.connection.sendSource(1, { ...parts(source, 50_000), trailerBlock: null });
     takeAll(rig.connection);
-    assert.deepEqual([source.readBytes, source.released], [50_000, 1]);
+    assert.equal(source.readBytes, 50_000);
+    assert.equal(source.released, 1);
     assert.deepEqual(rig.recorder.events.slice(-1), ["onWritable 1"]);
     rig.connection.sendHeaders(1, trailer, true);
     assert.equal(rig.frames().at(-1)?.flags, 5);
@@ -291,7 +292,8 @@ describe("credit", () => {
     rig.frames();
     rig.connection.consume(1, 35_000);
     const [update] = rig.frames();
-    assert.deepEqual([update.streamId, [...update.payload]], [1, uint32(35_000)]);
+    assert.equal(update.streamId, 1);
+    assert.deepEqual([...update.payload], uint32(35_000));
     for (let i = 0; i < 4; i++) rig.connection.receive(data(1, new Uint8Array(10_000), false));
     assert.equal(verdict(rig.frames()), `rst:1:${ErrorCode.flowControlError}`);
   });

@@ -108,7 +108,8 @@ export class ChunkedBody {
   /** Frames the pending data as a chunk. Skips empty data: an empty chunk would end the body. */
   #seal(): void {
     const { bytes } = this;
-    const [start, end] = [this.#start, this.#end];
+    const start = this.#start;
+    const end = this.#end;
     if (start === end) return;
     const size = (end - start).toString(16);
     const first = start - size.length - TAIL_BYTES;

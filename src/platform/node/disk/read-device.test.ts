@@ -31,7 +31,8 @@ async function endOf(wait: unknown): Promise<void> {
 }
 
 test("bytes are cached if all their pages before the end of the file are", CAN_ASK, (t) => {
-  const [{ fd }, cache] = [sparseFile(t), openSystemCache()!];
+  const { fd } = sparseFile(t);
+  const cache = openSystemCache()!;
   assert.ok(cache.has(fd, 1, MIB, 0));
   assert.ok(!cache.has(fd, 1, 9 * MIB, 0));
   for (const nowMs of [0, 1]) assert.ok(!cache.has(fd, 9 * MIB + 5, 9 * MIB + 6, nowMs));
@@ -39,7 +40,8 @@ test("bytes are cached if all their pages before the end of the file are", CAN_A
   assert.ok(cache.has(fd, 0, 1, 0));
   fs.ftruncateSync(fd, 0);
   fs.ftruncateSync(fd, MIB);
-  assert.deepEqual([cache.has(fd, 0, 1, 199), cache.has(fd, 0, 1, 200)], [true, false]);
+  assert.equal(cache.has(fd, 0, 1, 199), true);
+  assert.equal(cache.has(fd, 0, 1, 200), false);
   cache.forget(fd);
   assert.ok(!cache.has(-1, 0, 1, 0));
 });
@@ -52,7 +54,8 @@ test("under load a sample of regions is queried, until one has lost a page", CAN
     { keptBytes: 0, sampleMs: 500, askedMs: 501, isAssumed: false },
   ];
   for (const { keptBytes, sampleMs, askedMs, isAssumed } of cases) {
-    const [{ fd }, cache] = [sparseFile(t), openSystemCache()!];
+    const { fd } = sparseFile(t);
+    const cache = openSystemCache()!;
     // Page by page, so that the system can drop a part of what it has cached.
     fs.ftruncateSync(fd, 0);
     for (let at = 0; at < MIB; at += 4096) fs.writeSync(fd, new Uint8Array(4096), 0, 4096, at);
@@ -69,7 +72,8 @@ test(
   "a disk waits only for uncached bytes, and a closed file keeps no lock",
   CAN_ASK,
   async (t) => {
-    const [{ path }, disk] = [sparseFile(t), new NodeDisk()];
+    const { path } = sparseFile(t);
+    const disk = new NodeDisk();
     t.after(() => disk.close(() => {}));
     const file = disk.openSync(path, { write: true });
     const read = (at: number) =>

@@ -87,7 +87,9 @@ export class NodeScan implements FileScan {
   }
 
   #setWindow(start: number, count: number, filled: number): void {
-    [this.#start, this.#end, this.#filled] = [start, start + count, filled];
+    this.#start = start;
+    this.#end = start + count;
+    this.#filled = filled;
   }
 
   #open(): number | null {

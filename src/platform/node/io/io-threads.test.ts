@@ -109,10 +109,12 @@ test("an exception in a thread is reported once, with its stack", async (t) => {
 });
 
 test("a thread that ends is a failure, unless the threads were closed", async (t) => {
-  const [ended, closed] = [start(t, 1), start(t, 1)];
+  const ended = start(t, 1);
+  const closed = start(t, 1);
   const { worker } = ended.io.links[0]!;
   await Promise.all([once(worker, "exit"), worker.terminate(), closed.io.close()]);
-  assert.deepEqual([ended.lines, closed.lines], [["the I/O thread io-0 has ended"], []]);
+  assert.deepEqual(ended.lines, ["the I/O thread io-0 has ended"]);
+  assert.deepEqual(closed.lines, []);
 });
 
 test("the scheduler of a process waits for a single thread that takes no output", async (t) => {

@@ -46,8 +46,11 @@ test("in any schedule, bytes are counted and bounded, and each connection finish
       system.send(Infinity);
       one.setPaused(false);
       rig.settle();
-      assert.deepEqual([system.sentBytes, one.receivedBytes], [one.writtenBytes, system.readBytes]);
-      assert.deepEqual([socket.queuedBytes(), one.chargedBytes, one.events], [0, 0, ["end"]]);
+      assert.equal(system.sentBytes, one.writtenBytes);
+      assert.equal(one.receivedBytes, system.readBytes);
+      assert.equal(socket.queuedBytes(), 0);
+      assert.equal(one.chargedBytes, 0);
+      assert.deepEqual(one.events, ["end"]);
       assert.ok(system.isEnded && !system.isPaused && !one.isBlocked);
     }
     assert.equal(rig.context.readAheadBytes, 0);
@@ -84,7 +87,8 @@ test("a single stalled byte counts until it is sent, each time", () => {
 
 test("at a full ring, a short reply does not wait for the whole of a long one", () => {
   const rig = new RelayRig();
-  const [long, short] = [rig.open(), rig.open()];
+  const long = rig.open();
+  const short = rig.open();
   long.write(WRITE_WINDOW_BYTES);
   short.write(10);
   rig.runThread();
@@ -102,10 +106,8 @@ test("once paused connections have read ahead to the limit, each reads only once
   }
   const last = all.at(-1)!;
   assert.equal(rig.context.readAheadBytes, READ_AHEAD_BYTES_MAX);
-  assert.deepEqual(
-    [all[0]!.system.readBytes, last.system.readBytes],
-    [READ_WINDOW_BYTES, READ_ACK_BYTES],
-  );
+  assert.equal(all[0]!.system.readBytes, READ_WINDOW_BYTES);
+  assert.equal(last.system.readBytes, READ_ACK_BYTES);
   last.setPaused(false);
   rig.settle();
   assert.equal(last.system.isPaused, false);
@@ -121,7 +123,9 @@ test("a pause stops the socket in the thread, and nothing is written after the e
   one.socket.end();
   one.write(1);
   rig.settle();
-  assert.deepEqual([one.system.isPaused, one.system.sentBytes, one.isBlocked], [true, 0, false]);
+  assert.equal(one.system.isPaused, true);
+  assert.equal(one.system.sentBytes, 0);
+  assert.equal(one.isBlocked, false);
 });
 
 for (const [rule, error, next, whilePaused, events, bytes] of [
@@ -148,7 +152,8 @@ for (const [rule, error, next, whilePaused, events, bytes] of [
     else one.socket.destroy();
     assert.deepEqual(one.events, whilePaused);
     rig.settle();
-    assert.deepEqual([one.events, one.receivedBytes], [events, bytes]);
+    assert.deepEqual(one.events, events);
+    assert.equal(one.receivedBytes, bytes);
   });
 }
 
@@ -161,5 +166,6 @@ test("after destroy, a stalled socket holds nothing and reports only its close",
   one.socket.destroy();
   assert.equal(one.socket.queuedBytes(), 0);
   rig.settle();
-  assert.deepEqual([one.events, one.receivedBytes], [["close null"], 0]);
+  assert.deepEqual(one.events, ["close null"]);
+  assert.equal(one.receivedBytes, 0);
 });

@@ -9,7 +9,8 @@ test("records come out as they went in, and a refused writer learns of the space
   fc.assert(
     fc.property(steps, (all) => {
       const memory = ringMemory(512);
-      const [writer, reader] = [new RingWriter(memory), new RingReader(memory)];
+      const writer = new RingWriter(memory);
+      const reader = new RingReader(memory);
       const model: unknown[] = [];
       let wasRefused = false;
       for (const step of [...all, null]) {
@@ -18,7 +19,8 @@ test("records come out as they went in, and a refused writer learns of the space
           const isWanted = reader.read((each) => {
             read.push([each.kind, each.id, each.amount, each.copyTo(new Uint8Array(each.length))]);
           });
-          assert.deepEqual([read, isWanted], [model.splice(0), wasRefused]);
+          assert.deepEqual(read, model.splice(0));
+          assert.equal(isWanted, wasRefused);
           wasRefused = false;
           continue;
         }
@@ -34,7 +36,8 @@ test("records come out as they went in, and a refused writer learns of the space
 
 test("a ring holds exactly its size, also when its counters wrap around", () => {
   const memory = ringMemory(2 ** 20);
-  const [writer, reader] = [new RingWriter(memory), new RingReader(memory)];
+  const writer = new RingWriter(memory);
+  const reader = new RingReader(memory);
   const half = new Uint8Array(2 ** 19 - 16);
   for (let round = 0; round < 2 ** 12 + 2; round++) {
     assert.ok(writer.write(0, 1, 0, half) && writer.write(0, 2, 0, half) && !writer.write(0, 4, 0));

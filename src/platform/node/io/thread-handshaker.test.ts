@@ -64,20 +64,21 @@ for (const side of ["accept", "connect"] as const) {
     assert.equal(results.length, 0);
     clock.runFor(1);
     socket.onHandshake?.(null);
-    assert.deepEqual([results, socket.isGone], [[failure(TIMED_OUT)], true]);
+    assert.deepEqual(results, [failure(TIMED_OUT)]);
+    assert.equal(socket.isGone, true);
   });
 
   test(`${side}: close and the time-out spare established connections`, () => {
     const { clock, handshaker, begin } = setUp();
-    const [pending, established] = [begin(side), begin(side)];
+    const pending = begin(side);
+    const established = begin(side);
     established.socket.onHandshake!(null);
     handshaker.close();
     clock.runFor(HANDSHAKE_TIMEOUT_MS);
-    assert.deepEqual([pending.results, pending.socket.isGone], [[failure(EOF)], true]);
-    assert.deepEqual(
-      [established.results, established.socket.isGone],
-      [[established.socket], false],
-    );
+    assert.deepEqual(pending.results, [failure(EOF)]);
+    assert.equal(pending.socket.isGone, true);
+    assert.deepEqual(established.results, [established.socket]);
+    assert.equal(established.socket.isGone, false);
   });
 
   test(`${side}: a destroyed socket is never established, and a rejection keeps its reason`, () => {

@@ -24,13 +24,16 @@ for (const [what, bytes, isRingFull, sentEvents] of [
     if (isRingFull) fillRing(rig);
     one.write(bytes);
     rig.settle();
-    assert.deepEqual([one.chargedBytes, one.sentEvents], [0, sentEvents]);
+    assert.equal(one.chargedBytes, 0);
+    assert.equal(one.sentEvents, sentEvents);
   });
 }
 
 test("a thread is behind while much waits for its ring; stalled readers do not count", () => {
   const rig = new RelayRig();
-  const [stalled, first, second] = [rig.open(), rig.open(), rig.open()];
+  const stalled = rig.open();
+  const first = rig.open();
+  const second = rig.open();
   stalled.system.isStalled = true;
   stalled.write(1);
   stalled.write(WRITE_WINDOW_BYTES);

@@ -234,7 +234,8 @@ both("dialling uses the separate client certificate", async (t) => {
   const accepted = new Promise<ByteSocket>((resolve) => void (rig.serve = resolve));
   const dialled = (await rig.dial(rig.port, "localhost")) as ByteSocket;
   attach(dialled, {});
-  assert.deepEqual([dialled.tls?.commonName, (await accepted).tls?.commonName], ["server", "good"]);
+  assert.equal(dialled.tls?.commonName, "server");
+  assert.equal((await accepted).tls?.commonName, "good");
 });
 
 both("plaintext to a TLS port and the reverse fail, with a rate-limited log", async (t) => {
@@ -273,7 +274,8 @@ both("versions, cipher suites and ALPN are enforced, and renegotiation is refuse
   );
   const socket = connect(rig, { ...good, ALPNProtocols: ["http/1.1", "h2"] });
   assert.ok(await echoes(socket));
-  assert.deepEqual([socket.getCipher().standardName, socket.alpnProtocol], [cipherSuites[0], "h2"]);
+  assert.equal(socket.getCipher().standardName, cipherSuites[0]);
+  assert.equal(socket.alpnProtocol, "h2");
   assert.ok(
     await new Promise((resolve) => void socket.on("error", resolve).renegotiate({}, resolve)),
   );

@@ -46,9 +46,11 @@ test("a started handshake gives up its slot only when it has stalled and another
   const { clock, started, failed, arrive } = rig(1000);
   arrive("slow", STARTED_MAX + 1);
   while (clock.step(STALLED_MS - 1));
-  assert.deepEqual([started.length, failed], [STARTED_MAX, []]);
+  assert.equal(started.length, STARTED_MAX);
+  assert.deepEqual(failed, []);
   while (clock.step());
-  assert.deepEqual([started.length, failed], [STARTED_MAX + 1, ["slow0"]]);
+  assert.equal(started.length, STARTED_MAX + 1);
+  assert.deepEqual(failed, ["slow0"]);
 });
 
 test("a flood of stalled handshakes does not evict the older one of another host", () => {

@@ -124,11 +124,9 @@ function check(index: KeyIndex, twin: Map<string, Twin>, main: number, message: 
     assert.equal(index.stateAt(record, main, state), expected.alive, message);
     assert.ok(tree.leaves.maxMod(leaf) >= records.mod(record));
     if (expected.alive) {
-      assert.deepEqual(
-        [state.modRevision, state.createRevision, state.version],
-        [expected.mod, expected.create, expected.version],
-        message,
-      );
+      assert.equal(state.modRevision, expected.mod, message);
+      assert.equal(state.createRevision, expected.create, message);
+      assert.equal(state.version, expected.version, message);
       totals.live += 1;
       totals.framed += framedBytes(state.sizeBytes);
       const { createRevision, modRevision, version } = state;

@@ -45,7 +45,10 @@ function checksumsOf(index: KeyIndex): number[] {
   const { leaves } = index.tree;
   const place = { leaf: 0, at: 0 };
   index.tree.seek(newSpan(), place);
-  let [live, framed, framedKeys, maxMod] = [0, 0, 0, 0];
+  let live = 0;
+  let framed = 0;
+  let framedKeys = 0;
+  let maxMod = 0;
   for (let leaf = place.leaf; leaf !== 0; leaf = leaves.next(leaf)) {
     live += leaves.live(leaf);
     framed += leaves.framed(leaf);

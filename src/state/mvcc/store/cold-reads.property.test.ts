@@ -57,7 +57,8 @@ const READERS: readonly Reader[] = [
 function write(stores: readonly KvStore[], prng: Prng): void {
   const key = newSpan(utf8(`k${prng.below(150)}`));
   const value = new Uint8Array(prng.below(prng.chance(0.2) ? 9000 : 900)).fill(prng.below(256));
-  const [isDelete, lease] = [prng.chance(0.2), BigInt(prng.below(2))];
+  const isDelete = prng.chance(0.2);
+  const lease = BigInt(prng.below(2));
   for (const store of stores) {
     store.begin();
     if (isDelete) store.delete(key);
@@ -71,7 +72,8 @@ function* checking(store: KvStore, model: KvStore, seed: number): Sliced<void> {
   // The start of a hash can wait, and its revision must be chosen after that.
   if (reader.name === "hash")
     yield* retrying(() => store.newHash(store.currentRevision, 0).close());
-  const [revision, oldest] = [store.currentRevision, Math.max(1, store.compactRevision)];
+  const revision = store.currentRevision;
+  const oldest = Math.max(1, store.compactRevision);
   const view = store.openView(oldest, 0) as ReadView;
   const expected = inOneGo(reader(model, new Prng(seed), revision, oldest));
   const steps = reader(store, new Prng(seed), revision, oldest);
@@ -98,7 +100,8 @@ function* removing(store: KvStore, model: KvStore, revision: number): Sliced<voi
 
 for (let seed = 1; seed <= 3; seed += 1) {
   test(`reads that give up have the answers of reads that do not (seed ${seed})`, () => {
-    const [prng, clock] = [new Prng(seed), new VirtualClock()];
+    const prng = new Prng(seed);
+    const clock = new VirtualClock();
     const disk = new VirtualDisk({ clock, seed });
     const open = () =>
       openBolt({ disk, path: "/db", onFailure: assert.ifError, frameBytesMax: 16_384 });

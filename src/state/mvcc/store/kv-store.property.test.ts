@@ -190,7 +190,8 @@ class Run {
 
   /** A range by etcd's rule, and its ends for the model. */
   range(): [KeyRange, string, string | null] {
-    const [a, b] = [this.key(), this.key()];
+    const a = this.key();
+    const b = this.key();
     const dice = this.prng.below(10);
     if (dice === 0) return [span(a, "\0"), a, null];
     if (dice === 1) return [span("\0", "\0"), "", null];
@@ -221,7 +222,8 @@ class Run {
   describe(keyValue: Uint8Array): string {
     const f = newKeyValueFields();
     assert.ok(readKeyValue(newSpan(keyValue), f), `seed ${this.seed}: not a KeyValue`);
-    const [key, value] = [latin1Text(copyOfSpan(f.key)), latin1Text(copyOfSpan(f.value))];
+    const key = latin1Text(copyOfSpan(f.key));
+    const value = latin1Text(copyOfSpan(f.value));
     return [key, f.create, f.mod, f.version, value.length, f.lease].join();
   }
 
@@ -244,11 +246,13 @@ class Run {
     const other = this.store.newCursor();
     other.open(range, revision);
     other.copyFramed(Object.assign(copy, { kvsMax: measure.kvs }));
-    assert.deepEqual([copy.kvs, copy.offset], [measure.kvs, measure.framedBytes]);
+    assert.equal(copy.kvs, measure.kvs);
+    assert.equal(copy.offset, measure.framedBytes);
     const keys = newCopy(measure.framedKeysBytes);
     other.open(range, revision);
     other.copyFramedKeys(Object.assign(keys, { kvsMax: measure.kvs }));
-    assert.deepEqual([keys.kvs, keys.offset], [measure.kvs, measure.framedKeysBytes]);
+    assert.equal(keys.kvs, measure.kvs);
+    assert.equal(keys.offset, measure.framedKeysBytes);
   }
 
   /** Goes a little further in one of the open reads. */

@@ -382,7 +382,8 @@ test("leases: attached, kept, moved and detached with their exact ids", () => {
     hashSeed: 1,
     onLeaseChange: ({ key, lease }) => seen.push(`${textOf(key)} ${lease}`),
   });
-  const [min, max] = [-(2n ** 63n), 2n ** 63n - 1n];
+  const min = -(2n ** 63n);
+  const max = 2n ** 63n - 1n;
   put(store, "none");
   put(store, "a", "v", min);
   store.begin();
@@ -430,7 +431,9 @@ test("copies stop at the limit and go on where they stopped", () => {
   copy.offset = 990;
   cursor.open(range("k", "l"), store.currentRevision);
   cursor.copyFramed(copy);
-  assert.deepEqual([copy.kvs, copy.isAtEnd, copy.offset], [0, false, 990]);
+  assert.equal(copy.kvs, 0);
+  assert.equal(copy.isAtEnd, false);
+  assert.equal(copy.offset, 990);
   assert.ok(cursor.next(), "what did not fit is still ahead");
   cursor.openAfter(range("k", "k5"), store.currentRevision, span("k48"));
   assert.ok(cursor.next());

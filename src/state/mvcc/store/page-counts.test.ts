@@ -49,7 +49,8 @@ for (const limit of [1, 64, 100, 128]) {
       for (const { keys, revision } of lists.filter((list) => at < list.keys.length)) {
         const found = page(store, [`${keys[at - 1] ?? "k"}\0`, "l"], revision, limit);
         const left = keys.length - at;
-        assert.deepEqual([found.count, found.kvs], [left, Math.min(left, limit)]);
+        assert.equal(found.count, left);
+        assert.equal(found.kvs, Math.min(left, limit));
         steps += found.steps;
       }
     }
@@ -73,7 +74,8 @@ test("a count inside an open write is not remembered", () => {
 });
 
 test("a change that is imported into a counted revision is counted", () => {
-  const [store, stored] = [newStore(), newSpan()];
+  const store = newStore();
+  const stored = newSpan();
   newStore(["kz"]).readChange(2, 0, stored);
   page(store, ["k", "l"], 2, 10);
   store.importChange({ main: 2, sub: KEYS, isTombstone: false }, copyOfSpan(stored));
@@ -82,7 +84,8 @@ test("a change that is imported into a counted revision is counted", () => {
 
 test("the counts are bounded in number and size", () => {
   const counts = new PageCounts();
-  const [end, longer] = [span("e".repeat(END_BYTES_MAX)), span("e".repeat(END_BYTES_MAX + 1))];
+  const end = span("e".repeat(END_BYTES_MAX));
+  const longer = span("e".repeat(END_BYTES_MAX + 1));
   for (let record = 0; record <= PAGE_COUNTS_MAX; record += 1) counts.set(2, record, end, 5);
   counts.set(3, 1, longer, 5);
   const found = [counts.get(2, 0, end), counts.get(2, 1, end), counts.get(3, 1, longer)];

@@ -205,7 +205,8 @@ test("CMP7: a step of HashKV that looks for a first key visits no more than it i
 test("passing over entries is like stepping over them, while keys come and go", () => {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });
   for (let i = 1000; i < 3000; i++) put(store, `k${i}`);
-  const [fast, slow] = [store.newCursor(), store.newCursor()];
+  const fast = store.newCursor();
+  const slow = store.newCursor();
   let writes = 0;
   for (const kvsMax of [5000, 300, 64, 7]) {
     const range = { key: span("k1010"), end: span("k2900") };

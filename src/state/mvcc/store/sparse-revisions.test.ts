@@ -25,7 +25,9 @@ test("a write takes the revision and the sub-revisions that it is given", () => 
   const state = newKeyState();
   assert.equal(store.find(span("b"), 41, state), false);
   assert.equal(store.find(span("b"), 42, state), true);
-  assert.deepEqual([state.createRevision, state.modRevision, state.sub], [42, 42, 8]);
+  assert.equal(state.createRevision, 42);
+  assert.equal(state.modRevision, 42);
+  assert.equal(state.sub, 8);
   assert.throws(() => store.advanceTo(41), /must not decrease/);
 });
 

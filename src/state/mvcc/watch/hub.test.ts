@@ -71,12 +71,14 @@ test("the time that live watchers leave goes to those slightly behind, not to lo
   const { store, hub, put } = newWorld();
   for (let i = 0; i < NEAR_REVISIONS + 2; i += 1) put("k", "v");
   const spec = { key: utf8("k"), end: null, flags: 0 };
-  const [far, near] = [new Watcher(new Reader(), spec), new Watcher(new Reader(), spec)];
+  const far = new Watcher(new Reader(), spec);
+  const near = new Watcher(new Reader(), spec);
   hub.add(far, 2);
   hub.add(near, store.currentRevision - 10);
   hub.stepOthers(0);
   while (hub.stepLive(0));
-  assert.deepEqual([far.state, near.state], ["waiting", "live"]);
+  assert.equal(far.state, "waiting");
+  assert.equal(near.state, "live");
 });
 
 test("a response with large values ends with the revision that takes it beyond 768 KiB", () => {
@@ -121,7 +123,9 @@ test("events of one revision for many watchers are held up to 4 MiB in all", () 
 });
 
 test("a prev_kv on a stalled disk delays other watchers only briefly, and no event is lost", () => {
-  const [clock, wait, reader] = [new VirtualClock(), new DiskWait(), new Reader()];
+  const clock = new VirtualClock();
+  const wait = new DiskWait();
+  const reader = new Reader();
   const { store, hub, put } = newWorld(clock);
   const readKeyValue = store.readKeyValue.bind(store);
   store.readKeyValue = (state, out) => {
@@ -141,10 +145,12 @@ test("a prev_kv on a stalled disk delays other watchers only briefly, and no eve
   for (let count = 1; count <= GROUPS_PER_LANE_MAX; count += 1) {
     const key = `k${count}`;
     put(key, "old");
-    const [cold, plain] = [watch(key, WatchFlag.prevKv), watch(key, 0)];
+    const cold = watch(key, WatchFlag.prevKv);
+    const plain = watch(key, 0);
     put(key, "new");
     const seen = [0, SHARED_WAIT_MS - 1, 1].map((ms) => hasAllAfter(ms, plain));
-    assert.deepEqual([seen, cold.state], [[false, false, true], "behind"]);
+    assert.deepEqual(seen, [false, false, true]);
+    assert.equal(cold.state, "behind");
     put(`later${count}`, "");
     const resumed = watch(`later${count}`, 0, store.currentRevision);
     assert.equal(hasAllAfter(0, resumed), count < GROUPS_PER_LANE_MAX);

@@ -157,7 +157,8 @@ test("pages in demand, and those of values side by side, are read whole", () => 
   const { backend, reads } = filled();
   const out = newSpan();
   for (let i = 0; i < 100; i += 1) assert.ok(backend.getChange(20 + i * 37, 0, out));
-  assert.deepEqual([reads.parts >= 95, reads.pages <= 5], [true, true], JSON.stringify(reads));
+  assert.equal(reads.parts >= 95, true, JSON.stringify(reads));
+  assert.equal(reads.pages <= 5, true, JSON.stringify(reads));
   Object.assign(reads, { parts: 0, pages: 0 });
   for (let i = 0; i < 100; i += 1) assert.ok(backend.getChange(20 + i * 37, 0, out));
   assert.ok(reads.parts <= 5 && reads.pages >= 95, JSON.stringify(reads));

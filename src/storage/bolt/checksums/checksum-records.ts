@@ -131,7 +131,8 @@ export function readRecord(bytes: Uint8Array, at: number, crc: number): Checksum
   if (end > bytes.length) return null;
   const found = crc32cUpdate(crc, bytes, at, runsEnd);
   if (found !== readU32(bytes, runsEnd)) return null;
-  const [kind, txid] = [readU32(bytes, at), readU64(bytes, at + 8)];
+  const kind = readU32(bytes, at);
+  const txid = readU64(bytes, at + 8);
   return { kind, txid, mark: readU32(bytes, at + 16), runsStart, runsEnd, end, crc: found };
 }
 

@@ -94,7 +94,8 @@ function loadFrom(file: FileId, source: ChecksumSource, last: CommitId): LoadedC
   if (read < size || !isHead(bytes, last.pageBytes)) return "the file begins with something else";
   const records: ChecksumRecord[] = [];
   let found = 0;
-  let [at, crc] = [HEAD_BYTES, crcOf(bytes.subarray(0, HEAD_BYTES))];
+  let at = HEAD_BYTES;
+  let crc = crcOf(bytes.subarray(0, HEAD_BYTES));
   for (;;) {
     const record = readRecord(bytes, at, crc);
     if (record === null) break;

@@ -52,7 +52,8 @@ export class PageScrub {
     const stepEnd = first + STEP_BYTES / pageBytes;
     const buffer = new Uint8Array(pageBytes);
     let isAtBoundary = first === META_PAGES;
-    let [id, passed] = [first, first];
+    let id = first;
+    let passed = first;
     while (id < endPage && (id < stepEnd || passed <= this.#position)) {
       const bytes = isFree(id)
         ? pageBytes

@@ -77,7 +77,8 @@ test("values that the file does not have yet come from memory, also in a reused 
 test("a damaged value is never passed on, and neither is one of another length", () => {
   const { database, backend, copier, start } = opened();
   database.disk.flip(DB, Buffer.from(database.read(DB)).indexOf(valueOf(8)) + 1299, 1);
-  const [damaged, longer] = [start(7, 8), backend.newCopy!()!];
+  const damaged = start(7, 8);
+  const longer = backend.newCopy!()!;
   longer.add(3, 0, 0, 1301);
   longer.start();
   for (const run of copier.jobs) run();
@@ -99,7 +100,8 @@ test("a value whose page was reused before the copier came to it is reported as 
 
 test("a stalled copier gets no more jobs, and its readers go on without it", () => {
   const { database, backend, copier, start, attempt, assertHas } = opened();
-  const [copy, blocking] = [start(7, 8), start(9)];
+  const copy = start(7, 8);
+  const blocking = start(9);
   assert.ok(blocking.finish(), "a reader that cannot wait reads at once");
   assertHas(blocking, 9);
   database.clock.runFor(OVERDUE_MS - 1);

@@ -144,7 +144,8 @@ class JobCopy implements ValueCopy {
 
   /** Reads a value, unless the copier has. False if it was compacted. */
   #complete(value: number): boolean {
-    const [job, found] = [this.#job, this.#found];
+    const job = this.#job;
+    const found = this.#found;
     // Only the end of the job makes the copier's writes visible in their order.
     if (!this.#isRunning && job.get(value, Field.isCopied) === 1) return true;
     const { reader } = this.#pool.options;

@@ -113,10 +113,14 @@ function isPlausible(meta: Meta): boolean {
 /** FNV-1a of 64 bits over `bytes[start, end)`, computed in four parts of 16 bits. */
 function fnv1a64(bytes: Uint8Array, start: number, end: number): { low: number; high: number } {
   // The offset basis is cbf29ce484222325, the prime 2^40 + 0x1b3.
-  let [a, b, c, d] = [0x2325, 0x8422, 0x9ce4, 0xcbf2];
+  let a = 0x2325;
+  let b = 0x8422;
+  let c = 0x9ce4;
+  let d = 0xcbf2;
   for (let i = start; i < end; i++) {
     a ^= bytes[i]!;
-    const [a0, b0] = [a, b];
+    const a0 = a;
+    const b0 = b;
     a = a0 * 0x1b3;
     b = b0 * 0x1b3 + (a >>> 16);
     // Multiplying by 2^40 shifts by two parts and eight bits.

@@ -197,7 +197,8 @@ export class BranchBuilder extends PageBuilder {
   /** Takes the last child out again. */
   pop(): BranchChild {
     const last = (this.count -= 1);
-    const [start, end] = [this.keyStarts[last]!, this.keyEnds[last]!];
+    const start = this.keyStarts[last]!;
+    const end = this.keyEnds[last]!;
     this.sizeBytes -= ELEMENT_BYTES + end - start;
     return { bytes: this.sources[last]!, start, end, child: this.#children[last]! };
   }

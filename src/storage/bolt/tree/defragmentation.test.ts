@@ -58,7 +58,8 @@ class Churn {
    * by a compaction, the leaves would be joined at once.
    */
   thin(backend: BoltBackend, part: number): void {
-    const [kept, dropped]: [number[], number[]] = [[], []];
+    const kept: number[] = [];
+    const dropped: number[] = [];
     for (const main of this.#live) (this.#prng.float() < part ? kept : dropped).push(main);
     while (dropped.length > 0) {
       const place = this.#prng.below(dropped.length);
@@ -82,7 +83,8 @@ test("a file that is mostly free shrinks to what is in use, and nothing is lost"
   churn.thin(backend, 0.45);
   commitAll(world, backend);
   const before = contentOf(backend);
-  const [bytesBefore, usedBefore] = [fileBytes(world), backend.sizeInUseBytes];
+  const bytesBefore = fileBytes(world);
+  const usedBefore = backend.sizeInUseBytes;
   runToEnd(world, backend);
   assert.equal(contentOf(backend), before);
   const used = backend.sizeInUseBytes;
@@ -131,7 +133,8 @@ test("large values at the end find free space among small ones", () => {
   const before = contentOf(backend);
   runToEnd(world, backend);
   assert.equal(contentOf(backend), before);
-  const [bytes, used] = [fileBytes(world), backend.sizeInUseBytes];
+  const bytes = fileBytes(world);
+  const used = backend.sizeInUseBytes;
   // There are still gaps between the values; before, the file was twice as long.
   assert.ok(bytes < 1.5 * used, `${bytes} for ${used}`);
   assertSound(world.disk, "after");

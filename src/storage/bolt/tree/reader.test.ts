@@ -61,7 +61,11 @@ test("reads the smallest database, whose bucket lies within its parent's page", 
   assert.equal(reader.get("meta", Buffer.from("terms"), out), false);
   assert.equal(reader.changes().next(), false);
   const { problems, pages, treePages, freePages, pairs } = checkDatabase(reader.pages);
-  assert.deepEqual([problems, pages, treePages, freePages, pairs], [[], 5, 1, 2, 2]);
+  assert.deepEqual(problems, []);
+  assert.equal(pages, 5);
+  assert.equal(treePages, 1);
+  assert.equal(freePages, 2);
+  assert.equal(pairs, 2);
 });
 
 test("a damaged meta page gives way to the other; two are refused", () => {
@@ -170,11 +174,14 @@ test("revisions are found with and without the mark of a tombstone", () => {
   const out = newSpan();
   const cursor = reader.changes();
   for (const [i, { value }] of items.entries()) {
-    const [main, sub] = [2 + Math.floor(i / 2), i % 2];
+    const main = 2 + Math.floor(i / 2);
+    const sub = i % 2;
     assert.equal(reader.getChange(main, sub, out), true);
     assert.deepEqual(copyOfSpan(out), value);
     assert.equal(cursor.next(), true);
-    assert.deepEqual([cursor.main, cursor.sub, cursor.isTombstone], [main, sub, i % 3 === 0]);
+    assert.equal(cursor.main, main);
+    assert.equal(cursor.sub, sub);
+    assert.equal(cursor.isTombstone, i % 3 === 0);
   }
   assert.equal(cursor.next(), false);
   assert.equal(reader.getChange(2, 2, out), false);

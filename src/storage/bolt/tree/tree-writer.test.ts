@@ -29,7 +29,8 @@ class SmallPages implements TreePages {
 
   newPage(bytes: number) {
     const count = Math.ceil(bytes / this.pageBytes);
-    const [id, page] = [this.#end, new Uint8Array(count * this.pageBytes)];
+    const id = this.#end;
+    const page = new Uint8Array(count * this.pageBytes);
     writeU64(page, 0, id);
     writeU32(page, 12, count - 1);
     this.#end += count;

@@ -9,14 +9,16 @@ const valueOf = (main: number): Uint8Array => new Uint8Array(1300).fill(main, 0,
 
 function opened() {
   const database = new ChecksummedDatabase(1);
-  const [first, span] = [database.open(), newSpan()];
+  const first = database.open();
+  const span = newSpan();
   for (let main = 1; main <= 9; main += 1) {
     first.appendChange({ main, sub: 0, isTombstone: false }, 1300, span);
     span.bytes.set(valueOf(main), span.start);
   }
   first.commit();
   database.close(first);
-  const [backend, { disk }] = [database.open(), database];
+  const backend = database.open();
+  const { disk } = database;
   backend.getChange(1, 0, span);
   const reads: { offset: number; bytes: number }[] = [];
   const readSync = disk.readSync.bind(disk);
@@ -42,7 +44,8 @@ test("a lookup, a seek and a scan each read only their value, and only once", ()
   }
   assert.ok(backend.deleteChange(5, 0, cursor));
   cursor.seek(5, 0);
-  assert.deepEqual([cursor.next(), cursor.main], [true, 6]);
+  assert.equal(cursor.next(), true);
+  assert.equal(cursor.main, 6);
   assert.deepEqual(
     reads.map(({ bytes }) => bytes),
     [1300, 1300, 1300, 1300],
