@@ -32,7 +32,8 @@ async function register({ http }: ConsulServer, count: number, Status: string): 
   const numbers = Array(count).keys();
   const work = async (): Promise<void> => {
     for (const at of numbers) {
-      const [ID, Address] = [`i${at}`, `10.1.${at >> 8}.${at & 255}`];
+      const ID = `i${at}`;
+      const Address = `10.1.${at >> 8}.${at & 255}`;
       await http.ok("PUT catalog/register", {
         Node: `n${Math.floor((at * NODES) / INSTANCES)}`,
         Address: "10.0.0.1",
@@ -60,7 +61,8 @@ async function answersPerCpuSecond(
   const queries = Array.from({ length: SERVICES }, (_, at) =>
     dns.encode({ questions: [{ name: `s${at}.service.consul`, type }], additionals }),
   );
-  const [cpuMs, endMs] = [exactCpuMs(program.child.pid!), performance.now() + ms];
+  const cpuMs = exactCpuMs(program.child.pid!);
+  const endMs = performance.now() + ms;
   let count = 0;
   const work = async (): Promise<void> => {
     await using socket = dgram.createSocket("udp4");

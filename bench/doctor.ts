@@ -72,8 +72,10 @@ function mibOf(pid: number | undefined, field: string): number {
 
 /** Puts and samples memory until `work` ends. Returns the figures of `HEADINGS` but the first. */
 async function during(clinic: Clinic, work: Promise<unknown>, pid?: number): Promise<number[]> {
-  const [startMs, etcd] = [performance.now(), clinic.member(0).child!.pid];
-  const [done, latencies] = [new AbortController(), [] as number[]];
+  const startMs = performance.now();
+  const etcd = clinic.member(0).child!.pid;
+  const done = new AbortController();
+  const latencies = [] as number[];
   let peaks = [0, 0, 0];
   void work.finally(() => done.abort());
   for (; !done.signal.aborted; await sleep(PUT_PAUSE_MS)) {

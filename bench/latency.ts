@@ -139,7 +139,9 @@ class Harness {
     const timer = setInterval(() => {
       rssPeakMib = Math.max(rssPeakMib, memoryOf(this.server.pid).rssMib);
     }, SAMPLE_MS);
-    const [startMs, waitMs, stealMs] = [performance.now(), cpuWaitMs(this.server.pid), stolenMs()];
+    const startMs = performance.now();
+    const waitMs = cpuWaitMs(this.server.pid);
+    const stealMs = stolenMs();
     const running = work();
     const probe = this.start({ workload: "range", rate: PROBE_RATE, conns: 1, inflight: 100 });
     const probed = await probe.result;

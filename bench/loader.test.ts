@@ -32,13 +32,15 @@ test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
   }
   const update = { ...base, workload: "update", first: 1000, count: 2000 };
   const updated = await load({ ...update, routes: "0".repeat(1000) });
-  assert.deepEqual([updated.rise, updated.verified], [2000, true]);
+  assert.equal(updated.rise, 2000);
+  assert.equal(updated.verified, true);
   // A second run does not know the revisions of the keys, so its compares fail.
   assert.ok((await load(update)).errors["wrong"]! > 0);
   const list = await load({ ...base, workload: "list", limit: 500, count: 20, inflight: 1 });
   assert.equal(list.kvs, 20 * 500);
   const snapshot = await load({ ...base, workload: "snapshot" });
-  assert.deepEqual([snapshot.all_ok, snapshot.verified], [1, true]);
+  assert.equal(snapshot.all_ok, 1);
+  assert.equal(snapshot.verified, true);
   assert.ok(snapshot.bytes_in > 1000 * 256);
   const deleted = await load({ ...base, workload: "delete", keys: 200 });
   assert.equal(deleted.rise, 200);

@@ -98,7 +98,9 @@ export interface Memory {
 
 /** Memory of the process `pid` and its descendants; zeros when it has ended. */
 export function memoryOf(pid: number): Memory {
-  let [rss, anon, peak] = [0, 0, 0];
+  let rss = 0;
+  let anon = 0;
+  let peak = 0;
   for (const each of descendants(pid)) {
     let status: string;
     try {

@@ -103,7 +103,8 @@ async function changeOf(
     const results = new Map<Server, LoadResult>();
     const order = run % 2 === 0 ? servers : servers.toReversed();
     for (const server of order) results.set(server, await measure(server, run));
-    const [now, before] = [results.get(servers[0]!)!, results.get(servers[1]!)!];
+    const now = results.get(servers[0]!)!;
+    const before = results.get(servers[1]!)!;
     cpu.push(now.cpu_us_per_op / before.cpu_us_per_op);
     throughput.push(now.throughput / before.throughput);
   }

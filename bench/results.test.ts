@@ -31,7 +31,8 @@ test("medians are taken per row and server", () => {
 
 test("a slice that stalls counts in throughput and CPU time", () => {
   const { throughput, cpuUsPerOp } = sampleOfSlices([sample(9, 1), sample(9, 1), sample(3, 8)]);
-  assert.deepEqual([throughput, cpuUsPerOp], [7, 2]);
+  assert.equal(throughput, 7);
+  assert.equal(cpuUsPerOp, 2);
 });
 
 test("the cost of an operation is the lowest of all rounds, for each server", () => {

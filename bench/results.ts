@@ -87,7 +87,8 @@ export function ratio(
   other: ServerName,
   pick: (sample: Sample) => number,
 ): number | undefined {
-  const [ours, theirs] = [row?.skein, row?.[other]];
+  const ours = row?.skein;
+  const theirs = row?.[other];
   if (ours === undefined || theirs === undefined || pick(theirs) === 0) return undefined;
   return pick(ours) / pick(theirs);
 }

@@ -47,7 +47,8 @@ const WORKLOADS: readonly Workload[] = [
 async function load(port: number, { inFlight, request }: Workload, count: number): Promise<number> {
   const length = Math.min(CONNECTIONS, inFlight);
   const clients = await Promise.all(Array.from({ length }, () => WireClient.connect(port)));
-  const [numbers, startMs] = [Array(count).keys(), performance.now()];
+  const numbers = Array(count).keys();
+  const startMs = performance.now();
   const work = async (_: unknown, worker: number): Promise<void> => {
     for (const at of numbers) await clients[worker % length].ok(request(at));
   };
@@ -64,7 +65,8 @@ async function measure(port: number, pids: readonly number[], nodes: number): Pr
   const memory = pids.map((pid) => memoryOf(pid).rssMib);
   const figures: Figures = new Map();
   for (const workload of WORKLOADS) {
-    const [before, count] = [pids.map(cpuSeconds), countOf(workload)];
+    const before = pids.map(cpuSeconds);
+    const count = countOf(workload);
     const rate = await load(port, workload, count);
     await sleep(SETTLE_MS);
     const cpuUs = pids.map((pid, at) => (1e6 * (cpuSeconds(pid) - before[at])) / count);
@@ -95,7 +97,8 @@ export async function runZooKeeper(argv: readonly string[]): Promise<number> {
   });
   const missed: string[] = [];
   const rows = [...ours].map(([name, parts]) => {
-    const [sum, [other]] = [parts.reduce((a, b) => a + b), theirs.get(name)!];
+    const sum = parts.reduce((a, b) => a + b);
+    const [other] = theirs.get(name)!;
     if (/^pipelined.*CPU/.test(name) && sum > other) missed.push(name);
     const split = parts.length > 1 ? parts.map(Math.round).join(" + ") : "";
     return [name, other.toFixed(0), sum.toFixed(0), split, (sum / other).toFixed(2)];

@@ -132,11 +132,9 @@ export async function runFederation(argv: readonly string[]): Promise<number> {
       record: { type: "boolean", default: false },
     },
   });
-  const [rate, seconds, delayMs] = [
-    Number(values.rate),
-    Number(values.seconds),
-    Number(values["delay-ms"]),
-  ];
+  const rate = Number(values.rate);
+  const seconds = Number(values.seconds);
+  const delayMs = Number(values["delay-ms"]);
   const settings = { baseDir: values.dir, rate, seconds, delayMs };
   mkdirSync(values.dir, { recursive: true });
   pinTo(OTHER_CORE);
@@ -145,7 +143,8 @@ export async function runFederation(argv: readonly string[]): Promise<number> {
     for (const standbys of round % 2 === 0 ? [0, 1] : [1, 0])
       runs[standbys]!.push(await measure(settings, standbys === 1));
   }
-  const [alone, followed] = [summarize(runs[0]), summarize(runs[1])];
+  const alone = summarize(runs[0]);
+  const followed = summarize(runs[1]);
   const rows = [
     ["alone", ...alone.cells],
     ["with a standby", ...followed.cells],

@@ -162,7 +162,8 @@ export async function runCores(argv: readonly string[]): Promise<number> {
   await using cleanUp = new AsyncDisposableStack();
   const baseDir = mkdtempSync(path.resolve(options.dir, "skein-cores-"));
   cleanUp.defer(() => rmSync(baseDir, { recursive: true, force: true }));
-  const [tls, generator] = [await createCertificates(baseDir), buildGenerator("cores/rows.go")];
+  const tls = await createCertificates(baseDir);
+  const generator = buildGenerator("cores/rows.go");
   const subjects = new Map<string, Subject>();
   for (const [name, server] of serversOf(options)) {
     const subject = await startSubject({ ...server, baseDir, tls }, generator, options.size);

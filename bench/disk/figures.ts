@@ -44,7 +44,8 @@ export async function runDisk(
       record: { type: "boolean", default: false },
     },
   });
-  const [keys, rounds] = [Number(values.keys), Number(values.rounds)];
+  const keys = Number(values.keys);
+  const rounds = Number(values.rounds);
   if (!(keys >= 1 && rounds >= 1)) throw new Error("--keys, --rounds: numbers from 1 up");
   mkdirSync(values.dir, { recursive: true });
   const figures = await measure({ keys, rounds, baseDir: values.dir });

@@ -94,7 +94,8 @@ function rowOf(after: string, ours: readonly Start[], theirs: readonly Start[]) 
 /** Measures both servers in turn. @throws Error when one fails or answers wrongly. */
 export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Promise<Figures> {
   const base = mkdtempSync(path.join(baseDir, "skein-restart-"));
-  const [ours, theirs] = [path.join(base, "skein"), path.join(base, "etcd")];
+  const ours = path.join(base, "skein");
+  const theirs = path.join(base, "etcd");
   try {
     const fill = { workload: "insert", keys, count: keys, inflight: 32, seconds: 1200 };
     await withServer("skein", ours, async ({ address }) => {

@@ -84,7 +84,8 @@ The first two run on both clusters at once, the others on one cluster after the 
 /** The CPU time of all members during `work`, in ms, and in ms per second. */
 async function cpuDuring({ pids }: Target, work: () => Promise<unknown>) {
   const total = () => pids.reduce((sum, pid) => sum + exactCpuMs(pid), 0);
-  const [before, startMs] = [total(), performance.now()];
+  const before = total();
+  const startMs = performance.now();
   await work();
   const ms = total() - before;
   return { ms, perSecond: (1000 * ms) / (performance.now() - startMs) };
@@ -107,7 +108,9 @@ async function light(subject: Subject): Promise<Values> {
   const period = async (count: number) =>
     (await cpuDuring(cluster, () => sleep(1000 * seconds * count))).perSecond;
   const measure = async (): Promise<Values> => {
-    const [coldCpu, , warmCpu] = [await period(1), await period(3), await period(1)];
+    const coldCpu = await period(1);
+    await period(3);
+    const warmCpu = await period(1);
     return { coldCpu, warmCpu, rss: rssPerMember(cluster) };
   };
   requireVerified(await send(subject, { workload: "preload", count: KEYS, conns: 1 }));

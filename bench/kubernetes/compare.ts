@@ -99,7 +99,9 @@ async function measure(server: StartOptions, generator: string, size: Size): Pro
     };
     await nextLine();
     console.log(`${server.name} is loaded; processes ${pids.join(" ")}`);
-    const [before, startMs, samples] = [cpuMs(), performance.now(), pids.map(memoryOf)];
+    const before = cpuMs();
+    const startMs = performance.now();
+    const samples = pids.map(memoryOf);
     using _timer = setInterval(() => samples.push(...pids.map(memoryOf)), RSS_INTERVAL_MS);
     const last = await nextLine();
     const mean = (field: "rssMib" | "anonMib"): number =>
@@ -135,7 +137,8 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
   const baseDir = mkdtempSync(path.resolve(dir, "skein-kubernetes-"));
   try {
     const generator = buildGenerator("kubernetes/load.go");
-    const [tls, packageDir] = [await createCertificates(baseDir), await buildPackage()];
+    const tls = await createCertificates(baseDir);
+    const packageDir = await buildPackage();
     const savedFile = (name: ServerName): string =>
       path.join(ROOT, ".cache", `kubernetes-${name}-${size.pods}-${size.seconds}-${size.rates}`);
     if (!resume) for (const name of SERVER_NAMES) rmSync(savedFile(name), { force: true });

@@ -99,7 +99,8 @@ function measure({ name, groups, round }: Row, seconds: number): Figures {
   };
   run(WARM_UP_OPERATIONS);
   const sent = (): number => groups.reduce((sum, group) => sum + group.messages, 0);
-  const [before, start] = [sent(), cpuMicros()];
+  const before = sent();
+  const start = cpuMicros();
   let operations = 0;
   while (cpuMicros() - start < seconds * 1e6) operations += run(COUNTED_OPERATIONS);
   const used = cpuMicros() - start;

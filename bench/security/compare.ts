@@ -119,11 +119,9 @@ export async function runSecurity(argv: readonly string[]): Promise<number> {
       record: { type: "boolean", default: false },
     },
   });
-  const [keys, rounds, seconds] = [
-    Number(values.keys),
-    Number(values.rounds),
-    Number(values.seconds),
-  ];
+  const keys = Number(values.keys);
+  const rounds = Number(values.rounds);
+  const seconds = Number(values.seconds);
   if (!(keys > 0 && rounds > 0 && seconds > 0)) {
     throw new Error("--keys, --rounds and --seconds need positive numbers");
   }

@@ -75,7 +75,8 @@ export async function runShards(argv: readonly string[]): Promise<number> {
     ...shapesOf(values.sharded, Number(values.shards)),
   ];
   mkdirSync(values.dir, { recursive: true });
-  const [commit, packageDir] = [commitLine(ROOT), await buildPackage()];
+  const commit = commitLine(ROOT);
+  const packageDir = await buildPackage();
   const settings = {
     baseDir: values.dir,
     packageDir,

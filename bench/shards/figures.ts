@@ -129,7 +129,8 @@ export class Figures {
       this.#median(`${members} sharded`, "put", field) /
       this.#median(`${members} ordinary`, "put", field);
     const nine = this.#capacity("9 sharded", "routed-put");
-    const [base, six] = [this.#capacity(BASE, "put"), this.#capacity("6 sharded", "routed-put")];
+    const base = this.#capacity(BASE, "put");
+    const six = this.#capacity("6 sharded", "routed-put");
     const garbageKb = this.#median("3 sharded", "put", "garbageBytes") / 1000;
     const latency = this.#latencyMs("3 sharded") / this.#latencyMs(BASE);
     const aims: Aim[] = [

@@ -217,7 +217,8 @@ export class Subject implements AsyncDisposable {
 
   async #costOf(count: number, work: () => Promise<unknown>): Promise<Cost> {
     const { pids } = this.#cluster;
-    const [startBytes, startMs] = [await this.#allocatedBytes(), pids.map(exactCpuMs)];
+    const startBytes = await this.#allocatedBytes();
+    const startMs = pids.map(exactCpuMs);
     await work();
     const us = pids.map((pid, at) => (1000 * (exactCpuMs(pid) - startMs[at]!)) / count);
     const garbageBytes = ((await this.#allocatedBytes()) - startBytes) / count;

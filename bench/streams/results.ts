@@ -87,10 +87,12 @@ export interface Compared {
 
 /** All figures of a row, in the order in which they were measured. */
 export function compareFigures(name: string, { figures }: RecordedRow): readonly Compared[] {
-  const [ours, theirs] = [figures.skein ?? {}, figures["etcd-3.7"] ?? {}];
+  const ours = figures.skein ?? {};
+  const theirs = figures["etcd-3.7"] ?? {};
   const target = TARGETS[name];
   return Object.keys({ ...ours, ...theirs }).map((figure) => {
-    const [mine, other] = [ours[figure], theirs[figure]];
+    const mine = ours[figure];
+    const other = theirs[figure];
     const found = { figure, ours: mine, theirs: other, target: "", verdict: "" } as const;
     if (target?.figure !== figure || mine === undefined) return found;
     const isMet = target.isMet(ours, other === undefined ? NaN : mine / other);

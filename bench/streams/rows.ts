@@ -145,7 +145,8 @@ async function putP99BesideStalled(server: Server, seed: number): Promise<number
 
 async function stalled(server: Server): Promise<Figures> {
   await putP99(server, 1);
-  const [without, beside]: [number[], number[]] = [[], []];
+  const without: number[] = [];
+  const beside: number[] = [];
   for (let pair = 0; pair < STALL_PAIRS; pair += 1) {
     const seed = 2 * pair + 2;
     if (pair % 2 === 0) without.push(await putP99(server, seed));
@@ -164,10 +165,14 @@ async function stalled(server: Server): Promise<Figures> {
 /** The server's resident set in MiB, once it has stopped falling. */
 async function settledMib(server: Server): Promise<number> {
   const startMs = performance.now();
-  let [lowest, lowestMs] = [Infinity, startMs];
+  let lowest = Infinity;
+  let lowestMs = startMs;
   while (performance.now() - lowestMs < SETTLED_MS && performance.now() - startMs < SETTLE_MAX_MS) {
     const { rssMib } = memoryOf(server.pid);
-    if (rssMib < lowest - 1) [lowest, lowestMs] = [rssMib, performance.now()];
+    if (rssMib < lowest - 1) {
+      lowest = rssMib;
+      lowestMs = performance.now();
+    }
     await sleep(100);
   }
   return lowest;

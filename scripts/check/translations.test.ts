@@ -28,7 +28,8 @@ for (const [english, chinese] of [
     write(english, "one\nkey\n");
     assert.equal(run("--release"), "0", "only wrapped");
     write(english, "two keys\n");
-    assert.deepEqual([run(), run("--release")], ["0 warning", "1 error"]);
+    assert.equal(run(), "0 warning");
+    assert.equal(run("--release"), "1 error");
     assert.equal(run("--record", chinese), "0");
     write(english, "one key\n");
     assert.equal(run(), "0 warning", "an earlier record no longer counts");

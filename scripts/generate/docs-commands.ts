@@ -39,7 +39,8 @@ for (const root of [ctlRoot(""), utlRoot("")]) {
   const note = `† Not in ${name.replace("skein", "etcd")} 3.7.`;
   const page = new URL(`../../docs/reference/${name}.md`, import.meta.url);
   const text = readFileSync(page, "utf8");
-  const [from, to] = [text.indexOf(START), text.indexOf(END)];
+  const from = text.indexOf(START);
+  const to = text.indexOf(END);
   if (from < 0 || to < 0) throw new Error(`docs/reference/${name}.md has lost its markers`);
   const section = `${START}\n\n${table.join("\n")}\n\n${note}\n\n`;
   const wanted = text.slice(0, from) + section + text.slice(to);

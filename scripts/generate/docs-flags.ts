@@ -63,7 +63,8 @@ export function flagTables(): string {
 }
 
 const text = readFileSync(page, "utf8");
-const [from, to] = [text.indexOf(START), text.indexOf(END)];
+const from = text.indexOf(START);
+const to = text.indexOf(END);
 if (from < 0 || to < 0) throw new Error(`${page} has lost its markers`);
 const wanted = text.slice(0, from) + flagTables() + text.slice(to + END.length);
 if (process.argv.includes("--check")) {

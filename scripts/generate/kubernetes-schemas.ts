@@ -106,7 +106,8 @@ if (import.meta.main) {
     if (!/generated|_test\.go/.test(path.basename(file))) readGoFile(file);
   const kinds = new Map<string, string>();
   for (const [name, each] of declarations) {
-    const [apiVersion, kind] = [apiVersions.get(each.goPackage), name.split(".")[1]!];
+    const apiVersion = apiVersions.get(each.goPackage);
+    const kind = name.split(".")[1]!;
     const isObject = each.text.includes(".TypeMeta ") && each.text.includes(".ObjectMeta ");
     if (apiVersion !== undefined && isObject)
       kinds.set(`${apiVersion} ${kind}`, typeOf(kind, each));

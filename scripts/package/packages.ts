@@ -22,7 +22,8 @@ export interface ServerPackage {
 
 /** Builds the console, and writes the server's `dist` into `folder`. */
 export async function buildServer(folder: string): Promise<ServerPackage> {
-  const [manifest, dist] = [readManifest(), path.join(folder, "dist")];
+  const manifest = readManifest();
+  const dist = path.join(folder, "dist");
   for (const each of [STAGE, dist]) {
     rmSync(each, { recursive: true, force: true });
     mkdirSync(each, { recursive: true });

@@ -115,14 +115,16 @@ async function main(): Promise<number> {
     jobs: { type: "string", default: String(Math.ceil(availableParallelism() / 2)) },
   } as const;
   const { values, positionals } = parseArgs({ options, allowPositionals: true });
-  const [count, jobs] = [Number(values.sample), Number(values.jobs)];
+  const count = Number(values.sample);
+  const jobs = Number(values.jobs);
   if (!(count >= 1 && jobs >= 1)) return refuse("--sample and --jobs must be positive numbers");
   const missing = positionals.find((each) => !existsSync(path.resolve(ROOT, each)));
   if (missing !== undefined) return refuse(`${missing} does not exist`);
   const { files, tests } = filesToMutate(positionals);
   if (files.length === 0) return refuse("name a source file or a folder");
   const dir = path.join(ROOT, ".cache", "mutate", hash("sha256", files.join()).slice(0, 16));
-  const [sourcesFile, survivorsFile] = [`${dir}/sources.json`, `${dir}/survivors.json`];
+  const sourcesFile = `${dir}/sources.json`;
+  const survivorsFile = `${dir}/survivors.json`;
   if (values.survivors && !existsSync(survivorsFile)) {
     return refuse("these files have not been mutated yet; run without --survivors first");
   }

@@ -46,7 +46,8 @@ export async function runLanes(
 ): Promise<void> {
   const lanes = Map.groupBy(runs, ({ lane }) => lane);
   const work = (lane: Lane, jobs = 1) => mapConcurrently(lanes.get(lane) ?? [], jobs, start);
-  const [soak, simulations] = [work("soak"), work("simulation")];
+  const soak = work("soak");
+  const simulations = work("simulation");
   await Promise.all([
     simulations.then(() => work("deterministic")),
     Promise.all([soak, simulations]).then(() => work("shared", SHARED_JOBS)),

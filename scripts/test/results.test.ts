@@ -5,7 +5,8 @@ import { objections, rowsOf, withRow } from "./results.ts";
 
 const A: Run = { name: "a", suite: "a", size: "ci", amount: "", lane: "shared" };
 const B: Run = { ...A, name: "a --shards 4", size: "full", amount: "--to 9" };
-const [GREEN, RED] = ["2 passed, 0 failed", "2 passed, 1 failed"];
+const GREEN = "2 passed, 0 failed";
+const RED = "2 passed, 1 failed";
 
 const add = (table: string, run: Run, output: string, exitCode: number | null = 0): string =>
   withRow(table, run, "abc", { output, exitCode, wallSeconds: 7.2, cpuSeconds: 0 });

@@ -13,7 +13,9 @@ const IDLE_AFTER_FAILURE_MS = 1000;
 
 /** Turns the events of one process into text. */
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
-  let [passed, failed, running] = [0, 0, 0];
+  let passed = 0;
+  let failed = 0;
+  let running = 0;
   let idleTimer: NodeJS.Timeout | undefined;
   const counts = (): string => `\n${passed} passed, ${failed} failed\n`;
   const exit = (): void => void process.stdout.write(counts(), () => process.exit(1));

@@ -48,7 +48,8 @@ test("a failed file with leftover children ends, and they are killed", ON_LINUX,
       assert.fail("on purpose");
     });
     test("still runs", () => {});`);
-  assert.deepEqual([result.exitCode, counts(result)], [1, [1, 1]]);
+  assert.equal(result.exitCode, 1);
+  assert.deepEqual(counts(result), [1, 1]);
   assert.match(result.output, /on purpose/);
   const pids = result.output.match(/(?<=pid=)\d+/g) ?? [];
   assert.equal(pids.length, 2);
@@ -57,7 +58,8 @@ test("a failed file with leftover children ends, and they are killed", ON_LINUX,
 
 test("a file that never yields is killed and fails", async () => {
   const result = await run(`test("spins", () => { for (;;); });`, 300);
-  assert.deepEqual([result.exitCode, counts(result)], [null, [0, 1]]);
+  assert.equal(result.exitCode, null);
+  assert.deepEqual(counts(result), [0, 1]);
 });
 
 test("a file fails when it exits early, or throws after its tests", async () => {
@@ -91,7 +93,8 @@ test("the colour setting of a terminal does not reach a test's children", async 
 });
 
 test("of three consecutive samples, all have each fast test file, and two each slow one", () => {
-  const [all, fast] = [findTests([], true), findTests([])];
+  const all = findTests([], true);
+  const fast = findTests([]);
   const runs = [7, 8, 9].flatMap((seed) => sampleTests(all, seed));
   for (const file of all) {
     assert.equal(runs.filter((each) => each === file).length, fast.includes(file) ? 3 : 2, file);

@@ -117,7 +117,8 @@ test("while no member can give a token, watches and calls wait, as long as they 
   const [watch, ended] = watches.map((each) => outcome(each.next()));
   await cluster.run();
   // The cluster starts anew: it does not know its tokens any more, and has no leader yet.
-  [valid, hasLeader] = ["t2", false];
+  valid = "t2";
+  hasLeader = false;
   for (const connection of server!.connections) connection.drop("restarted");
   await cluster.advance(1000);
   const login = outcome(client.login());
@@ -135,7 +136,8 @@ test("while no member can give a token, watches and calls wait, as long as they 
   assert.equal(limited.state, "DeadlineExceeded: context deadline exceeded");
   hasLeader = true;
   await cluster.advance(10_000);
-  assert.deepEqual([watch!.state, put.state], [undefined, "done"]);
+  assert.equal(watch!.state, undefined);
+  assert.equal(put.state, "done");
   assert.equal(cluster.seen.at(-1)!.headers.get("token"), "t2");
   client.close();
 });

@@ -357,7 +357,9 @@ test("a connection that has used up its stream ids makes way for another", async
   };
   const start = (): boolean =>
     connection.start({ ...request, isOpen: false, hasBackpressure: false }, handler) !== null;
-  assert.deepEqual([start(), start(), start()], [true, true, false]);
+  assert.equal(start(), true);
+  assert.equal(start(), true);
+  assert.equal(start(), false);
   assert.deepEqual(told, ["ready", "gone"]);
   await cluster.run();
   assert.deepEqual(told, ["ready", "gone", "ended with 0", "ended with 0", "closed"]);

@@ -81,7 +81,8 @@ export class KeyValue {
 
   toJSON(): KeyValueJson {
     const { createRevision, modRevision, version } = this;
-    const [key, value] = [jsonBytes(this.key), jsonBytes(this.value)];
+    const key = jsonBytes(this.key);
+    const value = jsonBytes(this.value);
     return { key, value, createRevision, modRevision, version, lease: String(this.lease) };
   }
 
@@ -91,7 +92,8 @@ export class KeyValue {
   }
 
   [INSPECT](): unknown {
-    const [key, value] = [inspectable(this.key), inspectable(this.value)];
+    const key = inspectable(this.key);
+    const value = inspectable(this.value);
     return { ...this.toJSON(), key, value, lease: this.lease };
   }
 }

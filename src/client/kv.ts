@@ -150,7 +150,8 @@ export class Kv {
     if (others.lease !== undefined)
       throw new RangeError("put: set either a lease or a ttl, not both");
     // Check the arguments before a lease exists.
-    const [keyBytes, bytes] = [toBytes(key), valueBytes(value)];
+    const keyBytes = toBytes(key);
+    const bytes = valueBytes(value);
     const call = callOptionsOf(options, PUT_OPTIONS);
     // Other stores read 0 as "never expires", but the server would grant its shortest lease.
     const { id } = await this.#lease.grant(positive(ttl, "ttl (in seconds)"), call);

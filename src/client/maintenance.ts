@@ -143,7 +143,8 @@ export class Maintenance {
     which: { readonly memberID: Id; readonly alarm: number },
     options: CallOptions = {},
   ): Promise<AlarmResult> {
-    const [memberID, alarm] = [id64(which.memberID, "memberID"), integer(which.alarm, "alarm")];
+    const memberID = id64(which.memberID, "memberID");
+    const alarm = integer(which.alarm, "alarm");
     if (memberID === 0n && alarm === AlarmType.NONE) return this.#disarmAll(options);
     const action = AlarmRequestAlarmAction.DEACTIVATE;
     const request = encodeAlarmRequestToBytes({ action, memberID, alarm });

@@ -8,7 +8,9 @@ import type { Behaviour } from "./testing/fake-cluster.ts";
 import { answer, rig, silent } from "./testing/rig.ts";
 
 const ID = 2n ** 63n - 25n;
-const [KEY, URLS, EMPTY] = ["the-key", ["http://a:1"], new Uint8Array(0)];
+const KEY = "the-key";
+const URLS = ["http://a:1"];
+const EMPTY = new Uint8Array(0);
 /** Stands for the client among the arguments. */
 const CLIENT = Symbol("client");
 const write = async (txn: api.Transaction) => txn.put(KEY, "v");
@@ -193,7 +195,8 @@ test("a number or a signal in the place of the options is refused", async () => 
   for (const method of METHODS) {
     for (const options of [5000, new AbortController().signal]) {
       const { error, sent } = await run(method, refuse, [options]);
-      assert.deepEqual([error?.name, sent], ["TypeError", []], method.title);
+      assert.equal(error?.name, "TypeError", method.title);
+      assert.deepEqual(sent, [], method.title);
     }
   }
 });

@@ -73,7 +73,8 @@ function parsePem<T>(
 }
 
 function readKeyPair(tls: TlsOptions): { cert: string; key: string } | undefined {
-  const [cert, key] = [readPem(tls, "cert"), readPem(tls, "key")];
+  const cert = readPem(tls, "cert");
+  const key = readPem(tls, "key");
   if (cert === undefined || key === undefined) {
     const source = (cert ?? key)?.source;
     if (source === undefined) return undefined;
@@ -100,7 +101,8 @@ function readRoots(tls: TlsOptions): Certificate[] | undefined {
 export function loadCertificates(
   tls: TlsOptions,
 ): Record<"ca" | "cert" | "key", string | undefined> {
-  const [pair, roots] = [readKeyPair(tls), readRoots(tls)];
+  const pair = readKeyPair(tls);
+  const roots = readRoots(tls);
   // Node would take an empty text to mean its default CAs.
   return { ca: roots && `${certificatesPem(roots)}\n`, cert: pair?.cert, key: pair?.key };
 }

@@ -138,7 +138,8 @@ test("a progress request is sent once the watch exists, also after a failure", a
   client.requestWatchProgress();
   await cluster.advance(1000);
   const report = (await next).value!;
-  assert.deepEqual([report.revision, report.events], [9, []]);
+  assert.equal(report.revision, 9);
+  assert.deepEqual(report.events, []);
   assert.equal((await watch.next()).value!.revision, 11);
   assert.deepEqual(asked, ["createRequest", "progressRequest", "createRequest", "progressRequest"]);
   client.close();
@@ -163,7 +164,8 @@ test("an ignored progress request is repeated", async () => {
   void watch.next().then(({ value }) => told.push(value?.revision));
   client.requestWatchProgress();
   await cluster.advance(1000);
-  assert.deepEqual([told, requests], [[91], 3]);
+  assert.deepEqual(told, [91]);
+  assert.equal(requests, 3);
   client.requestWatchProgress();
   await cluster.advance(1000);
   client.close();
@@ -206,7 +208,8 @@ test("a watch that wants a login ends when there is nothing to log in with", asy
     .next()
     .catch((error: EtcdError) => (code = error.code));
   await cluster.advance(1000);
-  assert.deepEqual([code, asked.length], ["UserEmpty", 1]);
+  assert.equal(code, "UserEmpty");
+  assert.equal(asked.length, 1);
   client.close();
 });
 

@@ -112,7 +112,8 @@ test("invalid options are refused with the option's name", async () => {
 test("a member advertises its URL in initialCluster, or else its listener", () => {
   const advertised = (options: MemberOptions): string[] =>
     checkOptions({ inMemory: true, ...options }).config.initialAdvertisePeerUrls.map((u) => u.text);
-  const [own, other] = ["http://10.0.0.1:2380", "http://10.0.0.2:2380"];
+  const own = "http://10.0.0.1:2380";
+  const other = "http://10.0.0.2:2380";
   assert.deepEqual(advertised({ listenPeerUrls: [own] }), [own]);
   const initialCluster = { a: own, b: other };
   const listenPeerUrls = ["http://0.0.0.0:2380"];
@@ -184,7 +185,8 @@ test("an expired lease loses its keys and its lock, also with authentication", a
     const { client } = server;
     const lock = await new Mutex(client, "lock").lock();
     await server.expireLease(lock);
-    assert.deepEqual([lock.signal.aborted, await client.kv.count("")], [true, 0]);
+    assert.equal(lock.signal.aborted, true);
+    assert.equal(await client.kv.count(""), 0);
     const { id } = await client.lease.grant(600);
     await client.auth.userAdd("root", "secret");
     await client.auth.userGrantRole("root", "root");

@@ -39,7 +39,8 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   const dir = host.reportsDir;
   const file = disk.openSync(`${dir}/divergence.part`, { write: true, create: true });
   let text = `${JSON.stringify({ epoch, afterRevision, lastRevision, compactRevision })}\n`;
-  let [offset, count] = [0, others.length];
+  let offset = 0;
+  let count = others.length;
   const flush = (): void => {
     const bytes = new TextEncoder().encode(text);
     disk.writeSync(file, bytes, offset);
@@ -81,9 +82,11 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
     ["USER", "authUsers"],
     ["ROLE", "authRoles"],
   ] as const) {
-    const [ours, theirs] = [own.cursor(bucket), seed.cursor(bucket)];
+    const ours = own.cursor(bucket);
+    const theirs = seed.cursor(bucket);
     while (ours.next()) {
-      const [key, value] = [copyOfSpan(ours.key), copyOfSpan(ours.value)];
+      const key = copyOfSpan(ours.key);
+      const value = copyOfSpan(ours.value);
       theirs.seek(key);
       // The stored value contains the account's name, so comparing the values is enough.
       const isEqual = theirs.next() && compareBytes(copyOfSpan(theirs.value), value) === 0;

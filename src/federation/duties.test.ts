@@ -12,7 +12,8 @@ const { OFF, JOINING, ACTIVE, LEAVING } = SynchronousState;
 
 function primary(dropAfterMs = 0) {
   const { east } = synchronous(dropAfterMs);
-  const [lease, fencing] = [{ isRecorded: true }, new Fencing(east.context(), () => false)];
+  const lease = { isRecorded: true };
+  const fencing = new Fencing(east.context(), () => false);
   const duties = new PrimaryDuties(east.context(), fencing, lease as WitnessLease);
   const after = (ms: number): number[] => {
     east.nowMs += ms;
@@ -29,15 +30,10 @@ test("a silent standby is dropped only after its limit, and returns once caught 
   const { after, report, duties } = primary(3000);
   after(1000);
   report();
-  assert.deepEqual(
-    [after(3000), after(1), after(0), after(0)],
-    [
-      [ACTIVE, WEST],
-      [LEAVING, WEST],
-      [OFF, 0],
-      [OFF, 0],
-    ],
-  );
+  assert.deepEqual(after(3000), [ACTIVE, WEST]);
+  assert.deepEqual(after(1), [LEAVING, WEST]);
+  assert.deepEqual(after(0), [OFF, 0]);
+  assert.deepEqual(after(0), [OFF, 0]);
   report(2001);
   assert.deepEqual(after(0), [OFF, 0]);
   report();
@@ -45,7 +41,8 @@ test("a silent standby is dropped only after its limit, and returns once caught 
   report(2000);
   assert.deepEqual(after(2000), [JOINING, WEST]);
   after(SILENT_MS - 2000);
-  assert.deepEqual([duties.isConnected(WEST), duties.isConnected(NORTH)], [true, false]);
+  assert.equal(duties.isConnected(WEST), true);
+  assert.equal(duties.isConnected(NORTH), false);
   after(1);
   assert.ok(!duties.isConnected(WEST));
 });
@@ -59,15 +56,12 @@ test("writes wait for the next standby, but only once the witness has released t
     const { east, lease, after } = primary();
     east.control(change);
     lease.isRecorded = false;
-    assert.deepEqual(
-      [after(0), after(9000)],
-      [
-        [LEAVING, WEST],
-        [LEAVING, WEST],
-      ],
-    );
+    assert.deepEqual(after(0), [LEAVING, WEST]);
+    assert.deepEqual(after(9000), [LEAVING, WEST]);
     lease.isRecorded = true;
-    assert.deepEqual([after(0), after(0), after(3000)], [next, next, next]);
+    assert.deepEqual(after(0), next);
+    assert.deepEqual(after(0), next);
+    assert.deepEqual(after(3000), next);
   }
 });
 

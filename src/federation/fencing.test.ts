@@ -68,13 +68,14 @@ test("a member that may be behind its own cluster fences nothing", () => {
     fencing.check(claimOf(west), ignore);
     assert.ok(!fencing.isChecking, "a claim without a conflict needs no read");
     fencing.check(laterClaim(), (isChecked) => answers.push(isChecked));
-    assert.deepEqual([fencing.isChecking, fencing.fence, answers], [true, undefined, []]);
+    assert.equal(fencing.isChecking, true);
+    assert.equal(fencing.fence, undefined);
+    assert.deepEqual(answers, []);
     if (outcome === "caught up") east.put("a");
     reads[0]!(outcome !== "no quorum");
-    assert.deepEqual(
-      [fencing.isChecking, fencing.fence !== undefined, answers],
-      [false, outcome === "still lacking", [outcome !== "no quorum"]],
-    );
+    assert.equal(fencing.isChecking, false);
+    assert.equal(fencing.fence !== undefined, outcome === "still lacking");
+    assert.deepEqual(answers, [outcome !== "no quorum"]);
   }
 });
 
@@ -117,7 +118,8 @@ test("the highest epoch of the own lineage is remembered", () => {
 test("a cluster is ahead if it has released a request of this epoch that this one lacks", () => {
   const { east, west, north } = synchronous();
   east.put("a");
-  assert.deepEqual([told(north).ahead, told(north, claimOf(east)).ahead], [undefined, undefined]);
+  assert.equal(told(north).ahead, undefined);
+  assert.equal(told(north, claimOf(east)).ahead, undefined);
   east.progress(WEST);
   const behind = claimOf(west);
   west.promote();
@@ -196,7 +198,8 @@ test("a primary ignores only what a forced member has taken after it left the ma
     forced.put("theirs");
     west.mirror(forced);
     const { fence, ignoredTimeline } = told(east, claimOf(west));
-    assert.deepEqual([fence === undefined, ignoredTimeline !== 0], [isIgnored, isIgnored], why);
+    assert.equal(fence === undefined, isIgnored, why);
+    assert.equal(ignoredTimeline !== 0, isIgnored, why);
   }
 });
 

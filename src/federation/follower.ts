@@ -213,7 +213,8 @@ export class Follower {
     const seed = { id: newId(platform), chunks: 0, position: undefined as pb.Position | undefined };
     const digest = platform.crypto.newSha256();
     let parts: Uint8Array[] = [];
-    let [heldBytes, leftBytes] = [0, 0];
+    let heldBytes = 0;
+    let leftBytes = 0;
     const request = new Uint8Array(0);
     this.#open(session, { path: "/skeinpb.Changes/Snapshot", request }, (message) => {
       const { position, remainingBytes, blob } = pb.decodeSeedResponse(message, 0, message.length);
@@ -236,7 +237,8 @@ export class Follower {
       leftBytes -= blob.length;
       if (heldBytes < CHUNK_BYTES && leftBytes > 0) return;
       const chunk = { seed: seed.id, index: seed.chunks++, data: joinBytes(parts) };
-      [parts, heldBytes] = [[], 0];
+      parts = [];
+      heldBytes = 0;
       this.#propose(session, { case: "chunk", value: chunk }, chunk.data.length);
     });
   }

@@ -85,12 +85,15 @@ test("an epoch without an id has no timelines and no digest", () => {
   east.term += 1;
   east.put("a");
   const { shared } = east;
-  assert.deepEqual([shared.timelines, shared.digest, pointOf(shared).timeline], [[], 0, 0]);
+  assert.deepEqual(shared.timelines, []);
+  assert.equal(shared.digest, 0);
+  assert.equal(pointOf(shared).timeline, 0);
 });
 
 test("an epoch is identified by its id, its number and its primary together", () => {
   const shared = after("");
-  const [epoch, point] = [epochOf(shared), pointOf(shared)];
+  const epoch = epochOf(shared);
+  const point = pointOf(shared);
   assert.ok(isSameEpoch(epoch, { ...epoch }) && isInEpoch(shared, point));
   for (const field of ["id", "number", "primary"])
     assert.ok(!isSameEpoch(epoch, { ...epoch, [field]: 9 }), field);

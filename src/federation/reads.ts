@@ -53,7 +53,10 @@ export class FederatedReads {
     }
     if (mayServe()) return this.#pending.readable(this.#confirmed);
     const epoch = state.epoch?.number ?? 0;
-    if (epoch !== this.#epoch) [this.#epoch, this.#asked] = [epoch, 0];
+    if (epoch !== this.#epoch) {
+      this.#epoch = epoch;
+      this.#asked = 0;
+    }
     this.#answers = this.#answers.filter((answer) => answer.epoch === epoch);
     const isReached = ({ sequence }: Answer): boolean => sequence <= state.appliedSequence;
     const reached = this.#answers.filter(isReached);
@@ -73,7 +76,8 @@ export class FederatedReads {
       this.#inFlight -= 1;
       if (result instanceof CallError) {
         this.#links.doubt();
-        [this.#asked, this.#retryMs] = [0, now() + RETRY_MS.request];
+        this.#asked = 0;
+        this.#retryMs = now() + RETRY_MS.request;
       } else this.#answers.push({ round, epoch, sequence: result.sequence });
       wake();
     });

@@ -91,7 +91,10 @@ export class Refusals {
     if (reason === null) this.#writableMs = nowMs;
     if (reason?.refusesReads !== true) this.#readableMs = nowMs;
     // Another reason often shows that the outage is ending, so writes wait again.
-    if (reason?.name !== this.#name) [this.#name, this.#namedMs] = [reason?.name, nowMs];
+    if (reason?.name !== this.#name) {
+      this.#name = reason?.name;
+      this.#namedMs = nowMs;
+    }
     this.#isLasting =
       reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || reason.name === "FENCED");
   }

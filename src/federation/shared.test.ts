@@ -34,7 +34,8 @@ test("only the synchronous standby releases requests, and only those that it can
     [WEST, 5, 5],
   ] as const) {
     east.progress(site, sequence);
-    assert.deepEqual([east.shared.released, east.applied.length], [released, released - 3]);
+    assert.equal(east.shared.released, released);
+    assert.equal(east.applied.length, released - 3);
   }
   assert.equal(east.shared.generation, generation);
 });
@@ -62,7 +63,8 @@ test("writes stop waiting only by a current step that turns the mode off", () =>
   assert.partialDeepStrictEqual(east.shared, { state: ACTIVE, waitsFor: WEST });
   east.step({ state: LEAVING, waitsFor: WEST });
   east.progress(WEST, 3);
-  assert.deepEqual([east.applied, east.shared.state], [[], LEAVING]);
+  assert.deepEqual(east.applied, []);
+  assert.equal(east.shared.state, LEAVING);
   east.step({ state: OFF });
   east.control(mode(""));
   east.put("b");
@@ -106,7 +108,8 @@ test("a removal frees the name, keeps writes waiting, and hits only the intended
   const { east } = synchronous();
   east.control({ case: "remove", value: siteOf(WEST) });
   east.put("a");
-  assert.deepEqual([east.applied, rules.wantedStandby(east.shared)], [[], rules.VACANT]);
+  assert.deepEqual(east.applied, []);
+  assert.equal(rules.wantedStandby(east.shared), rules.VACANT);
   assert.deepEqual(
     [rules.VACANT, WEST, EAST].map((id) => rules.nameOf(east.shared, id)),
     ["west", "a removed cluster", "east"],
@@ -115,12 +118,14 @@ test("a removal frees the name, keeps writes waiting, and hits only the intended
   assert.match(rules.removalProblem(east.shared, "east")!, /is the primary/u);
   assert.ok(joins(east, siteOf(9, "west")));
   for (const id of [WEST, EAST, NORTH, NORTH]) east.control({ case: "remove", value: siteOf(id) });
-  assert.deepEqual([east.shared.removed, east.shared.sequence], [[WEST, NORTH], 7]);
+  assert.deepEqual(east.shared.removed, [WEST, NORTH]);
+  assert.equal(east.shared.sequence, 7);
   joins(east, siteOf(NORTH));
   assert.deepEqual(
-    [east.shared.sites.map(({ id }) => id), east.shared.removed],
-    [[EAST, NORTH, 9], [WEST]],
+    east.shared.sites.map(({ id }) => id),
+    [EAST, NORTH, 9],
   );
+  assert.deepEqual(east.shared.removed, [WEST]);
 });
 
 test("a replaced standby that is promoted regains its name, and waits for the old primary", () => {
@@ -195,10 +200,9 @@ test("a witness stays until a step, a forced removal or a forced promotion remov
     else if (by === "force") east.control(witness([], true));
     else east.promote({ removesWitness: true });
     const { shared } = east;
-    assert.deepEqual(
-      [shared.witness, shared.witnessRetiring, shared.sequence],
-      [undefined, false, by === "promotion" ? 5 : 6],
-    );
+    assert.equal(shared.witness, undefined);
+    assert.equal(shared.witnessRetiring, false);
+    assert.equal(shared.sequence, by === "promotion" ? 5 : 6);
   }
 });
 
@@ -209,7 +213,8 @@ test("the record keeps the latest 32 epochs and removed sites", () => {
     joins(east, siteOf(id, "south"));
     east.control({ case: "remove", value: siteOf(id, "south") });
   }
-  assert.deepEqual([east.shared.epochs[0]!.number, east.shared.removed[0]], [10, 18]);
+  assert.equal(east.shared.epochs[0]!.number, 10);
+  assert.equal(east.shared.removed[0], 18);
 });
 
 test("the synchronous standby's voters may change unless the old and the new can both run", () => {

@@ -41,7 +41,9 @@ test("outside a federation requests apply, and control entries have no effect", 
   site.init({ site: undefined, lineage: LINEAGE });
   site.restart();
   const { stored, isPrimary, isBlocked, awaitsRejoin, appliedSequence } = site.state;
-  assert.deepEqual([site.applied, stored, appliedSequence], [["a"], null, 0]);
+  assert.deepEqual(site.applied, ["a"]);
+  assert.equal(stored, null);
+  assert.equal(appliedSequence, 0);
   assert.ok(!isPrimary && !isBlocked && !awaitsRejoin);
 });
 
@@ -55,10 +57,12 @@ test("a standby applies the primary's requests in order, and none from its own l
   west.put("own");
   west.mirror(east);
   west.append(LOGIN);
-  assert.deepEqual([east.applied.join(), west.applied.join()], ["a,local,b,c", "a,b,c,local"]);
+  assert.equal(east.applied.join(), "a,local,b,c");
+  assert.equal(west.applied.join(), "a,b,c,local");
   assert.deepEqual(west.shared, east.shared);
   assert.match(west.events.join(), /refused own,applying a,.*progress of 2,changed$/u);
-  assert.deepEqual([east.state.appliedSequence, west.stored.cursor], [5, east.position]);
+  assert.equal(east.state.appliedSequence, 5);
+  assert.deepEqual(west.stored.cursor, east.position);
 });
 
 test("a batch counts only at the cursor of a seeded standby", () => {
@@ -70,7 +74,9 @@ test("a batch counts only at the cursor of a seeded standby", () => {
   const unseeded = new TestSite(NORTH);
   unseeded.init();
   unseeded.mirror(east);
-  assert.deepEqual([west.applied, unseeded.applied, west.stored.cursor], [[], [], cursor]);
+  assert.deepEqual(west.applied, []);
+  assert.deepEqual(unseeded.applied, []);
+  assert.deepEqual(west.stored.cursor, cursor);
 });
 
 test("a control entry of another epoch has no effect", () => {
@@ -79,7 +85,8 @@ test("a control entry of another epoch has no effect", () => {
     east.control({ case: "forwarded", value: { requests: [putOf("a")] } }, epoch);
     east.control({ case: "fence", value: LOST }, epoch);
   }
-  assert.deepEqual([east.applied, east.stored.fence], [[], undefined]);
+  assert.deepEqual(east.applied, []);
+  assert.equal(east.stored.fence, undefined);
   assert.throws(() => east.append(controlOf(1, undefined)), /newer version/u);
 });
 
@@ -93,7 +100,8 @@ test("queued requests outlast restarts, and each is applied once when it is rele
     if (count % 4 === 0) east.state.save();
     assert.ok(east.state.queue.bytes > 128 * east.state.queue.size);
     east.progress(WEST, 3 + count);
-    assert.deepEqual([east.applied, east.state.appliedSequence], [keys.slice(0, count), 3 + count]);
+    assert.deepEqual(east.applied, keys.slice(0, count));
+    assert.equal(east.state.appliedSequence, 3 + count);
   }
   assert.equal(east.state.queue.bytes, 0);
   east.restart();
@@ -115,7 +123,8 @@ test("an entry that is applied again after a commit in its middle only does the 
     }
     east.restart();
     inOneGo(east.applying());
-    assert.deepEqual([east.applied.join(), east.shared.sequence], ["a,b,c", 5]);
+    assert.equal(east.applied.join(), "a,b,c");
+    assert.equal(east.shared.sequence, 5);
   }
 });
 
@@ -124,8 +133,11 @@ test("no cluster accepts a request after the end of the epoch", () => {
   east.end(WEST);
   east.put("late");
   west.mirror(east);
-  assert.deepEqual([east.applied, west.applied, east.state.isPrimary], [[], [], false]);
-  assert.deepEqual([west.shared.successor, east.events.at(-1)], [WEST, "refused late"]);
+  assert.deepEqual(east.applied, []);
+  assert.deepEqual(west.applied, []);
+  assert.equal(east.state.isPrimary, false);
+  assert.equal(west.shared.successor, WEST);
+  assert.equal(east.events.at(-1), "refused late");
   assert.deepEqual(east.log.map(isEnd), [false, false, false, true, false]);
   assert.ok(!isEnd({ ...east.log[3]!, type: EntryType.confChange }));
 });
@@ -140,7 +152,8 @@ test("a promotion applies the queue, and unless it is lossless bumps once for ea
     east.put("queued");
     west.mirror(east);
     west.promote({ number, lossless });
-    assert.deepEqual([west.applied, west.revision], [["queued"], 2 + bumps * REVISION_BUMP]);
+    assert.deepEqual(west.applied, ["queued"]);
+    assert.equal(west.revision, 2 + bumps * REVISION_BUMP);
     assert.equal(west.events.includes("bump"), !lossless);
     assert.ok(west.state.isPrimary && west.events.includes("leases restart"));
     assert.partialDeepStrictEqual(west.state.epoch, { revision: 2, start: west.position });
@@ -169,11 +182,14 @@ test("a cluster follows a promotion only from its exact starting point", () => {
   north.control({ case: "begin", value: { ...value, start: undefined } });
   assert.equal(north.state.epoch!.number, 1);
   for (const site of [east, north]) site.control({ case: "begin", value });
-  assert.deepEqual([east.state.epoch!.number, east.shared.ended], [1, false]);
+  assert.equal(east.state.epoch!.number, 1);
+  assert.equal(east.shared.ended, false);
   west.put("new");
   north.mirror(west);
-  assert.deepEqual([north.shared, north.revision], [west.shared, west.revision]);
-  assert.deepEqual([north.stored.fence, hasLeftLineage(north.backend, 5)], [undefined, false]);
+  assert.deepEqual(north.shared, west.shared);
+  assert.equal(north.revision, west.revision);
+  assert.equal(north.stored.fence, undefined);
+  assert.equal(hasLeftLineage(north.backend, 5), false);
 });
 
 test("a standby takes no entry of the next epoch when the primary promotes itself", () => {
@@ -183,7 +199,9 @@ test("a standby takes no entry of the next epoch when the primary promotes itsel
   east.promote();
   east.put("a");
   west.mirror(east);
-  assert.deepEqual([west.applied, west.shared.ended, west.stored.fence], [[], true, undefined]);
+  assert.deepEqual(west.applied, []);
+  assert.equal(west.shared.ended, true);
+  assert.equal(west.stored.fence, undefined);
   assert.ok(east.stored.fence === undefined && hasLeftLineage(east.backend, 5));
 });
 
@@ -200,12 +218,14 @@ test("a cluster with data becomes a standby only behind a fence, which a rejoin 
     assert.ok(site.state.awaitsRejoin);
     site.control({ case: "hints", value: siteOf(WEST) });
     assert.deepEqual(site.stored.fence, hasData ? { ...LOST, isRejoining: true } : undefined);
-    assert.deepEqual([site.state.awaitsRejoin, site.stored.hints], [false, siteOf(WEST).urls]);
+    assert.equal(site.state.awaitsRejoin, false);
+    assert.deepEqual(site.stored.hints, siteOf(WEST).urls);
   }
   const { east } = federation();
   east.control({ case: "fence", value: LOST });
   east.control({ case: "hints", value: createSite() });
-  assert.deepEqual([east.stored.fence, east.state.awaitsRejoin], [LOST, false]);
+  assert.deepEqual(east.stored.fence, LOST);
+  assert.equal(east.state.awaitsRejoin, false);
 });
 
 test("only a cluster without a federation's data can begin a new one, under its own id", () => {
@@ -215,7 +235,8 @@ test("only a cluster without a federation's data can begin a new one, under its 
   chunk(site, 1, 0);
   site.init();
   site.init({ site: siteOf(WEST), lineage: 8 });
-  assert.deepEqual([site.state.shared, site.stored.fence], [undefined, LOST]);
+  assert.equal(site.state.shared, undefined);
+  assert.deepEqual(site.stored.fence, LOST);
   site.init({ lineage: 8, ttlMinSeconds: 2 });
   site.init({ lineage: 9 });
   assert.partialDeepStrictEqual(site.shared, {
@@ -223,10 +244,9 @@ test("only a cluster without a federation's data can begin a new one, under its 
     sites: [site.site],
     epochs: [{ ttlMinSeconds: 2 }],
   });
-  assert.deepEqual(
-    [site.state.isPrimary, site.stored.fence, chunksOf(site)],
-    [true, undefined, []],
-  );
+  assert.equal(site.state.isPrimary, true);
+  assert.equal(site.stored.fence, undefined);
+  assert.deepEqual(chunksOf(site), []);
   assert.deepEqual(
     [5, 8].map((each) => hasLeftLineage(site.backend, each)),
     [true, false],
@@ -251,17 +271,18 @@ test("a seed is complete only with all its chunks in order, and never at a prima
   ])
     chunk(west, seed!, index!);
   assert.deepEqual(chunksOf(west), [2, 2]);
-  assert.deepEqual(
-    [completes(1, 2), completes(2, 1), completes(2, 3), completes(2, 2)],
-    [false, false, false, true],
-  );
+  assert.equal(completes(1, 2), false);
+  assert.equal(completes(2, 1), false);
+  assert.equal(completes(2, 3), false);
+  assert.equal(completes(2, 2), true);
   west.restart();
   west.state.rejectSeed();
   west.restart();
   assert.ok(!west.state.isBlocked);
   west.promote();
   chunk(west, 3, 0);
-  assert.deepEqual([chunksOf(west), west.stored.seed], [[], undefined]);
+  assert.deepEqual(chunksOf(west), []);
+  assert.equal(west.stored.seed, undefined);
 });
 
 test("leaving erases the federation's records, and keeps the mark of that very cluster", () => {
@@ -275,12 +296,12 @@ test("leaving erases the federation's records, and keeps the mark of that very c
   writeLeft(east.backend, 26n);
   east.state.erase();
   east.restart();
-  assert.deepEqual([east.state.stored, chunksOf(east)], [null, []]);
+  assert.equal(east.state.stored, null);
+  assert.deepEqual(chunksOf(east), []);
   assert.notEqual(readEntry(east.backend, version), null);
   east.init({ lineage: 8 });
   east.restart();
-  assert.deepEqual(
-    [east.state.queue.size, readLeft(east.backend, 26n), readLeft(east.backend, 2n)],
-    [0, true, false],
-  );
+  assert.equal(east.state.queue.size, 0);
+  assert.equal(readLeft(east.backend, 26n), true);
+  assert.equal(readLeft(east.backend, 2n), false);
 });

@@ -104,7 +104,9 @@ test("a primary or a fenced cluster is promoted only by force, which removes the
   const fence = { case: "fence", value: { ...createFence(), reason: "fenced" } } as const;
   west.control(fence);
   const { byItself, byHand } = leaderOf(west, record);
-  assert.deepEqual([byItself(), byHand(), byHand(true)], ["", "fenced", "lossy 2"]);
+  assert.equal(byItself(), "");
+  assert.equal(byHand(), "fenced");
+  assert.equal(byHand(true), "lossy 2");
   assert.equal(west.shared.witness, undefined);
   west.promote({ lossless: true });
   west.control(fence);
@@ -126,7 +128,8 @@ test("a third cluster takes over queued writes only once the synchronous standby
   }
   west.mirror(east);
   views.set(WEST, { claim: claimOf(west) });
-  assert.deepEqual([byItself(), north.shared.waitsFor], ["lossless 2", WEST]);
+  assert.equal(byItself(), "lossless 2");
+  assert.equal(north.shared.waitsFor, WEST);
 });
 
 test("a switch-over ends the lease, and keeps the mode unless a third cluster was dropped", () => {
@@ -144,10 +147,9 @@ test("a switch-over ends the lease, and keeps the mode unless a third cluster wa
     if (name === "west") east.put("a");
     east.end(next.site.id);
     next.mirror(east);
-    assert.deepEqual(
-      [byItself([0]), next.shared.waitsFor, third.swaps[0]!.lease],
-      ["lossless 2", waitsFor, "end"],
-    );
+    assert.equal(byItself([0]), "lossless 2");
+    assert.equal(next.shared.waitsFor, waitsFor);
+    assert.equal(third.swaps[0]!.lease, "end");
   }
 });
 
@@ -246,11 +248,12 @@ test("the lease must be gone for 1.5 s on end, as the leader sees it", () => {
     if (event === "new record") third.seen.modRevision += 1;
     else assert.equal(byItself([500, 5000]), event === "error" ? "down" : "");
     if (event === "lease") assert.match(byHand(), /east is the primary and has its lease/u);
-    [third.seen.lease, third.error, west.isLeader] = [0n, null, true];
-    assert.deepEqual(
-      [byItself([500, 1000]), byItself([499]), byItself([1])],
-      ["", "", "lossless 2"],
-    );
+    third.seen.lease = 0n;
+    third.error = null;
+    west.isLeader = true;
+    assert.equal(byItself([500, 1000]), "");
+    assert.equal(byItself([499]), "");
+    assert.equal(byItself([1]), "lossless 2");
   }
 });
 
@@ -270,7 +273,9 @@ test("an epoch begins only after the record names this cluster, and only with a 
   const { west, record } = withWitness();
   const { third, byItself, byHand } = leaderOf(west, record);
   west.hasQuorum = false;
-  assert.deepEqual([byItself(), third.swaps.length, byHand()], ["", 0, "the promotion timed out"]);
+  assert.equal(byItself(), "");
+  assert.equal(third.swaps.length, 0);
+  assert.equal(byHand(), "the promotion timed out");
   const claimed = {
     epoch: 2,
     primary: WEST,
@@ -284,7 +289,8 @@ test("an epoch begins only after the record names this cluster, and only with a 
   third.answer = false;
   assert.match(byItself([500, 1500]), /has just changed/u);
   third.answer = new CallError(14, "down");
-  assert.deepEqual([byHand(), west.state.isPrimary], ["down", false]);
+  assert.equal(byHand(), "down");
+  assert.equal(west.state.isPrimary, false);
 });
 
 test("a plan is void once this cluster has followed another promotion", () => {
@@ -295,7 +301,8 @@ test("a plan is void once this cluster has followed another promotion", () => {
     const failures: unknown[] = [];
     const plan = { from: 1, epoch, lossless: true, removesWitness: false, swap: null };
     leaderOf(west).takeover.carryOut(plan, (failure) => failures.push(failure));
-    assert.deepEqual([failures, west.state.isPrimary], [["the promotion timed out"], false]);
+    assert.deepEqual(failures, ["the promotion timed out"]);
+    assert.equal(west.state.isPrimary, false);
   }
 });
 

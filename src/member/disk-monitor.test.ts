@@ -44,14 +44,18 @@ function monitored(operationMs: number, count = 1, applyWaitMs = () => 0) {
 test("a hang is reported, logged and counted while it lasts, and clears when it ends", () => {
   const { clock, metrics, lines, dispatcher, isReported, refuses } = monitored(20_500);
   clock.runFor(DISK_HUNG_MS - 1);
-  assert.deepEqual([isReported(), refuses("Put"), lines], [false, false, []]);
+  assert.equal(isReported(), false);
+  assert.equal(refuses("Put"), false);
+  assert.deepEqual(lines, []);
   clock.runFor(1);
-  assert.deepEqual([isReported(), refuses("Put")], [true, true]);
+  assert.equal(isReported(), true);
+  assert.equal(refuses("Put"), true);
   clock.runFor(15_000);
   assert.match(metrics.expose(), /^skein_disk_oldest_operation_age_seconds 20$/mu);
   assert.match(metrics.expose(), /^skein_disk_hangs_total 1$/mu);
   clock.runFor(501);
-  assert.deepEqual([isReported(), refuses("Put")], [false, false]);
+  assert.equal(isReported(), false);
+  assert.equal(refuses("Put"), false);
   clock.runFor(3000);
   assert.deepEqual(lines, ["a disk operation is hung", "the disk makes progress again"]);
   assert.deepEqual(dispatcher.calls.interceptors, []);

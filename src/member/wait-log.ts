@@ -35,7 +35,8 @@ export function logWaits(
   sources: WaitSources,
 ): () => void {
   const logged = new Map<string, Set<string>>();
-  let [previous, checks] = ["", 0];
+  let previous = "";
+  let checks = 0;
   let hasServed = false;
   const check = (): void => {
     timer = clock.startTimer(CHECK_MS, check);
@@ -96,7 +97,8 @@ function quorumWait({ config, host, transport }: WaitSources): Wait {
     const failure = transport.failureOf(id);
     return failure === "" ? [] : [`${name || id.toString(16)} at ${peerUrls.join()}: ${failure}`];
   });
-  const [needed, reached] = [Math.floor(voters.length / 2) + 1, voters.length - unreachable.length];
+  const needed = Math.floor(voters.length / 2) + 1;
+  const reached = voters.length - unreachable.length;
   const ownUrls = members.find(({ id }) => id === start.memberId)?.peerUrls ?? [];
   const remedy =
     schemeRemedy(ownUrls, config) ??

@@ -49,7 +49,8 @@ test("calls wait for a service and run in order, unless cancelled or expired", (
   clock.runFor(100);
   dispatcher.attach(echo);
   assert.deepEqual([...results.values()], ["4 context deadline exceeded", "first", "last"]);
-  assert.deepEqual([dispatcher.calls.size, memory.usedBytes], [0, 0]);
+  assert.equal(dispatcher.calls.size, 0);
+  assert.equal(memory.usedBytes, 0);
 });
 
 test("waiting is limited by memory, time and shutdown", () => {
@@ -148,7 +149,8 @@ test("an exception of a handler fails its call, unless the service finds it fata
       for (const each of ["writable", "halfClose", "cancel"] as const) dispatcher[each](id);
     };
     call();
-    assert.deepEqual([codes, dispatcher.calls.size], [event === "cancel" ? [] : [13], 0]);
+    assert.deepEqual(codes, event === "cancel" ? [] : [13]);
+    assert.equal(dispatcher.calls.size, 0);
     assert.match(logged.at(-1)!, new RegExp(`failed to handle a request.*bug in ${event}`));
     isFatal = true;
     assert.throws(call, /bug in/);
@@ -157,7 +159,8 @@ test("an exception of a handler fails its call, unless the service finds it fata
 
 test("a full account ends a call of the heaviest client for a light one", () => {
   const { clock, memory, dispatcher, results, put, echo } = newRig();
-  const [large, small] = [put("x".repeat(6000)), put("x".repeat(3400))];
+  const large = put("x".repeat(6000));
+  const small = put("x".repeat(3400));
   const other = dispatcher.begin(
     SILENT_SINK,
     methodIdOf("etcdserverpb.KV/Put"),

@@ -74,7 +74,8 @@ test("no field of any request can occur so often that decoding it is slow", () =
 });
 
 test("the limit counts fields, and not the bytes of their values", () => {
-  const [type, url] = ["etcdserverpb.MemberAddRequest", field(1, repeat(9, field(1)))];
+  const type = "etcdserverpb.MemberAddRequest";
+  const url = field(1, repeat(9, field(1)));
   assert.deepEqual(judge(type, repeat(FIELDS_MAX, url)), [false, 1]);
   assert.deepEqual(judge(type, repeat(FIELDS_MAX + 1, url)), [true, 1]);
 });

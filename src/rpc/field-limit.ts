@@ -35,7 +35,9 @@ export function* hasTooManyFields(
   const enclosing: { fields: MessageDescriptor; end: number }[] = [];
   const txnFields = messageDescriptors[TXN_REQUEST];
   let fields = messageDescriptors[type]!;
-  let [left, parts, openGroups] = [FIELDS_MAX, 0, 0];
+  let left = FIELDS_MAX;
+  let parts = 0;
+  let openGroups = 0;
   while (left >= 0) {
     if (c.pos === c.end) {
       const outer = enclosing.pop();

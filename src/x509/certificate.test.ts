@@ -13,7 +13,8 @@ test("only version 3 has extensions, also behind unique identifiers", () => {
   const uniqueIds = Buffer.concat([1, 2].map((number) => element(Tag.field + number, "\0a")));
   for (const version of [1, 2, 3]) {
     const parsed = read({ version, uniqueIds, extensions: [AUTHORITY] });
-    assert.deepEqual([parsed.version, parsed.isAuthority], [version, version === 3 || undefined]);
+    assert.equal(parsed.version, version);
+    assert.equal(parsed.isAuthority, version === 3 || undefined);
   }
   for (const version of [0, 4]) assert.throws(() => read({ version }), /invalid version/u);
 });

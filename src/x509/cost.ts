@@ -29,7 +29,8 @@ const LONG_FIELD = 0xbf;
  */
 export function checkCost(sent: readonly Buffer[]): void {
   check(sent.length <= CERTIFICATES_MAX, `more than ${CERTIFICATES_MAX} certificates were sent`);
-  let [nameBytes, constraintBytes] = [0, 0];
+  let nameBytes = 0;
+  let constraintBytes = 0;
   for (const der of sent) {
     const signed = new Der(der).next(Tag.sequence).next(Tag.sequence);
     signed.optional(Tag.constructedField);

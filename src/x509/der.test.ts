@@ -31,8 +31,10 @@ test("children are read in order, and must have the tag that is asked for", () =
   const list = der("050004000400");
   assert.equal(list.optional(Tag.octetString), undefined);
   assert.throws(() => list.next(Tag.octetString), /malformed/u);
-  assert.deepEqual([list.optional(Tag.null)?.tag, list.isAtEnd], [Tag.null, false]);
-  assert.deepEqual([list.rest(Tag.octetString).length, list.isAtEnd], [2, true]);
+  assert.equal(list.optional(Tag.null)?.tag, Tag.null);
+  assert.equal(list.isAtEnd, false);
+  assert.equal(list.rest(Tag.octetString).length, 2);
+  assert.equal(list.isAtEnd, true);
   assert.throws(() => der("04000500").rest(Tag.octetString), /malformed/u);
 });
 

@@ -7,12 +7,10 @@ import { extension, type ExtensionName, generalName, TRUE } from "./testing/cert
 
 const read = (...list: Buffer[]): Extensions => readExtensions(new Der(Buffer.concat(list)).rest());
 const bits = (hex: string): Buffer => element(Tag.bitString, Buffer.from(hex, "hex"));
-const [A, B, DNS, URI] = [
-  oid("1.2.3"),
-  oid("1.2.4"),
-  generalName("dns:a"),
-  generalName("uri:x://a"),
-];
+const A = oid("1.2.3");
+const B = oid("1.2.4");
+const DNS = generalName("dns:a");
+const URI = generalName("uri:x://a");
 const DIRECTORY_NAME = field(4, sequence());
 const NONE = { dns: [], emails: [], uris: [], ips: [] };
 const ONLY_A = { ...NONE, dns: ["a"] };

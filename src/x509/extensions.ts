@@ -71,7 +71,8 @@ const READERS: Readonly<Record<string, Reader>> = {
     const lists = [bases(Tag.constructedField), bases(Tag.constructedField + 1)] as const;
     const count = lists.flat().length;
     check(value.isAtEnd && fields.isAtEnd && count > 0, "invalid NameConstraints extension");
-    const [permitted, excluded] = [readSubtrees(lists[0]), readSubtrees(lists[1])];
+    const permitted = readSubtrees(lists[0]);
+    const excluded = readSubtrees(lists[1]);
     const hasUnhandledCritical = isCritical && countNames(permitted) + countNames(excluded) < count;
     return { nameConstraints: { permitted, excluded }, hasUnhandledCritical };
   },

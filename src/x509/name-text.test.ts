@@ -3,7 +3,9 @@ import { test } from "node:test";
 import { encodeDer, Tag } from "./der.ts";
 import { nameText } from "./name-text.ts";
 
-const [CN, SERIAL, O] = [3, 5, 10];
+const CN = 3;
+const SERIAL = 5;
+const O = 10;
 const attribute = (arc: number, text: string): Buffer =>
   encodeDer(
     Tag.sequence,

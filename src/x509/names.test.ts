@@ -7,11 +7,9 @@ import { generalName } from "./testing/certificates.ts";
 const words = (text: string): string[] => (text === "" ? [] : text.split(" "));
 const entries = (text: string): Der[] =>
   words(text).map((each) => new Der(generalName(each)).next());
-const [V6, MAPPED, ALL_ONES] = [
-  "1".padStart(32, "0"),
-  "ffff0a000001".padStart(32, "0"),
-  "f".repeat(32),
-];
+const V6 = "1".padStart(32, "0");
+const MAPPED = "ffff0a000001".padStart(32, "0");
+const ALL_ONES = "f".repeat(32);
 
 function forbidden(names: string, permitted: string, excluded = ""): string | undefined {
   return forbiddenName(readAltNames(entries(names)), {
@@ -126,7 +124,8 @@ test("a name that constraints cannot judge is forbidden", () => {
 });
 
 test("as in Go, a network with host bits permits lower addresses only if it is the lowest", () => {
-  const [odd, lower] = ["ip:0a000009ff000000", "ip:01000000ff000000"];
+  const odd = "ip:0a000009ff000000";
+  const lower = "ip:01000000ff000000";
   assert.equal(forbidden("ip:0a000001", `ip:${V6}${ALL_ONES} ${odd}`), undefined);
   assert.equal(forbidden("ip:0a000009 ip:0a000008", `${odd} ${lower}`), "10.0.0.8");
 });

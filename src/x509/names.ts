@@ -147,7 +147,8 @@ function permits(constraints: readonly string[], matches: (each: string) => bool
 
 /** `a.b` covers itself and its subdomains, `.a.b` only its subdomains, and "" every name. */
 function hasSuffix(name: string, suffix: string): boolean {
-  const [lower, end] = [name.toLowerCase(), suffix.toLowerCase()];
+  const lower = name.toLowerCase();
+  const end = suffix.toLowerCase();
   return end === "" || lower === end || lower.endsWith(end.startsWith(".") ? end : `.${end}`);
 }
 

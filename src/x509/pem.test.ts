@@ -14,7 +14,8 @@ import {
 import { oid } from "./testing/asn1.ts";
 import { certificate, extension, keyOf, pem, publicKey } from "./testing/certificates.ts";
 
-const [A, B] = [certificate({ subject: "a" }), certificate({ subject: "b" })];
+const A = certificate({ subject: "a" });
+const B = certificate({ subject: "b" });
 const KEY = privateKeyPem(keyOf("a"));
 const BLOCK = "-----BEGIN A B-----\nYQ==\n-----END A B-----\n";
 const NEXT = pemText({ label: "NEXT", der: Buffer.from("bcd") });

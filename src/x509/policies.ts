@@ -11,7 +11,9 @@ export function hasValidPolicies(path: readonly Certificate[]): boolean {
   /** The policies that the next certificate can continue. */
   let expected = new Set([ANY_POLICY]);
   // Each rule applies once its count has reached zero.
-  let [untilRequired, untilNoMapping, untilNoAny] = [Infinity, Infinity, Infinity];
+  let untilRequired = Infinity;
+  let untilNoMapping = Infinity;
+  let untilNoAny = Infinity;
   let allHavePolicies = true;
   for (const certificate of path.slice(0, -1).reverse()) {
     const { policies = [], policyMappings = [] } = certificate;

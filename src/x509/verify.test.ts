@@ -30,11 +30,9 @@ type Changes = Partial<Record<Place, Fields>>;
 
 const issue = (subject: string, issuer: string, fields?: Fields): Certificate =>
   parseCertificate(certificate({ subject, issuer, extensions: [AUTHORITY], ...fields }));
-const [LEAF, MIDDLE, ROOT] = [
-  issue("leaf", "middle", { extensions: [] }),
-  issue("middle", "root"),
-  issue("root", "root"),
-];
+const LEAF = issue("leaf", "middle", { extensions: [] });
+const MIDDLE = issue("middle", "root");
+const ROOT = issue("root", "root");
 
 function verdict(sent: Certificate[], roots = [ROOT], trust: Partial<Trust> = {}): string {
   return chainError(sent, { roots, usage: "serverAuth", nowMs: NOW_MS, ...trust }) ?? "trusted";
@@ -65,7 +63,8 @@ const basic = (...fields: Buffer[]): Fields => ({
 const TIME = element(Tag.utcTime, "300101000000Z");
 const FORGED: Fields = { sign: (signed) => sign(null, signed, keyOf("forger")) };
 const OTHER_KEY: Fields = { keyInfo: keyInfoOf(keyOf("forger")) };
-const [SERVER, CLIENT] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
+const SERVER = "1.3.6.1.5.5.7.3.1";
+const CLIENT = "1.3.6.1.5.5.7.3.2";
 
 for (const place of PLACES) {
   test(`the ${place} certificate is valid from its first to its last millisecond`, () => {
@@ -122,7 +121,8 @@ for (const place of ["middle", "root"] as const) {
 test("name constraints bind an intermediate CA, which cannot widen them", () => {
   const root = having(constraints(["dns:a"]));
   const middle = having(constraints(["dns:a", "dns:b"]));
-  const [a, b] = [having(altNames("dns:a")), having(altNames("dns:b"))];
+  const a = having(altNames("dns:a"));
+  const b = having(altNames("dns:b"));
   decides(/this name: b/u, { root, middle: a }, { root, middle: b });
   decides(/this name: b/u, { root, middle, leaf: a }, { root, middle, leaf: b });
 });
@@ -142,7 +142,8 @@ test("before version 3, only a root counts as a CA", () => {
 });
 
 test("a path length counts the intermediate CAs below its certificate", () => {
-  const [none, one] = [basic(TRUE, integer(0)), basic(TRUE, integer(1))];
+  const none = basic(TRUE, integer(0));
+  const one = basic(TRUE, integer(1));
   decides(/path length/u, { root: one, middle: none }, { root: none });
   assert.match(
     verdict([LEAF, issue("middle", "upper"), issue("upper", "root", none)]),
@@ -215,7 +216,8 @@ test("a leaf that is an anchor must still be current and have the usage", () => 
 
 test("one valid path is enough, in whichever order the CAs of one name come", () => {
   for (const fields of [OTHER_KEY, basic(), usages(CLIENT)]) {
-    const [middle, root] = [issue("middle", "root", fields), issue("root", "root", fields)];
+    const middle = issue("middle", "root", fields);
+    const root = issue("root", "root", fields);
     assert.equal(verdict([LEAF, middle, MIDDLE], [root, ROOT]), "trusted");
     assert.equal(verdict([LEAF, MIDDLE, middle], [ROOT, root]), "trusted");
   }
@@ -225,7 +227,8 @@ test("a path has no two certificates with the same subject, key and SANs", () =>
   assert.equal(verdict([LEAF, issue("root", "middle"), MIDDLE]), "trusted");
   const twin = (fields: Fields): Certificate =>
     issue("root", "root", { ...fields, serial: integer(2) });
-  const [a, b] = [having(altNames("dns:a")), having(altNames("dns:b"))];
+  const a = having(altNames("dns:a"));
+  const b = having(altNames("dns:b"));
   assert.match(verdict([twin({})]), UNKNOWN);
   assert.match(verdict([twin(a)], [issue("root", "root", a)]), UNKNOWN);
   assert.equal(verdict([twin(a)], [twin(b)]), "trusted");

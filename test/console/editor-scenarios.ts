@@ -17,7 +17,8 @@ async function editor(world: World): Promise<void> {
   const page = await world.open("keys?prefix=edit/&key=edit/yaml");
   const input = page.getByLabel("Value", { exact: true });
   const select = (name: string) => page.getByRole("treeitem").getByText(name).click();
-  let [questions, discards] = [0, false];
+  let questions = 0;
+  let discards = false;
   page.on(
     "dialog",
     (dialog) => void (discards ? dialog.accept() : dialog.dismiss()).then(() => questions++),
@@ -60,7 +61,8 @@ async function editor(world: World): Promise<void> {
   await press(page, "Save");
   await see(page, "The value is not valid YAML");
   await confirm(page);
-  assert.deepEqual([await world.get("edit/yaml"), questions], ["a: [1", exits.length + 1]);
+  assert.equal(await world.get("edit/yaml"), "a: [1");
+  assert.equal(questions, exits.length + 1);
 }
 
 async function endedSession(world: World): Promise<void> {

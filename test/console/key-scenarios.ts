@@ -68,7 +68,8 @@ async function browseAndEdit(world: World): Promise<void> {
   await press(page, "Overwrite");
   await see(page, "Saved");
   const { kvs } = await world.call("kv/range", { key: base64(key) });
-  assert.deepEqual([kvs![0]!.value, kvs![0]!.lease], [base64(config(6, "info")), lease]);
+  assert.equal(kvs![0]!.value, base64(config(6, "info")));
+  assert.equal(kvs![0]!.lease, lease);
 
   await see(page, /"replicas": 6/);
   await press(page, "History");
@@ -118,7 +119,8 @@ async function createAndDelete(world: World): Promise<void> {
   await see(page, "2 keys under made/ will be lost");
   await world.look(page, "delete-prefix");
   await confirm(page, { Type: "made/" });
-  assert.deepEqual([await world.get("made/b"), await world.get("made0")], [undefined, "v"]);
+  assert.equal(await world.get("made/b"), undefined);
+  assert.equal(await world.get("made0"), "v");
 }
 
 async function exportAndImport(world: World): Promise<void> {
@@ -191,7 +193,8 @@ async function watchFeed(world: World): Promise<void> {
 }
 
 async function leasesLocksServices(world: World): Promise<void> {
-  const [[first, firstHex], [second, secondHex]] = [await world.grant(900), await world.grant(600)];
+  const [first, firstHex] = await world.grant(900);
+  const [second, secondHex] = await world.grant(600);
   await world.call("lock/lock", { name: base64("locks/migration"), lease: first });
   await world.put(`locks/migration/${secondHex}`, "", second);
   await world.call("election/campaign", {

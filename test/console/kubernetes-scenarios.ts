@@ -84,7 +84,8 @@ export async function compareWithKubectl(
 
 async function objects(world: World): Promise<void> {
   const name = "checkout-service-canary-eu-west-7d9c6b5f84-x2k9p";
-  const [podKey, secretKey] = [`/k8s/pods/shop/${name}`, "/k8s/secrets/shop/db"];
+  const podKey = `/k8s/pods/shop/${name}`;
+  const secretKey = "/k8s/secrets/shop/db";
   const put = (key: string, value: string) => world.put(key, Buffer.from(value, "latin1"));
   const page = await world.open("watch?prefix=/k8s/");
   const assertHidden = async (sign: string): Promise<void> => {

@@ -17,7 +17,8 @@ export async function lookTwice(world: World, page: Page, name: string): Promise
 }
 
 async function undoPrefix(world: World): Promise<void> {
-  const [[lost], [alive]] = [await world.grant(), await world.grant()];
+  const [lost] = await world.grant();
+  const [alive] = await world.grant();
   const binary = Buffer.from("app/\xff", "latin1");
   await world.putAll([
     "app/raced",
@@ -69,7 +70,8 @@ async function undoPrefix(world: World): Promise<void> {
 }
 
 async function restoreDeleted(world: World): Promise<void> {
-  const [key, [lease]] = ["gone/motd", await world.grant()];
+  const key = "gone/motd";
+  const [lease] = await world.grant();
   const first = (await world.put(key, "first")).header.revision;
   // The first version is now older than the history, but still a part of it.
   await world.call("kv/compaction", {

@@ -123,7 +123,8 @@ export class World {
 
   /** Runs `work` with a new single member, without authentication, as `home`. */
   async withOwnMember(work: (cluster: ProcessCluster) => Promise<void>): Promise<void> {
-    const [cluster, home] = [await ProcessCluster.start(["skein"]), this.home];
+    const cluster = await ProcessCluster.start(["skein"]);
+    const home = this.home;
     this.home = cluster.members[0]!;
     try {
       await eventually(() => this.get("a"));

@@ -157,7 +157,8 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
           tls,
         })
       ).status;
-    assert.deepEqual([await put(""), await put("app:app secret")], [403, 200]);
+    assert.equal(await put(""), 403);
+    assert.equal(await put("app:app secret"), 200);
   },
 
   async "skein zookeeper serves only clients with a certificate"() {

@@ -39,7 +39,8 @@ function download(page: string, cwd: string): boolean {
 /** Runs one page in a new directory below `project`, where the package is installed. */
 export async function runPage(page: string, project: string): Promise<boolean> {
   const dir = path.join(project, `page-${path.relative(ROOT, page).replaceAll("/", "-")}`);
-  const [cwd, logs] = [path.join(dir, "home"), path.join(dir, "logs")];
+  const cwd = path.join(dir, "home");
+  const logs = path.join(dir, "logs");
   for (const each of [cwd, logs]) mkdirSync(each, { recursive: true });
   const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");
   const env = { ...envOfProject(project), CLONE: ROOT, ORACLES };

@@ -59,7 +59,9 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
     await load();
     await leader.cluster.memberAdd([ownUrl], { isLearner: true });
     await load();
-    const [keyFile, first, second] = [`${dir}/key`, newKey(), newKey()];
+    const keyFile = `${dir}/key`;
+    const first = newKey();
+    const second = newKey();
     fs.writeFileSync(keyFile, first);
     const start = () =>
       ServerProcess.start(`${dir}/own/data`, port, [
@@ -100,8 +102,11 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
 
 test("the tools convert a directory, and a key that does not fit changes nothing", () =>
   withTempDir(async (dir) => {
-    const [dataDir, key, other] = [`${dir}/data`, `${dir}/key`, `${dir}/other`];
-    const [db, dataFlag] = [`${dataDir}/member/snap/db`, `--data-dir=${dataDir}`];
+    const dataDir = `${dir}/data`;
+    const key = `${dir}/key`;
+    const other = `${dir}/other`;
+    const db = `${dataDir}/member/snap/db`;
+    const dataFlag = `--data-dir=${dataDir}`;
     for (const path of [key, other]) fs.writeFileSync(path, newKey());
     const keyFlag = `--encryption-key-file=${key}`;
     const start = (file = "", where = dataDir) =>
@@ -164,7 +169,9 @@ test("the tools convert a directory, and a key that does not fit changes nothing
 
 test("an encrypted member repairs itself, but only with its key", (t) =>
   withTempDir(async (dir) => {
-    const [key, other, dataDir] = [`${dir}/key`, `${dir}/other`, `${dir}/m0`];
+    const key = `${dir}/key`;
+    const other = `${dir}/other`;
+    const dataDir = `${dir}/m0`;
     const db = `${dataDir}/member/snap/db`;
     for (const path of [key, other]) fs.writeFileSync(path, newKey());
     const urls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);

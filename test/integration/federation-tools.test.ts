@@ -54,7 +54,8 @@ function shows(url: string, pattern: RegExp): Promise<unknown> {
 
 test("skeinctl configures a federation, and switches over", async (t) => {
   const { start } = world(t);
-  const [east, witness] = [await start("east"), await start("witness")];
+  const east = await start("east");
+  const witness = await start("witness");
   assert.match((await ctl(east.url, "status")).out, /in no federation/u);
   const west = await start("west", { "standby-of": east.url });
   await shows(east.url, /west │ standby │ +true/u);

@@ -99,7 +99,8 @@ for (const state of ["new", "existing"] as const) {
       child.stdout.on("data", (text: Buffer) => (output += text.toString()));
       const [code] = (await once(child, "close")) as [number];
       const [name, leftMs] = output.split(" ");
-      assert.deepEqual([code, name], [0, "TimeoutError"]);
+      assert.equal(code, 0);
+      assert.equal(name, "TimeoutError");
       assert.ok(Number(leftMs) < QUESTION_MS / 2, `it took ${leftMs} ms more`);
     });
   });

@@ -108,7 +108,8 @@ test("on an HTTPS-only port, a token is an identity and a certificate is not", a
   const dir = mkdtempSync(`${tmpdir()}/skein-gateway-`);
   t.after(() => rmSync(dir, { recursive: true }));
   const authority = await TestAuthority.create(dir);
-  const [named, unnamed] = [await authority.issue("root"), await authority.issue("")];
+  const named = await authority.issue("root");
+  const unnamed = await authority.issue("");
   const url = `https://127.0.0.1:${await freePort()}`;
   const flags = [
     ...authority.serverFlags(named),

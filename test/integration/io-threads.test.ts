@@ -39,9 +39,10 @@ for (const [rule, signal] of [
       assert.ok(existsSync(`${dir}/socket`));
       server.kill(signal);
       const exit = await server.exited;
-      if (signal === "SIGTERM")
-        assert.deepEqual([exit.signal, existsSync(`${dir}/socket`)], [signal, false]);
-      else {
+      if (signal === "SIGTERM") {
+        assert.equal(exit.signal, signal);
+        assert.equal(existsSync(`${dir}/socket`), false);
+      } else {
         assert.equal(exit.code, 2);
         assert.match(server.stderr, /"fatal".*the I\/O thread io-0 has ended.*--io-threads=0/);
       }

@@ -44,7 +44,8 @@ test("a user logs in at a learner, and reads and watches within its permissions"
   }
   await auth.enable();
   const login = { auth: { username: "app", password: "secret" } };
-  const [reader, writer] = [connect(login), connect({ ...login, endpoints })];
+  const reader = connect(login);
+  const writer = connect({ ...login, endpoints });
   await writer.kv.put("app/a", "2");
   assert.equal(await reader.kv.getText("app/a"), "2");
   const { value } = await reader.watch("app/a", { startRevision: header.revision + 1 }).next();

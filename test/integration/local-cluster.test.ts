@@ -90,7 +90,8 @@ test("--shards creates a sharded cluster, also with an even number of members", 
     const { shardCount, members } = await client.shards.status();
     program.child.kill("SIGTERM");
     await program.exited;
-    assert.deepEqual([shardCount, members.length], [4, 2]);
+    assert.equal(shardCount, 4);
+    assert.equal(members.length, 2);
   }));
 
 test("where a default port is taken it uses others; its own directory goes with it", async () => {

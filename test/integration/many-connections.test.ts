@@ -15,7 +15,8 @@ const LIMITED = `ulimit -n ${DESCRIPTORS} && exec "$0" "$@"`;
 test("connections without end, to both ports, leave a member the files it needs", async (t) => {
   await withTempDir(async (dir) => {
     const [port, peerPort] = (await freePorts(2)) as [number, number];
-    const [url, peerUrl] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${peerPort}`];
+    const url = `http://127.0.0.1:${port}`;
+    const peerUrl = `http://127.0.0.1:${peerPort}`;
     const flags = [
       ...["--data-dir", path.join(dir, "data"), "--wal-segment-bytes", `${SEGMENT_BYTES}`],
       ...["--listen-client-urls", url, "--advertise-client-urls", url],

@@ -15,7 +15,9 @@ const LIMIT = {
   timeout: 600_000,
   skip: process.platform !== "linux" && "needs more loopback addresses than 127.0.0.1",
 };
-const [A, B, STRANGER] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
+const A = "127.0.0.2";
+const B = "127.0.0.3";
+const STRANGER = "127.0.0.4";
 const NODES = { 1: { name: "a", token: "ta" }, 2: { name: "b", token: "tb" } };
 
 interface Answer {
@@ -199,7 +201,8 @@ async function checkWrites(server: Server): Promise<void> {
   assert.deepEqual(await data(), expected);
   const { version } = await server.manage("GET /v1/data");
   const large = await server.manage("POST /v1/data/big", Array(1999).fill(1));
-  assert.deepEqual([large.status, large.version], [200, version + 1], "one transaction");
+  assert.equal(large.status, 200, "one transaction");
+  assert.equal(large.version, version + 1, "one transaction");
   await server.write("DELETE /v1/data");
   assert.deepEqual(await data(), {});
   assert.equal((await server.manage(`GET /v1/mapping/${A}/node`)).body, '"/nodes/1"');

@@ -85,7 +85,8 @@ async function newClone(t: TestContext) {
   /** Expects the program to run with all its packages. Returns the standard error. */
   const works = async (command = RUN): Promise<string> => {
     const { out, err, code } = await start(command).ended;
-    assert.deepEqual([out, code], [RAN, 0], err);
+    assert.equal(out, RAN, err);
+    assert.equal(code, 0, err);
     return err;
   };
   /** Starts a command, and resolves in the middle of its install. */
@@ -101,10 +102,12 @@ async function newClone(t: TestContext) {
 
 test("of two commands at once, one installs and the other waits", OPTIONS, async (t) => {
   const { start, startInstall, works } = await newClone(t);
-  const [first, second] = [await startInstall(), start()];
+  const first = await startInstall();
+  const second = start();
   await once(second.child.stderr, "data");
   first.resume();
-  assert.deepEqual([(await first.ended).out, (await second.ended).out], [RAN, RAN]);
+  assert.equal((await first.ended).out, RAN);
+  assert.equal((await second.ended).out, RAN);
   assert.match((await second.ended).err, /^skein: waiting for process \d+.*\n$/);
   assert.equal(await works(), "");
 });
@@ -151,7 +154,8 @@ test("each failure names its cause, and lasts no longer than the cause", OPTIONS
   const fails = async (cause: RegExp): Promise<void> => {
     const { out, err, code } = await start().ended;
     assert.match(err, cause);
-    assert.deepEqual([out, code], ["", 1]);
+    assert.equal(out, "");
+    assert.equal(code, 1);
   };
   write("registry/runtime/node", "#!/bin/sh\necho no libatomic.so >&2; exit 127");
   await fails(/does not run here \(no libatomic.so\).*install a newer Node/);

@@ -79,7 +79,8 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
 
   await untilConfirmed(path.join(dir, "m1"));
-  const [oldId, shards] = [idOf(2), path.join(dir, "m2/shards")];
+  const oldId = idOf(2);
+  const shards = path.join(dir, "m2/shards");
   await members[2]!.close();
   rmSync(`${shards}/log`, { recursive: true });
   await start(2);

@@ -140,7 +140,8 @@ test(`etcd restores the snapshot of a sharded cluster as its own history (SEED=$
 
 test(`encrypted members restore their shares of a snapshot, and give it back (SEED=${SEED})`, (t) =>
   withTempDir(async (dir) => {
-    const [snapshot, key] = [`${dir}/snapshot`, `${dir}/key`];
+    const snapshot = `${dir}/snapshot`;
+    const key = `${dir}/key`;
     await using plain = await startMember({ inMemory: true, flags: FLAGS });
     await fill(plain.client());
     await save(plain.client(), snapshot);
@@ -197,8 +198,11 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
 
 test("offline tools work on a sharded directory, or say what to do", () =>
   withTempDir(async (dir) => {
-    const [dataDir, snapshot, key] = [`${dir}/data`, `${dir}/snapshot`, `${dir}/key`];
-    const [dataFlag, keyFlag] = [`--data-dir=${dataDir}`, `--encryption-key-file=${key}`];
+    const dataDir = `${dir}/data`;
+    const snapshot = `${dir}/snapshot`;
+    const key = `${dir}/key`;
+    const dataFlag = `--data-dir=${dataDir}`;
+    const keyFlag = `--encryption-key-file=${key}`;
     const [first, second] = [0, 1].map(() => `${randomBytes(32).toString("base64")}\n`);
     const start = (flags: MemberOptions["flags"] = {}) => startMember({ dataDir, flags });
     {

@@ -42,7 +42,11 @@ test("the status follows the loss of members, also without a quorum", async (t) 
     shards: { group: number; groupKeys: number }[];
   };
   const keys = [...new Map(shards.map((each) => [each.group, each.groupKeys])).values()];
-  assert.deepEqual([shards.length, keys.reduce((sum, count) => sum + count)], [6, 20]);
+  assert.equal(shards.length, 6);
+  assert.equal(
+    keys.reduce((sum, count) => sum + count),
+    20,
+  );
   const rows = (await status(endpoint, "--all")).matchAll(/(\d) │ +(\d-\d) │.* (\d+) │$/gmu);
   assert.deepEqual(
     [...rows].map((row) => row.slice(1).join(" ")),

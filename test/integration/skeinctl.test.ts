@@ -147,7 +147,9 @@ test("a name and a password do no harm where nobody has to log in", async (t) =>
   t.after(() => client.close());
   await client.kv.put("a", "1");
   const run = ctl("get", "a", "--user=root:secret");
-  assert.deepEqual([await run.ended, run.out, run.err], [0, "a\n1\n", ""]);
+  assert.equal(await run.ended, 0);
+  assert.equal(run.out, "a\n1\n");
+  assert.equal(run.err, "");
 });
 
 test("watch ends when history is gone", async (t) => {

@@ -163,7 +163,8 @@ test("a cluster changes its CA under load without a failed request", async (t) =
   const members = await Promise.all(configs.slice(0, 2).map((config) => start(t, config)));
   const endpoints = members.flatMap(({ clientUrls }) => clientUrls);
   const newCa = await TestAuthority.create(dir, "new-ca");
-  const [newMember, newUser] = [await newCa.issue("member"), await newCa.issue("user")];
+  const newMember = await newCa.issue("member");
+  const newUser = await newCa.issue("user");
   let tls = { ...USER, ca: ca.own.cert + newCa.own.cert };
   // This client knows only the old CA, so it could not reconnect.
   const old = new Client({

@@ -71,7 +71,8 @@ export async function attackMember({ node, dir, presented }: Trial): Promise<voi
 
 /** @throws Error if the client ends early, or trusts a hostile server. */
 export async function attackClient({ node, dir, presented }: Trial): Promise<void> {
-  const [input, file] = [path.join(import.meta.dirname, "redial.ts"), path.join(dir, "redial.mjs")];
+  const input = path.join(import.meta.dirname, "redial.ts");
+  const file = path.join(dir, "redial.mjs");
   await build({ input, platform: "node", output: { file } });
   writeFileSync(path.join(dir, "cert"), pem(LOOPBACK));
   const left = [...presented, presenting([LOOPBACK])];

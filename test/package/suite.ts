@@ -40,7 +40,8 @@ export async function copyClone(clone: string): Promise<void> {
 }
 
 async function releaseAndInstall(dir: string): Promise<Setting> {
-  const [clone, project] = [path.join(dir, "clone"), path.join(dir, "project")];
+  const clone = path.join(dir, "clone");
+  const project = path.join(dir, "project");
   await copyClone(clone);
   writeFileSync(path.join(clone, "test/RESULTS.md"), "");
   await assert.rejects(output(clone, ["npm", "run", "release"]), /soak has no row/);
@@ -132,7 +133,8 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     }
   },
   "a program works as one ES module, away from the package": async ({ project }) => {
-    const [input, file] = [path.join(project, "input.mts"), path.join(project, "../app/app.mjs")];
+    const input = path.join(project, "input.mts");
+    const file = path.join(project, "../app/app.mjs");
     cpSync(path.join(import.meta.dirname, "consumer.ts"), input);
     // Like esbuild, this leaves the module without `require`.
     const form = { file, format: "esm", polyfillRequire: false, codeSplitting: false } as const;

@@ -12,7 +12,8 @@ export async function run(options: LongOptions): Promise<LongResult> {
     variantsFor(Object.entries(each), options),
   );
   if (options.size === "full") worlds.push(["largest", LARGEST_WORLD]);
-  let [passed, mostStates] = [0, 0];
+  let passed = 0;
+  let mostStates = 0;
   for (const [name, bounds] of worlds) {
     const { violation, ...figures } = explore(bounds);
     console.log(`${name}: ${JSON.stringify(figures)}`);

@@ -172,7 +172,8 @@ test("a rotation under load survives a crash at each step, and retires the old k
   const life = new Life(world, ledger, 1, { shape: SHAPE, wrapDisk: () => disk });
   life.verify();
   life.load(new Prng(1), 80);
-  [disk.keys, isRotating] = [testKeys(2, 2, 1), true];
+  disk.keys = testKeys(2, 2, 1);
+  isRotating = true;
   rotateKeys(disk, DIRS, (error) => ((isRotating = false), assert.equal(error, null)));
   life.load(new Prng(2), 1000, { isOver: () => !isRotating });
   assert.ok(!isRotating && crashes.length > 10);

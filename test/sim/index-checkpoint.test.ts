@@ -125,7 +125,8 @@ test("a restart from the checkpoint has the same keys, history, leases and hash"
 });
 
 test("a checkpoint that is stale, foreign, damaged, torn or unreadable is not used", () => {
-  const [world, other] = [new World(), new World()];
+  const world = new World();
+  const other = new World();
   other.put("d");
   other.stop();
   world.put("c");

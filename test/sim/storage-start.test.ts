@@ -228,7 +228,8 @@ test("a first start that was cut off at any sector begins again", () => {
     const clock = new VirtualClock();
     const member = new SimMember({ clock, disk, seed: 7, config, beforeRun: () => {} });
     const { lastIndex, hardState } = member.replica.start;
-    assert.deepEqual([lastIndex, hardState.commit], [7, 7]);
+    assert.equal(lastIndex, 7);
+    assert.equal(hardState.commit, 7);
     member.die();
   }
 });
@@ -318,7 +319,8 @@ test("a start removes the copy that an interrupted defragmentation has left", ()
 test("leftovers that cannot be removed are warned of, and the member starts", () => {
   const world = World.used();
   const { disk } = world;
-  const [stuck, file] = [[`${DB}.tmp.1`, "data/member/snap/tmp1"], "data/member/snap/tmp2"];
+  const stuck = [`${DB}.tmp.1`, "data/member/snap/tmp1"];
+  const file = "data/member/snap/tmp2";
   for (const dir of stuck) disk.mkdirSync(dir);
   disk.closeSync(disk.openSync(file, { write: true, create: true }));
   const warned: unknown[] = [];

@@ -21,7 +21,8 @@ function twoReplicas() {
   };
   const start = (seed: number): SimMember =>
     new SimMember({ clock, seed, resources, disk: new VirtualDisk({ clock, seed }) });
-  const [a, b] = [start(1), start(2)];
+  const a = start(1);
+  const b = start(2);
   const settle = (): void => clock.runFor(2000);
   settle();
   return { ...resources, a, b, settle };
@@ -68,7 +69,8 @@ test("two replicas run on one scheduler, and closing one leaves the other runnin
 
 test("two replicas share one memory budget, and a closed replica returns its part", () => {
   const { a, b, memory, settle } = twoReplicas();
-  const [first, second] = [watch(a, 200), watch(b, 200)];
+  const first = watch(a, 200);
+  const second = watch(b, 200);
   settle();
   assert.ok(first.accepted > 1 && first.accepted < 200);
   assert.equal(second.accepted, 0);

@@ -75,7 +75,8 @@ export class Deployment {
   async start(speed: number): Promise<void> {
     const authority = await TestAuthority.create(this.#dir);
     const caFile = authority.own.certFile;
-    const [server, root] = [await authority.issue("member"), await authority.issue("root")];
+    const server = await authority.issue("member");
+    const root = await authority.issue("root");
     const user = await authority.issue("apiserver");
     this.userTls = { caFile, certFile: user.certFile, keyFile: user.keyFile };
     const tls = { caFile, certFile: root.certFile, keyFile: root.keyFile };

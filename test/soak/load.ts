@@ -51,7 +51,7 @@ function entryOf({ key, value, modRevision, createRevision, version, lease }: Ke
 export function list(member: Process, source: string, wanted = 0): Promise<Listing> {
   return ask(member, CALL_MS, async ({ kv }) => {
     const entries: Entry[] = [];
-    for (let [from, revision] = [PREFIX, wanted]; ; from = `${entries.at(-1)!.key}\0`) {
+    for (let from = PREFIX, revision = wanted; ; from = `${entries.at(-1)!.key}\0`) {
       const page = await kv.range(from, { fromKey: true, limit: PAGE_KEYS, revision });
       revision ||= page.header.revision;
       entries.push(...page.kvs.map(entryOf));

@@ -80,7 +80,8 @@ class Soak {
 
   /** Runs the load and the kills. Returns the last revision, once all watchers have it. */
   async endure(): Promise<number> {
-    const [requests, watches] = [new AbortController(), new AbortController()];
+    const requests = new AbortController();
+    const watches = new AbortController();
     const timer = setTimeout(() => requests.abort(), this.#minutes * 60_000);
     const loops: Loop[] = [
       ...this.#load.requestLoops(),

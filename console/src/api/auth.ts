@@ -14,7 +14,8 @@ export interface Permission {
 const EVERYTHING: readonly KeyRange[] = [{ start: "", end: "" }];
 
 export function rangeOf({ key = "", range_end = "" }: Permission): KeyRange {
-  const [start, end] = [atob(key), atob(range_end)];
+  const start = atob(key);
+  const end = atob(range_end);
   if (end === "") return singleKey(start);
   return { start: start === "\0" ? "" : start, end: end === "\0" ? "" : end };
 }

@@ -17,7 +17,8 @@ export async function backupStatus(): Promise<BackupStatus | null> {
   const value = (await get(STATUS_KEY))?.value ?? "";
   try {
     const { time, lateAfter, target } = JSON.parse(toText(value) ?? "");
-    const [timeMs, lateAfterMs] = [Date.parse(time), Date.parse(lateAfter)];
+    const timeMs = Date.parse(time);
+    const lateAfterMs = Date.parse(lateAfter);
     return Number.isNaN(timeMs + lateAfterMs) ? null : { timeMs, lateAfterMs, target: `${target}` };
   } catch {
     // Any client with write access can put anything there.

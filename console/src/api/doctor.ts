@@ -101,7 +101,8 @@ async function readings(): Promise<Map<string, Reading>> {
 
 /** A browser can read neither certificates nor the metrics of other members. */
 async function gatewayFacts(): Promise<Facts> {
-  const [committed, before] = [Number(status.peek()?.raftIndex ?? 0), await ownMetrics()];
+  const committed = Number(status.peek()?.raftIndex ?? 0);
+  const before = await ownMetrics();
   const pause = () => SOURCE.sleep(SAMPLE_MS);
   const [revisions] = await Promise.all([
     compareRevisions({ read: readings, nowMs: () => performance.now(), pause }),

@@ -165,7 +165,8 @@ export function Editor({ edit, onDone }: EditorOptions) {
   // After the warning is lifted, because `onDone` may change the address.
   useEffect(() => void (saved !== null && onDone(saved)), [saved]);
   const write = async (base: Kv | null): Promise<void> => {
-    const [key, mine] = [unescaped(name), bytesOf(draft)];
+    const key = unescaped(name);
+    const mine = bytesOf(draft);
     const outcome = await compareAndSwap(key, base, mine);
     if (outcome !== null) return setConflict({ ...outcome, mine });
     showToast(t("Saved"));

@@ -65,7 +65,8 @@ function Versions({
   );
   const hasTimes = server.value?.hasTimes === true;
   const timeHead = hasTimes ? [t("Time")] : [];
-  const [before, after] = [versions[pair.from]!.value, versions[pair.to]!.value];
+  const before = versions[pair.from]!.value;
+  const after = versions[pair.to]!.value;
   return (
     <>
       {pair.from === pair.to ? <Value value={after} /> : <Diff before={before} after={after} />}

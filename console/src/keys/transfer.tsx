@@ -17,7 +17,8 @@ type Pair = readonly [key: Bytes, value: Bytes];
 export function exportPrefix(prefix: Bytes, ranges: readonly KeyRange[]): void {
   const submit = async (form: Form): Promise<string> => {
     const parts: Blob[] = [];
-    let [count, revision] = [0, 0];
+    let count = 0;
+    let revision = 0;
     for (const { start: first, end } of ranges) {
       for (let start = first; ;) {
         const page = await range({ start, end }, { limit: EXPORT_PAGE_KEYS, revision });
@@ -58,12 +59,14 @@ function pairsOf(text: string, target: Bytes | null): Pair[] {
 }
 
 function* batches(pairs: readonly Pair[]): Generator<Pair[]> {
-  let [batch, bytes] = [[] as Pair[], 0];
+  let batch = [] as Pair[];
+  let bytes = 0;
   for (const pair of pairs) {
     const size = 2 * pair[0].length + pair[1].length;
     if (batch.length === BATCH.keys || (batch.length > 0 && bytes + size > BATCH.bytes)) {
       yield batch;
-      [batch, bytes] = [[], 0];
+      batch = [];
+      bytes = 0;
     }
     batch.push(pair);
     bytes += size;

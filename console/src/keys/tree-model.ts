@@ -113,7 +113,9 @@ export class KeyTree {
     const children: Child[] = [];
     // A page that is reloaded may grow, so that one new key does not split it.
     const scale = until === null ? 1 : 2;
-    let [revision, calls, limit] = [0, 0, PAGE_CHILDREN + 1];
+    let revision = 0;
+    let calls = 0;
+    let limit = PAGE_CHILDREN + 1;
     const whole = { start: from, end: until ?? prefixRange(prefix).end };
     for (const { start, end } of intersect(whole, this.#allowed)) {
       let cursor = start;
@@ -121,7 +123,8 @@ export class KeyTree {
       let unread = 0;
       do {
         const batch = await this.#read({ start: cursor, end }, { limit, revision });
-        [revision, calls] = [batch.revision, calls + 1];
+        revision = batch.revision;
+        calls = calls + 1;
         if (unread > 0) children.at(-1)!.count += unread - batch.count;
         const known = children.length;
         for (const { key } of batch.kvs) {

@@ -325,7 +325,8 @@ function Attempt(props: AttemptProps) {
 }
 
 export function UndoPrefix({ prefix }: { prefix: Bytes }) {
-  const [keys, to] = [prefixRange(prefix), Number(param("to"))];
+  const keys = prefixRange(prefix);
+  const to = Number(param("to"));
   const [attempt, setAttempt] = useState(0);
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();

@@ -124,7 +124,8 @@ function context(text: string): string {
 
 async function changes(before: Bytes, after: Bytes, isHidden: boolean) {
   const textOf = async (value: Bytes) => (await objectYaml(value, !isHidden)) ?? readable(value);
-  const [left, right] = [await textOf(before), await textOf(after)];
+  const left = await textOf(before);
+  const right = await textOf(after);
   const isBinary = (left === null || right === null) && !isHidden;
   const [from, to] = isBinary
     ? [toHex(before), toHex(after)]

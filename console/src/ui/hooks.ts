@@ -37,8 +37,11 @@ export function useQuery<T>(
     inputs,
   );
   useEffect(() => {
-    let [seen, loadedMs, restMs] = [0, 0, 0];
-    let [isLoading, wasConnected] = [false, true];
+    let seen = 0;
+    let loadedMs = 0;
+    let restMs = 0;
+    let isLoading = false;
+    let wasConnected = true;
     const check = async (): Promise<void> => {
       if (!wasConnected && isConnected.peek()) query.isDue = true;
       wasConnected = isConnected.peek();
@@ -46,14 +49,17 @@ export function useQuery<T>(
       const ageMs = startMs - loadedMs;
       const isStale = ageMs >= everyMs || (isLive && revision.peek() > seen);
       if (isLoading || !(query.isDue || (isStale && ageMs >= restMs && isVisible.peek()))) return;
-      [isLoading, query.isDue, seen] = [true, false, revision.peek()];
+      isLoading = true;
+      query.isDue = false;
+      seen = revision.peek();
       try {
         query.data = await load();
         query.error = undefined;
       } catch (error) {
         query.error = error as Error;
       }
-      [isLoading, loadedMs] = [false, performance.now()];
+      isLoading = false;
+      loadedMs = performance.now();
       restMs = REST_FACTOR * (loadedMs - startMs);
       redraw({});
     };

@@ -190,11 +190,9 @@ function PermissionFields() {
 }
 
 function permissionOf(form: Form): object {
-  const [scope, start, end] = [
-    form.text("scope"),
-    unescaped(form.text("key")),
-    unescaped(form.text("end")),
-  ];
+  const scope = form.text("scope");
+  const start = unescaped(form.text("key"));
+  const end = unescaped(form.text("end"));
   const keys =
     scope === "key" ? singleKey(start) : scope === "range" ? { start, end } : prefixRange(start);
   return { permType: form.text("access"), ...wireRange(keys) };

@@ -26,7 +26,8 @@ function Database(each: MemberStatus) {
   if (own === undefined) return <>–</>;
   // etcd 3.5 does not report its quota.
   if (own.dbSizeQuota === undefined) return <>{size(Number(own.dbSize))}</>;
-  const [bytes, quota] = [Number(own.dbSize), Number(own.dbSizeQuota)];
+  const bytes = Number(own.dbSize);
+  const quota = Number(own.dbSizeQuota);
   return (
     <>
       {size(bytes)} <span class="muted">/ {quota > 0 ? size(quota) : "∞"}</span>

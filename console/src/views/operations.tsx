@@ -46,7 +46,8 @@ function urlsOf(form: Form): string[] {
 
 function addMember(): void {
   const submit = async (form: Form): Promise<void> => {
-    const [name, peerURLs] = [form.text("name"), urlsOf(form)];
+    const name = form.text("name");
+    const peerURLs = urlsOf(form);
     const request = { peerURLs, isLearner: form.text("learner") !== "" };
     const added = await call<{ member: Member; members: Member[] }>("cluster/member/add", request);
     const cluster = added.members.flatMap((each) =>

@@ -21,7 +21,8 @@ const ROLES = {
 const NAMED_MAX = 20;
 
 function roleOf(shard: Shard, id: string): keyof typeof ROLES | null {
-  const [isWanted, isThere] = [shard.members.includes(id), shard.available?.includes(id) === true];
+  const isWanted = shard.members.includes(id);
+  const isThere = shard.available?.includes(id) === true;
   if (shard.moving && isWanted !== isThere) return "moving";
   if (shard.leader === id) return "leader";
   if (isThere) return "follower";

@@ -65,7 +65,8 @@ class Feed {
 
   #receive(events: readonly WatchEvent[]): void {
     this.version += 1;
-    [this.isLive, this.error] = [true, null];
+    this.isLive = true;
+    this.error = null;
     this.count += events.length;
     const fresh = events
       .slice(-EVENTS_MAX)

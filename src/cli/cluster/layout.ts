@@ -62,12 +62,14 @@ async function newLayout(size: number, standbySize: number): Promise<readonly Me
   };
   const layout: MemberPorts[] = [];
   for (const [at, port] of DEFAULT_PORTS.slice(0, size).entries()) {
-    const [clientPort, peerPort] = [await choose(port), await choose(port + 1)];
+    const clientPort = await choose(port);
+    const peerPort = await choose(port + 1);
     layout.push({ name: `m${at + 1}`, clientPort, peerPort });
   }
   for (const [at, base] of DEFAULT_PORTS.slice(0, standbySize).entries()) {
     const port = base + STANDBY_PORT_OFFSET;
-    const [clientPort, peerPort] = [await choose(port), await choose(port + 1)];
+    const clientPort = await choose(port);
+    const peerPort = await choose(port + 1);
     layout.push({ name: `s${at + 1}`, clientPort, peerPort, isStandby: true });
   }
   return layout;

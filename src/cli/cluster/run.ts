@@ -146,7 +146,8 @@ function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string
 function printBanner(members: readonly LocalMember[], { options, security }: Run): void {
   const { clientFlags, scheme } = security;
   const layout = members.map(({ ports }) => ports);
-  const [endpoints, standbys] = [endpointsOf(layout, false), endpointsOf(layout, true)];
+  const endpoints = endpointsOf(layout, false);
+  const standbys = endpointsOf(layout, true);
   const standbyFlags = [`--endpoints=${standbys.join(",")}`, ...clientFlags].join(" ");
   const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =

@@ -6,7 +6,8 @@ import { ProgressBar } from "./progress.ts";
 
 /** A terminal or pipe whose clock advances only in `sleep`. */
 function newOutput(isTerminal: boolean) {
-  let [nowMs, text] = [0, ""];
+  let nowMs = 0;
+  let text = "";
   return {
     isTerminal,
     nowMs: () => nowMs,

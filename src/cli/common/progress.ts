@@ -41,7 +41,8 @@ export class ProgressBar {
     this.#shownMs = nowMs;
     const share = total === 0 ? 1 : Math.min(done / total, 1);
     const bar = "#".repeat(Math.floor(share * BAR_COLUMNS)).padEnd(BAR_COLUMNS, "-");
-    const [elapsedMs, gained] = [nowMs - this.#stage.startMs, done - this.#stage.startDone];
+    const elapsedMs = nowMs - this.#stage.startMs;
+    const gained = done - this.#stage.startDone;
     const canEstimate = elapsedMs >= ESTIMATE_AFTER_MS && gained > 0 && done < total;
     const left = canEstimate ? `, ${clockText((elapsedMs * (total - done)) / gained)} left` : "";
     this.#draw(`${what} [${bar}] ${Math.floor(share * 100)}%${left}`);

@@ -15,7 +15,8 @@ export function certificates(flags: FlagSet, prefix = ""): TlsOptions | undefine
       throw new ToolError(Exit.badArgs, `empty string is passed to --${prefix}${name} option`);
     }
   }
-  const [certPath, keyPath] = [flags.text(`${prefix}cert`), flags.text(`${prefix}key`)];
+  const certPath = flags.text(`${prefix}cert`);
+  const keyPath = flags.text(`${prefix}key`);
   if ((certPath === "") !== (keyPath === "")) {
     const given = `[key: ${keyPath}, cert: ${certPath}]`;
     throw new ToolError(Exit.badArgs, `KeyFile and CertFile must both be present${given}`);
@@ -28,7 +29,8 @@ export function certificates(flags: FlagSet, prefix = ""): TlsOptions | undefine
   const serverName = isStrict ? fromByteString(flags.text("discovery-srv")) : "";
   const isPlain = certPath === "" && caPath === "" && !skip && serverName === "";
   if (isPlain && isPlainAllowed) return undefined;
-  const [certFile, keyFile] = [fromByteString(certPath), fromByteString(keyPath)];
+  const certFile = fromByteString(certPath);
+  const keyFile = fromByteString(keyPath);
   const tls = {
     ...(serverName === "" ? {} : { serverName }),
     ...(caPath === "" ? {} : { caFile: fromByteString(caPath) }),
@@ -59,11 +61,14 @@ export async function identity(
   let password = flags.text(`${prefix}password`);
   if (password === "") {
     const colon = user.indexOf(":");
-    if (colon >= 0) [username, password] = [user.slice(0, colon), user.slice(colon + 1)];
-    else
+    if (colon >= 0) {
+      username = user.slice(0, colon);
+      password = user.slice(colon + 1);
+    } else {
       password = toByteString(
         await io.promptSecret(`${prefix === "" ? "" : "Destination "}Password: `),
       );
+    }
   }
   // Like etcd's client, do not log in with an empty password.
   if (password === "") return {};

@@ -14,7 +14,8 @@ async function assertUsage(cases: readonly UsageCase[]): Promise<void> {
   for (const [argv, code, message] of cases) {
     const got = await ctl(argv);
     const err = got.err.replace(/^\{.*"cannot connect".*\n/, "");
-    assert.deepEqual([got.code, err], [code, `Error: ${message}\n`], argv.join(" "));
+    assert.equal(got.code, code, argv.join(" "));
+    assert.equal(err, `Error: ${message}\n`, argv.join(" "));
   }
 }
 
@@ -192,7 +193,8 @@ test("transactions: errors of their language", async () => {
   ];
   for (const [stdin, code, message] of cases) {
     const got = await ctl(["txn"], stdin);
-    assert.deepEqual([got.code, got.err], [code, `Error: ${message}\n`], stdin);
+    assert.equal(got.code, code, stdin);
+    assert.equal(got.err, `Error: ${message}\n`, stdin);
   }
 });
 

@@ -14,7 +14,9 @@ export const PING_INTERVAL_MIN_MS = 10_000;
 
 /** The TLS settings in `CLIENT_FLAGS`; no `tls` if none is set. */
 export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
-  const [caFile, certFile, keyFile] = [flags.text("cacert"), flags.text("cert"), flags.text("key")];
+  const caFile = flags.text("cacert");
+  const certFile = flags.text("cert");
+  const keyFile = flags.text("key");
   const tls = {
     ...(caFile === "" ? {} : { caFile }),
     ...(certFile === "" ? {} : { certFile }),

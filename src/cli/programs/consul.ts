@@ -68,11 +68,9 @@ export const COMMAND: ProgramCommand = {
 
 async function serveConsul(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { platform } = context;
-  const [prefixes, dns, datacenter] = [
-    prefixesOf(flags),
-    dnsSettingsOf(flags),
-    datacenterOf(flags),
-  ];
+  const prefixes = prefixesOf(flags);
+  const dns = dnsSettingsOf(flags);
+  const datacenter = datacenterOf(flags);
   const { auth, ...connection } = clientOptions(flags);
   const client = connect(context, auth === undefined ? connection : { ...connection, auth });
   const callers = connect(context, connection);
@@ -190,7 +188,8 @@ function datacenterOf(flags: FlagSet): string {
 
 /** `name:password` from the flags `--KIND-user` and `--KIND-password-file`. */
 function loginOf(flags: FlagSet, kind: "dns" | "default"): string | undefined {
-  const [user, file] = [flags.text(`${kind}-user`), flags.text(`${kind}-password-file`)];
+  const user = flags.text(`${kind}-user`);
+  const file = flags.text(`${kind}-password-file`);
   const login = file === "" ? user : `${user}:${readPassword(file, `--${kind}-password-file`)}`;
   if (login === "" || /^[^:]+:/.test(login)) return login || undefined;
   throw new UsageError(

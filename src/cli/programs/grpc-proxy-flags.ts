@@ -49,7 +49,8 @@ export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
 
 /** What is wrong with the flags, in etcd's words where it has some; null if nothing is. */
 export function problemOf(flags: FlagSet): string | null {
-  const [prefix, ttl] = [flags.text("resolver-prefix"), flags.number("resolver-ttl")];
+  const prefix = flags.text("resolver-prefix");
+  const ttl = flags.number("resolver-ttl");
   if (prefix !== "" && ttl < 1n) return `invalid resolver-ttl ${ttl}`;
   if (prefix === "" && ttl > 0n) return 'invalid resolver-prefix ""';
   if (prefix !== "" && flags.text("advertise-client-url") === "") {
@@ -68,6 +69,7 @@ export function problemOf(flags: FlagSet): string | null {
   if (isStale && flags.flag("experimental-serializable-ordering")) {
     return "--cache-max-staleness cannot be combined with --experimental-serializable-ordering";
   }
-  const [min, max] = [flags.text("tls-min-version"), flags.text("tls-max-version")];
+  const min = flags.text("tls-min-version");
+  const max = flags.text("tls-max-version");
   return checkTlsVersions(min, max, flags.list("listen-cipher-suites"), "--listen-cipher-suites");
 }

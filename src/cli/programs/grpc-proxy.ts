@@ -70,7 +70,8 @@ async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { logger } = platform;
   const { pool, tls, useEndpoints } = await openPool(context, flags);
   const dispatcher = new Dispatcher(platform);
-  const [name, url] = [hostname(), flags.text("advertise-client-url")];
+  const name = hostname();
+  const url = flags.text("advertise-client-url");
   const prefix = flags.text("resolver-prefix");
   const proxy = new GrpcProxy(platform, dispatcher, {
     pool,

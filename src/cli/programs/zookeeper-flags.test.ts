@@ -25,7 +25,9 @@ test("a setting that cannot work is refused by the name of its flag", () => {
     assert.throws(() => parse(arg), new RegExp(`^UsageError: ${arg.split("=")[0]} `));
   }
   const { prefix, treeBytesMax } = parse("--prefix=a", "--max-tree-bytes=64KiB");
-  assert.deepEqual([prefix, treeBytesMax, parse().treeBytesMax], ["a/", 65_536, undefined]);
+  assert.equal(prefix, "a/");
+  assert.equal(treeBytesMax, 65_536);
+  assert.equal(parse().treeBytesMax, undefined);
 });
 
 test("each user has one line and a password, and errors do not show it", (t) => {
@@ -36,10 +38,9 @@ test("each user has one line and a password, and errors do not show it", (t) => 
     return parse(`--users-file=${dir}/users`, "--require-auth", "--super-user=sasl:a");
   };
   const { users, superUser, requiresAuth } = read("#b:c\n\na:p:q\r\n");
-  assert.deepEqual(
-    [[...users], superUser, requiresAuth],
-    [[["a", "p:q"]], { scheme: "sasl", id: "a" }, true],
-  );
+  assert.deepEqual([...users], [["a", "p:q"]]);
+  assert.deepEqual(superUser, { scheme: "sasl", id: "a" });
+  assert.equal(requiresAuth, true);
   assert.deepEqual([...read(" # b\na:#\nbob:c").users.keys()], ["a", "bob"]);
   assert.ok(parse(`--users-file=${dir}/users`, "--require-auth").requiresAuth);
   assert.throws(() => read(":a:b"), /must be name:password$/);

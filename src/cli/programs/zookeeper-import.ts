@@ -54,7 +54,8 @@ export async function runImport(
   warn: (text: string) => void,
   signal: AbortSignal,
 ): Promise<string> {
-  const [prefix, isDry] = [prefixOf(flags), flags.flag("dry-run")];
+  const prefix = prefixOf(flags);
+  const isDry = flags.flag("dry-run");
   const recovered = readDirectories(args[0], flags.text("log-dir") || args[0], warn);
   const tree = convert(recovered, warn);
   if (!isDry) {

@@ -45,7 +45,8 @@ export async function runRepair(
   link: StoreLink,
   warn: (text: string) => void,
 ): Promise<string> {
-  const [prefix, revision] = [prefixOf(flags), Number(flags.number("to-revision"))];
+  const prefix = prefixOf(flags);
+  const revision = Number(flags.number("to-revision"));
   const onDamage = flags.flag("accept-damage") ? warn : undefined;
   if (revision < 0 || (revision === 0 && !onDamage)) {
     throw new UsageError("give a positive --to-revision, or --accept-damage");

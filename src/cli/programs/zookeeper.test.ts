@@ -43,7 +43,8 @@ async function listenWith(line: string) {
 }
 
 test("each listener gets its TLS, and one that admits strangers gives a warning", async () => {
-  const [first, second] = ["--listen-addr=0.0.0.0:1", "--secure-listen-addr=0.0.0.0:2"];
+  const first = "--listen-addr=0.0.0.0:1";
+  const second = "--secure-listen-addr=0.0.0.0:2";
   for (const [line, events] of [
     ["", "plain"],
     [first, "plain warning"],

@@ -92,7 +92,8 @@ export async function listenForClients(
     return bound;
   };
   const tls = await listenerTls(context, flags, { clientCertAuth, reportsSubject: true });
-  const [first, second] = [flags.text("listen-addr"), flags.text("secure-listen-addr")];
+  const first = flags.text("listen-addr");
+  const second = flags.text("secure-listen-addr");
   if (second === "") return { address: await open(first, tls) };
   if (!tls) throw new UsageError("--secure-listen-addr needs --cert-file and --key-file");
   return { address: await open(first), secureAddress: await open(second, tls) };

@@ -19,7 +19,8 @@ test("the thread copies a value from a real file, and survives a closed one", as
     clearInterval(keepAlive);
     disk.close(() => rmSync(dir, { recursive: true }));
   });
-  const [leaf, page] = [new LeafBuilder(), new Uint8Array(512)];
+  const leaf = new LeafBuilder();
+  const page = new Uint8Array(512);
   leaf.add(new Uint8Array(20).fill(7, 17), { keyStart: 0, keyEnd: 17, end: 20, flags: 0 });
   leaf.finish({ pageBytes: 512, newPage: () => ({ id: 1, page }) });
   const file = disk.openSync(`${dir}/db`, { write: true, create: true });

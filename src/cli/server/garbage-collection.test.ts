@@ -72,7 +72,9 @@ test("garbage is collected once after each flood of calls, and not after a usual
 });
 
 test("near the memory limit garbage is collected, but live data does not cause a loop", () => {
-  let [garbage, collections, trims] = [50 * MIB, 0, 0];
+  let garbage = 50 * MIB;
+  let collections = 0;
+  let trims = 0;
   const collect = (): void => {
     garbage = 0;
     collections += 1;

@@ -32,7 +32,8 @@ class Machine {
 
   async run(...argv: string[]): Promise<{ code: number; out: string; err: string }> {
     const { clock, disk, isTerminal } = this;
-    [this.out, this.err] = ["", ""];
+    this.out = "";
+    this.err = "";
     const world: World = {
       clock,
       disk,
@@ -100,7 +101,8 @@ test("wrong usage: etcdutl's words and exit codes", async () => {
   for (const [argv, code, message] of cases) {
     const got = await machine.run(...argv);
     const lines = got.err.split("\n").filter((line) => !line.includes("\tinfo\t"));
-    assert.deepEqual([got.code, lines.join("\n")], [code, `Error: ${message}\n`], argv.join(" "));
+    assert.equal(got.code, code, argv.join(" "));
+    assert.equal(lines.join("\n"), `Error: ${message}\n`, argv.join(" "));
     assert.equal(got.out, "", argv.join(" "));
   }
 });
@@ -171,7 +173,8 @@ test("restore makes a directory, then refused; nothing is left of one that faile
   assert.match(failed.err, /^Error: expected sha256 \[/m);
   assert.deepEqual(machine.disk.listSync("/data"), []);
   const done = await machine.run("snapshot", "restore", "/snap", ...flags);
-  assert.deepEqual([done.code, done.out], [0, ""]);
+  assert.equal(done.code, 0);
+  assert.equal(done.out, "");
   assert.match(done.err, /\tinfo\tskeinutl\trestored snapshot\t\{"path":"\/snap",/);
   assert.deepEqual(machine.disk.listSync("/data"), ["member"]);
   const again = await machine.run("snapshot", "restore", "/snap", ...flags);
@@ -206,7 +209,8 @@ test("check lists problems and fails; as JSON too", async () => {
     problems: string[];
     digest: string;
   };
-  assert.deepEqual([json.problems.length, json.digest], [1, "wrong"]);
+  assert.equal(json.problems.length, 1);
+  assert.equal(json.digest, "wrong");
   assert.equal((await machine.run("check", "/snap", "-w", "table")).code, 4);
 });
 
@@ -217,7 +221,8 @@ test("a file that a server has locked: given up after the timeout", async () => 
   for (const command of [["snapshot", "status"], ["hashkv"], ["check"]]) {
     const startMs = machine.clock.monotonicMs();
     const { code, err } = await machine.run(...command, "/snap", "--timeout=2s");
-    assert.deepEqual([code, err.slice(0, 38)], [1, "Error: timeout: /snap is locked by a s"]);
+    assert.equal(code, 1);
+    assert.equal(err.slice(0, 38), "Error: timeout: /snap is locked by a s");
     assert.ok(machine.clock.monotonicMs() - startMs >= 2000);
   }
   machine.disk.closeSync(file);

@@ -50,7 +50,9 @@ test("a file gives every change, and the keys at each revision", async () => {
     Array.from(storedRange(file.store(), ALL, 3), (kv) => text(kv.value)),
     ["1", "2"],
   );
-  assert.deepEqual([file.revision, file.compactRevision, warnings], [5, -1, []]);
+  assert.equal(file.revision, 5);
+  assert.equal(file.compactRevision, -1);
+  assert.deepEqual(warnings, []);
   assert.equal(file.sizeBytes, bytes.length - 32);
   assert.ok(file.sizeInUseBytes < file.sizeBytes);
 });
@@ -59,7 +61,8 @@ test("readers share a file, but a file that a server holds is refused", async ()
   const { open, disk } = machine([]);
   using first = await open();
   using second = await open();
-  assert.deepEqual([first.revision, second.revision], [1, 1]);
+  assert.equal(first.revision, 1);
+  assert.equal(second.revision, 1);
   assert.ok(disk.tryLockSync(disk.openSync("/snap", {})));
   await assert.rejects(open(), /in use by a server/);
 });

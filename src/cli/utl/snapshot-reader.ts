@@ -59,7 +59,8 @@ export function* storedRange(
   { key, rangeEnd }: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array },
   revision: number,
 ): Generator<KeyValue> {
-  const [cursor, entry] = [store.newCursor(), newSpan()];
+  const cursor = store.newCursor();
+  const entry = newSpan();
   cursor.open({ key: newSpan(key), end: newSpan(rangeEnd) }, revision);
   while (cursor.next()) {
     assert(store.readKeyValue(cursor, entry), "nothing compacts this store");

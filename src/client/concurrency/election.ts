@@ -95,7 +95,8 @@ export class Election {
   ): Promise<void> {
     checkOptions(options, { ttl: "other", signal: "other", onError: "function" });
     if (typeof work !== "function") throw wrongType("work", "a function", work);
-    const [bytes, client] = [toBytes(value, "value"), this.#client];
+    const bytes = toBytes(value, "value");
+    const client = this.#client;
     const { platform, closed } = client;
     const { ttl, signal = closed } = options;
     const report = reporter(client, options);

@@ -173,7 +173,8 @@ test("a hung member does not block the next waiter", async () => {
   }
   const locked = outcome(new Mutex(session, "m").lock());
   await cluster.advance(1000);
-  assert.deepEqual([locked.state, watches], [undefined, 1]);
+  assert.equal(locked.state, undefined);
+  assert.equal(watches, 1);
   // The member that has the watch sends no event.
   isFree = true;
   await cluster.advance(PATIENCE_MS);

@@ -75,7 +75,8 @@ export class Mutex {
     options: CallOptions,
     acquire: (queue: WaitQueue, options: CallOptions) => Promise<T>,
   ): Promise<T> {
-    const [owner, name] = [this.#owner, this.#name];
+    const owner = this.#owner;
+    const name = this.#name;
     if (owner instanceof Session)
       return acquire(new WaitQueue(owner.client, owner, name, "Mutex"), options);
     const limits = { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) };

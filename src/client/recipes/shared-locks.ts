@@ -92,7 +92,8 @@ export class Semaphore {
   }
 
   async #acquire(waits: boolean, call: CallOptions): Promise<Lock | null> {
-    const [name, value] = [this.#name, String(this.#permits)];
+    const name = this.#name;
+    const value = String(this.#permits);
     const isGranted = (older: readonly KeyValue[]): boolean => {
       const other = older.find((kv) => kv.text() !== value);
       if (other === undefined) return older.length < this.#permits;

@@ -100,7 +100,8 @@ test("a dead or frozen leader is avoided before its answer has expired", async (
     const { cluster, targets, load } = await sharded();
     await load(800);
     const leader = cluster.servers[0]!;
-    [leader.up, leader.frozen] = [!isDead, !isDead];
+    leader.up = !isDead;
+    leader.frozen = !isDead;
     if (isDead) for (const connection of leader.connections) connection.drop("reset");
     await load(isDead ? 200 : 1000);
     assert.equal(await targets(), "2,3");
@@ -125,7 +126,8 @@ test("etcd and a cluster without shards are asked once", async () => {
   for (const onAsk of [etcd, answer]) {
     const { targets, load, asks } = await sharded({}, onAsk);
     await load(3000);
-    assert.deepEqual([await targets(), asks().length], ["1,2,3", 3]);
+    assert.equal(await targets(), "1,2,3");
+    assert.equal(asks().length, 3);
   }
 });
 

@@ -87,11 +87,14 @@ export class ShardRouter {
   #count(nowMs: number): void {
     const { pool } = this.#options;
     if (nowMs - this.#countingSinceMs >= ANSWER_LIFE_MS) {
-      [this.#calls, this.#countingSinceMs] = [0, nowMs];
+      this.#calls = 0;
+      this.#countingSinceMs = nowMs;
     }
     if (++this.#calls < CALLS_PER_ENDPOINT_MIN * pool.size) return;
     if (nowMs - this.#roundMs < REFRESH_MS) return;
-    [this.#calls, this.#countingSinceMs, this.#roundMs] = [0, nowMs, nowMs];
+    this.#calls = 0;
+    this.#countingSinceMs = nowMs;
+    this.#roundMs = nowMs;
     for (const [id, { askedMs }] of this.#members) {
       if (nowMs - askedMs >= ANSWER_LIFE_MS) this.#members.delete(id);
     }
@@ -120,7 +123,10 @@ export class ShardRouter {
     this.#members.set(header.memberId, { connection, askedMs });
     // Within a round, the member that lags least is right. A restore can lower the revision.
     const lead = askedMs - this.#routesAskedMs || header.revision - this.#routes!.header!.revision;
-    if (lead > 0) [this.#routes, this.#routesAskedMs] = [routes, askedMs];
+    if (lead > 0) {
+      this.#routes = routes;
+      this.#routesAskedMs = askedMs;
+    }
   }
 }
 

@@ -49,11 +49,13 @@ export interface FailoverOptions {
  */
 export async function failOver(options: FailoverOptions): Promise<void> {
   const { platform, probes, use, guard, onRefused, signal } = options;
-  let [current, failures] = [0, 0];
+  let current = 0;
+  let failures = 0;
   for (let round = 1; !signal.aborted; round++) {
     const interval = pause(platform, PROBE_MS, signal);
     // Both are read first, so that no answer is older than the facts that it is judged by.
-    const [{ revision }, wasRefused] = [guard.seen, guard.refusal !== null];
+    const { revision } = guard.seen;
+    const wasRefused = guard.refusal !== null;
     const answers = await Promise.all(probes.map((probe) => probe().catch(noAnswer)));
     if (signal.aborted) return;
     for (const answer of answers) guard.learn(answer);
@@ -67,7 +69,8 @@ export async function failOver(options: FailoverOptions): Promise<void> {
       ({ header }, at) => at !== current && isUsable[at] && header.revision >= revision,
     );
     if (next !== -1 && (failures >= FAILURES_MAX || refusal !== null)) {
-      [current, failures] = [next, 0];
+      current = next;
+      failures = 0;
       use(current);
     } else if (wasRefused && refusal !== null) onRefused(refusal);
     await interval;

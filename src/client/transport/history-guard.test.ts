@@ -47,7 +47,8 @@ function respond(call: SeenCall, given: State): void {
 function world(t: TestContext, ...states: (State | null)[]) {
   const net = new FakeCluster(states.length);
   const restart = (at: number, state: State | null): State => {
-    const [server, own] = [net.servers[at]!, { ...state }];
+    const server = net.servers[at]!;
+    const own = { ...state };
     for (const connection of server.connections) connection.drop("restart");
     server.up = state !== null;
     server.behaviour = (call) => respond(call, own);
@@ -59,7 +60,8 @@ function world(t: TestContext, ...states: (State | null)[]) {
   t.after(async () => {
     client.close();
     await net.run();
-    assert.deepEqual([net.pending, net.openConnections], [0, 0]);
+    assert.equal(net.pending, 0);
+    assert.equal(net.openConnections, 0);
   });
   const run = async (call: (client: Client) => Promise<unknown>, waitMs = 4000) => {
     await net.run();

@@ -141,7 +141,8 @@ export class HistoryGuard {
         if (await this.#check(check)) return;
       } catch (error) {
         if (error instanceof ClusterHistoryError) {
-          [check.allows, check.refusal] = ["nothing", error];
+          check.allows = "nothing";
+          check.refusal = error;
           // Closing the connection ends the watches and renewals that still run on it.
           if (wasInUse) return check.connection.close(error.message);
         } else if (error instanceof EtcdError) {
@@ -177,7 +178,9 @@ export class HistoryGuard {
   }
 
   #allow(check: Check, allows: Check["allows"]): void {
-    [check.allows, check.refusal, check.lossEpoch] = [allows, null, null];
+    check.allows = allows;
+    check.refusal = null;
+    check.lossEpoch = null;
     this.#onChange();
   }
 

@@ -21,7 +21,9 @@ test("a long call on a healthy member is neither moved nor ended", async () => {
   await cluster.advance(2000);
   cluster.stall(60_000);
   await cluster.advance(45_000);
-  assert.deepEqual([read.state, events, cluster.seen.length], [undefined, [], 2]);
+  assert.equal(read.state, undefined);
+  assert.deepEqual(events, []);
+  assert.equal(cluster.seen.length, 2);
 });
 
 test("a read that blocks every member that it reaches still ends", async () => {
@@ -57,9 +59,11 @@ test("a silent connection to the only endpoint is replaced, and only its read mo
   const { cluster, client } = await rig(1, { timeoutMs: Infinity });
   const events = eventsOf(client);
   for (const connection of cluster.servers[0]!.connections) connection.receive = silent;
-  const [read, write] = [outcome(client.kv.get("k")), outcome(client.kv.put("k", "v"))];
+  const read = outcome(client.kv.get("k"));
+  const write = outcome(client.kv.put("k", "v"));
   await cluster.advance(7000);
-  assert.deepEqual([read.state, write.state], ["done", undefined]);
+  assert.equal(read.state, "done");
+  assert.equal(write.state, undefined);
   await cluster.advance(34_000);
   assert.match(write.state!, /^Unavailable: .*no answer for 40 s/);
   assert.equal(cluster.seen.length, 1);

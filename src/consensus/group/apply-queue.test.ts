@@ -30,7 +30,8 @@ test("a slow entry counts once, and time without entries not at all", () => {
 });
 
 test("apply sleeps while the state machine waits for a read, and continues right after it", () => {
-  const [clock, wait] = [new VirtualClock(), new DiskWait()];
+  const clock = new VirtualClock();
+  const wait = new DiskWait();
   let calls = 0;
   const queue: ApplyQueue = new ApplyQueue({
     clock,

@@ -232,7 +232,8 @@ test("one Raft snapshot suffices even if the writes during it exceed memory", ()
   assert.ok(tookMs < 1000, `not at every heartbeat only: ${tookMs} ms`);
   rig.write(20);
   rig.clock.runFor(1000);
-  assert.deepEqual([rig.log.openReaders, rig.log.keptFrom], [0, Number.POSITIVE_INFINITY]);
+  assert.equal(rig.log.openReaders, 0);
+  assert.equal(rig.log.keptFrom, Number.POSITIVE_INFINITY);
 });
 
 test("read-ahead for a silent follower is bounded", () => {

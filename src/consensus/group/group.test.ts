@@ -141,13 +141,15 @@ test("a single voter reads at once only where nobody else may know of more", () 
     nodeId: 2n,
     context: DATA,
   });
-  const [adding, removing] = [change(ConfChangeType.addNode), change(ConfChangeType.removeNode)];
+  const adding = change(ConfChangeType.addNode);
+  const removing = change(ConfChangeType.removeNode);
   // The learner may apply its promotion first, and then acknowledge writes as a voter.
   machine.isBlocked = true;
   group.proposeConfChange(encodeConfChange(adding));
   spin(clock);
   sync();
-  assert.deepEqual([group.commitIndex, group.appliedIndex], [2, 1]);
+  assert.equal(group.commitIndex, 2);
+  assert.equal(group.appliedIndex, 1);
   assert.equal(group.readNow(), false, "the other one may have applied its promotion");
   machine.isBlocked = false;
   clock.runFor(10);
@@ -169,10 +171,12 @@ test("a single voter reads at once only where nobody else may know of more", () 
   group.receive(answer);
   spin(clock);
   // The removal is committed, and has to be noted before it counts.
-  assert.deepEqual([group.commitIndex, group.appliedIndex], [4, 2]);
+  assert.equal(group.commitIndex, 4);
+  assert.equal(group.appliedIndex, 2);
   assert.equal(log.states.at(-1)?.commit, 4);
   sync();
-  assert.deepEqual([group.commitIndex, group.appliedIndex], [4, 3]);
+  assert.equal(group.commitIndex, 4);
+  assert.equal(group.appliedIndex, 3);
   assert.equal(group.readNow(), false, "the other one may have applied a write");
   machine.apply = (entries, from) => entries.length - from;
   spin(clock);
@@ -239,7 +243,8 @@ test("an append that only announces the commit is not answered, unless it is rep
   emptyAppend(1);
   assert.equal(answers(), 2, "the leader may still need the answer to commit");
   emptyAppend(2);
-  assert.deepEqual([answers(), group.commitIndex], [2, 2]);
+  assert.equal(answers(), 2);
+  assert.equal(group.commitIndex, 2);
   emptyAppend(2);
   assert.equal(answers(), 3);
 });
@@ -308,7 +313,8 @@ test("a single voter answers no read without what a learner may show already", (
   group.propose(DATA);
   spin(clock);
   sync();
-  assert.deepEqual([group.commitIndex, group.appliedIndex], [2, 1]);
+  assert.equal(group.commitIndex, 2);
+  assert.equal(group.appliedIndex, 1);
   assert.equal(group.readNow(), false);
   const round = group.readIndex();
   spin(clock);
@@ -416,7 +422,8 @@ test("a Raft snapshot is not installed if the log has its last entry", () => {
   const { clock, group } = newRig();
   group.propose(DATA);
   clock.runFor(10);
-  assert.deepEqual([group.commitIndex, group.lastIndex], [1, 2]);
+  assert.equal(group.commitIndex, 1);
+  assert.equal(group.lastIndex, 2);
   const confState = { ...NO_CONF_STATE, voters: [1n] };
   const wants = (index: number, term: number): boolean =>
     group.wantsSnapshot({ data: DATA, metadata: { index, term, confState } }, group.term);

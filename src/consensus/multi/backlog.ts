@@ -37,7 +37,8 @@ export class Backlog {
 
   /** Appends the next entries, which have one term. Returns false if the disk fails. */
   append(entries: readonly Entry[]): boolean {
-    const [{ disk }, path] = [this.#dir, this.#dir.pathOf(this.#number, "snap")];
+    const { disk } = this.#dir;
+    const path = this.#dir.pathOf(this.#number, "snap");
     const out = new ByteWriter();
     for (let at = 0; at < HEADER_BYTES; at += 1) out.byte(0);
     writeEntries(out, entries);

@@ -16,10 +16,10 @@ test("numbers, node ids and flags are read as they were written", () => {
   const input = new Reader(written(out));
   for (const id of ids) assert.equal(input.nodeId(), id);
   for (const number of numbers) assert.equal(input.number(), number);
-  assert.deepEqual(
-    [input.flag(), input.isDone, input.flag(), input.isDone],
-    [false, false, true, true],
-  );
+  assert.equal(input.flag(), false);
+  assert.equal(input.isDone, false);
+  assert.equal(input.flag(), true);
+  assert.equal(input.isDone, true);
 });
 
 test("a number that is cut off, too long or without a safe successor is refused", () => {
@@ -32,7 +32,8 @@ test("entries have a fixed format, own their data, and are refused if cut off or
     { type: EntryType.normal, term: 5, index: 7, data: fromHex("") },
     { type: EntryType.confChangeV2, term: 6, index: 8, data: fromHex("abcd") },
   ];
-  const [out, bytes] = [new ByteWriter(), fromHex("02 000500 020602abcd")];
+  const out = new ByteWriter();
+  const bytes = fromHex("02 000500 020602abcd");
   writeEntries(out, entries);
   assert.deepEqual(written(out), bytes);
   const frame = Buffer.from(bytes);

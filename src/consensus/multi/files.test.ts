@@ -10,7 +10,8 @@ test("a frame's header has a fixed format, and is valid only at its own place", 
   const words = [0, 4, 8].map((at) => frame.readUInt32LE(at));
   assert.deepEqual(words, [4, crc32c(Buffer.from("body")), crc32cUpdate(103, frame, 0, 8)]);
   assert.equal(bodyLength(frame.subarray(0, HEADER_BYTES), 0, 3, 100), 4);
-  assert.deepEqual([bodyLength(frame, 0, 4, 100), bodyLength(frame, 0, 3, 101)], [0, 0]);
+  assert.equal(bodyLength(frame, 0, 4, 100), 0);
+  assert.equal(bodyLength(frame, 0, 3, 101), 0);
 });
 
 test("a directory has one owner, until that closes or abandons it", () => {
@@ -27,7 +28,8 @@ test("files are listed by kind, in the order of their numbers", () => {
   const { disk, dir } = newDirectory();
   for (const path of [dir.pathOf(10, "log"), dir.pathOf(9, "log"), "log/000000000003.snap"])
     disk.openSync(path, { write: true, create: true });
-  assert.deepEqual([dir.list("log"), dir.list("snap")], [[9, 10], [3]]);
+  assert.deepEqual(dir.list("log"), [9, 10]);
+  assert.deepEqual(dir.list("snap"), [3]);
   assert.equal(dir.pathOf(3, "snap"), "log/000000000003.snap");
 });
 

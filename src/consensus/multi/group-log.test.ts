@@ -12,7 +12,8 @@ const ENTRY_BYTES = 10 + ENTRY_OVERHEAD_BYTES;
 /** A log whose tail has entries of these terms, from index 2 on. */
 function rig(terms: number[] = [], bytes?: number) {
   const { clock, disk, dir } = newDirectory();
-  const [log, files] = [newLog(), new SnapshotFiles(dir, new Set())];
+  const log = newLog();
+  const files = new SnapshotFiles(dir, new Set());
   log.snapshotBytes = Infinity;
   log.append(entriesFrom(2, terms, bytes));
   log.advance(baseAt(log.lastIndex(), terms.at(-1)));
@@ -28,16 +29,22 @@ function readAll(log: GroupLog, low: number, high: number): Entry[] {
 }
 
 test("any appends, overwrites, snapshots, trims and spills agree with an array", () => {
-  const [prng, { log, spill, backlogFiles }] = [new Prng(1), rig()];
+  const prng = new Prng(1);
+  const { log, spill, backlogFiles } = rig();
   /** By index. The entries from `first` on are readable, and those after `offset` in memory. */
   let all = entriesFrom(0, [1, 1]);
-  let [first, offset, base, term] = [2, 1, 1, 1];
+  let first = 2;
+  let offset = 1;
+  let base = 1;
+  let term = 1;
   for (let step = 0; step < 600; step += 1) {
     const index = base + prng.below(all.length - base);
     const kind = prng.pick(["append", "append", "advance", "advance", "spill", "spill", "trim"]);
     if (step % 50 === 49) {
       all = entriesFrom(0, Array<number>(index + 3).fill(++term));
-      [first, offset, base] = [index + 3, index + 2, index + 2];
+      first = index + 3;
+      offset = index + 2;
+      base = index + 2;
       log.reset(baseAt(base, term));
     } else if (kind === "append") {
       const added = entriesFrom(index + 1, [++term, term, term, ++term].slice(prng.below(4)));
@@ -57,16 +64,11 @@ test("any appends, overwrites, snapshots, trims and spills agree with an array",
       );
     }
     const last = all.length - 1;
-    assert.deepEqual(
-      [log.firstIndex(), log.lastIndex(), log.bytes, log.tailBytes, backlogFiles()],
-      [
-        first,
-        last,
-        (last - base) * ENTRY_BYTES,
-        (base - offset) * ENTRY_BYTES,
-        Number(first <= offset),
-      ],
-    );
+    assert.equal(log.firstIndex(), first);
+    assert.equal(log.lastIndex(), last);
+    assert.equal(log.bytes, (last - base) * ENTRY_BYTES);
+    assert.equal(log.tailBytes, (base - offset) * ENTRY_BYTES);
+    assert.equal(backlogFiles(), Number(first <= offset));
     assert.deepEqual(log.live, all.slice(base + 1));
     assert.equal(log.entries(first - 1, first, Infinity), null);
     for (let at = first - 2; at <= last + 1; at += 1)
@@ -103,7 +105,9 @@ test("a backlog of twice the snapshot's size is dropped with the tail", () => {
   // The size of a frame with one entry.
   log.snapshotBytes = 26;
   const firstIndexes = [1, 2, 3].map(() => (spill(), log.firstIndex()));
-  assert.deepEqual([firstIndexes, log.tailBytes, backlogFiles()], [[2, 2, 6], 0, 0]);
+  assert.deepEqual(firstIndexes, [2, 2, 6]);
+  assert.equal(log.tailBytes, 0);
+  assert.equal(backlogFiles(), 0);
 });
 
 test("a backlog that cannot be written costs the tail, but no entry after the base", () => {
@@ -112,7 +116,9 @@ test("a backlog that cannot be written costs the tail, but no entry after the ba
     log.append(entriesFrom(4, [3]));
     disk.faults.add({ op, code: "ENOSPC" });
     spill();
-    assert.deepEqual([log.firstIndex(), log.live, backlogFiles()], [4, entriesFrom(4, [3]), 0]);
+    assert.equal(log.firstIndex(), 4);
+    assert.deepEqual(log.live, entriesFrom(4, [3]));
+    assert.equal(backlogFiles(), 0);
   }
 });
 
@@ -122,16 +128,17 @@ test("a backlog that is unreadable or damaged counts as compacted", () => {
     spill();
     if (isDamaged) disk.flip(dir.pathOf(1, "snap"), 20, 1);
     else disk.faults.add({ op: "read", code: "EIO" });
-    assert.deepEqual([log.entries(2, 4, Infinity), log.firstIndex(), backlogFiles()], [null, 3, 0]);
+    assert.equal(log.entries(2, 4, Infinity), null);
+    assert.equal(log.firstIndex(), 3);
+    assert.equal(backlogFiles(), 0);
   }
 });
 
 test("the core starts from the base, and gets a snapshot of the current position, if any", () => {
-  const [log, confState] = [newLog(), membership.conf];
-  assert.deepEqual(
-    [log.initialState(), log.snapshot()],
-    [{ hardState: log.hardState, confState }, null],
-  );
+  const log = newLog();
+  const confState = membership.conf;
+  assert.deepEqual(log.initialState(), { hardState: log.hardState, confState });
+  assert.equal(log.snapshot(), null);
   log.current = () => baseAt(9, 4);
   assert.deepEqual(log.snapshot()?.metadata, { index: 9, term: 4, confState });
 });

@@ -153,7 +153,8 @@ export class NodeLinks {
       const node = input.nodeId();
       const to = input.nodeId();
       if (to !== this.#options.id) throw new FormatError(`node ${node} takes this for node ${to}`);
-      const [session, serial] = [input.number(), input.number()];
+      const session = input.number();
+      const serial = input.number();
       const incarnations = input.isDone ? null : ([input.number(), input.number()] as const);
       const packets: Packet[] = [];
       while (!input.isDone) packets.push(readPacket(input));

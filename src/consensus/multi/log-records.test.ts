@@ -70,7 +70,8 @@ for (const [rule, older, newer, terms, needed] of [
 ] as const) {
   test(rule, () => {
     const found = replay({ 4: segment(4, ...older), 5: segment(5, ...newer) });
-    assert.deepEqual([found.terms, found.needed], [terms, needed]);
+    assert.equal(found.terms, terms);
+    assert.equal(found.needed, needed);
   });
 }
 

@@ -82,10 +82,12 @@ export class LogReplay {
     const path = this.#dir.pathOf(number, "log");
     const file = disk.openSync(path, { write: isLast });
     try {
-      let [lastOffset, offset] = [0, 0];
+      let lastOffset = 0;
+      let offset = 0;
       for (let body; (body = readFrame(disk, file, number, offset)) !== null;) {
         for (const input = new Reader(body); !input.isDone;) this.#readRecord(input, number);
-        [lastOffset, offset] = [offset, offset + HEADER_BYTES + body.length];
+        lastOffset = offset;
+        offset = offset + HEADER_BYTES + body.length;
       }
       const rest = new Uint8Array(disk.sizeSync(file) - offset);
       if (rest.length > 0) {

@@ -164,7 +164,9 @@ function readBody(input: Reader, from: bigint, to: bigint): Body {
     case Kind.transfer:
       return { kind, transferee: input.replicaId() };
     case Kind.block: {
-      const [transfer, serial, term] = [input.number(), input.number(), input.number()];
+      const transfer = input.number();
+      const serial = input.number();
+      const term = input.number();
       return { kind, transfer, serial, term, position: readPosition(input), data: input.bytes() };
     }
     case Kind.blockAck:

@@ -104,7 +104,8 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
     const log = reopen((current = current.crash("power")), clock);
     const idle = log.get(0) as GroupLog;
     const busy = log.get(1) as GroupLog;
-    assert.deepEqual([idle.live, busy.term(2)], [entriesFrom(2, [1], KIB), term - 1]);
+    assert.deepEqual(idle.live, entriesFrom(2, [1], KIB));
+    assert.equal(busy.term(2), term - 1);
     assert.equal(log.liveBytes, idle.bytes + busy.bytes);
     log.append(busy, entriesFrom(2, [term], 800));
     run();
@@ -151,7 +152,8 @@ function change(log: SharedLog, group: number, term: number, prng: Prng): void {
 }
 
 test("a power loss before any operation of the disk keeps what was acknowledged", () => {
-  const [prng, { clock, disk, dir, log, hooks, run }] = [new Prng(1), rig(2 * KIB)];
+  const prng = new Prng(1);
+  const { clock, disk, dir, log, hooks, run } = rig(2 * KIB);
   /** For each group, its last acknowledged state and all later ones. */
   const allowed: unknown[][] = [[undefined], [undefined], [undefined]];
   hooks.onChange = () => {
@@ -163,7 +165,8 @@ test("a power loss before any operation of the disk keeps what was acknowledged"
     // Group 2 is idle after its first changes.
     const group = step < 3 ? 2 : prng.below(2);
     change(log, group, step + 1, prng);
-    const [views, view] = [allowed[group]!, viewOf(log.get(group))];
+    const views = allowed[group]!;
+    const view = viewOf(log.get(group));
     views.push(view);
     log.whenDurable(group, () => views.splice(0, views.indexOf(view)));
     const logs = log.states().filter((state) => state instanceof GroupLog);

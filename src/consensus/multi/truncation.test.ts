@@ -15,7 +15,8 @@ const CHUNKS = [new Uint8Array(256 * 1024).fill(1), Uint8Array.of(2)];
 /** Groups with so many applied entries, on a node that has room for 16. */
 function rig(lengths: readonly number[], hasStorage = false) {
   const { clock, disk, dir } = newDirectory({ latencyMs: { min: 1, max: 1 } });
-  const [truncated, flushes] = [[] as number[], [] as (() => void)[]];
+  const truncated = [] as number[];
+  const flushes = [] as (() => void)[];
   const groups = lengths.map((length, group) => {
     const log = newLog(group);
     log.append(
@@ -80,7 +81,8 @@ test("only applied entries are truncated, and none while a snapshot is restored"
   groups[0]!.applier.applied = 1;
   groups[1]!.state.isRestoring = true;
   groups[2]!.applier.applied = 2;
-  assert.deepEqual([tick(), groups[2]!.log.live.length], [[2], 8]);
+  assert.deepEqual(tick(), [2]);
+  assert.equal(groups[2]!.log.live.length, 8);
 });
 
 test("the base moves only when the whole snapshot file is durable", () => {
@@ -100,11 +102,14 @@ test("with own storage, the base moves after the flush, to where the flush began
   first.applier.machineIndex = 4;
   tick();
   first.applier.applied = first.applier.machineIndex = 7;
-  assert.deepEqual([tick(), flushes.length], [[], 1]);
+  assert.deepEqual(tick(), []);
+  assert.equal(flushes.length, 1);
   flushes[0]!();
   assert.equal(first.log.base.index, 1, "the base does not move inside the machine's call");
-  assert.deepEqual([tick(), first.log.base], [[0], { ...baseAt(6, 6), flushedIndex: 4 }]);
-  assert.deepEqual([flushes.length, first.applier.interrupts.size], [2, 0]);
+  assert.deepEqual(tick(), [0]);
+  assert.deepEqual(first.log.base, { ...baseAt(6, 6), flushedIndex: 4 });
+  assert.equal(flushes.length, 2);
+  assert.equal(first.applier.interrupts.size, 0);
 });
 
 test("own storage is flushed to release a received snapshot file, however short the log is", () => {
@@ -112,7 +117,9 @@ test("own storage is flushed to release a received snapshot file, however short 
   first.log.reset({ ...baseAt(1), file: 3 });
   tick();
   flushes.shift()!();
-  assert.deepEqual([tick(), first.log.base.file, flushes], [[0], 0, []]);
+  assert.deepEqual(tick(), [0]);
+  assert.equal(first.log.base.file, 0);
+  assert.deepEqual(flushes, []);
 });
 
 test("an interrupted truncation moves no base, leaves no file and makes way for the next", () => {
@@ -122,10 +129,9 @@ test("an interrupted truncation moves no base, leaves no file and makes way for 
     for (const interrupt of first.applier.interrupts) interrupt();
     flushes.shift()?.();
     clock.runUntilIdle();
-    assert.deepEqual(
-      [first.log.base.index, dir.list("snap"), first.state.openSnapshots],
-      [1, [], 0],
-    );
+    assert.equal(first.log.base.index, 1);
+    assert.deepEqual(dir.list("snap"), []);
+    assert.equal(first.state.openSnapshots, 0);
     tick();
     flushes.shift()?.();
     assert.deepEqual(tick(), [0]);

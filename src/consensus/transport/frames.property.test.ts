@@ -7,7 +7,8 @@ test("parts are the same however their bytes arrive, and never change afterwards
   const sizes = fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1 });
   const check = (partSizes: number[], pushSizes: number[]): void => {
     const wanted = partSizes.map((length, n) => Uint8Array.from({ length }, (_, at) => n + at));
-    const [all, reader] = [Buffer.concat(wanted), new PartReader()];
+    const all = Buffer.concat(wanted);
+    const reader = new PartReader();
     const parts: Uint8Array[] = [];
     for (let at = 0, turn = 0; at < all.length; turn += 1) {
       const end = Math.min(all.length, at + pushSizes[turn % pushSizes.length]!);

@@ -95,7 +95,9 @@ export function isCompatible(
   server: string | undefined,
   oldest: string | undefined,
 ): boolean {
-  const [mine, theirs, theirOldest] = [versionOf(own), versionOf(server), versionOf(oldest)];
+  const mine = versionOf(own);
+  const theirs = versionOf(server);
+  const theirOldest = versionOf(oldest);
   const ours = versionOf(oldestVersion)!;
   if (mine === null || theirs === null || theirOldest === null) return false;
   return compare(theirs, ours) >= 0 && compare(theirOldest, mine) <= 0;

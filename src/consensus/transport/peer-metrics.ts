@@ -49,7 +49,8 @@ export function registerPeerMetrics(metrics: Metrics): PeerMetrics {
   });
   const known = new Map<bigint, PeerSeries>();
   return (local, remote) => {
-    const [own, id] = [local.toString(16), remote.toString(16)];
+    const own = local.toString(16);
+    const id = remote.toString(16);
     const series = known.get(remote) ?? {
       sent: sent(id),
       received: { ...received(id), snapshotSaved },
@@ -68,7 +69,8 @@ function registerTraffic(
   done: "sent" | "received",
   label: "To" | "From",
 ): (id: string) => Traffic {
-  const [peer, snapshot] = [`etcd_network_peer_${done}`, `etcd_network_snapshot_${verb}`];
+  const peer = `etcd_network_peer_${done}`;
+  const snapshot = `etcd_network_snapshot_${verb}`;
   const labels = [label];
   const counters = (name: string, help: string) => metrics.counters({ name, help, labels });
   const bytes = counters(`${peer}_bytes_total`, `Bytes of messages and Raft snapshots ${done}.`);

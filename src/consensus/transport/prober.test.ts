@@ -112,7 +112,9 @@ test("no timer or socket outlives the peer, before a probe or during one", () =>
     clock.runFor(afterMs);
     transport.setMembers([]);
     clock.runFor(100);
-    assert.deepEqual([clock.waiting, open.size, warnings], [0, 0, []]);
+    assert.equal(clock.waiting, 0);
+    assert.equal(open.size, 0);
+    assert.deepEqual(warnings, []);
   }
 });
 
@@ -127,7 +129,9 @@ test("probes share a connection, which is replaced when it breaks and closed wit
   assert.match(metrics.expose(), /seconds_count\{To="2"\} 4/u);
   transport.setMembers([]);
   clock.runFor(100);
-  assert.deepEqual([clock.waiting, open.size, warnings], [0, 0, []]);
+  assert.equal(clock.waiting, 0);
+  assert.equal(open.size, 0);
+  assert.deepEqual(warnings, []);
 });
 
 test("one slow probe moves the reported round trip by an eighth, as in etcd", () => {

@@ -204,7 +204,9 @@ export class SnapshotReceiver {
   #write(): void {
     if (this.#isOver) return;
     const { disk, connection } = this.#options;
-    const [bytes, end, offset] = [this.#piece, this.#filled, this.#offset];
+    const bytes = this.#piece;
+    const end = this.#filled;
+    const offset = this.#offset;
     this.#offset += end;
     if (this.#offset > this.#availableBytes) {
       this.#finish(NO_SPACE);

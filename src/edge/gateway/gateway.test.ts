@@ -72,10 +72,9 @@ function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualC
   };
   const assertFreed = (): void => {
     server.close();
-    assert.deepEqual(
-      [memory.usedBytes, dispatcher.calls.size, dispatcher.calls.pulled.size],
-      [0, 0, 0],
-    );
+    assert.equal(memory.usedBytes, 0);
+    assert.equal(dispatcher.calls.size, 0);
+    assert.equal(dispatcher.calls.pulled.size, 0);
   };
   return { clock, service, memory, server, dispatcher, connect, pull, assertFreed };
 }
@@ -231,13 +230,15 @@ test("a large request is converted over many event-loop iterations", () => {
 
 test("a graceful shutdown waits for calls in flight, but not for idle connections", () => {
   const { connect, service, server, clock } = setUp();
-  const [idle, busy] = [connect(""), connect(post("kv/put"))];
+  const idle = connect("");
+  const busy = connect(post("kv/put"));
   // Unlike a kernel, the test socket would drop accepted bytes when it is closed.
   Object.assign(busy.socket.other!, { capacityBytes: 0 });
   let isDrained = false;
   server.shutdown(() => (isDrained = true));
   clock.runFor(0);
-  assert.deepEqual([idle.socket.destroyed, isDrained], [true, false]);
+  assert.equal(idle.socket.destroyed, true);
+  assert.equal(isDrained, false);
   service.reply(service.callIds[0]!, "");
   clock.runFor(0);
   assert.match(busy.text, /^HTTP\/1.1 200 [^]*Connection: close/);
@@ -250,7 +251,8 @@ test("a reply that waits for the disk is not polled, and continues afterwards", 
   const source = Object.assign(new LetterSource(9), { wait: new DiskWait(), failAtBytes: 0 });
   service.sink.replyFrom(service.callIds[0]!, 9, source);
   clock.runFor(100);
-  assert.deepEqual([source.pulls, client.text], [1, ""]);
+  assert.equal(source.pulls, 1);
+  assert.equal(client.text, "");
   source.wait.end();
   clock.runFor(0);
   assert.match(client.text, /leader changed/u);

@@ -73,7 +73,8 @@ test("a console that is turned off says why, and names the command", () => {
 });
 
 test("the first request gets the last five minutes, also after a metric has thrown", () => {
-  const [clock, metrics] = [new VirtualClock(), new MetricsRegistry()];
+  const clock = new VirtualClock();
+  const metrics = new MetricsRegistry();
   const startMs = clock.monotonicMs();
   metrics.sampled({ name: "etcd_mvcc_put_total", help: "", type: "counter" }, () => {
     if (clock.monotonicMs() - startMs === 10_000) throw new Error("EMFILE");

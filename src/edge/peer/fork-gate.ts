@@ -21,7 +21,8 @@ export function refuseFork(
 ): ReturnType<Serve> | null {
   const { target, headers } = exchange.request;
   if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
-  const [id, history] = [callerOf(exchange.request) ?? 0n, headers.get(HISTORY_FIELD)];
+  const id = callerOf(exchange.request) ?? 0n;
+  const history = headers.get(HISTORY_FIELD);
   if (guard.hasLeftBehind(id)) return refuse(exchange);
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && target === `/raft/stream/message/${id.toString(16)}`)

@@ -94,5 +94,6 @@ test("at the limit the longest idle connection is closed; streams and uploads st
   dial(get("/answer"));
   upload("x");
   dial(get("/stream"));
-  assert.deepEqual([seen.closed, seen.requests], [[2], 4]);
+  assert.deepEqual(seen.closed, [2]);
+  assert.equal(seen.requests, 4);
 });

@@ -139,7 +139,8 @@ export class TestSite {
   }
 
   promote(fields: Partial<pb.Epoch> = {}): void {
-    const [number, primary] = [this.state.epoch!.number + 1, this.site.id];
+    const number = this.state.epoch!.number + 1;
+    const primary = this.site.id;
     const value = { ...pb.createEpoch(), id: 100 * number + primary, number, primary, ...fields };
     this.control({ case: "begin", value });
   }
@@ -220,7 +221,9 @@ export class TestSite {
 
 /** The primary `east` and two seeded standbys, at sequence number 2. */
 export function federation() {
-  const [east, west, north] = [new TestSite(EAST), new TestSite(WEST), new TestSite(NORTH)];
+  const east = new TestSite(EAST);
+  const west = new TestSite(WEST);
+  const north = new TestSite(NORTH);
   east.init({ lineage: LINEAGE, epochId: 101 });
   for (const { site } of [west, north]) east.control({ case: "join", value: site });
   for (const standby of [west, north]) {

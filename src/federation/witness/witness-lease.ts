@@ -78,7 +78,10 @@ export class WitnessLease {
     if (witness === null || !state.isPrimary || this.#fencing.fence) return this.problem.set("");
     if (!this.#isCurrent(this.#known)) {
       this.#known = { settings: state.shared!.witness!, epoch: state.epoch!.number };
-      [this.#lease, this.#validMs, this.#generation, this.#dueMs] = [0n, -Infinity, 0, 0];
+      this.#lease = 0n;
+      this.#validMs = -Infinity;
+      this.#generation = 0;
+      this.#dueMs = 0;
     }
     const isUrgent = !this.isRecorded && this.problem.text === "";
     if (this.#round !== null || (now() < this.#dueMs && !isUrgent)) return;
@@ -163,7 +166,8 @@ export class WitnessLease {
       assert(record.epoch >= seen.record!.epoch, "federation: the witness's epoch would decrease");
       const swapped = (isSwapped: boolean): void => {
         if (isSwapped) {
-          [this.#lease, this.#generation] = [lease, record.generation];
+          this.#lease = lease;
+          this.#generation = record.generation;
           this.#hold(round, ttl);
         }
         this.#end(round, "", isSwapped);

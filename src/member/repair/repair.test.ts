@@ -16,7 +16,8 @@ import { writeMember } from "../../storage/schema/members.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import { Repairs } from "./repair.ts";
 
-const [DAMAGE, MISSING] = [new DamageError("log", "torn", ""), new MissingDataError("no log")];
+const DAMAGE = new DamageError("log", "torn", "");
+const MISSING = new MissingDataError("no log");
 const OTHERS = [member(2), member(3)];
 const LEARNER = member(4, { isLearner: true });
 const OLD_SEGMENT = "data/member/wal/old";
@@ -93,7 +94,8 @@ test("only a damaged database is fetched under the old id, unless the log is los
     const { rig, cure } = damaged({ cause: new DamageError(part, "", "") });
     cure();
     const hasTried = rig.logged.some((line) => line.includes("the log is damaged too"));
-    assert.deepEqual([hasTried, rig.membership.removed], [part === "database", [1n]]);
+    assert.equal(hasTried, part === "database");
+    assert.deepEqual(rig.membership.removed, [1n]);
   }
 });
 
@@ -108,10 +110,8 @@ test("the new id becomes a voter only in the place of a voter", () => {
   ] as const) {
     const { own, cure } = damaged({ members: [...former, ...OTHERS], cause: MISSING });
     cure();
-    assert.deepEqual(
-      [replacesVoter(own().id), own().isDemoted],
-      [isForVoter, former[0]?.isDemoted],
-    );
+    assert.equal(replacesVoter(own().id), isForVoter);
+    assert.equal(own().isDemoted, former[0]?.isDemoted);
   }
 });
 
@@ -189,7 +189,8 @@ for (const [name, reason, each] of REFUSALS) {
       cure,
       (error) => error instanceof StartError && reason.test(rig.logged.at(-1) ?? error.message),
     );
-    assert.deepEqual([rig.membership.list(), rig.disk.existsSync(OLD_SEGMENT)], [before, true]);
+    assert.deepEqual(rig.membership.list(), before);
+    assert.equal(rig.disk.existsSync(OLD_SEGMENT), true);
   });
 }
 
@@ -225,8 +226,10 @@ test("a rejoin that cannot go on says why and what to do, and goes on when it ca
   assert.match(rig.platform.metrics.expose(), /in_progress 1/u);
   assert.match(obstacleWith({ isDown: true }), /has a leader.*--force-new-cluster/u);
   assert.match(obstacleWith({ members: [member(1), ...OTHERS, LEARNER] }), /too many learners/u);
-  assert.deepEqual([rig.membership.removed, rig.disk.existsSync(OLD_SEGMENT)], [[], true]);
-  assert.deepEqual([obstacleWith({}), ends], ["", [null]]);
+  assert.deepEqual(rig.membership.removed, []);
+  assert.equal(rig.disk.existsSync(OLD_SEGMENT), true);
+  assert.equal(obstacleWith({}), "");
+  assert.deepEqual(ends, [null]);
 });
 
 test("a plan that can never succeed is forgotten", () => {
@@ -249,6 +252,7 @@ test("a later start continues the plan, and keeps the files of a new id that has
     const { rig, own, cure } = damaged({ members: [member(1, hasRun ? { id } : {}), ...OTHERS] });
     rig.marks.set("rejoining", plan);
     cure();
-    assert.deepEqual([own().id, rig.disk.existsSync(OLD_SEGMENT)], [id, hasRun]);
+    assert.equal(own().id, id);
+    assert.equal(rig.disk.existsSync(OLD_SEGMENT), hasRun);
   }
 });

@@ -270,7 +270,8 @@ export class BackupService {
   async #publish(backup: Backup, next: Recording): Promise<void> {
     const { signal } = this.#stopping;
     const previous = this.#current;
-    [this.#current, this.#gap] = [next, null];
+    this.#current = next;
+    this.#gap = null;
     this.#catalog.backups.push(backup);
     for (
       let failures = 0;

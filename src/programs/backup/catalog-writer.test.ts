@@ -36,7 +36,9 @@ async function stored() {
     return backup;
   };
   const writer = await CatalogWriter.open(repository);
-  const [a, b, c] = [await add(10), await add(20), await add(30)];
+  const a = await add(10);
+  const b = await add(20);
+  const c = await add(30);
   writer.backups.push(a, b, c);
   await writer.save();
   disk.operations = [];
@@ -61,13 +63,15 @@ test("a stored batch tells whether it was live", () => {
 
 test("a backup leaves both catalogs before its files go, unless the target is full", async () => {
   const { disk, repository, writer, listed, a } = await stored();
-  assert.deepEqual([await writer.prune(19), await writer.prune(20)], [[], [a.id]]);
+  assert.deepEqual(await writer.prune(19), []);
+  assert.deepEqual(await writer.prune(20), [a.id]);
   assert.deepEqual(disk.operations.splice(0), [CATALOG, CATALOG_COPY, "remove"]);
   await writer.save();
   assert.deepEqual(disk.operations.splice(0), [CATALOG]);
   assert.ok(!(await CatalogWriter.open(repository, 30)).isRebuilt);
   assert.deepEqual(await listed(), [20, 30]);
-  [disk.isFull, disk.operations] = [true, []];
+  disk.isFull = true;
+  disk.operations = [];
   await CatalogWriter.open(repository, 30);
   assert.deepEqual(await listed(), [30]);
   assert.deepEqual(disk.operations, ["remove", CATALOG, CATALOG_COPY]);

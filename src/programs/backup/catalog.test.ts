@@ -38,7 +38,8 @@ test("a backup begins a history on proof of another, and a chain on any doubt", 
     const backups = [backupOf(1, 2, { chain: "c" }), backupOf(2, 3, { id: "next" })] as const;
     const [previous, next] = backups;
     link(next, previous, relation);
-    assert.deepEqual([next.history, chainOf(next)], [history, chain]);
+    assert.equal(next.history, history);
+    assert.equal(chainOf(next), chain);
     assert.deepEqual(beforeHistoryOf(backups, next), relation === "other" ? [previous] : []);
     assert.equal(retained(backups, 99).includes(previous), relation !== "same");
   }
@@ -83,7 +84,9 @@ test("a watch meets a backup of the log by revision, and not by index", () => {
     return backupOf(0, 0, { start: point, end: point });
   };
   const watch = backupOf(5, 9, { isWatched: true });
-  assert.deepEqual([hasGap(watch, log(9, 99)), hasGap(watch, log(10, 1))], [false, true]);
-  assert.deepEqual([hasGap(log(5, 1), watch), hasGap(log(4, 99), watch)], [false, true]);
+  assert.equal(hasGap(watch, log(9, 99)), false);
+  assert.equal(hasGap(watch, log(10, 1)), true);
+  assert.equal(hasGap(log(5, 1), watch), false);
+  assert.equal(hasGap(log(4, 99), watch), true);
   assert.ok(hasGap(log(5, 1), log(5, 2)));
 });

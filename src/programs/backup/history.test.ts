@@ -127,7 +127,8 @@ test("a stream begins at the anchor, and may have no request up to the backup's 
   );
   for (const message of [batch(5, { entries: [entry(5)] }), batch(4, { completeMs: 1 })]) {
     const refused = await read([message], point);
-    assert.deepEqual([refused.relation, refused.batches], ["other", []]);
+    assert.equal(refused.relation, "other");
+    assert.deepEqual(refused.batches, []);
     assert.match(refused.message, /entry 5/);
   }
 });
@@ -140,12 +141,11 @@ test("a standby's history ends just before its new seed", async () => {
     batch(10, { entries: [...before, seed, entry(10)], completeMs: 1 }),
   ]);
   const position = { index: 8, term: 2, checksum: crc32c(chunk.data) };
-  assert.deepEqual(
-    [batches, relation],
-    [[batch(8, { entries: before, position, isLive: false })], "other"],
-  );
+  assert.deepEqual(batches, [batch(8, { entries: before, position, isLive: false })]);
+  assert.equal(relation, "other");
   const first = await read([batch(9, { entries: [seed] })]);
-  assert.deepEqual([first.batches, first.message], [[], `${OTHER}: this standby was seeded again`]);
+  assert.deepEqual(first.batches, []);
+  assert.equal(first.message, `${OTHER}: this standby was seeded again`);
 });
 
 test("a batch is live only within 1.5 s after a confirmation on the same stream", async () => {

@@ -89,7 +89,8 @@ export class Monitor {
     const reason = this.problem(Date.now());
     if (reason === null) {
       if (this.#warnedMs !== null) logger.log("info", "the backup is up to date");
-      [this.#warnedMs, this.#lastFailure] = [null, ""];
+      this.#warnedMs = null;
+      this.#lastFailure = "";
     } else if (performance.now() - (this.#warnedMs ?? -Infinity) >= WARNING_INTERVAL_MS) {
       this.#warnedMs = performance.now();
       logger.log("warn", "the backup is not up to date", { reason });

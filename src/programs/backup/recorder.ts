@@ -130,7 +130,8 @@ export class Recorder {
         errors.push(error);
       }
       if (errors.length < members.length) {
-        [rounds, lostSinceMs] = [0, Infinity];
+        rounds = 0;
+        lostSinceMs = Infinity;
         continue;
       }
       this.#isFollowing = false;
@@ -162,7 +163,8 @@ export class Recorder {
       if (signal.aborted) return null;
       if (error.code !== "Unimplemented") monitor.failed("stream", error, member.endpoint);
       if (relationAfter(error) === "other") this.#isFollowing = false;
-      [this.#newHash, this.#failedMember] = [null, member];
+      this.#newHash = null;
+      this.#failedMember = member;
       return error;
     }
   }
@@ -203,7 +205,10 @@ export class Recorder {
       timeMs: entries.length > 0 ? timeMs : before.timeMs,
       completeMs: Math.max(before.completeMs, completeMs),
     };
-    if (completeMs > 0) [this.#isFollowing, this.#confirmedMs] = [true, performance.now()];
+    if (completeMs > 0) {
+      this.#isFollowing = true;
+      this.#confirmedMs = performance.now();
+    }
     this.#acceptHash();
   }
 
@@ -221,7 +226,8 @@ export class Recorder {
         isLast = !this.#isReading;
         const confirmedMs = this.#confirmedMs;
         await this.#flush(isLast);
-        [this.#storedMs, this.#isStoreFailing] = [confirmedMs, false];
+        this.#storedMs = confirmedMs;
+        this.#isStoreFailing = false;
       }
     } catch (error) {
       // Only after `stop`. The next process receives these changes again.
@@ -232,8 +238,11 @@ export class Recorder {
   async #flush(isLast: boolean): Promise<void> {
     const { backup } = this;
     const { catalog, repository, monitor } = this.#options;
-    const [content, end, hashes] = [Buffer.concat(this.#batches), this.#received, this.#hashes];
-    [this.#batches, this.#batchBytes] = [[], 0];
+    const content = Buffer.concat(this.#batches);
+    const end = this.#received;
+    const hashes = this.#hashes;
+    this.#batches = [];
+    this.#batchBytes = 0;
     this.#hasCapacity.wake();
     if (content.length > 0) {
       const run = backup.runs.find(({ id }) => id === catalog.id) ?? { id: catalog.id, files: 0 };

@@ -113,7 +113,9 @@ async function readTails(repository: Repository, backup: Backup): Promise<Tail[]
 /** Stops before the first damaged file. */
 async function readEnds(repository: Repository, backup: Backup, names: readonly string[]) {
   const ends = new Map<number, Point>();
-  let [after, revision, at] = [-1, 0, -1];
+  let after = -1;
+  let revision = 0;
+  let at = -1;
   let proof: Point["proof"];
   try {
     for await (const [, content] of repository.readEach(names)) {

@@ -27,6 +27,7 @@ test("a watch begins before etcd's snapshot, and only later revisions are promis
 
 test("a compaction costs etcd's snapshot its proof, and a rollback fails it", async () => {
   const { keys, end } = await open(4, 3);
-  assert.deepEqual([keys, end.proof], [null, undefined]);
+  assert.equal(keys, null);
+  assert.equal(end.proof, undefined);
   await assert.rejects(open(1), /fallen from 2 to 1/);
 });

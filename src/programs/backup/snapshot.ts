@@ -102,12 +102,14 @@ export async function storeSnapshot(
 ): Promise<number> {
   const digest = createHash("sha256");
   let part: Uint8Array[] = [];
-  let [partBytes, storedBytes] = [0, 0];
+  let partBytes = 0;
+  let storedBytes = 0;
   const store = async (): Promise<void> => {
     const name = snapshotFile(backup, backup.snapshotFiles + 1);
     storedBytes += await repository.write(name, Buffer.concat(part));
     backup.snapshotFiles += 1;
-    [part, partBytes] = [[], 0];
+    part = [];
+    partBytes = 0;
   };
   // Only the end of the stream shows that a chunk is the digest.
   let last: Uint8Array = new Uint8Array(0);

@@ -83,7 +83,8 @@ export async function describeChange(dest: string, { old, wanted }: Change): Pro
   const before = old === undefined ? "no file" : attributes(old);
   let text = before === attributes(wanted) ? "" : `${name}: ${before} -> ${attributes(wanted)}\n`;
   if (old?.content.equals(wanted.content) !== true) {
-    const [from, to] = [old?.content.toString("latin1") ?? "", wanted.content.toString("latin1")];
+    const from = old?.content.toString("latin1") ?? "";
+    const to = wanted.content.toString("latin1");
     const options = { context: 3, headerOptions: FILE_HEADERS_ONLY, timeout: DIFF_TIMEOUT_MS };
     const patch = createTwoFilesPatch(name, name, from, to, undefined, undefined, options);
     text += patch ?? `${name}: too many differences to show\n`;

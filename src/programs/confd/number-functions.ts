@@ -84,14 +84,16 @@ function divisor(value: bigint): bigint {
 /** `operator` gets two integers or two floats. TypeScript has no type for that. */
 function arithmetic(operator: (a: bigint, b: bigint) => bigint): TemplateFunction {
   return func(["any", "any"], (left, right) => {
-    const [a, b] = [operand(left), operand(right)];
+    const a = operand(left);
+    const b = operand(right);
     if (typeof a === "bigint" && typeof b === "bigint") return BigInt.asIntN(64, operator(a, b));
     return operator(Number(a) as never, Number(b) as never);
   });
 }
 
 function isEqual(a: Value, b: Value): boolean {
-  const [x, y] = [toNumber(a), toNumber(b)];
+  const x = toNumber(a);
+  const y = toNumber(b);
   if (x !== undefined && y !== undefined) return Number(x) === Number(y);
   return sprintf("%#v", [a]) === sprintf("%#v", [b]);
 }

@@ -85,7 +85,8 @@ function formatOffset(minutes: number, part: string): string {
 }
 
 function formatTime({ clock, offsetMinutes, zone }: Moment, layout: string): string {
-  const [month, weekday] = [MONTHS[clock.getUTCMonth()]!, WEEKDAYS[clock.getUTCDay()]!];
+  const month = MONTHS[clock.getUTCMonth()]!;
+  const weekday = WEEKDAYS[clock.getUTCDay()]!;
   const hour = clock.getUTCHours();
   // In the reference time, each of these has its position as its value.
   const numbers = [

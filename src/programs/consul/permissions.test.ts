@@ -16,7 +16,8 @@ async function openCluster(): Promise<TestCluster> {
 }
 
 test("a caller may read exactly the keys that one of its roles may read now", async () => {
-  const [cluster, keys] = [new TestCluster(), ["a", "b", "b/1", "c"]];
+  const cluster = new TestCluster();
+  const keys = ["a", "b", "b/1", "c"];
   for (const [rights, readable] of [
     [["read kv/*"], keys],
     [[], []],
@@ -32,9 +33,11 @@ test("a caller may read exactly the keys that one of its roles may read now", as
   ]) {
     cluster.allow(...rights);
     const { user, revision, mayRead } = await cluster.permissions.grant(ANN, ALL_KEYS, false);
+    assert.equal(user, "ann");
+    assert.equal(revision, 1);
     assert.deepEqual(
-      [user, revision, keys.filter((key) => mayRead(`kv/${key}`))],
-      ["ann", 1, readable],
+      keys.filter((key) => mayRead(`kv/${key}`)),
+      readable,
     );
   }
 });
@@ -56,7 +59,8 @@ test("a user's grant for an empty scope allows no read", async () => {
     forwardedFor: "host:1",
     timeoutMs: 7000,
   });
-  assert.deepEqual([cluster.permissions.isOpen, cluster.calls.at(-1)], [false, "quorum"]);
+  assert.equal(cluster.permissions.isOpen, false);
+  assert.equal(cluster.calls.at(-1), "quorum");
 });
 
 test("a quorum must allow every need, and the question changes nothing", async () => {
@@ -78,7 +82,8 @@ test("a quorum must allow every need, and the question changes nothing", async (
     const message = `Permission denied: the user needs a role that may ${refusal}`;
     await (refusal === null ? answer : assert.rejects(answer, { status: 403, message }));
   }
-  assert.deepEqual([new Set(cluster.calls), cluster.state.revision], [new Set(["quorum"]), 1]);
+  assert.deepEqual(new Set(cluster.calls), new Set(["quorum"]));
+  assert.equal(cluster.state.revision, 1);
 });
 
 test("a denial hides the services and users that the caller has not named", () => {
@@ -102,7 +107,8 @@ test("a missing or wrong login is refused as soon as authentication is enabled",
       const cluster = await openCluster();
       const grant = () => cluster.permissions.grant({ ...ANN, login }, ALL_KEYS, isStale);
       const { user, mayRead } = await grant();
-      assert.deepEqual([user, mayRead("kv/a")], [null, true]);
+      assert.equal(user, null);
+      assert.equal(mayRead("kv/a"), true);
       cluster.allow("read *");
       await assert.rejects(grant(), { status: 403, message });
       assert.equal(cluster.permissions.isOpen, false);
@@ -117,7 +123,9 @@ test("a denial of a caller without a login is a refusal", async () => {
 });
 
 test("in an outage, only a cluster that is known to be open allows stale reads", async () => {
-  const [open, unknown, closed] = [await openCluster(), new TestCluster(), new TestCluster()];
+  const open = await openCluster();
+  const unknown = new TestCluster();
+  const closed = new TestCluster();
   closed.allow("read *");
   await closed.permissions.grant(ANN, [], false);
   for (const cluster of [open, unknown, closed]) {
@@ -140,7 +148,8 @@ test("one member decides a stale read only if it knows as much as the mirror", a
     [false, 0, "cut off", ["quorum"]],
   ] as const) {
     const cluster = await openCluster();
-    [cluster.localLag, cluster.mirror.problem] = [lag, problem];
+    cluster.localLag = lag;
+    cluster.mirror.problem = problem;
     assert.equal((await cluster.permissions.grant(NOBODY, ALL_KEYS, isStale)).revision, 1);
     assert.deepEqual(cluster.calls, calls);
   }
@@ -155,7 +164,8 @@ test("a tick each second notices authentication, and only a quorum undoes that",
   await permissions.tick(1000);
   cluster.rights = null;
   await permissions.tick(5000);
-  assert.deepEqual([await permissions.confirmOpen(), cluster.calls], [false, ["local"]]);
+  assert.equal(await permissions.confirmOpen(), false);
+  assert.deepEqual(cluster.calls, ["local"]);
   for (const isStale of [true, false]) {
     await permissions.grant(NOBODY, ALL_KEYS, isStale);
     assert.equal(permissions.isOpen, !isStale);
@@ -167,10 +177,8 @@ test("confirmOpen asks a quorum, unless the mirror is late", async () => {
     const cluster = await openCluster();
     cluster.allow();
     cluster.mirror.isLate = isLate;
-    assert.deepEqual(
-      [await cluster.permissions.confirmOpen(), cluster.calls],
-      [isLate, isLate ? [] : ["quorum"]],
-    );
+    assert.equal(await cluster.permissions.confirmOpen(), isLate);
+    assert.deepEqual(cluster.calls, isLate ? [] : ["quorum"]);
   }
 });
 

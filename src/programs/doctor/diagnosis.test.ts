@@ -13,7 +13,8 @@ import type { Space } from "./space/tally.ts";
 import { factsOf, latency, MB, NOW_MS, type Patch, spaceOf } from "./testing/facts.ts";
 import { adviceOf, filled, FINDINGS } from "./texts.ts";
 
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000];
+const HOUR_MS = 3_600_000;
+const DAY_MS = 86_400_000;
 const GONE: Patch = { contact: "unreachable", state: null, vitals: null };
 const FROZEN: Patch = { ...GONE, contact: "silent" };
 const MISSES_C: Patch = { vitals: { peers: { b: latency() } } };
@@ -25,7 +26,9 @@ const CORRUPT_C = errors("memberID:12 alarm:CORRUPT ");
 const third = (patch: Patch): Facts => factsOf([{}, {}, patch]);
 
 function sized(fileMb: number, inUseMb = fileMb, quotaMb = 1000, alarms: string[] = []): Facts {
-  const [fileBytes, inUseBytes, quotaBytes] = [fileMb * MB, inUseMb * MB, quotaMb * MB];
+  const fileBytes = fileMb * MB;
+  const inUseBytes = inUseMb * MB;
+  const quotaBytes = quotaMb * MB;
   return factsOf([{ state: { fileBytes, inUseBytes, quotaBytes, errors: alarms } }]);
 }
 

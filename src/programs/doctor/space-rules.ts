@@ -91,7 +91,8 @@ export function spaceFindings(storage: Storage): Finding[] {
     (each) => freeOf(each) >= each.inUseBytes && isWorthFreeing(freeOf(each), each),
   );
   if (loose !== undefined) {
-    const [name, bytes] = [loose.name, freeOf(loose)];
+    const name = loose.name;
+    const bytes = freeOf(loose);
     const values = { name, percent: Math.floor((100 * bytes) / loose.fileBytes), size: { bytes } };
     findings.push(warning("fragmentation", values, DEFRAG));
   }

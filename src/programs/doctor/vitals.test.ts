@@ -42,10 +42,10 @@ test("recent durations are those between the two scrapes", () => {
     null,
     scrape(1, "skein_x 1\netcd_server_has_leader 0"),
   );
-  assert.deepEqual(
-    [walSync.recent.count, isSkein, hasLeader, memberIdOf(scrape(0))],
-    [0, true, false, "a"],
-  );
+  assert.equal(walSync.recent.count, 0);
+  assert.equal(isSkein, true);
+  assert.equal(hasLeader, false);
+  assert.equal(memberIdOf(scrape(0)), "a");
 });
 
 test("a leader counts only the peers that have answered between the scrapes", () => {

@@ -182,7 +182,9 @@ export class KeepAliveStream implements Stream {
   }
 
   #advance(): void {
-    const [inFlight, waiting, responses] = [this.#inFlight, this.#waiting, this.#responses];
+    const inFlight = this.#inFlight;
+    const waiting = this.#waiting;
+    const responses = this.#responses;
     while (inFlight.peek()?.reply) {
       const reply = inFlight.shift()!.reply!;
       this.#count(-1);

@@ -48,7 +48,8 @@ test("calls of any method are bounded, and another user, host or connection is n
     calls[0]!.onMessage(EMPTY);
     calls[1]!.onEnd({ code: Code.ok, message: "", unprocessed: false });
     clock.runFor(1);
-    assert.deepEqual([openOf(HEAVY), openOf(other)], [SLOTS_MAX + 1, 1]);
+    assert.equal(openOf(HEAVY), SLOTS_MAX + 1);
+    assert.equal(openOf(other), 1);
     calls.at(-1)!.cancel();
     clock.runUntilIdle();
     assert.equal(openOf(HEAVY), calls.length - 1, "a call that is cancelled early is not sent");
@@ -62,7 +63,8 @@ test("waiting locks and logins delay no Unlock, and the locks give their slots u
   start(1, "v3lockpb.Lock/Unlock", ROOT);
   assert.equal(openOf(ROOT), SLOTS_MAX + 1);
   clock.runFor(SLOT_HOLD_MS + 1);
-  assert.deepEqual([openOf(ROOT), openOf(HEAVY)], [2 * SLOTS_MAX + 1, SLOTS_MAX]);
+  assert.equal(openOf(ROOT), 2 * SLOTS_MAX + 1);
+  assert.equal(openOf(HEAVY), SLOTS_MAX);
 });
 
 test("resets keep their rate however many wait, and only their client is refused", () => {
@@ -74,7 +76,8 @@ test("resets keep their rate however many wait, and only their client is refused
   assert.equal(openOf(HEAVY), count - 500);
   for (const caller of [HEAVY, ROOT]) start(1, LOCK, caller);
   clock.runFor(5001);
-  assert.deepEqual([codes, openOf(ROOT)], [[Code.resourceExhausted], 1]);
+  assert.deepEqual(codes, [Code.resourceExhausted]);
+  assert.equal(openOf(ROOT), 1);
   clock.runUntilIdle();
   assert.equal(openOf(HEAVY), 0);
 });

@@ -162,7 +162,8 @@ export class Upstream {
     isFirst: boolean,
   ): LiveCall | null {
     const { pool } = this.options;
-    const [fullPath, message] = [`/${path}`, request as Uint8Array];
+    const fullPath = `/${path}`;
+    const message = request as Uint8Array;
     const chosen = isFirst ? (metadata.connection ?? pool.router?.pick(fullPath, message)) : null;
     const connection = chosen?.ready === true ? chosen : pool.pick();
     if (connection === null) return null;

@@ -50,11 +50,9 @@ test("a Secret is hidden wherever it is, and a reference to one is not", () => {
     const isShown = (isAsked: boolean) =>
       /hunter|aHVudGVy/.test(shownYaml(value, isAsked) ?? value);
     const isPublic = shown.includes(value);
-    assert.deepEqual(
-      [holdsSecret(value), isShown(false), isShown(true)],
-      [!isPublic, isPublic, true],
-      value,
-    );
+    assert.equal(holdsSecret(value), !isPublic, value);
+    assert.equal(isShown(false), isPublic, value);
+    assert.equal(isShown(true), true, value);
   }
   assert.match(shownYaml(secret("a"), false)!, /password: \(hidden\)\nkind: Secret\n.*name: db/s);
 });

@@ -34,7 +34,7 @@ export function textOf(bytes: Bytes): string {
 export function* wireFields(message: Bytes): Generator<[number, WireValue]> {
   let at = 0;
   const varint = (): bigint => {
-    for (let [value, shift] = [0n, 0n]; at < message.length && shift < 64n; shift += 7n) {
+    for (let value = 0n, shift = 0n; at < message.length && shift < 64n; shift += 7n) {
       const byte = message.charCodeAt(at++);
       value |= BigInt(byte & 127) << shift;
       if (byte < 128) return value;
@@ -43,7 +43,8 @@ export function* wireFields(message: Bytes): Generator<[number, WireValue]> {
   };
   while (at < message.length) {
     const tag = Number(varint());
-    const [number, wireType] = [Math.floor(tag / 8), tag % 8];
+    const number = Math.floor(tag / 8);
+    const wireType = tag % 8;
     if (wireType === 0) {
       yield [number, BigInt.asIntN(64, varint())];
       continue;
@@ -72,8 +73,11 @@ function nameOf(...parts: unknown[]): string {
 
 function fromProtobuf(envelope: Bytes): KubernetesObject | null {
   const text = (message: Bytes, number: number): string => textOf(field(message, number));
-  const [type, body] = [field(envelope, 1), field(envelope, 2)];
-  const [apiVersion, kind, metadata] = [text(type, 1), text(type, 2), field(body, 1)];
+  const type = field(envelope, 1);
+  const body = field(envelope, 2);
+  const apiVersion = text(type, 1);
+  const kind = text(type, 2);
+  const metadata = field(body, 1);
   const name = nameOf(text(metadata, 3), text(metadata, 1));
   return kind === "" ? null : { apiVersion, kind, name, encoding: "protobuf", body };
 }

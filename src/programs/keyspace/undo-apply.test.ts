@@ -61,10 +61,9 @@ test("a change by another client after the preview is kept and reported", async 
       };
       if (isSeenByWatch) store.beforeTxn([]);
       const { skipped, error, told } = await apply(plan);
-      assert.deepEqual(
-        [store.values, skipped, error],
-        [{ ...PAST, [key]: "theirs" }, { ...NONE, changed: 1 }, null],
-      );
+      assert.deepEqual(store.values, { ...PAST, [key]: "theirs" });
+      assert.deepEqual(skipped, { ...NONE, changed: 1 });
+      assert.equal(error, null);
       assert.ok(told.endsWith(`${key} changed`));
     }
   }
@@ -101,7 +100,8 @@ test("an atomic plan is split only with consent, and an oversized key is skipped
         throw refusal("etcdserver: request is too large", 3);
     };
     const { told, error } = await apply({ ...(await store.plan()), isAtomic }, maySplit);
-    assert.deepEqual([told, error !== null], [expected, isAtomic && !maySplit]);
+    assert.equal(told, expected);
+    assert.equal(error !== null, isAtomic && !maySplit);
   }
 });
 
@@ -138,7 +138,8 @@ test("nothing is written if the preview is unreliable, or after an interruption"
     [(_, stop) => stop.abort(new Error("stop")), /stop/],
   ];
   for (const [happen, message] of events) {
-    const [store, stop] = [afterMistake(), new AbortController()];
+    const store = afterMistake();
+    const stop = new AbortController();
     const plan = await store.plan({ signal: stop.signal });
     happen(store, stop);
     assert.match((await apply(plan)).error!.message, message);

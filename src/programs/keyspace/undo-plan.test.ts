@@ -35,10 +35,8 @@ test("a key is put back if its value or lease differs, unless its old lease is g
     const plan = await store.plan({}, (change) => kinds.push(change.kind));
     await store.plan({ isForeign: true }, (change) => kinds.push(change.kind));
     assert.deepEqual(kinds, kind === null ? [] : [kind, foreign], `${past} and ${current}`);
-    assert.deepEqual(
-      [plan.leased, plan.writes],
-      [leased, Number(kind !== null && kind !== "leaseGone")],
-    );
+    assert.equal(plan.leased, leased);
+    assert.equal(plan.writes, Number(kind !== null && kind !== "leaseGone"));
     assert.deepEqual(plan.counts, {
       create: 0,
       update: 0,
@@ -54,18 +52,16 @@ test("a plan has the changes of its range in order, and writes nothing", async (
     { c: "1@7", d: "1@7", e: "1" },
     { a: "2", b: "2", c: null, d: "2", f: "2", g: "2" },
   );
-  const [hasLease, revision, txn] = [
-    t.mock.method(store, "hasLease"),
-    t.mock.method(store, "revision"),
-    t.mock.method(store, "txn"),
-  ];
+  const hasLease = t.mock.method(store, "hasLease");
+  const revision = t.mock.method(store, "revision");
+  const txn = t.mock.method(store, "txn");
   const plan = await store.plan({ keys: { start: "b", end: "g" } });
   const changes = await changesOf(plan);
   assert.deepEqual(changes, ["delete b", "create c", "update d", "delete f"]);
-  assert.deepEqual(
-    [plan.revision, plan.writes, store.commits, hasLease.mock.callCount()],
-    [2, 4, [], 1],
-  );
+  assert.equal(plan.revision, 2);
+  assert.equal(plan.writes, 4);
+  assert.deepEqual(store.commits, []);
+  assert.equal(hasLease.mock.callCount(), 1);
   const read = [revision.mock.calls[0]!.arguments[0], txn.mock.calls[0]!.arguments[0][0]!.key];
   assert.deepEqual(read, ["b", "b"], "it needs no permission outside the range");
 });
@@ -82,7 +78,8 @@ test("a plan is atomic if the server accepts its number of operations", async ()
     const store = new MemoryStore({}, manyKeys(count));
     store.opsMax = opsMax;
     const plan = await store.plan();
-    assert.deepEqual([plan.txnOps, plan.isAtomic], [txnOps, txnOps === count]);
+    assert.equal(plan.txnOps, txnOps);
+    assert.equal(plan.isAtomic, txnOps === count);
   }
 });
 
@@ -123,7 +120,9 @@ test("planning ends at an interruption, and at a refusal that is not about size"
 
 test("a backup is of another history if the keys cannot have followed from it", async () => {
   // The backup has the key `k` from revision 1, with the value "b" from revision 2.
-  const [a, b, none] = [{ k: "a" }, { k: "b" }, {}];
+  const a = { k: "a" };
+  const b = { k: "b" };
+  const none = {};
   const backup = new MemoryStore(a, b);
   for (const [changes, isOther, isOtherIfCompacted] of [
     [[a, b], false, false],
@@ -156,5 +155,7 @@ test("an undo that only creates ignores existing keys, and the writes to them", 
   const plan = await store.plan({ onlyCreates: true });
   store.write({ b: "3" });
   await store.syncWatch();
-  assert.deepEqual([plan.writes, plan.counts.create, plan.concurrent.keys.size], [1, 1, 0]);
+  assert.equal(plan.writes, 1);
+  assert.equal(plan.counts.create, 1);
+  assert.equal(plan.concurrent.keys.size, 0);
 });

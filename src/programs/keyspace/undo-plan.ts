@@ -201,7 +201,9 @@ export async function planUndo(
   const comparison = new Comparison(options, revision);
   const counts = { create: 0, update: 0, delete: 0, leaseGone: 0 };
   let kept: Change[] | null = [];
-  let [keptBytes, txnBytes, leased] = [0, 0, 0];
+  let keptBytes = 0;
+  let txnBytes = 0;
+  let leased = 0;
   for await (const change of comparison.changes()) {
     preview(change);
     counts[change.kind]++;

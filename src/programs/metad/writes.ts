@@ -58,7 +58,9 @@ function tooManyValues(): HttpError {
 
 /** Refuses a body that would be costly to parse, by its commas and brackets. @throws HttpError */
 function checkShape(json: string): void {
-  let [elements, depth, isInString] = [0, 0, false];
+  let elements = 0;
+  let depth = 0;
+  let isInString = false;
   for (let at = 0; at < json.length; at += 1) {
     const sign = json[at];
     if (sign === "\\") at += 1;

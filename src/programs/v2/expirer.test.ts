@@ -38,8 +38,11 @@ test("a node and its subtree are deleted at the end of its TTL, and nothing else
     "PUT /d0",
   );
   assert.equal(await after(999), "/a=~2000 /d/~1000 /d/x= /d0=");
-  assert.deepEqual([await after(1), await after(1000)], ["/a=~2000 /d0=", "/d0="]);
-  assert.deepEqual([counts.expired, cluster.kvs.at(-1)!.text(), clock.waiting], [2, "expire", 0]);
+  assert.equal(await after(1), "/a=~2000 /d0=");
+  assert.equal(await after(1000), "/d0=");
+  assert.equal(counts.expired, 2);
+  assert.equal(cluster.kvs.at(-1)!.text(), "expire");
+  assert.equal(clock.waiting, 0);
 });
 
 test("every write that sets a TTL makes its node expire", async () => {
@@ -79,7 +82,8 @@ test("a renewed or replaced node stays, although the expirer has not heard of it
       const { counts, write, dump, after } = await rig(...setup);
       for (const change of changes) await write(change);
       const before = dump();
-      assert.deepEqual([await after(1000), counts.expired], [before, 0]);
+      assert.equal(await after(1000), before);
+      assert.equal(counts.expired, 0);
     }
   }
 });
@@ -100,7 +104,8 @@ test("a deadline ends with its node or its TTL, and clearing leaves no timer", a
   expirer.update("/b", { ...nodes()[1]!, expiresMs: null });
   await after(2000);
   expirer.clear();
-  assert.deepEqual([cluster.calls, clock.waiting], [[], 0]);
+  assert.deepEqual(cluster.calls, []);
+  assert.equal(clock.waiting, 0);
   expirer.update("/a", nodes()[0]!);
   assert.deepEqual([await after(0), await after(9000)], Array(2).fill("/b=~1000 /c=~9000"));
 });
@@ -114,7 +119,8 @@ test("a step of the wall clock is noticed within half a second", async () => {
 test("a failed deletion is repeated ever more slowly, and holds up no other", async () => {
   const { cluster, counts, after } = await rig("PUT /a?ttl=0", "PUT /b?ttl=1");
   cluster.refusals.set("delete /a/", NO_LEADER);
-  assert.deepEqual([await after(3499), counts.errors], ["/a=~0", 3]);
+  assert.equal(await after(3499), "/a=~0");
+  assert.equal(counts.errors, 3);
   cluster.refusals.clear();
   assert.equal(await after(1), "");
 });
@@ -122,7 +128,8 @@ test("a failed deletion is repeated ever more slowly, and holds up no other", as
 test("a failed deletion is not repeated if its deadline has ended meanwhile", async () => {
   const { cluster, expirer, counts, after } = await rig("PUT /a?ttl=0", "PUT /b?ttl=1");
   cluster.beforeCalls.push(() => (expirer.update("/a", null), Promise.reject(NO_LEADER)));
-  assert.deepEqual([await after(2000), counts.errors], ["/a=~0", 0]);
+  assert.equal(await after(2000), "/a=~0");
+  assert.equal(counts.errors, 0);
 });
 
 test("at most 64 deletions are in flight, the oldest nodes first", async () => {

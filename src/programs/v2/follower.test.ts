@@ -17,7 +17,9 @@ async function follow(
   { cluster }: Awaited<ReturnType<typeof newTree>>,
   problem: Error | null = null,
 ) {
-  const [events, updates, errors] = [[] as string[], [] as string[], [] as Error[]];
+  const events = [] as string[];
+  const updates = [] as string[];
+  const errors = [] as Error[];
   const bugs: unknown[] = [];
   const stopping = new AbortController();
   t.after(() => stopping.abort());
@@ -103,7 +105,8 @@ test("a follower is ready only once its history begins after the compacted revis
   // Every call takes a turn of the event loop, so that readiness cannot come early unnoticed.
   tree.cluster.beforeCalls.push(settle, settle, settle, settle);
   const { events, errors } = await starting;
-  assert.deepEqual([events.slice(-2), errors], [["from 4", "4 set /c"], []]);
+  assert.deepEqual(events.slice(-2), ["from 4", "4 set /c"]);
+  assert.deepEqual(errors, []);
 });
 
 test("a follower that cannot read its first revision reports why", async (t) => {
@@ -146,7 +149,8 @@ for (const [rule, error, problem, next] of [
       return [...all, { ...all[0]!, prevKv: undefined }];
     };
     // The next scan waits, so that the problem lasts however slow the machine is.
-    const [asked, scan] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const asked = Promise.withResolvers<void>();
+    const scan = Promise.withResolvers<void>();
     tree.cluster.beforeCalls.push(null, null, () => (asked.resolve(), scan.promise));
     await tree.write("PUT /a?ttl=1");
     await asked.promise;

@@ -58,7 +58,8 @@ test("the history keeps 1,000 events within its memory, and refuses to skip a lo
     [259, 10, 994],
     [Infinity, 2 ** 20, 972],
   ] as const) {
-    const [history, value] = [new EventHistory(bytesMax), "v".repeat(valueBytes)];
+    const history = new EventHistory(bytesMax);
+    const value = "v".repeat(valueBytes);
     for (let index = 1; index <= 1002; index += 1)
       history.add(eventOf(index, "set /a", value), NONE);
     assert.equal(watch(history, { since: first }).seen.length, 1003 - first);
@@ -73,7 +74,8 @@ test("the history keeps 1,000 events within its memory, and refuses to skip a lo
 
 test("a removed watcher gets nothing, and a reset ends the others and forgets all events", () => {
   const history = new EventHistory(6);
-  const [removed, kept] = [watch(history), watch(history)];
+  const removed = watch(history);
+  const kept = watch(history);
   history.remove(removed.watcher);
   history.add(eventOf(9, "set /a"), NONE);
   history.reset(5);

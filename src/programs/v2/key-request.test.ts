@@ -47,7 +47,8 @@ test("each flag takes Go's spellings and no others, and is off by default", () =
 
 test("numbers have 64 bits, an empty TTL is none, and a TTL is at most 100 years", () => {
   const { prevIndex, waitIndex } = requestOf(`GET /a?prevIndex=00${2n ** 64n - 1n}&waitIndex=105`);
-  assert.deepEqual([prevIndex, waitIndex], [2n ** 64n - 1n, 105]);
+  assert.equal(prevIndex, 2n ** 64n - 1n);
+  assert.equal(waitIndex, 105);
   const ttls = ["", "0", "9999999999"].map((ttl) => requestOf(`PUT /a?ttl=${ttl}`).ttl);
   assert.deepEqual(ttls, [null, 0, 3_153_600_000]);
 });

@@ -13,7 +13,9 @@ const NAME_BYTES_MAX = 32;
 /** What is decoded in one step, in about a millisecond at most. */
 const SLICE_BYTES = 32 * 1024;
 const SLICE_PARAMETERS = 16;
-const [SPACE, PERCENT, PLUS] = [0x20, 0x25, 0x2b];
+const SPACE = 0x20;
+const PERCENT = 0x25;
+const PLUS = 0x2b;
 /** By byte; NaN unless it is a hexadecimal digit. */
 const HEX_VALUES = Array.from({ length: 256 }, (_, byte) =>
   parseInt(String.fromCharCode(byte), 16),
@@ -57,7 +59,8 @@ export function unescape(text: string): string {
 
 /** `plus` is the byte that a plus sign stands for. */
 function* unescapeInPlace(bytes: Buffer, plus: number): Sliced<string> {
-  let [at, length] = [0, 0];
+  let at = 0;
+  let length = 0;
   const decodeUpTo = (end: number): void => {
     while (at < end) {
       const byte = bytes[at]!;
@@ -134,7 +137,10 @@ export function parseKeyRequest(
   const recursive = flag("recursive");
   // Listings are always sorted.
   flag("sorted");
-  const [wait, dir, quorum, stream] = [flag("wait"), flag("dir"), flag("quorum"), flag("stream")];
+  const wait = flag("wait");
+  const dir = flag("dir");
+  const quorum = flag("quorum");
+  const stream = flag("stream");
   if (wait && method !== "GET") {
     throw new V2KeyError("invalidField", '"wait" can only be used with GET requests');
   }
@@ -145,7 +151,8 @@ export function parseKeyRequest(
   const ttl = form.get("ttl") ? Math.min(Number(number("ttl", "ttlNotNumber")), TTL_MAX_S) : null;
   const prevExist = form.has("prevExist") ? flag("prevExist", "prevExist") : null;
   const refresh = flag("refresh", "refresh");
-  const [value, prevValue] = [form.get("value") ?? "", form.get("prevValue") ?? ""];
+  const value = form.get("value") ?? "";
+  const prevValue = form.get("prevValue") ?? "";
   if (refresh && value !== "") {
     throw new V2KeyError("refreshValue", "A value was provided on a refresh");
   }

@@ -11,7 +11,8 @@ const decode = (key: string, value: string) =>
   decodeNode(stub({ key: latin1(key), value: latin1(value), modRevision: 50 }));
 
 test("a node has a fixed format, which keeps every byte of its path and value", () => {
-  const [key, value] = [`${KEYS}/a/\xff/`, "file compareAndSwap 17 1767225600000\n\xfe\n\0"];
+  const key = `${KEYS}/a/\xff/`;
+  const value = "file compareAndSwap 17 1767225600000\n\xfe\n\0";
   const node = decode(key, value)!;
   assert.deepEqual(node, {
     path: "/a/\xff",

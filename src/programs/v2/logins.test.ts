@@ -42,6 +42,7 @@ test("a request runs with the token of its own login, and never without a token"
       if (token === "ann") return Promise.resolve("done");
       throw token === "bob" ? DENIED : BAD_TOKEN;
     });
-    assert.deepEqual([await result.catch(errorText), identified], [outcome, user]);
+    assert.equal(await result.catch(errorText), outcome);
+    assert.equal(identified, user);
   }
 });

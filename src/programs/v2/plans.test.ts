@@ -5,7 +5,9 @@ import { errorText, newTree, nodeText } from "./testing/tree.ts";
 
 /** The name of the file begins with that of a directory, which must not delete it. */
 const SETUP = ["PUT /df?value=1&ttl=9", "PUT /d/_x?value=2", "PUT /e?dir=true"];
-const [D, F, E] = ["/d/ /d/_x=2", "/df=1~9000", "/e/"];
+const D = "/d/ /d/_x=2";
+const F = "/df=1~9000";
+const E = "/e/";
 
 // The last column has the created index of the written node, and the event that watchers get.
 for (const [request, tree, stored] of [
@@ -33,7 +35,8 @@ for (const [request, tree, stored] of [
     const { write, nodes, dump } = await newTree(...SETUP);
     const before = nodes();
     const { index, path, node, previous } = await write(request);
-    assert.deepEqual([dump(), index], [tree.join(" "), 5]);
+    assert.equal(dump(), tree.join(" "));
+    assert.equal(index, 5);
     assert.equal(node && `${node.createdIndex} ${node.action}`, stored);
     const found = [before, nodes()].map((all) => all.find((it) => it.path === path) ?? null);
     assert.deepEqual([previous, node], found);
@@ -68,7 +71,8 @@ for (const [request, error] of Object.entries({
     const { cluster, write } = await newTree(...SETUP);
     const result = write(request);
     await assert.rejects(result, { index: 4 });
-    assert.deepEqual([await result.catch(errorText), cluster.revision], [error, 4]);
+    assert.equal(await result.catch(errorText), error);
+    assert.equal(cluster.revision, 4);
   });
 }
 

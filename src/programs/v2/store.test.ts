@@ -57,7 +57,8 @@ test("a read is local, unless it asks for a quorum or would go back in time", as
   const { cluster, store, write, get } = await rig("PUT /a?value=2", "PUT /a?value=3");
   cluster.localRevision = 2;
   const values = [await get("/a"), await get("/a"), await get("/a?quorum=true")];
-  assert.deepEqual([values.join(), cluster.calls.join()], ["/a=2,/a=2,/a=3", "local,local,quorum"]);
+  assert.equal(values.join(), "/a=2,/a=2,/a=3");
+  assert.equal(cluster.calls.join(), "local,local,quorum");
   store.observe(1);
   assert.equal(await get("/a"), "/a=3");
   cluster.localRevision = 3;

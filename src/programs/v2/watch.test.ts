@@ -12,7 +12,8 @@ import { serveWatch, type WatchParts } from "./watch.ts";
 /** A server at index 2, whose history has the set of /d/a at that index. */
 async function rig() {
   const { cluster, access } = await newTree("PUT /d/a");
-  const [history, leaving] = [new EventHistory(Infinity), new AbortController()];
+  const history = new EventHistory(Infinity);
+  const leaving = new AbortController();
   const state = { freeBytes: 100_000, index: 1, observed: 0 };
   /** The status, each event's index with a star if it has no previous node, and the ending. */
   const output: string[] = [];
@@ -59,7 +60,8 @@ for (const [rule, query, output] of [
   test(rule, async () => {
     const { cluster, state, add, watch } = await rig();
     await watch(`/d/a?${query}`);
-    assert.deepEqual([await add("set /d/a", "set /d/a"), state.freeBytes], [output, 100_000]);
+    assert.equal(await add("set /d/a", "set /d/a"), output);
+    assert.equal(state.freeBytes, 100_000);
     assert.deepEqual(cluster.calls.slice(0, 2), ["txn", "local"], "only the start needs a quorum");
   });
 }
@@ -119,7 +121,9 @@ test("a stream that is 2,000 events behind ends after them", async () => {
 });
 
 test("a watch ends without an event when its client has left or the history is lost", async () => {
-  const [early, late, lost] = [await rig(), await rig(), await rig()];
+  const early = await rig();
+  const late = await rig();
+  const lost = await rig();
   early.leaving.abort();
   for (const { watch } of [early, late, lost]) await watch("/a?stream=true");
   late.leaving.abort();

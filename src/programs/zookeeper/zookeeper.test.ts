@@ -30,7 +30,8 @@ async function keysOf(world: ZkWorld, start: string): Promise<number> {
 test("a successor ends a dead janitor's sessions, and leaves complete keys when it stops", () => {
   const world = new ZkWorld(1, 1);
   return world.run(async () => {
-    const [a, b] = [await serve(world, 0, 3000), await serve(world, 1)];
+    const a = await serve(world, 0, 3000);
+    const b = await serve(world, 1);
     await a.code([Op.createContainer, "/c", "", OPEN, 4]);
     await a.code(create("/c/lock", 1));
     assert.deepEqual(
@@ -39,7 +40,8 @@ test("a successor ends a dead janitor's sessions, and leaves complete keys when 
     );
     world.instances[0].crash("kill");
     await world.sleep(7000);
-    assert.deepEqual([await b.has("/c/lock"), b.server.reloads], [true, 0]);
+    assert.equal(await b.has("/c/lock"), true);
+    assert.equal(b.server.reloads, 0);
     await world.until(async () => !(await b.has("/c")), 4000);
     await world.until(async () => (await keysOf(world, "log/")) === 0, 3000);
     await b.code(create("/last"));
@@ -59,7 +61,8 @@ test("under NOSPACE reads go on, writes fail, and the health says so until it is
     assert.equal(await code(create("/a")), Code.quotaExceeded);
     assert.equal(await code([Op.sync, "/"]), Code.ok);
     await world.sleep(6000);
-    assert.deepEqual([await has("/"), server.unreadiness()], [true, null]);
+    assert.equal(await has("/"), true);
+    assert.equal(server.unreadiness(), null);
     await world.admin.maintenance.alarmDisarm(
       (await world.admin.maintenance.alarmList()).alarms[0],
     );
@@ -164,7 +167,8 @@ test("a session survives the loss of its instance's lease, but not a restore", (
     await world.until(() => server.reloads === 1);
     client.hosts = ["z0"];
     await world.until(() => client.isConnected);
-    assert.deepEqual([client.session === session, await has("/lock")], [false, false]);
+    assert.equal(client.session === session, false);
+    assert.equal(await has("/lock"), false);
   });
 });
 

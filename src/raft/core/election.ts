@@ -121,7 +121,8 @@ function voteResponseType(requestType: MessageType): MessageType {
 
 /** Counts a MsgVoteResp or MsgPreVoteResp. */
 export function voteReceived(raft: Raft, { type, from, reject }: Message): void {
-  const [id, name] = [hex(raft.id), messageTypeName(type)];
+  const id = hex(raft.id);
+  const name = messageTypeName(type);
   const verdict = reject ? `${name} rejection` : name;
   raft.logger.info(`${id} received ${verdict} from ${hex(from)} at term ${raft.term}`);
   raft.tracker.recordVote(from, !reject);

@@ -20,7 +20,8 @@ export function appendAnswered(raft: Raft, peer: Progress, answer: Message): voi
 function rejected(raft: Raft, peer: Progress, answer: Message): void {
   const { index, rejectHint, logTerm } = answer;
   const { logger, log } = raft;
-  const [own, from] = [hex(raft.id), hex(peer.id)];
+  const own = hex(raft.id);
+  const from = hex(peer.id);
   logger.debug(
     `${own} received MsgAppResp(rejected, hint: (index ${rejectHint}, term ${logTerm})) ` +
       `from ${from} for index ${index}`,

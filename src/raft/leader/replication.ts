@@ -43,7 +43,8 @@ function entriesFor(raft: Raft, peer: Progress): readonly Entry[] | null {
 
 function sendSnapshot(raft: Raft, peer: Progress): boolean {
   const { log, logger } = raft;
-  const [own, to] = [hex(raft.id), hex(peer.id)];
+  const own = hex(raft.id);
+  const to = hex(peer.id);
   if (!peer.recentActive) {
     logger.debug(`ignore sending snapshot to ${to} since it is not recently active`);
     return false;

@@ -11,7 +11,8 @@ import { sendAppend } from "./replication.ts";
  */
 export function transferRequested(raft: Raft, peer: Progress): void {
   const { logger } = raft;
-  const [own, to] = [`${hex(raft.id)} [term ${raft.term}]`, hex(peer.id)];
+  const own = `${hex(raft.id)} [term ${raft.term}]`;
+  const to = hex(peer.id);
   if (peer.isLearner) {
     logger.debug(`${hex(raft.id)} is learner. Ignored transferring leadership`);
     return;

@@ -58,7 +58,9 @@ test("terms are known from the compacted index to the last", () => {
     [4, 5, 6, 7, 8, 9].map((index) => log.term(index)),
     [TERM_UNKNOWN, 1, 2, 2, 3, TERM_UNKNOWN],
   );
-  assert.deepEqual([log.firstIndex(), log.lastIndex(), log.lastTerm()], [6, 8, 3]);
+  assert.equal(log.firstIndex(), 6);
+  assert.equal(log.lastIndex(), 8);
+  assert.equal(log.lastTerm(), 3);
 });
 
 test("a slice spans storage and what is unstable, within the limit", () => {
@@ -111,7 +113,9 @@ test("a snapshot replaces the log, and nothing is applied before it is stable", 
   const log = logOf(0, [1, 1], [1]);
   log.commitTo(3);
   log.restore(snapshotOf(9, 4));
-  assert.deepEqual([log.firstIndex(), log.lastIndex(), log.lastTerm()], [10, 9, 4]);
+  assert.equal(log.firstIndex(), 10);
+  assert.equal(log.lastIndex(), 9);
+  assert.equal(log.lastTerm(), 4);
   assert.equal(log.hasNextCommitted(true), false);
   log.unstable.acceptInProgress();
   assert.equal(log.unstable.nextSnapshot(), null);
@@ -133,12 +137,15 @@ test("the largest index with a term up to another one; unknown terms count", () 
 
 test("storage in memory: compaction, snapshots, and appends over what is there", () => {
   const storage = new MemoryStorage();
-  assert.deepEqual([storage.firstIndex(), storage.lastIndex()], [1, 0]);
+  assert.equal(storage.firstIndex(), 1);
+  assert.equal(storage.lastIndex(), 0);
   storage.append([1, 2, 3, 4].map((index) => entry(1, index)));
   assert.equal(storage.compact(2), null);
   assert.equal(storage.compact(2), StorageError.compacted);
   assert.throws(() => storage.compact(9), /out of bound/);
-  assert.deepEqual([storage.firstIndex(), storage.term(2), storage.term(1)], [3, 1, TERM_UNKNOWN]);
+  assert.equal(storage.firstIndex(), 3);
+  assert.equal(storage.term(2), 1);
+  assert.equal(storage.term(1), TERM_UNKNOWN);
   assert.equal(storage.entries(2, 4, UNLIMITED), null);
   storage.append([entry(2, 2), entry(2, 3)]);
   assert.deepEqual(storage.entries(3, 4, UNLIMITED), [entry(2, 3)]);
@@ -147,14 +154,16 @@ test("storage in memory: compaction, snapshots, and appends over what is there",
   assert.equal(storage.createSnapshot(3, null, new Uint8Array(1)), null);
   assert.equal(storage.applySnapshot(snapshotOf(3, 2)), StorageError.snapshotOutOfDate);
   assert.equal(storage.applySnapshot(snapshotOf(8, 3)), null);
-  assert.deepEqual([storage.firstIndex(), storage.lastIndex()], [9, 8]);
+  assert.equal(storage.firstIndex(), 9);
+  assert.equal(storage.lastIndex(), 8);
 });
 
 test("storage in memory: a snapshot with index 0 gives a new group its members", () => {
   const storage = new MemoryStorage();
   assert.equal(storage.applySnapshot(snapshotOf(0, 0)), null);
   assert.deepEqual(storage.initialState().confState.voters, [1n]);
-  assert.deepEqual([storage.firstIndex(), storage.lastIndex()], [1, 0]);
+  assert.equal(storage.firstIndex(), 1);
+  assert.equal(storage.lastIndex(), 0);
   assert.equal(storage.applySnapshot(snapshotOf(4, 1)), null);
   assert.equal(storage.applySnapshot(snapshotOf(0, 0)), StorageError.snapshotOutOfDate);
 });

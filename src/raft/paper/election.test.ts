@@ -220,7 +220,10 @@ test("5.2: a candidate that wins sends to all others, to prevent new elections",
 test("5.4.1: the request for a vote tells of the candidate's log", () => {
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 4, log: [1, 1, 3] });
   testNode.node.campaign();
-  for (const { index, logTerm } of testNode.work()) assert.deepEqual([index, logTerm], [3, 3]);
+  for (const { index, logTerm } of testNode.work()) {
+    assert.equal(index, 3);
+    assert.equal(logTerm, 3);
+  }
 });
 
 test("5.4.1: a voter denies its vote if its own log is more up-to-date", () => {

@@ -127,15 +127,18 @@ test("9.6: a pre-vote changes neither vote nor term of the voter", () => {
   });
   testNode.receive(MessageType.preVote, 3n, { term: 3, index: 9, logTerm: 2 });
   const [answer] = testNode.work();
-  assert.deepEqual([answer!.reject, answer!.term], [false, 3]);
-  assert.deepEqual([testNode.node.core.term, testNode.node.core.vote], [2, 2n]);
+  assert.equal(answer!.reject, false);
+  assert.equal(answer!.term, 3);
+  assert.equal(testNode.node.core.term, 2);
+  assert.equal(testNode.node.core.vote, 2n);
 });
 
 test("9.6: a pre-vote is denied to a log that is not up-to-date", () => {
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 2] });
   testNode.receive(MessageType.preVote, 3n, { term: 3, index: 1, logTerm: 1 });
   const [answer] = testNode.work();
-  assert.deepEqual([answer!.reject, answer!.term], [true, 2]);
+  assert.equal(answer!.reject, true);
+  assert.equal(answer!.term, 2);
 });
 
 test("9.6: a server with a stale term learns the new one, and catches up", () => {

@@ -61,7 +61,8 @@ test("3.8: what is not synced is lost in a crash, and nobody was told of it", ()
   testNode.receive(MessageType.vote, 2n, { term: 3 });
   testNode.send();
   testNode.crash();
-  assert.deepEqual([testNode.node.core.term, testNode.node.core.vote], [0, NONE]);
+  assert.equal(testNode.node.core.term, 0);
+  assert.equal(testNode.node.core.vote, NONE);
   testNode.receive(MessageType.vote, 3n, { term: 3 });
   testNode.send();
   testNode.syncOne();
@@ -78,7 +79,9 @@ test("3.8: a restart loses neither term nor vote nor acknowledged entries", () =
   testNode.work();
   testNode.restart();
   const { term, vote } = testNode.node.status();
-  assert.deepEqual([term, vote, testNode.logTerms], [5, 2n, [5, 5]]);
+  assert.equal(term, 5);
+  assert.equal(vote, 2n);
+  assert.deepEqual(testNode.logTerms, [5, 5]);
 });
 
 test("10.2.1: the leader sends entries while its own disk writes them", () => {

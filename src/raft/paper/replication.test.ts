@@ -315,7 +315,9 @@ test("5.5: a refusal that comes late, after later entries were accepted, changes
   testNode.receive(MessageType.appResp, 2n, { index: 5 });
   const peer = testNode.node.status().progress.get(2n)!;
   testNode.receive(MessageType.appResp, 2n, { index: 3, reject: true, rejectHint: 0 });
-  assert.deepEqual([peer.match, peer.next, peer.state], [5, 6, ProgressState.replicate]);
+  assert.equal(peer.match, 5);
+  assert.equal(peer.next, 6);
+  assert.equal(peer.state, ProgressState.replicate);
 });
 
 test("5.5: a server that crashed catches up after its restart", () => {

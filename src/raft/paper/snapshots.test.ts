@@ -83,7 +83,9 @@ test("7: a report of success resumes after the snapshot, once the member respond
   lab.tick(2);
   node.reportSnapshot(3n, true);
   const peer = node.status().progress.get(3n)!;
-  assert.deepEqual([peer.state, peer.next, peer.isPaused], [ProgressState.probe, 10, true]);
+  assert.equal(peer.state, ProgressState.probe);
+  assert.equal(peer.next, 10);
+  assert.equal(peer.isPaused, true);
 });
 
 test("7: a snapshot of what is not in the log replaces the entire log", () => {
@@ -91,7 +93,8 @@ test("7: a snapshot of what is not in the log replaces the entire log", () => {
   testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2, [1n, 2n, 4n]) });
   assert.equal(testNode.node.hasReady(), true);
   const sent = testNode.work();
-  assert.deepEqual([testNode.storage.firstIndex(), testNode.storage.lastIndex()], [8, 7]);
+  assert.equal(testNode.storage.firstIndex(), 8);
+  assert.equal(testNode.storage.lastIndex(), 7);
   assert.equal(String(testNode.node.status().config.voters), "(1 2 4)");
   assert.deepEqual(
     sent.map(({ type, index }) => [type, index]),
@@ -112,7 +115,8 @@ test("7: a snapshot not newer than what is committed is answered, and ignored", 
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 2], commit: 3 });
   testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(2, 1, [2n]) });
   const [answer] = testNode.work();
-  assert.deepEqual([answer!.index, answer!.reject], [3, false]);
+  assert.equal(answer!.index, 3);
+  assert.equal(answer!.reject, false);
   assert.equal(String(testNode.node.status().config.voters), "(1 2 3)");
 });
 
@@ -159,5 +163,7 @@ test("a configuration within a joint phase comes back from a snapshot as it was"
   testNode.restart();
   const { voters, learners, learnersNext, autoLeave } = testNode.node.status().config;
   assert.equal(String(voters), "(1 2 4)&&(1 2 3)");
-  assert.deepEqual([learners, learnersNext, autoLeave], [[5n], [3n], true]);
+  assert.deepEqual(learners, [5n]);
+  assert.deepEqual(learnersNext, [3n]);
+  assert.equal(autoLeave, true);
 });

@@ -58,7 +58,9 @@ test("5.1: a request with a stale term changes nothing", () => {
     assert.deepEqual(testNode.logTerms, log);
     assert.equal(sent.length, 0);
     const after = testNode.node.status();
-    assert.deepEqual([after.term, after.vote, after.lead], [term, vote, lead]);
+    assert.equal(after.term, term);
+    assert.equal(after.vote, vote);
+    assert.equal(after.lead, lead);
     assert.equal(after.state, role);
   }
 });

@@ -82,5 +82,6 @@ test("replay stops at the first command that prints something else", () => {
 
 test("no output is printed as none, and groups are passed over", () => {
   const { commands, mismatch } = replay("subtest x\n\na\n----\n\nsubtest end\n", () => "");
-  assert.deepEqual([commands, mismatch], [1, null]);
+  assert.equal(commands, 1);
+  assert.equal(mismatch, null);
 });

@@ -9,7 +9,9 @@ import { memberConfig } from "../config.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { forcedAlone, refuseHalfForced } from "./forced-cluster.ts";
 
-const [OWN, OTHER, FORMER] = [1n, 2n, 3n];
+const OWN = 1n;
+const OTHER = 2n;
+const FORMER = 3n;
 const SILENT: Logger = { enabled: () => false, log: () => {}, with: () => SILENT };
 
 /** Starts a member whose log has one uncommitted change that no client asked for. */

@@ -69,10 +69,12 @@ test("a compaction removes history twice as fast as saturating writes add to it"
 
 test("a compaction that is ahead keeps to its slice, and pauses after each batch", () => {
   const { pauses, longestMs } = compactBeside(1, 10);
-  assert.deepEqual([pauses, longestMs], [Math.floor(HISTORY / 256), 0.5]);
+  assert.equal(pauses, Math.floor(HISTORY / 256));
+  assert.equal(longestMs, 0.5);
 });
 
 test("a compaction that is behind does not pause, but its overrun is bounded", () => {
   const { pauses, longestMs } = compactBeside(2000, 10);
-  assert.deepEqual([pauses, longestMs], [0, 5]);
+  assert.equal(pauses, 0);
+  assert.equal(longestMs, 5);
 });

@@ -12,7 +12,8 @@ import { readHistory } from "../storage/history-file.ts";
 import { ForkGuard } from "./fork-guard.ts";
 import { noteNewCluster } from "./lone-member.ts";
 
-const [REMOVED, UNKNOWN] = [8n, 9n];
+const REMOVED = 8n;
+const UNKNOWN = 9n;
 const THREE = [member(1), member(2), member(3)];
 const LONE = [member(1), member(2, { isLearner: true })];
 const AHEAD = "1-1-3-1,2-4-21-7";
@@ -28,7 +29,9 @@ function guarded(members = THREE, isJoining = false) {
   const rig = new RepairRig({}, members);
   const { platform, config, membership } = rig;
   membership.remove(REMOVED);
-  const [history, alarms, actions] = [TermHistory.parse(HISTORY), new Alarms(), [] as string[]];
+  const history = TermHistory.parse(HISTORY);
+  const alarms = new Alarms();
+  const actions = [] as string[];
   const group = {
     leader: 1n,
     leaderChanges: 1,
@@ -136,7 +139,8 @@ test("a member that only replays the time when it was alone is not the only vote
   const replaying = guarded(LONE);
   replaying.group.unapplied = () => [entry(2, 19), entry(2, 20, EntryType.confChange)];
   for (const { hear } of [replaying, guarded(LONE, true)]) {
-    assert.deepEqual([hear(UNKNOWN, AHEAD), hear(UNKNOWN, FORK)], ["admit", "refuse"]);
+    assert.equal(hear(UNKNOWN, AHEAD), "admit");
+    assert.equal(hear(UNKNOWN, FORK), "refuse");
   }
 });
 
@@ -144,7 +148,8 @@ test("former peers never stop a forced or restored member", () => {
   const { rig, guard, group, hear } = guarded(LONE);
   noteNewCluster(rig.disk, rig.config, 1);
   group.leaderChanges = 0;
-  assert.deepEqual([hear(UNKNOWN, FORK), guard.refusals()], ["refuse", []]);
+  assert.equal(hear(UNKNOWN, FORK), "refuse");
+  assert.deepEqual(guard.refusals(), []);
 });
 
 test("a peer that has joined after a forced start or a restore does stop the only voter", () => {
@@ -248,13 +253,8 @@ test("an open stream ends with the commit by which this member forks", () => {
   const open = () => [2n, 3n, 4n].filter((id) => guard.stillAdmits(id));
   assert.deepEqual(open(), [2n, 3n, 4n]);
   history.add(entry(3, 21));
-  assert.deepEqual(
-    [open(), open()],
-    [
-      [3n, 4n],
-      [3n, 4n],
-    ],
-  );
+  assert.deepEqual(open(), [3n, 4n]);
+  assert.deepEqual(open(), [3n, 4n]);
 });
 
 test("Raft sees no message of another history, and the members then present theirs again", () => {

@@ -98,7 +98,8 @@ test("a missing log is damage only if it has been beside this database", () => {
 
 test("files that do not match after a change of --wal-dir are not damaged", () => {
   const { disk, config } = new RepairRig();
-  const [separate, other] = [{ ...config, walDir: "other" }, new Error("other")];
+  const separate = { ...config, walDir: "other" };
+  const other = new Error("other");
   for (const [before, changed] of [
     [separate, config],
     [config, separate],

@@ -19,10 +19,12 @@ function cluster(text: string) {
   const words = text.split(" ");
   const members = words.map((word, at) => member(at + 1, { isLearner: word.includes("l") }));
   const hashes = words.flatMap((word, at): MemberHash[] => {
-    const [isCopy, history] = [word.includes("c"), word.includes("f") ? FORK : HISTORY];
+    const isCopy = word.includes("c");
+    const history = word.includes("f") ? FORK : HISTORY;
     const own = { id: 0n, clusterId: 0n, isLeader: false, databaseBytes: 0, isCopy, history };
     const reporter = word.includes("e") ? null : own;
-    const [hash, compactRevision] = [Number(word[0]), Number(word.includes("r"))];
+    const hash = Number(word[0]);
+    const compactRevision = Number(word.includes("r"));
     return word.startsWith("-") ? [] : [{ member: members[at]!, hash, compactRevision, reporter }];
   });
   return { members, hashes };
@@ -88,6 +90,7 @@ test("a hash counts only if it comes from the member and the cluster that were a
         },
       );
     });
-  assert.deepEqual([collect([1, 2, 3, 4, 5]), collect([])], [[4, 5], []]);
+  assert.deepEqual(collect([1, 2, 3, 4, 5]), [4, 5]);
+  assert.deepEqual(collect([]), []);
   assert.equal(hashTimeoutMs(7000, 5_000_000), 8000);
 });

@@ -102,7 +102,8 @@ test("a snapshot that breaks off while it is written leaves nothing behind", () 
 
 test("two leaders may send a snapshot of the same entry at once: none gets into the other", () => {
   const rig = new Rig();
-  const [first, second] = [rig.begin(7), rig.begin(7)];
+  const first = rig.begin(7);
+  const second = rig.begin(7);
   first.onBody(PIECE, 0, PIECE.length);
   second.onBody(PIECE, 0, 1000);
   rig.clock.runFor(100);
@@ -291,7 +292,8 @@ test("a snapshot is adopted only with a log that keeps saying so when the power 
     const isAdopted = textOf(rig.disk, "db") === "new";
     rig.crash("power");
     const isNamed = validSnapshots({ disk: rig.disk, dir: rig.dir }).at(-1)?.index === 7;
-    assert.deepEqual([isAdopted, isNamed], [true, true], `seed ${seed}`);
+    assert.equal(isAdopted, true, `seed ${seed}`);
+    assert.equal(isNamed, true, `seed ${seed}`);
   }
 });
 
@@ -318,9 +320,11 @@ test("a receiver creates its file only once the disk has answered, and not after
     if (isAborted) receiver.abort();
     else receiver.onEnd();
     rig.clock.runFor(100);
-    assert.deepEqual([rig.disk.faults.blockedCalls, isPaused], [[], true]);
+    assert.deepEqual(rig.disk.faults.blockedCalls, []);
+    assert.equal(isPaused, true);
     endHang();
     rig.clock.runUntilIdle();
-    assert.deepEqual([rig.paths(), isPaused], [isAborted ? [] : [rig.received()], false]);
+    assert.deepEqual(rig.paths(), isAborted ? [] : [rig.received()]);
+    assert.equal(isPaused, false);
   }
 });

@@ -113,7 +113,8 @@ test("the members are those of the .snap file and the log, as of the consistent 
   const expected = [[A, learner(2n)], [A, B], [A, moved], [named, moved], [named]];
   for (const [at, members] of expected.entries()) {
     const found = dir.truth(5 + at, [learner(1n), learner(2n), C], { removed: [9n] });
-    assert.deepEqual([found.members, found.removed], [members, at === 4 ? [2n] : []]);
+    assert.deepEqual(found.members, members);
+    assert.deepEqual(found.removed, at === 4 ? [2n] : []);
   }
 });
 
@@ -140,7 +141,8 @@ test("from cluster version 3.6 on, the database has the true members", () => {
   const dir = new Directory()
     .snap(1, tree([A], "3.4.0"))
     .log(2, [v2("PUT", "/0/version", "3.6.0")]);
-  assert.deepEqual([dir.truth(1, [B]).members, dir.truth(2, [B]).members], [[A], [B]]);
+  assert.deepEqual(dir.truth(1, [B]).members, [A]);
+  assert.deepEqual(dir.truth(2, [B]).members, [B]);
   assert.equal(dir.truth(1, [B]).clusterVersion, "3.4.0");
 });
 
@@ -152,7 +154,8 @@ test("a database that is ahead of its log takes only the promotions", () => {
 test("a restored directory keeps its version and names, and loses its former members", () => {
   const dir = new Directory().snap(1, tree([{ ...A, name: "" }], null), { term: 1 });
   const found = dir.truth(1, [A, B]);
-  assert.deepEqual([found.members, found.clusterVersion], [[A], "3.5.0"]);
+  assert.deepEqual(found.members, [A]);
+  assert.equal(found.clusterVersion, "3.5.0");
   assert.equal(isJustRestored(found, dir.check()), true);
   assert.equal(isJustRestored({ ...found, consistentIndex: 2 }, dir.check()), false);
   assert.equal(isJustRestored(found, new Directory().snap(1, tree([A])).check()), false);

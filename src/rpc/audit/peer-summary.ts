@@ -88,12 +88,17 @@ export function peerResponseFields(bytes: Uint8Array, start: number, end: number
 /** The service refuses an entry with several requests, so the last one is the only one. */
 function entryFields(data: Uint8Array, summarize: Summarize): Fields {
   const cursor = new Cursor(data, 0, data.length);
-  let [user, field, body] = ["", 0, data];
+  let user = "";
+  let field = 0;
+  let body = data;
   while (cursor.pos < cursor.end) {
     const tag = readTag(cursor);
-    if ((tag & 7) !== LENGTH_DELIMITED || tag >>> 3 < FIELD_FIRST_REQUEST) skipField(cursor, tag);
-    else if (tag >>> 3 !== FIELD_HEADER) [field, body] = [tag >>> 3, readBytes(cursor)];
-    else {
+    if ((tag & 7) !== LENGTH_DELIMITED || tag >>> 3 < FIELD_FIRST_REQUEST) {
+      skipField(cursor, tag);
+    } else if (tag >>> 3 !== FIELD_HEADER) {
+      field = tag >>> 3;
+      body = readBytes(cursor);
+    } else {
       const header = readBytes(cursor);
       user = decodeRequestHeader(header, 0, header.length).username || user;
     }

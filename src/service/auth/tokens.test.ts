@@ -44,11 +44,13 @@ test("a JWT is verified once, expires in the cache, and the cache is bounded", (
   for (let i = 0; i < 2; i += 1) tokens.verify("t", (result) => results.push(result));
   clock.runFor(10);
   const credential = tokens.find("t")!;
-  assert.deepEqual([verifications, results], [1, [credential, credential]]);
+  assert.equal(verifications, 1);
+  assert.deepEqual(results, [credential, credential]);
   for (let bytes = 0; bytes < CACHED_TOKEN_BYTES_MAX; bytes += 8192)
     tokens.verify(String(bytes).padEnd(8192), () => {});
   clock.runFor(1000);
-  assert.deepEqual([tokens.find("t"), credential.use()], [undefined, true]);
+  assert.equal(tokens.find("t"), undefined);
+  assert.equal(credential.use(), true);
   clock.runFor(4000);
   assert.equal(credential.use(), false);
 });

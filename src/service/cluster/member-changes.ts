@@ -205,7 +205,8 @@ export class MemberChanges {
 
   #refusalOfLearner(id: bigint): RequestError | null {
     const { control, memberId } = this.#options;
-    const [match, own] = [control.matchOf(id), control.matchOf(memberId)];
+    const match = control.matchOf(id);
+    const own = control.matchOf(memberId);
     if (match === null) return "notLeader";
     if (match === undefined) return "memberNotFound";
     if (match < (own ?? 0) * READY_SHARE) return "learnerNotReady";

@@ -36,10 +36,9 @@ test("one hot key among 100,000 is named with its client, at 50,000 requests a s
   }
   const { keys, prefixes, clients, requests, windowMs } = sampler.report();
   const [hot] = keys;
-  assert.deepEqual(
-    [utf8Text(hot!.key), hot!.client, hot!.address],
-    ["/hot/key", "10.0.1.1", "10.0.1.1:7"],
-  );
+  assert.equal(utf8Text(hot!.key), "/hot/key");
+  assert.equal(hot!.client, "10.0.1.1");
+  assert.equal(hot!.address, "10.0.1.1:7");
   assert.ok(Math.abs(hot!.reads / 15_000 - 1) < 0.2, `${hot!.reads} reads`);
   assert.ok(Math.abs(requests / 750_000 - 1) < 0.05, `${requests} requests`);
   assert.equal(windowMs, 15_000);
@@ -50,7 +49,8 @@ test("one hot key among 100,000 is named with its client, at 50,000 requests a s
   );
   assert.equal(utf8Text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
   // The other ten clients read all keys evenly.
-  assert.deepEqual([prefixes[0]!.client, utf8Text(clients[0]!.key)], ["", ""]);
+  assert.equal(prefixes[0]!.client, "");
+  assert.equal(utf8Text(clients[0]!.key), "");
   nowMs += 20_000;
   assert.deepEqual(sampler.report().keys, []);
 });
@@ -106,7 +106,9 @@ test("root sees users, writes, transactions and slow requests; others see nothin
     ],
   );
   const { method, key, client: name, error } = slowRequests[0]!;
-  assert.deepEqual([method, utf8Text(key), name], ["etcdserverpb.KV/Put", "c", "ann@in-process"]);
+  assert.equal(method, "etcdserverpb.KV/Put");
+  assert.equal(utf8Text(key), "c");
+  assert.equal(name, "ann@in-process");
   assert.match(error, /permission denied/);
 });
 
@@ -134,7 +136,8 @@ test("sizes lists the largest children of a prefix", async (t) => {
     ...["/r/ab 1", "/r/ 1"],
   ]);
   const { keys, bytes, children: largest } = await sizes(client, "/r/many/");
-  assert.deepEqual([keys, largest.length], [3000, 20]);
+  assert.equal(keys, 3000);
+  assert.equal(largest.length, 20);
   assert.ok(bytes > many.join("").length && bytes < 2 * many.join("").length);
   assert.deepEqual(await children("/none"), []);
 });
@@ -150,5 +153,7 @@ test("a watcher whose client does not read is listed as lagging", async (t) => {
     [lagging] = (await activity(client)).laggingWatchers;
   }
   const { key, rangeEnd, revisionsBehind } = lagging!;
-  assert.deepEqual([utf8Text(key), utf8Text(rangeEnd), revisionsBehind], ["w/", "w0", 3]);
+  assert.equal(utf8Text(key), "w/");
+  assert.equal(utf8Text(rangeEnd), "w0");
+  assert.equal(revisionsBehind, 3);
 });

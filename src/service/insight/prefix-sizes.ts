@@ -26,7 +26,8 @@ export function* measurePrefix(
   const allFrom = newSpan(prefix.length === 0 ? new Uint8Array(1) : prefix);
   cursor.open({ key: allFrom, end: newSpan(new Uint8Array(1)) }, view.revision);
   const sizes: Sizes = { keys: 0, bytes: 0, children: [] };
-  const [key, wanted] = [newSpan(), newSpan(prefix)];
+  const key = newSpan();
+  const wanted = newSpan(prefix);
   let child: PrefixSize | null = null;
   for (let steps = 0; ; steps++) {
     if (steps % KEYS_PER_STEP === 0 || cursor.isPaused) {

@@ -323,7 +323,8 @@ test("a call that is cancelled, or ended, leaves nothing behind with its lease",
 
 test("the next service answers each unanswered request once, in order", () => {
   for (const isBlocked of [false, true]) {
-    const [old, next] = [new Rig(), new Rig()];
+    const old = new Rig();
+    const next = new Rig();
     // The first request is either answered into a full stream, or waits for a read index.
     old.isFull = old.isCaughtUp = isBlocked;
     old.sendRequest(1n, 2n);

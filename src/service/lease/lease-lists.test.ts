@@ -159,7 +159,8 @@ test("300 lists of all leases cost one, and what they hold counts until all are 
 
 test("no more than a few lists are made at a time", () => {
   const rig = new Rig();
-  const [leases, keys] = [12, 2000];
+  const leases = 12;
+  const keys = 2000;
   for (let id = 1; id <= leases; id += 1) {
     rig.lists.keys(id, newHead(), rig.grant(id, keys));
   }
@@ -247,5 +248,6 @@ test("an unread list counts for a call that still holds it, so that its client c
     rig.memory.tryTakeFor(3, 1);
     source.release();
   }
-  assert.deepEqual([holders, rig.memory.usedBytes], [[1, 2], 0]);
+  assert.deepEqual(holders, [1, 2]);
+  assert.equal(rig.memory.usedBytes, 0);
 });

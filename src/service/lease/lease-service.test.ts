@@ -47,5 +47,6 @@ test("a lagging member forwards one request for a lease that the leader has revo
   const request = encodeLeaseTimeToLiveRequestToBytes({ id: 5n, keys: false });
   service.timeToLive(1, request, 0, request.length);
   clock.runFor(1000);
-  assert.deepEqual([questions, ttls], [1, [-1]]);
+  assert.equal(questions, 1);
+  assert.deepEqual(ttls, [-1]);
 });

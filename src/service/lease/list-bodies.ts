@@ -38,7 +38,8 @@ export function* writeLeases(lessor: Lessor, body: ListBody): Sliced<void> {
   body.workBytes = slotsEnd * SORTED_LEASE_BYTES;
   if (slotsEnd > STEP_ELEMENTS) yield;
   const expiriesMs = new Float64Array(slotsEnd);
-  const [highs, lows] = [new Int32Array(slotsEnd), new Int32Array(slotsEnd)];
+  const highs = new Int32Array(slotsEnd);
+  const lows = new Int32Array(slotsEnd);
   const id = newLeaseId();
   let count = 0;
   for (let slot = 1; slot < slotsEnd; slot += 1) {

@@ -154,7 +154,8 @@ export class Observer implements OldestKeyQuery, WatchOwner {
       return;
     }
     const state = { ...newKeyState(), modRevision: revision, sub };
-    const [stored, key] = [newSpan(), newSpan()];
+    const stored = newSpan();
+    const key = newSpan();
     store.readKeyValue(state, stored);
     state.sizeBytes = stored.end - stored.start;
     readKeyOf(stored, key);

@@ -19,7 +19,8 @@ const NOTHING = new Uint8Array(0);
 /** Runs of keys, as [count, value bytes]. Keys of size 0 are created only after the list. */
 function storeOf(...runs: [number, number][]) {
   const database = new ChecksummedDatabase(1);
-  const [backend, { disk, clock }] = [database.open(), database];
+  const backend = database.open();
+  const { disk, clock } = database;
   const store = openStore({ backend, hashSeed: 1 });
   const sizes = runs.flatMap(([count, size]) => Array.from({ length: count }, () => size));
   const put = (key: number, size: number): void => {
@@ -28,12 +29,14 @@ function storeOf(...runs: [number, number][]) {
     store.end();
   };
   for (const [key, size] of sizes.entries()) if (size > 0) put(key, size);
-  const [revision, reader] = [store.currentRevision, new RangeReader(store)];
+  const revision = store.currentRevision;
+  const reader = new RangeReader(store);
   for (const [key, size] of sizes.entries()) if (size === 0) put(key, size);
   backend.commit();
   clock.runUntil(() => backend.isIdle, 1000);
   const list = (kvs: number) => {
-    const [cursor, out] = [store.newCursor(), new ByteWriter()];
+    const cursor = store.newCursor();
+    const out = new ByteWriter();
     cursor.open(allKeys(), revision);
     for (let n = 0; n < kvs && cursor.next(); n += 1)
       reader.writeEntry(cursor, TAG_KVS, false, out);

@@ -123,7 +123,8 @@ export class CutReader {
     const comparesOf = byGroup(this.routing, scans, (compare) => compare);
     const operationsIn = byGroup(this.routing, costly, keysOf);
     const reads = [...new Set([...comparesOf.keys(), ...operationsIn.keys()])].map((group) => {
-      const [compare, success] = [comparesOf.get(group) ?? [], operationsIn.get(group) ?? []];
+      const compare = comparesOf.get(group) ?? [];
+      const success = operationsIn.get(group) ?? [];
       return this.#read(group, { estimate: { compare, success, failure: [] }, repeatedKeysMax });
     });
     const bytes = (yield* flows.all(reads)).reduce((sum, { resultBytes }) => sum + resultBytes, 0);
@@ -198,7 +199,8 @@ export class CutReader {
     const groups = byGroup(this.routing, probes, (probe) => probe);
     for (const [, own, answer] of yield* this.#readEach(groups, (each) => ({ probes: each }))) {
       for (const [at, probe] of own.entries()) {
-        const [known, next] = [found.get(probe), answer.probes[at]!];
+        const known = found.get(probe);
+        const next = answer.probes[at]!;
         // A compare must hold for every key. The verdict on no keys counts only if all are empty.
         if (known?.exists !== true || (next.exists && !next.holds)) found.set(probe, next);
       }
@@ -211,7 +213,9 @@ export class CutReader {
     const { flows, readBytesMax } = this.#options;
     const responses: RangeResponse[] = [];
     let isContinued = false;
-    let [at, pageBytes, reservedBytes] = [0, FIRST_PAGE_BYTES, FIRST_PAGE_BYTES];
+    let at = 0;
+    let pageBytes = FIRST_PAGE_BYTES;
+    let reservedBytes = FIRST_PAGE_BYTES;
     while (at < ranges.length) {
       yield* memory.reserve(reservedBytes, flows, this.untilMs);
       const read = { ranges: ranges.slice(at, at + PAGE_RANGES_MAX), pageBytes };

@@ -83,7 +83,8 @@ export class Freezes {
     untilMs: number,
   ): Flow<pb.Answer[] | null> {
     const { sequencer } = this.#options;
-    const [freezes, record] = [this.#freezes, this.#recordOf(commit, stepsOf)];
+    const freezes = this.#freezes;
+    const record = this.#recordOf(commit, stepsOf);
     if (record === undefined) return null;
     // If the record is lost, the groups abort the freezes after a while.
     sequencer.propose(record);

@@ -22,7 +22,8 @@ const [DENIED, TIMEOUT, STOPPED] = (["permissionDenied", "timeout", "stopped"] a
 function member() {
   const clock = new VirtualClock();
   const state = { isCurrent: false, round: 1, succeeded: 0, failed: 0 };
-  const [users, outcomes] = [[] as string[], [] as string[]];
+  const users = [] as string[];
+  const outcomes = [] as string[];
   /** Pairs of a user and a key that it may not read. */
   const forbidden = new Set<string>();
   const end = (callId: number, outcome: string): void => {
@@ -53,7 +54,8 @@ function member() {
         finish: (id, _code, message) => end(id, message),
         reply(id, bytes, start, stop) {
           const { header, kvs, count, more } = etcd.decodeRangeResponse(bytes, start, stop);
-          assert.deepEqual([count, more], [kvs.length, false]);
+          assert.equal(count, kvs.length);
+          assert.equal(more, false);
           end(id, `${kvs.map(({ key }) => utf8Text(key)).join()}@${header!.revision}`);
         },
       },
@@ -132,12 +134,15 @@ test("gets share one message per group, and are answered at the revision that wa
   const { state, sequencer, readIndexes, sent, outcomes, get, after, answer } = rig();
   for (const key of ["a", "z", "absent", "large", "b"]) get(key);
   assert.deepEqual(after(), ["a,absent,large,b@5", "z@5"]);
-  assert.deepEqual([sent[0]!.group, sent[1]!.group, readIndexes.length], [0, 1, 0]);
+  assert.equal(sent[0]!.group, 0);
+  assert.equal(sent[1]!.group, 1);
+  assert.equal(readIndexes.length, 0);
   sequencer.ledger.revision = 6;
   answer(0, { skipped: [2] });
   answer(1, { status: pb.AnswerStatus.COMPACTED });
   assert.deepEqual(outcomes, ["a@5", "skipped z", "@5", "skipped large", "b@5"]);
-  assert.deepEqual([state.succeeded, state.failed], [3, 0]);
+  assert.equal(state.succeeded, 3);
+  assert.equal(state.failed, 0);
 });
 
 test("a linearizable get waits for a read index that was requested after its arrival", () => {
@@ -166,7 +171,8 @@ test("a get is authorized after its read index, and users share no message", () 
   outcomes[1] = "cancelled";
   readIndexes[0]!();
   assert.deepEqual(after(), ["a@5", "b@5"]);
-  assert.deepEqual([sent[0]!.client, sent[1]!.client], ["user ann", "user bob"]);
+  assert.equal(sent[0]!.client, "user ann");
+  assert.equal(sent[1]!.client, "user bob");
   get("a", { user: "bob" });
   assert.equal(after().length, 2);
   assert.deepEqual(outcomes, ["pending", "cancelled", DENIED, "pending", DENIED]);
@@ -183,7 +189,8 @@ test("a user has at most eight unanswered messages of 256 keys at a group", () =
   get("d", { user: "bob" });
   assert.deepEqual(after().slice(8), ["z@5", "d@5"]);
   assert.equal(answer(0).length, 11);
-  assert.deepEqual([sent[0]!.keys.length, sent[10]!.keys.length], [256, 256]);
+  assert.equal(sent[0]!.keys.length, 256);
+  assert.equal(sent[10]!.keys.length, 256);
   answer(1);
   answer(2);
   getEach("ef");
@@ -199,7 +206,8 @@ for (const [rule, policy, ageMs, messages] of [
     const { sequencer, getEach, after, answer } = rig();
     getEach("12345678a");
     after(ageMs);
-    [sequencer.policy, sequencer.ledger.revision] = [policy, 6];
+    sequencer.policy = policy;
+    sequencer.ledger.revision = 6;
     getEach("b");
     sequencer.ledger.revision = 7;
     answer(0);
@@ -222,7 +230,9 @@ test("gets without a read index or an answer time out, and later gets ask again"
   getEach("bc", false);
   after(TIMEOUT_MS - 1);
   assert.equal(state.failed, 0);
-  assert.deepEqual([after(1), outcomes, state.failed], [["a@5"], Array(3).fill(TIMEOUT), 3]);
+  assert.deepEqual(after(1), ["a@5"]);
+  assert.deepEqual(outcomes, Array(3).fill(TIMEOUT));
+  assert.equal(state.failed, 3);
   getEach("d", false);
   assert.equal(readIndexes.length, 2);
 });
@@ -234,5 +244,6 @@ test("a stop fails sent and waiting gets at once, and later ones too", () => {
   flows.stop();
   assert.deepEqual(outcomes, Array(10).fill(STOPPED));
   for (const serializable of [true, false]) get("c", { serializable });
-  assert.deepEqual([after().length, outcomes], [8, Array(12).fill(STOPPED)]);
+  assert.equal(after().length, 8);
+  assert.deepEqual(outcomes, Array(12).fill(STOPPED));
 });

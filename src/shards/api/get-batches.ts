@@ -89,7 +89,8 @@ export class GetBatches {
 
   readonly #flush = (): void => {
     const { host, flows, sequencer } = this.#options;
-    const [startMs, gets] = [flows.nowMs, this.#linearizable.splice(0)];
+    const startMs = flows.nowMs;
+    const gets = this.#linearizable.splice(0);
     this.#read(this.#serializable.splice(0), startMs);
     if (gets.length === 0) return;
     if (flows.isStopped) return this.#fail(gets, "stopped", startMs);

@@ -95,10 +95,8 @@ function rig(leases: string[][], username = "ann", authStore = users()) {
     flows.run(flow, (outcome) => (verdict = outcome instanceof Failure ? outcome.code : "allowed"));
     clock.runUntilIdle();
     const isRecorded = verdict === "allowed" && fields.user === undefined;
-    assert.deepEqual(
-      [seen.recorded.splice(0), seen.memories],
-      [isRecorded ? [[CALL, null]] : [], 0],
-    );
+    assert.deepEqual(seen.recorded.splice(0), isRecorded ? [[CALL, null]] : []);
+    assert.equal(seen.memories, 0);
     return verdict;
   };
   return { authStore, permissions, seen, hooks, check };
@@ -135,12 +133,15 @@ test("a group sends only one forbidden key, unless a delete denial applies", () 
     ["ann", "delete", 4],
   ] as const) {
     const { seen, check } = rig([["bwnr"]], user);
-    assert.deepEqual([check({ right }), seen.keys], [DENIED, keys]);
+    assert.equal(check({ right }), DENIED);
+    assert.equal(seen.keys, keys);
   }
 });
 
 test("nothing is asked for root, without a lease, or while authentication is disabled", () => {
-  const [root, plain, open] = [rig([["n"]], "root"), rig([["n"]]), rig([["n"]])];
+  const root = rig([["n"]], "root");
+  const plain = rig([["n"]]);
+  const open = rig([["n"]]);
   open.authStore.disable();
   const verdicts = [root.check(), plain.check({ leases: [] }), open.check()];
   assert.deepEqual(verdicts, Array(3).fill("allowed"));
@@ -154,7 +155,8 @@ test("a refusal by the local state counts only after the member has caught up", 
   ] as const) {
     const { seen, check } = rig([["n"]], user);
     assert.equal(check({ leases, refusal: () => (seen.catchUps > 0 ? null : DENIED) }), "allowed");
-    assert.deepEqual([check({ leases, refusal: () => "noSpace" }), seen.reads], ["noSpace", 0]);
+    assert.equal(check({ leases, refusal: () => "noSpace" }), "noSpace");
+    assert.equal(seen.reads, 0);
   }
 });
 
@@ -190,7 +192,8 @@ test("a user that is given in place of a call must be current and must exist", (
 test("a bad token is not exempt, and is refused also if it goes bad during the check", () => {
   const { permissions, hooks, check } = rig([["w"]]);
   hooks.onCatchUp = () => (hooks.identify = () => "invalidAuthToken");
-  assert.deepEqual([check(), check({ leases: [] })], ["invalidAuthToken", "invalidAuthToken"]);
+  assert.equal(check(), "invalidAuthToken");
+  assert.equal(check({ leases: [] }), "invalidAuthToken");
   assert.equal(permissions.isExempt(CALL), false);
   assert.throws(() => permissions.checkKeys(CALL, "read", [utf8("r")]), /invalidAuthToken/);
 });

@@ -25,7 +25,9 @@ test(`merged ranges of three groups equal those of one store (SEED=${SEED})`, ()
     openStore({ backend: openMemoryBackend(), hashSeed }),
   );
   for (let revision = 2; revision < 200; revision += 1) {
-    const [key, value, lease] = [1 + prng.below(100), prng.below(4), BigInt(prng.below(2))];
+    const key = 1 + prng.below(100);
+    const value = prng.below(4);
+    const lease = BigInt(prng.below(2));
     for (const store of [whole!, groups[key < 50 ? 0 : key % 3]!]) {
       store.advanceTo(revision - 1);
       store.begin();

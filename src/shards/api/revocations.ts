@@ -91,7 +91,8 @@ export class Revocations {
       permissions.isExempt(pending.user) || !this.#groupsOf([pending]).some(isAbsent);
     const round = valid.filter(canEnd).slice(0, ROUND_LEASES_MAX);
     const groups = this.#groupsOf(round);
-    const [absent, frozen] = [groups.filter(isAbsent), groups.filter((it) => !isAbsent(it))];
+    const absent = groups.filter(isAbsent);
+    const frozen = groups.filter((it) => !isAbsent(it));
     // A round that gives up loses its place among the freezes, so the next one waits longer.
     const waitMs =
       this.#failures > 0 ? proposalTimeoutMs(host.config.electionTimeoutMs) : patienceMs;

@@ -182,7 +182,8 @@ export class ShardedKeySpace implements KeySpace {
     const { journal, ledger } = this.sequencer;
     journal.add({ index: entry.index, revision: ledger.revision, taken: 0, ended: [] });
     if (host.service.proposer.proposedMs(requestId) < Infinity) {
-      const [{ since }, { term, index }] = [registered, entry];
+      const { since } = registered;
+      const { term, index } = entry;
       this.#revocations.add(requestId, { ...createRevocation(), lease, since, term, index }, user);
     }
     return true;
@@ -262,9 +263,13 @@ export class ShardedKeySpace implements KeySpace {
 
   #ownHandlers(usual: ServiceHandlers): Record<PathWith<"onShards", "own">, Handler> {
     const { host, layout, node, isReachable } = this.#options;
-    const [flows, coordinator, client] = [this.#flows, this.#coordinator, this.#client];
-    const [sequencer, permissions] = [this.sequencer, this.#permissions];
-    const [quota, batches] = [this.#quota, this.#batches];
+    const flows = this.#flows;
+    const coordinator = this.#coordinator;
+    const client = this.#client;
+    const sequencer = this.sequencer;
+    const permissions = this.#permissions;
+    const quota = this.#quota;
+    const batches = this.#batches;
     const { placement, ledger } = sequencer;
     const kv = new KvCalls({
       host,
@@ -330,8 +335,10 @@ export class ShardedKeySpace implements KeySpace {
   }
 
   readonly #newChangeSource: KeyStorage["newChangeSource"] = (cursor, wake) => {
-    const [{ host, node }, { ledger, journal }] = [this.#options, this.sequencer];
-    const [flows, client] = [this.#flows, this.#client];
+    const { host, node } = this.#options;
+    const { ledger, journal } = this.sequencer;
+    const flows = this.#flows;
+    const client = this.#client;
     return new EffectSource({ host, ledger, journal, flows, client, node }, cursor, wake);
   };
 

@@ -43,7 +43,9 @@ function rig(limits: WindowLimits) {
 test("a request that succeeds or fails gives its place to exactly one other", () => {
   const { outcomes, add, after, end } = rig({ places: 2 });
   for (const id of "abcde") add(id);
-  assert.deepEqual([after(), end("b"), end("a", "noSpace")], ["a b", "a b c", "a b c d"]);
+  assert.equal(after(), "a b");
+  assert.equal(end("b"), "a b c");
+  assert.equal(end("a", "noSpace"), "a b c d");
   assert.deepEqual(outcomes, { a: "noSpace", b: "done" });
 });
 
@@ -72,7 +74,8 @@ test("a request takes another place for each 128 KiB, and returns what it took",
     const { add, after, end } = rig({ places: 3 });
     add("a", { bytes }).take(-bytes);
     for (const id of "bcde") add(id);
-    assert.deepEqual([after(), end("a")], [started, "a b c d"]);
+    assert.equal(after(), started);
+    assert.equal(end("a"), "a b c d");
   }
 });
 
@@ -86,7 +89,8 @@ test("a request that is late or cancelled never runs, and takes no place", () =>
     add("b");
     after(9);
     assert.deepEqual({ ...outcomes }, { closed: "stopped", cancelled: "stopped" });
-    assert.deepEqual([after(1), end("a")], ["a", "a b"]);
+    assert.equal(after(1), "a");
+    assert.equal(end("a"), "a b");
     assert.equal(outcomes["late"], limits.lateError ?? "timeout");
   }
 });
@@ -94,7 +98,10 @@ test("a request that is late or cancelled never runs, and takes no place", () =>
 test("a slow request goes on without its place, and does not return it twice", () => {
   const { outcomes, add, after, end } = rig({ places: 1, heldMsMax: 50 });
   for (const id of "abc") add(id);
-  assert.deepEqual([after(49), after(1), end("a"), end("b")], ["a", "a b", "a b", "a b c"]);
+  assert.equal(after(49), "a");
+  assert.equal(after(1), "a b");
+  assert.equal(end("a"), "a b");
+  assert.equal(end("b"), "a b c");
   assert.deepEqual(outcomes, { a: "done", b: "done" });
 });
 
@@ -102,5 +109,6 @@ test("a stop ends thousands of waiting requests without starting one", () => {
   const { flows, outcomes, add, after } = rig({ places: 1 });
   for (let id = 0; id < 3000; id += 1) add(String(id));
   flows.stop();
-  assert.deepEqual([after(), Object.values(outcomes)], ["0", Array(3000).fill("stopped")]);
+  assert.equal(after(), "0");
+  assert.deepEqual(Object.values(outcomes), Array(3000).fill("stopped"));
 });

@@ -17,7 +17,8 @@ const TICK_MS = 100;
 function rig(capBytes = 64 * KIB * KIB) {
   const clock = new VirtualClock();
   const memory = new MemoryBudget(Infinity, { proposals: capBytes }).account("proposals");
-  const [leaders, down] = [[1n, 2n], new Set<bigint>()];
+  const leaders = [1n, 2n];
+  const down = new Set<bigint>();
   const count = (group: number) => ({ ...pb.createGroupCount(), leader: leaders[group]! });
   const sequencer = { policy: 8, ledger: { revision: 10, routing: Routing.even(2, 2), count } };
   const sent: { head: unknown[]; ids: number[]; onAnswer: OnAnswer }[] = [];
@@ -65,7 +66,8 @@ function rig(capBytes = 64 * KIB * KIB) {
   };
   const assertIdle = (): void => {
     clock.runFor(TICK_MS);
-    assert.deepEqual([memory.usedBytes, clock.waiting], [0, 0]);
+    assert.equal(memory.usedBytes, 0);
+    assert.equal(clock.waiting, 0);
   };
   return {
     clock,
@@ -146,12 +148,14 @@ test("a refused write goes to the same leader at the next tick, and to a new one
   add();
   after();
   sent[0]!.onAnswer({ ...pb.createAnswer(), status: REFUSED });
-  assert.deepEqual([after(TICK_MS - 1), after(1)], ["0,1", "0,1 0,1"]);
+  assert.equal(after(TICK_MS - 1), "0,1");
+  assert.equal(after(1), "0,1 0,1");
   answer(1, 1, REFUSED);
   after();
   leaders[0] = 3n;
   batches.ledgerChanged();
-  assert.deepEqual([after(), sent[2]!.head[0]], ["0,1 0,1 1", 3n]);
+  assert.equal(after(), "0,1 0,1 1");
+  assert.equal(sent[2]!.head[0], 3n);
 });
 
 test("writes wait for a reachable leader, each until its own deadline", () => {
@@ -159,7 +163,8 @@ test("writes wait for a reachable leader, each until its own deadline", () => {
   leaders[0] = 0n;
   down.add(2n);
   for (const group of [0, 1]) for (const untilMs of [200, 301]) add({ group, untilMs });
-  assert.deepEqual([after(200), outcomes], ["", ["timeout", "pending", "timeout", "pending"]]);
+  assert.equal(after(200), "");
+  assert.deepEqual(outcomes, ["timeout", "pending", "timeout", "pending"]);
   leaders[0] = 1n;
   down.clear();
   assert.equal(after(TICK_MS), "1 3");
@@ -171,7 +176,8 @@ test("a new policy ends unsent writes without effect, but not those that were se
   after();
   for (const policy of [8, 9, 8]) add({ policy });
   sequencer.policy = 9;
-  assert.deepEqual([after(), outcomes], ["0 2", ["pending", null, "pending", null]]);
+  assert.equal(after(), "0 2");
+  assert.deepEqual(outcomes, ["pending", null, "pending", null]);
 });
 
 test("a silent batch is not repeated, and fails at its last deadline or after an election", () => {
@@ -185,7 +191,8 @@ test("a silent batch is not repeated, and fails at its last deadline or after an
     leaders[0] = leader;
     after(endMs - 1);
     answer(0, 0, DONE, 5);
-    assert.deepEqual([after(1), outcomes], ["0,1,2", [5, error, error]]);
+    assert.equal(after(1), "0,1,2");
+    assert.deepEqual(outcomes, [5, error, error]);
     assertIdle();
   }
 });
@@ -196,7 +203,8 @@ test("a group may fill the memory, but another group keeps its share", () => {
   after();
   for (const group of [1, 1]) add({ group });
   assert.equal(after(), "0,1,2,3 5 6");
-  assert.deepEqual([outcomes[4], outcomes[7]], ["tooManyRequests", "tooManyRequests"]);
+  assert.equal(outcomes[4], "tooManyRequests");
+  assert.equal(outcomes[7], "tooManyRequests");
 });
 
 test("a stop ends answered, sent, waiting and later writes", () => {
@@ -208,7 +216,8 @@ test("a stop ends answered, sent, waiting and later writes", () => {
   add();
   batches.stop();
   add();
-  assert.deepEqual([after(), outcomes], ["0,1", Array(4).fill("stopped")]);
+  assert.equal(after(), "0,1");
+  assert.deepEqual(outcomes, Array(4).fill("stopped"));
   assertIdle();
 });
 
@@ -221,7 +230,8 @@ test("under any answers and elections, a write ends once and is repeated only if
       add({ group: prng.below(2), fence: prng.below(2), untilMs: prng.below(5000) });
       after(prng.below(TICK_MS));
       leaders[prng.below(2)] = BigInt(prng.below(3));
-      const [batch, at] = [prng.below(sent.length + 1), prng.below(2)];
+      const batch = prng.below(sent.length + 1);
+      const at = prng.below(2);
       const status = prng.pick([DONE, REFUSED, REFUSED, DECLINED, IN_DOUBT]);
       if (batch === sent.length) continue;
       if (status === REFUSED) refused.add(`${batch} ${sent[batch]!.ids[at]}`);

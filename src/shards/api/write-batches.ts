@@ -136,7 +136,8 @@ export class WriteBatches {
   #send(own: GroupWrites, leader: bigint): void {
     const { policy, fence, untilMs } = own.waiting[0]!;
     const requests: Uint8Array[] = [];
-    let [bytes, lastMs] = [0, untilMs];
+    let bytes = 0;
+    let lastMs = untilMs;
     for (const write of own.waiting) {
       if (write.policy !== policy || write.fence !== fence || bytes >= BATCH_BYTES) break;
       requests.push(write.request);

@@ -59,7 +59,8 @@ export class EffectSource implements ChangeSource {
       });
     }
     const ready = this.#ready;
-    [this.#ready, this.#isWaiting] = [null, ready === null];
+    this.#ready = null;
+    this.#isWaiting = ready === null;
     return ready;
   }
 
@@ -171,7 +172,8 @@ class Round {
       if (change === null || change.revision > last) return changes;
       if (room.changes <= 0 || room.bytes <= 0) return changes;
       if (change.revision > this.#revision + 1) throw this.#missing();
-      [this.#next, this.#revision] = [null, change.revision];
+      this.#next = null;
+      this.#revision = change.revision;
       room.changes -= 1;
       room.bytes -= change.value.length;
       changes.push(change);

@@ -39,7 +39,8 @@ export class Journal {
     const block = blockOf(outcome.index);
     if (block !== this.#block) {
       const list = this.#stored(block);
-      [this.#block, this.#bytes] = [block, pb.encodeOutcomesToBytes({ list })];
+      this.#block = block;
+      this.#bytes = pb.encodeOutcomesToBytes({ list });
     }
     // Two encoded lists in a row are one list.
     this.#bytes = joinBytes([this.#bytes, pb.encodeOutcomesToBytes({ list: [outcome] })]);

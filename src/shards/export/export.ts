@@ -204,7 +204,8 @@ class Export {
     for (const member of new Set([...chosen.values()].flatMap((holder) => holder?.member ?? []))) {
       reading(member, () => {
         for (const log of member.readLogs()) {
-          const [group, holder] = [log.group, chosen.get(log.group)];
+          const group = log.group;
+          const holder = chosen.get(log.group);
           if (holder?.member !== member) continue;
           this.#options.onProgress("replaying groups", replayed.length, holders.size);
           const replay = new ShardReplay(holder, log, this.#ledgers, this.#machine.hashSeed);

@@ -66,7 +66,8 @@ export class ShardReplay {
 
   /** `holders` are all given replicas of the group. */
   run(holders: readonly Holder[]): Reach {
-    const [state, { group, live }] = [this.#state, this.#log];
+    const state = this.#state;
+    const { group, live } = this.#log;
     const { committed, last } = this.#ledgers;
     const ledgers = this.#agreesWithLast() ? [...committed, last] : committed;
     const entries = splitAtCommit(live, holders);
@@ -149,7 +150,8 @@ export class ShardReplay {
     if (this.#state.progress.logged > resolved && logged[0]?.slot !== resolved + 1) return false;
     const bySlot = new Map(last.resolutions[group]!.map((each) => [each.slot, each]));
     return logged.every((theirs) => {
-      const [a, b] = [theirs, bySlot.get(theirs.slot) ?? pb.createResolution()];
+      const a = theirs;
+      const b = bySlot.get(theirs.slot) ?? pb.createResolution();
       return compareBytes(pb.encodeResolutionToBytes(a), pb.encodeResolutionToBytes(b)) === 0;
     });
   }

@@ -126,7 +126,8 @@ export class StoppedMember implements Disposable {
 
   /** The logs of the groups that it holds, without removed replicas. The caller may drop them. */
   readLogs(): GroupLog[] {
-    const [from, to] = [`${this.dataDir}/shards/log`, `${this.#scratchDir}/log`];
+    const from = `${this.dataDir}/shards/log`;
+    const to = `${this.#scratchDir}/log`;
     if (!this.#disk.existsSync(from)) return [];
     if (this.#logDir === null) {
       this.#logDir = new Directory(this.#disk, to, () => {});

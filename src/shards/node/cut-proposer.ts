@@ -42,13 +42,15 @@ export class CutProposer {
 
   readonly #propose = (): void => {
     if (this.#isStopped) return;
-    const [control, clock] = [this.#control(), this.#clock];
+    const control = this.#control();
+    const clock = this.#clock;
     const { ledger } = control;
     const reports = [...this.#reports.values()].filter((report) => ledger.isNews(report));
     this.#reports.clear();
     this.#busyAt = reports.length > 0 ? control : null;
     if (reports.length === 0) return;
-    const [startMs, before] = [clock.monotonicMs(), ledger.revision];
+    const startMs = clock.monotonicMs();
+    const before = ledger.revision;
     control.propose({ case: "cut", value: { reports } }, () => {
       const leftMs = Math.floor(startMs + CUT_INTERVAL_MS - clock.monotonicMs());
       const isBusy = ledger.revision - before >= BUSY_WRITES;

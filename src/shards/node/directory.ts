@@ -102,7 +102,8 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
  * cluster, the next `controlConfig` says so. @throws StartError, DiskError
  */
 export function adoptLayout(disk: Disk, config: MemberConfig, cause: OtherLayoutError): void {
-  const [dir, marker] = [shardsDirOf(config), `${config.dataDir}/member`];
+  const dir = shardsDirOf(config);
+  const marker = `${config.dataDir}/member`;
   const layout = parseLayout(`${cause.layout.replaceAll(", ", "\n")}\n`);
   if (layout === null) throw cause;
   if (!disk.existsSync(dir)) {

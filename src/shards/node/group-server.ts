@@ -226,7 +226,8 @@ export class GroupServer {
       const state = this.#stateOf(group);
       const keys = state?.keys.store.keyCount ?? 0;
       // A replica that waits for its keys does not count as available.
-      const [isLeader, isVoter] = [leader === raft.id, !!state && voters.includes(raft.id)];
+      const isLeader = leader === raft.id;
+      const isVoter = !!state && voters.includes(raft.id);
       return { group, term, isLeader, isVoter, isMoving, keys };
     });
     return { replicas, dbSize, dbSizeInUse };

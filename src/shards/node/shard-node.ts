@@ -192,7 +192,8 @@ export class ShardNode {
       requestTimeoutMs,
       transport: this.streams.transport,
       createStateMachine: (group, info) => {
-        const [start, { directory }] = [this.#rebuilds.check(group, info), info];
+        const start = this.#rebuilds.check(group, info);
+        const { directory } = info;
         return new GroupMachine({ group, files, onChange, onPause, start, directory });
       },
       deleteStorage: (group) => files.delete(group),

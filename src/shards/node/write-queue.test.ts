@@ -44,7 +44,8 @@ function ifVersion(key: string, version: number, ...success: Op[]): Op {
 
 /** A leader with a real group. The test plays the log and the control group. */
 function rig() {
-  const [clock, backend] = [new VirtualClock(), openMemoryBackend()];
+  const clock = new VirtualClock();
+  const backend = openMemoryBackend();
   const state = new GroupState(backend, inOneGo(indexing(backend, 1)));
   const proposed: { command: Uint8Array; done: Done<Ticket | null> }[] = [];
   const disk = { isShort: false };
@@ -91,7 +92,8 @@ function rig() {
   /** Gives each slot the revision after its number, or declines it. */
   const resolve = (isAccepted = true): void => {
     const slot = state.progress.executed + 1;
-    const [slots, revision] = [state.slots - slot + 1, isAccepted ? slot + 1 : 0];
+    const slots = state.slots - slot + 1;
+    const revision = isAccepted ? slot + 1 : 0;
     state.advance([{ ...pb.createResolution(), slot, slots, revision }]);
     clock.runFor(0);
   };
@@ -142,19 +144,15 @@ test("an entry ends at 256 KiB, and a full one is proposed at once", () => {
 test("at most 4 MiB are in the log without a revision, and 8 MiB wait", () => {
   const { queue, outcomes, add, sizes, apply, resolve } = rig();
   for (let count = 0; count < 7; count += 1) add([sized(2048)]);
-  assert.deepEqual(
-    [sizes(), outcomes.slice(5)],
-    [
-      [1, 1],
-      ["pending", "REFUSED"],
-    ],
-  );
+  assert.deepEqual(sizes(), [1, 1]);
+  assert.deepEqual(outcomes.slice(5), ["pending", "REFUSED"]);
   apply();
   assert.deepEqual(sizes(), []);
   queue.refuseOlder(1);
   add([put("a")]);
   resolve();
-  assert.deepEqual([sizes(), outcomes.at(-1)], [[1], "pending"]);
+  assert.deepEqual(sizes(), [1]);
+  assert.equal(outcomes.at(-1), "pending");
 });
 
 test("the queue goes on when the entries of an earlier leader have made room", () => {
@@ -171,7 +169,8 @@ test("a write that is malformed, not direct or without effect is declined withou
   const { outcomes, add, sizes } = rig();
   add([Uint8Array.of(0x12, 9), put(""), get("a"), remove("a", "z"), { request: undefined }]);
   add([remove("a"), ifVersion("a", 1, put("a")), put("a", { ignoreValue: true })]);
-  assert.deepEqual([sizes(), outcomes], [[], Array(8).fill("DECLINED")]);
+  assert.deepEqual(sizes(), []);
+  assert.deepEqual(outcomes, Array(8).fill("DECLINED"));
 });
 
 test("a write whose response would exceed 4 MiB is declined", () => {
@@ -194,7 +193,8 @@ test("a compare waits for earlier writes to its key, and holds up only writes to
   add([put("a"), ifVersion("a", 1, put("b")), put("a"), ifVersion("c", 0, put("c"))]);
   assert.deepEqual(sizes(), [2]);
   apply();
-  assert.deepEqual([sizes(), finish()], [[], [2, 4, 5, 3]]);
+  assert.deepEqual(sizes(), []);
+  assert.deepEqual(finish(), [2, 4, 5, 3]);
 });
 
 test("at most 64 writes wait for one key", () => {
@@ -207,7 +207,8 @@ test("at most 64 writes wait for one key", () => {
 test("a step admits 1,000 writes, and the rest follows by itself", () => {
   const { add, sizes, finish } = rig();
   add([...Array<Op>(1000).fill(put("a")), sized(256)]);
-  assert.deepEqual([sizes(), finish().at(-1)], [[1000, 1], 1002]);
+  assert.deepEqual(sizes(), [1000, 1]);
+  assert.equal(finish().at(-1), 1002);
 });
 
 test("a failed proposal is refused only if it cannot have been applied, and frees its keys", () => {
@@ -247,7 +248,8 @@ test("under any failures, exactly the acknowledged writes are stored", () => {
     const { clock, state, queue, add, apply, resolve, fail, finish } = rig();
     const expire = (): void => queue.refuseOlder(clock.monotonicMs() - 2);
     for (let id = 0; id < 50; id += 1) {
-      const [read, written] = [prng.pick(["a", "b", "none"]), prng.pick(["a", "b"])];
+      const read = prng.pick(["a", "b", "none"]);
+      const written = prng.pick(["a", "b"]);
       add([ifVersion(read, 0, prng.pick([put, remove])(written), put(`mark ${id}`))]);
       clock.runFor(1);
       prng.pick([apply, apply, resolve, () => resolve(false), () => fail(false), expire])();

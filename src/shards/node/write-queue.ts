@@ -97,7 +97,8 @@ export class WriteQueue implements Task {
   add({ requests, fence, policy }: pb.WriteBatch, onAnswer: OnAnswer): void {
     const { clock, isDiskShort } = this.#options;
     const source = { fence, policy, receivedMs: clock.monotonicMs(), onAnswer, results: [] };
-    const [isFull, lacksSpace] = [this.#waitingBytes >= WAITING_BYTES_MAX, isDiskShort()];
+    const isFull = this.#waitingBytes >= WAITING_BYTES_MAX;
+    const lacksSpace = isDiskShort();
     for (let position = 0; position < requests.length; position += 1) {
       const bytes = requests[position]!;
       const write = isFull ? null : checkedWrite(bytes);

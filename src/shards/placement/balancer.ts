@@ -61,7 +61,8 @@ export class Balancer {
     const { clock, config, control } = this.#options;
     const { group, memberId, membership } = this.#options.host();
     const { placement } = control();
-    const [member, zone] = [memberId, config.shardZone];
+    const member = memberId;
+    const zone = config.shardZone;
     if (!group.isLeader) this.#awaySinceMs.clear();
     if (this.#proposingTo === control()) return;
     if (group.leader === 0n || membership.get(member) === undefined) return;

@@ -57,7 +57,8 @@ function settle(first: (readonly bigint[])[], members: PlanMember[], replicasWan
 
 test("new members get an equal share, with no more copies than that needs", () => {
   const { loads, leaders, copies } = settle(created(128, 3), membersOf(6));
-  assert.deepEqual([loads, copies], [[64, 64, 64, 64, 64, 64], 3 * 64]);
+  assert.deepEqual(loads, [64, 64, 64, 64, 64, 64]);
+  assert.equal(copies, 3 * 64);
   assert.ok(Math.max(...leaders) - Math.min(...leaders) <= 2, String(leaders));
 });
 
@@ -111,7 +112,9 @@ test("a group without a quorum holds up no other, and the weakest group goes fir
 test(`any cluster ends with full groups in as many zones as possible (SEED=${SEED})`, () => {
   const prng = new Prng(SEED);
   for (let run = 0; run < 100; run += 1) {
-    const [replicas, count, zones] = [prng.between(1, 5), prng.between(1, 9), prng.below(5)];
+    const replicas = prng.between(1, 5);
+    const count = prng.between(1, 9);
+    const zones = prng.below(5);
     const members = membersOf(count).map((member, at) => {
       const zone = zones === 0 ? "" : `z${prng.below(zones)}`;
       return { ...member, zone, isDrained: at > 0 && prng.chance(0.2) };
@@ -123,7 +126,8 @@ test(`any cluster ends with full groups in as many zones as possible (SEED=${SEE
     for (const ids of placed) {
       const holders = usable.filter(({ id }) => ids.includes(id));
       const size = Math.min(replicas, usable.length);
-      assert.deepEqual([ids.length, holders.length], [size, size]);
+      assert.equal(ids.length, size);
+      assert.equal(holders.length, size);
       assert.equal(zonesIn(holders), Math.min(size, zonesIn(usable)));
     }
     for (const peers of Map.groupBy(usable, ({ zone }) => zone).values()) {

@@ -106,7 +106,8 @@ class Planner {
     const undrained = members.filter(({ isDrained }) => !isDrained).length;
     this.#size = Math.max(1, Math.min(replicasWanted, undrained));
     for (const [number, { replicas: ids, target }] of groups.entries()) {
-      const [replicas, goal] = [ids.map(holderOf), (target ?? ids).map(holderOf)];
+      const replicas = ids.map(holderOf);
+      const goal = (target ?? ids).map(holderOf);
       this.#count(goal, 1);
       if (!hasQuorum(replicas)) continue;
       this.#groups.push({ number, goal, isMoving: target !== undefined });

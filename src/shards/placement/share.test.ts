@@ -47,10 +47,8 @@ const move = (target: bigint[], epoch = 0) => ({ moves: [{ group: 0, epoch, targ
 const drain = (id: bigint) => ({ drain: { member: id, isDrained: true } });
 const ARRIVAL = { arrivals: [{ group: 0, epoch: 1 }] };
 const MOVED = [move([2n, 3n, 9n]), ARRIVAL];
-const [VOTING, JOINT] = [
-  { voters: [9n], isMoving: false },
-  { voters: [9n], isMoving: true },
-];
+const VOTING = { voters: [9n], isMoving: false };
+const JOINT = { voters: [9n], isMoving: true };
 const THREE_GROUPS = new Layout(6, 3, [1n, 2n, 3n]);
 
 const CASES: readonly (readonly [string, string, Case])[] = [

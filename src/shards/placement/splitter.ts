@@ -120,7 +120,8 @@ class Split {
   /** Copies the changes up to the ledger's revision. Returns the number of pages. */
   *#copy(): Flow<number> {
     const { sequencer, flows } = this.#options;
-    const [last, compactRevision] = [sequencer.ledger.revision, this.#compactRevision];
+    const last = sequencer.ledger.revision;
+    const compactRevision = this.#compactRevision;
     const { end } = this.#successors[0]!.shards;
     const isLow = ({ value }: pb.StoredChange): boolean =>
       this.#routing.shardOf(keyOf(value)) < end;
@@ -135,7 +136,8 @@ class Split {
       const page = yield* this.#ask(this.#group, { case: "history", value });
       const halves = Map.groupBy(page.changes, isLow);
       const imports = this.#successors.map((successor, at) => {
-        const [slot, changes] = [++successor.slots, halves.get(at === 0) ?? []];
+        const slot = ++successor.slots;
+        const changes = halves.get(at === 0) ?? [];
         const part = { slot, changes, compactRevision: page.more ? 0 : compactRevision };
         return this.#ask(successor.shards.group, { case: "import", value: part });
       });

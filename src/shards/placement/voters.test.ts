@@ -11,7 +11,8 @@ const ROLES = { v: "voter", s: "spare", l: "learner" } as const;
 function steps(cluster: string): string {
   let members = cluster.split(" ").map((word, at): VoterCandidate => {
     const health = word.includes("!") ? "down" : word.includes("?") ? "away" : "up";
-    const [role, zone] = [ROLES[word[0] as "v"], word.replace(/\D/gu, "")];
+    const role = ROLES[word[0] as "v"];
+    const zone = word.replace(/\D/gu, "");
     const flags = { isDrained: word.includes("~"), isLeader: word.includes("*") };
     return { id: BigInt(at + 1), role, zone, health, ...flags };
   });

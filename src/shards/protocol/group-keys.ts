@@ -118,7 +118,8 @@ export class GroupKeys {
 
   /** Executes a plan of `evaluate` at `revision`. `wanted` is its write, if a caller waits. */
   *execute(plan: TxnPlan, revision: number, wanted: PlannedWrite | null): Sliced<WriteBody> {
-    const [executor, out] = [this.#directExecutor, this.#out];
+    const executor = this.#directExecutor;
+    const out = this.#out;
     this.#begin(revision);
     const result = yield* executor.runInSteps(plan, executor.newRun(wanted !== null));
     assert(this.store.end() === revision, "group: a write has left its revision empty");

@@ -86,7 +86,9 @@ export class GroupReader {
 
   /** The caller has waited until every write up to `revision` was executed. */
   gets({ keys, revision }: pb.Gets): pb.Answer {
-    const [{ store }, lookup, found] = [this, this.#lookup, newSpan()];
+    const { store } = this;
+    const lookup = this.#lookup;
+    const found = newSpan();
     if (revision < store.compactRevision) return answerOf({ status: pb.AnswerStatus.COMPACTED });
     const answer = pb.createAnswer();
     for (let from = 0, bytes = 0; from < keys.length; from += LOOKUP_KEYS_MAX) {
@@ -115,10 +117,8 @@ export class GroupReader {
       if (!returnsKeys(op)) continue;
       const { key, rangeEnd = EMPTY_BYTES } = keysOf(op);
       const range = op.request?.case === "requestRange" ? op.request.value : null;
-      const [keysMax, keysOnly] = [
-        range === null ? Infinity : planRange(range).limit,
-        range?.keysOnly,
-      ];
+      const keysMax = range === null ? Infinity : planRange(range).limit;
+      const keysOnly = range?.keysOnly;
       const measure = this.store.newMeasure();
       measure.open(keyRangeOf({ key, rangeEnd }), this.store.currentRevision, keysMax, keysOnly);
       while (!(yield* retrying(() => measure.step(STEP_KEYS)))) yield;
@@ -191,7 +191,8 @@ export class GroupReader {
 
   /** The first ranges that fit the page, or else the beginning of the first one. */
   *#pageOf({ ranges, pageBytes }: pb.Read): Sliced<RangeRequest[]> {
-    const [cursor, key] = [this.store.newCursor(), newSpan()];
+    const cursor = this.store.newCursor();
+    const key = newSpan();
     let leftBytes = pageBytes || Infinity;
     for (const [at, range] of ranges.entries()) {
       const { isPlain, limit } = planRange(range);
@@ -216,7 +217,8 @@ export class GroupReader {
   /** Unlike an Executor, it gives up within a range that is too large. */
   *#readRanges(ranges: readonly RangeRequest[], size: ReadSize): Sliced<TxnResult | TxnFailure> {
     const responses: OpResult[] = [];
-    let [bytes, pausedAtBytes] = [0, 0];
+    let bytes = 0;
+    let pausedAtBytes = 0;
     for (const range of ranges) {
       if (bytes > size.bytesMax) return "replyTooLarge";
       if (bytes - pausedAtBytes >= STEP_BYTES) {
@@ -261,7 +263,9 @@ export class GroupReader {
   ): Sliced<Uint8Array[]> {
     const keyIds = allLeases ? this.#leases.all() : this.#leases.of(lease);
     if (keyIds === undefined) return [];
-    const [keys, key, except] = [[] as Uint8Array[], newSpan(), new KeySet(leaseKeysExcept)];
+    const keys = [] as Uint8Array[];
+    const key = newSpan();
+    const except = new KeySet(leaseKeysExcept);
     let visited = 0;
     for (const keyId of keyIds) {
       this.store.keyOf(keyId, key);

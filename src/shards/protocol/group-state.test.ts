@@ -71,16 +71,20 @@ test("a write waits for those of another policy, and a declined one leaves no tr
   apply(put("a", { policy: 8 }));
   apply(put("b", { policy: 9 }));
   apply(put("a", { policy: 9, modRevision: 0 }));
-  assert.deepEqual([state.slots, state.policy], [1, 8]);
+  assert.equal(state.slots, 1);
+  assert.equal(state.policy, 8);
   state.advance(resolution(1, {}));
-  assert.deepEqual([state.slots, state.policy], [3, 9]);
-  assert.deepEqual([answers, state.keys.store.keyCount], [[[DECLINED, 0]], 0]);
+  assert.equal(state.slots, 3);
+  assert.equal(state.policy, 9);
+  assert.deepEqual(answers, [[DECLINED, 0]]);
+  assert.equal(state.keys.store.keyCount, 0);
 });
 
 test("a freeze holds after earlier writes and before later ones, also across a restart", () => {
   const { backend, state, answers, apply } = rig();
   for (const command of [put("a"), FREEZE, put("b")]) apply(command);
-  assert.deepEqual([state.slots, state.frozenSlot], [1, 0]);
+  assert.equal(state.slots, 1);
+  assert.equal(state.frozenSlot, 0);
   state.advance(resolution(1, { revision: 5 }));
   assert.deepEqual(answers, [
     [DONE, 5],
@@ -89,7 +93,8 @@ test("a freeze holds after earlier writes and before later ones, also across a r
   state.save();
   const again = rig(backend);
   again.state.advance([]);
-  assert.deepEqual([again.state.slots, again.state.frozenSlot], [1, 2]);
+  assert.equal(again.state.slots, 1);
+  assert.equal(again.state.frozenSlot, 2);
   const list = [...resolution(2, {}), ...resolution(3, { revision: 9 })];
   again.apply({ case: "resolutions", value: { list } });
   assert.deepEqual(again.state.progress, {
@@ -100,7 +105,8 @@ test("a freeze holds after earlier writes and before later ones, also across a r
     hasRequests: true,
     barrier: 0,
   });
-  assert.deepEqual([again.state.keys.store.keyCount, again.state.pendingBytes], [2, 0]);
+  assert.equal(again.state.keys.store.keyCount, 2);
+  assert.equal(again.state.pendingBytes, 0);
 });
 
 test("a restart within an entry continues with its next write", () => {
@@ -113,7 +119,9 @@ test("a restart within an entry continues with its next write", () => {
   state.save();
   const again = rig(backend).state;
   again.advance(resolution(2, { revision: 6 }));
-  assert.deepEqual([again.slots, again.keys.store.currentRevision, again.pendingBytes], [2, 6, 0]);
+  assert.equal(again.slots, 2);
+  assert.equal(again.keys.store.currentRevision, 6);
+  assert.equal(again.pendingBytes, 0);
 });
 
 test("a barrier declines the requests that did not know of it, and the others wait for it", () => {

@@ -413,7 +413,8 @@ function lastSlotOf(resolutions: readonly pb.Resolution[]): number {
 }
 
 function resolutionOf(resolutions: readonly pb.Resolution[], slot: number): pb.Resolution | null {
-  let [low, high] = [0, resolutions.length];
+  let low = 0;
+  let high = resolutions.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     const resolution = resolutions[middle]!;

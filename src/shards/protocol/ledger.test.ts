@@ -78,7 +78,8 @@ test("cuts give out dense revisions once, and are kept until the group has logge
   cut(0, 5, 2);
   cut(0, 5, 4);
   assert.equal(ledger.revision, 7);
-  assert.deepEqual([revisionsOf(0), revisionsOf(1)], [[[3, 5]], [[1, 4]]]);
+  assert.deepEqual(revisionsOf(0), [[3, 5]]);
+  assert.deepEqual(revisionsOf(1), [[1, 4]]);
   const reopened = new Ledger(backend, Routing.even(6, 3));
   assert.equal(reopened.revision, 7);
   for (const group of [0, 1, 2]) {
@@ -93,7 +94,8 @@ test("writes and commits that were checked under another policy get no revision"
   state.policy = 9;
   cut(0, 3);
   commit([part(0, 4)]);
-  assert.deepEqual([ledger.revision, revisionsOf(0).flat()], [2, [1, 2, 2, 0, 4, 0]]);
+  assert.equal(ledger.revision, 2);
+  assert.deepEqual(revisionsOf(0).flat(), [1, 2, 2, 0, 4, 0]);
 });
 
 test("a commit after the abort of one freeze aborts the others; a later abort does nothing", () => {
@@ -120,7 +122,8 @@ test("a commit is aborted if its lease or the compaction point have changed", ()
   commit([part(2, 2, steps)]);
   state.compactRevision = 2;
   commit([part(2, 3)]);
-  assert.deepEqual([ledger.revision, ledger.count(2).resolved], [2, 3]);
+  assert.equal(ledger.revision, 2);
+  assert.equal(ledger.count(2).resolved, 3);
 });
 
 test("a revocation needs all groups of the lease, the same grant and the same term", () => {
@@ -130,15 +133,19 @@ test("a revocation needs all groups of the lease, the same grant and the same te
   const revocation = REVOCATION;
   commit([part(0, 1)], revocation);
   commit([part(0, 2), part(1, 1)], { ...revocation, term: 0 });
-  assert.deepEqual([ledger.revision, leases.size], [1, 1]);
+  assert.equal(ledger.revision, 1);
+  assert.equal(leases.size, 1);
   commit([part(0, 3), part(1, 2)], revocation);
-  assert.deepEqual([ledger.revision, leases.size, ledger.count(0).fence], [2, 0, 3]);
+  assert.equal(ledger.revision, 2);
+  assert.equal(leases.size, 0);
+  assert.equal(ledger.count(0).fence, 3);
   register(0);
   assert.equal(ledger.leaseGroups(LEASE), null);
   leases.add(LEASE);
   register(0);
   commit([part(0, 4)], revocation);
-  assert.deepEqual([ledger.revision, leases.size], [2, 1]);
+  assert.equal(ledger.revision, 2);
+  assert.equal(leases.size, 1);
 });
 
 test("an absent group gets a barrier, which voids the slots that it has not reported", () => {
@@ -146,7 +153,8 @@ test("an absent group gets a barrier, which voids the slots that it has not repo
   register(0);
   register(1);
   commit([part(0, 1)], { ...REVOCATION, allowsAbsent: false }, { absent: [1] });
-  assert.deepEqual([leases.size, ledger.count(1).resolved], [1, 0]);
+  assert.equal(leases.size, 1);
+  assert.equal(ledger.count(1).resolved, 0);
   commit([part(0, 2)], { ...REVOCATION, hasKeys: false }, { absent: [1] });
   assert.deepEqual(ledger.unlogged(1)[0]!.ended, [{ lease: LEASE, revision: 2, mayBeEmpty: true }]);
   cut(1, 5);
@@ -173,7 +181,8 @@ test("a split needs new groups with the old one's shards, and they inherit its l
   ledger.remove(1);
   const reopened = new Ledger(backend, Routing.even(6, 3));
   assert.deepEqual(reopened.leaseGroups(LEASE)!.groups, [3, 4]);
-  assert.deepEqual([reopened.has(1), reopened.count(4).resolved], [false, 9]);
+  assert.equal(reopened.has(1), false);
+  assert.equal(reopened.count(4).resolved, 9);
 });
 
 test("a record about an unknown group changes nothing, since that group may have split", () => {
@@ -181,7 +190,9 @@ test("a record about an unknown group changes nothing, since that group may have
   cut(9, 1);
   register(9);
   commit([part(9, 1)]);
-  assert.deepEqual([ledger.revision, ledger.has(9), ledger.leaseGroups(LEASE)], [1, false, null]);
+  assert.equal(ledger.revision, 1);
+  assert.equal(ledger.has(9), false);
+  assert.equal(ledger.leaseGroups(LEASE), null);
 });
 
 test("a commit with an operation that no group could execute is refused", () => {
@@ -233,7 +244,9 @@ test("a report is news with more slots after the barrier, more logged ones or a 
   assert.deepEqual([{}, { slots: 4, barrier: 0 }, { group: 9, term: 1 }].filter(isNews), []);
   cut(0, 9, 2, 0);
   cut(0, 9, 2, 2);
-  assert.deepEqual([ledger.revision, ledger.count(0).resolved, ledger.count(0).logged], [4, 3, 2]);
+  assert.equal(ledger.revision, 4);
+  assert.equal(ledger.count(0).resolved, 3);
+  assert.equal(ledger.count(0).logged, 2);
 });
 
 test("a group's leader changes only with a newer term, and its logged slot never falls", () => {
@@ -249,17 +262,19 @@ test("a group's leader changes only with a newer term, and its logged slot never
 
 test("a commit gives each group its own steps, and needs all its leases and freezes", () => {
   const { ledger, commit, revisionsOf } = rig();
-  const [plain, leased] = [[putWith(0n)], [putWith(LEASE)]];
+  const plain = [putWith(0n)];
+  const leased = [putWith(LEASE)];
   commit([part(0, 1, plain), part(1, 1, leased)]);
-  assert.deepEqual([ledger.unlogged(0)[0]!.steps, ledger.unlogged(1)[0]!.steps], [plain, leased]);
+  assert.deepEqual(ledger.unlogged(0)[0]!.steps, plain);
+  assert.deepEqual(ledger.unlogged(1)[0]!.steps, leased);
   commit([part(0, 2, leased), part(1, 2, [putWith(99n)])]);
   commit([part(0, 3, leased), part(1, 4)]);
-  assert.deepEqual(
-    [revisionsOf(0).join(" "), revisionsOf(1).join(" ")],
-    ["1,2 2,0 3,0", "1,2 2,0"],
-  );
-  assert.deepEqual([ledger.unlogged(0)[1]!.steps, ledger.count(0).fence], [[], 0]);
-  assert.deepEqual([ledger.isRegistered(LEASE, 0), ledger.isRegistered(LEASE, 1)], [false, true]);
+  assert.equal(revisionsOf(0).join(" "), "1,2 2,0 3,0");
+  assert.equal(revisionsOf(1).join(" "), "1,2 2,0");
+  assert.deepEqual(ledger.unlogged(0)[1]!.steps, []);
+  assert.equal(ledger.count(0).fence, 0);
+  assert.equal(ledger.isRegistered(LEASE, 0), false);
+  assert.equal(ledger.isRegistered(LEASE, 1), true);
 });
 
 test("a commit sets a valid rule from the compaction point on, without a revision", () => {
@@ -269,7 +284,9 @@ test("a commit sets a valid rule from the compaction point on, without a revisio
   for (const [at, rule] of rules.entries())
     world.commit([part(0, at + 1)], undefined, { rule, takesRevision: false, compactRevision: 1 });
   const { revision, routing } = world.ledger;
-  assert.deepEqual([routing.table.rules, routing.table.since, revision], [[rules[0]], 1, 1]);
+  assert.deepEqual(routing.table.rules, [rules[0]]);
+  assert.equal(routing.table.since, 1);
+  assert.equal(revision, 1);
   assert.equal(world.revisionsOf(0).join(" "), "1,0 2,0");
   assertStored(world);
 });
@@ -283,7 +300,8 @@ test("a group is registered once, and leases that differ in any bit are kept apa
       apply({ case: "registration", value: { group, leases: [99n, lease] } });
     assert.deepEqual(ledger.leaseGroups(lease), { since: 3 * bit + 1, groups: [0, 2] });
   }
-  assert.deepEqual([ledger.leaseGroups(LEASE), ledger.isRegistered(99n, 0)], [null, false]);
+  assert.equal(ledger.leaseGroups(LEASE), null);
+  assert.equal(ledger.isRegistered(99n, 0), false);
 });
 
 test("each revocation of a commit stands by itself, and takes a revision only for keys", () => {
@@ -304,7 +322,9 @@ test("each revocation of a commit stands by itself, and takes a revision only fo
     ended.map((it) => [it.lease, it.revision, it.mayBeEmpty].join()),
     ["1,0,false", "3,2,false", "4,3,false"],
   );
-  assert.deepEqual([revision, ledger.revision, [...leases]], [2, 3, [LEASE, 2n]]);
+  assert.equal(revision, 2);
+  assert.equal(ledger.revision, 3);
+  assert.deepEqual([...leases], [LEASE, 2n]);
   const counts = [0, 1, 2].map((group) => ledger.count(group));
   assert.deepEqual(
     counts.map((it) => [it.resolved, it.lastRevision, it.fence, it.barrier].join()),
@@ -332,10 +352,10 @@ test("the revision survives the removal of a split group, and only such a group 
   assert.throws(() => ledger.remove(1), /a group with shards/);
   commit([part(1, 5)], undefined, { successors: HALVES });
   const { logged, imported, lastRevision } = ledger.count(3);
-  assert.deepEqual(
-    [logged, imported, lastRevision, revisionsOf(1).join(" ")],
-    [9, 9, 5, "1,2 5,0"],
-  );
+  assert.equal(logged, 9);
+  assert.equal(imported, 9);
+  assert.equal(lastRevision, 5);
+  assert.equal(revisionsOf(1).join(" "), "1,2 5,0");
   commit([part(3, 10)], undefined, {
     successors: [{ shards: { group: 1, first: 2, end: 3 }, slots: 0 }],
   });
@@ -343,7 +363,9 @@ test("the revision survives the removal of a split group, and only such a group 
   assertStored(world);
   ledger.remove(1);
   assertStored(world);
-  assert.deepEqual([ledger.revision, ledger.count(1).resolved, ledger.unlogged(1)], [5, 0, []]);
+  assert.equal(ledger.revision, 5);
+  assert.equal(ledger.count(1).resolved, 0);
+  assert.deepEqual(ledger.unlogged(1), []);
 });
 
 test("a restored ledger continues after the snapshot's revision, with its leases", () => {
@@ -353,12 +375,14 @@ test("a restored ledger continues after the snapshot's revision, with its leases
   world.ledger.restoreRegistration(LEASE, 1);
   assertStored(world);
   world.cut(0, 1);
-  assert.deepEqual([world.revisionsOf(0), world.ledger.count(2).lastRevision], [[[1, 51]], 50]);
+  assert.deepEqual(world.revisionsOf(0), [[1, 51]]);
+  assert.equal(world.ledger.count(2).lastRevision, 50);
   assert.deepEqual(world.ledger.leaseGroups(LEASE), { since: 0, groups: [1] });
 });
 
 test("only a revocation has absent groups, and a split names one group and new shards", () => {
-  const [one, two] = [[part(0, 1)], [part(0, 1), part(1, 1)]];
+  const one = [part(0, 1)];
+  const two = [part(0, 1), part(1, 1)];
   const revocations = [REVOCATION];
   for (const [fields, problem] of [
     [{ parts: [part(0, 1, [putWith(0n)])] }, null],
@@ -383,7 +407,8 @@ test("a cut names each group once, and a registration is always well formed", ()
     const reports = groups.map((group) => reportOf({ group }));
     return recordProblem({ record: { case: "cut", value: { reports } } });
   };
-  assert.deepEqual([problemOf(0, 1), problemOf(1, 1)], [null, "invalid groups"]);
+  assert.equal(problemOf(0, 1), null);
+  assert.equal(problemOf(1, 1), "invalid groups");
   const value = { group: 0, leases: [LEASE] };
   assert.equal(recordProblem({ record: { case: "registration", value } }), null);
 });
@@ -397,7 +422,8 @@ test("a placement is checked by its own rules, and leaves the ledger alone", () 
 });
 
 test("any cuts and commits number the slots as a simple list does, also after a restart", () => {
-  const [prng, world] = [new Prng(1), rig()];
+  const prng = new Prng(1);
+  const world = rig();
   const { ledger, state, cut, commit } = world;
   /** For each group, the revision of each slot. */
   const model: number[][] = [[], [], []];
@@ -421,10 +447,9 @@ test("any cuts and commits number the slots as a simple list does, also after a 
       for (const slots of frozen) slots.push(revision);
     }
     const { resolved, logged, lastRevision } = ledger.count(group);
-    assert.deepEqual(
-      [ledger.revision, resolved, lastRevision],
-      [last, own.length, Math.max(0, ...own)],
-    );
+    assert.equal(ledger.revision, last);
+    assert.equal(resolved, own.length);
+    assert.equal(lastRevision, Math.max(0, ...own));
     const kept = ledger.unlogged(group).flatMap(({ slot, slots, revision }) => {
       assert.ok(slots > 0 && slot + slots - 1 > logged, "a logged resolution is forgotten");
       const revisions = Array.from({ length: slots }, (_, at) => revision && revision + at);

@@ -167,7 +167,10 @@ export class Ledger {
     if (!this.isNews(report)) return;
     const { group, slots, logged, policy, barrier } = report;
     const count = this.#counts.get(group)!;
-    if (report.term > count.term) [count.leader, count.term] = [report.leader, report.term];
+    if (report.term > count.term) {
+      count.leader = report.leader;
+      count.term = report.term;
+    }
     if (logged > count.logged) {
       count.logged = logged;
       this.#forget(group, logged);

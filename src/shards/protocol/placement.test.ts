@@ -5,7 +5,11 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { Layout } from "./layout.ts";
 import { Placement, placementProblem } from "./placement.ts";
 
-const [A, B, C, D, E] = [1n, 2n, 3n, 4n, 2n ** 64n - 1n];
+const A = 1n;
+const B = 2n;
+const C = 3n;
+const D = 4n;
+const E = 2n ** 64n - 1n;
 
 /** One group on A, B and C, in a cluster that D and E have joined. */
 function rig() {
@@ -35,25 +39,31 @@ test("a move ends only with the arrival at its newest target, also after a resta
   }
   arrive(2);
   for (const each of [placement, reopened()]) {
-    assert.deepEqual([each.replicasOf(0), each.moves.size, each.epochOf(0)], [[E, B, C], 0, 2]);
+    assert.deepEqual(each.replicasOf(0), [E, B, C]);
+    assert.equal(each.moves.size, 0);
+    assert.equal(each.epochOf(0), 2);
   }
 });
 
 test("another order of the same members changes only the preferred leader", () => {
   const { placement, move } = rig();
   move(0, [C, A, B]);
-  assert.deepEqual([placement.replicasOf(0), placement.moves.size], [[C, A, B], 0]);
+  assert.deepEqual(placement.replicasOf(0), [C, A, B]);
+  assert.equal(placement.moves.size, 0);
 });
 
 test("no replica moves to a drained or removed member, and one member stays undrained", () => {
   const { placement, apply, move, reopened } = rig();
   apply({ start: { member: E, zone: "east" } });
   for (const member of [E, D, C, B, A]) apply({ drain: { member, isDrained: true } });
-  assert.deepEqual([reopened().isDrained(B), placement.isDrained(A)], [true, false]);
-  assert.deepEqual([reopened().zoneOf(E), placement.zoneOf(D)], ["east", undefined]);
+  assert.equal(reopened().isDrained(B), true);
+  assert.equal(placement.isDrained(A), false);
+  assert.equal(reopened().zoneOf(E), "east");
+  assert.equal(placement.zoneOf(D), undefined);
   move(0, [A, B, D]);
   apply({ moves: [{ group: 0, epoch: 0, target: [A, B, 9n] }] }, [A, B, C, D]);
-  assert.deepEqual([placement.moves.size, reopened().zoneOf(E)], [0, undefined]);
+  assert.equal(placement.moves.size, 0);
+  assert.equal(reopened().zoneOf(E), undefined);
 });
 
 test("a group does not shrink to a quorum that needs a removed member", () => {
@@ -65,10 +75,8 @@ test("a group does not shrink to a quorum that needs a removed member", () => {
 test("a member is needed while any configuration that the group may have depends on it", () => {
   const { placement, move, arrive } = rig();
   const without = (lost: bigint) => (id: bigint) => id !== lost;
-  assert.deepEqual(
-    [placement.canLose(A, without(D)), placement.canLose(A, without(B))],
-    [true, false],
-  );
+  assert.equal(placement.canLose(A, without(D)), true);
+  assert.equal(placement.canLose(A, without(B)), false);
   move(0, [A, B, D]);
   move(1, [A, B, E]);
   assert.equal(placement.canLose(A, without(D)), false);

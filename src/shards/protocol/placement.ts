@@ -64,7 +64,8 @@ export class Placement {
     cursor.seek(Uint8Array.of(Kind.group));
     while (cursor.next() && cursor.key.bytes[cursor.key.start]! <= Kind.nextGroup) {
       const key = new DataView(copyOfSpan(cursor.key).buffer);
-      const [id, value] = [key.getBigUint64(1), copyOfSpan(cursor.value)];
+      const id = key.getBigUint64(1);
+      const value = copyOfSpan(cursor.value);
       if (key.getUint8(0) === Kind.group) {
         this.#set(Number(id), pb.decodePlacedGroup(value, 0, value.length));
       } else if (key.getUint8(0) === Kind.nextGroup) this.nextGroup = Number(id);

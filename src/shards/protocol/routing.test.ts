@@ -44,9 +44,12 @@ test("a rule hashes the first segments of its keys", () => {
     assert.equal(ruled.shardOf(utf8(key)), routing.shardOf(utf8(part)), key);
   const count = (key: string, end: string, revision?: number): number =>
     ruled.groupsOf({ key: utf8(key), rangeEnd: utf8(end) }, revision).length;
-  assert.deepEqual([count("/pods/a/", "/pods/a0"), count("/pods/a/1", "/pods/a/5")], [1, 1]);
-  assert.deepEqual([count("/pods/", "/pods0"), count("/pods/a/", "\0")], [128, 128]);
-  assert.deepEqual([count("k", "", 6), count("k", "", 7)], [128, 1]);
+  assert.equal(count("/pods/a/", "/pods/a0"), 1);
+  assert.equal(count("/pods/a/1", "/pods/a/5"), 1);
+  assert.equal(count("/pods/", "/pods0"), 128);
+  assert.equal(count("/pods/a/", "\0"), 128);
+  assert.equal(count("k", "", 6), 128);
+  assert.equal(count("k", "", 7), 1);
 });
 
 test("a rule is refused if its prefix is empty or overlaps another", () => {

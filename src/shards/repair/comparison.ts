@@ -24,7 +24,8 @@ export function* hashingKeys(
   // The revisions above the store's have changed other groups only.
   const view = store.openView(Math.min(revision, store.currentRevision), nowMs);
   if (typeof view === "string") return null;
-  const [cursor, stored] = [store.newCursor(), newSpan()];
+  const cursor = store.newCursor();
+  const stored = newSpan();
   let hash = 0;
   try {
     for (cursor.open(ALL_KEYS, view.revision); ; yield) {

@@ -65,7 +65,8 @@ export class Rebuilds {
       if (file === undefined || !isBlank(file)) files.setAside(group);
       const fields = { group, error: reason, "set-aside-in": `${sharedDirOf(config)}/damaged` };
       platform.logger.log("warn", "a replica of this member is damaged; rebuilding it", fields);
-      const [nowMs, slots] = [platform.clock.monotonicMs(), control().ledger.count(group).resolved];
+      const nowMs = platform.clock.monotonicMs();
+      const slots = control().ledger.count(group).resolved;
       this.#running.set(group, { reason, slots, loggedMs: nowMs, sourceSeenMs: nowMs });
     }
     if (info.hasSnapshot) return "snapshot";

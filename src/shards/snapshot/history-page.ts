@@ -26,7 +26,8 @@ export function readHistory(store: KvStore, request: pb.History): pb.Answer {
   }
   const visitsMax = Math.max(VISITS_MIN, bytesMax / BYTES_PER_VISIT);
   const cursor = store.newChangeCursor();
-  const [key, state] = [newSpan(), newKeyState()];
+  const key = newSpan();
+  const state = newKeyState();
   const isValueAt = (revision: number): boolean =>
     store.find(key, revision, state) &&
     state.modRevision === cursor.main &&

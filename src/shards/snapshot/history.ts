@@ -92,7 +92,8 @@ export class MergedHistory {
 
   /** Within a revision: groups without a page first, then by operation, then by key. */
   #compare(a: Part, b: Part): number {
-    const [x, y] = [a.page.changes[a.at], b.page.changes[b.at]];
+    const x = a.page.changes[a.at];
+    const y = b.page.changes[b.at];
     const order = (x ?? a.page).revision - (y ?? b.page).revision;
     if (order !== 0) return order;
     if (x === undefined || y === undefined)

@@ -135,7 +135,9 @@ function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
   ledger.setRouting(routing);
   const leases = new Set<bigint>();
   inOneGo(readLeases(snapshot, ({ id }) => leases.add(id)));
-  const [checker, fields, out] = [new HistoryChecker(), newStoredFields(), newSpan()];
+  const checker = new HistoryChecker();
+  const fields = newStoredFields();
+  const out = newSpan();
   const append = (group: number, change: ChangeId, value: Uint8Array): void => {
     const file = keys.get(group);
     if (file === undefined) return;

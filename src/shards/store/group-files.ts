@@ -165,7 +165,8 @@ export class GroupFiles {
     const { disk } = this.#options.platform;
     const path = this.#newPath(group);
     let part: FileId | null = null;
-    let [bytes, syncedBytes] = [0, 0];
+    let bytes = 0;
+    let syncedBytes = 0;
     const steps = this.#opening(path);
     let file: GroupFile | undefined;
     return {

@@ -191,14 +191,17 @@ export class FeedServer implements Task {
 
   /** Moves the poll's position towards `poll.last`, and writes the events that it passes. */
   #fillPage(store: KvStore, subscriptions: Subscriptions, poll: OpenPoll): void {
-    const [page, found, cursor] = [this.#page, this.#found, store.newChangeCursor()];
+    const page = this.#page;
+    const found = this.#found;
+    const cursor = store.newChangeCursor();
     const encoder = this.#encoders.get(store) ?? new EventEncoder(store);
     this.#encoders.set(store, encoder);
     encoder.prevFrom = store.compactRevision;
     cursor.seek(poll.first, poll.firstSub);
     for (let work = 0, events = 0; cursor.next() && cursor.main <= poll.last;) {
       if (work >= CHANGES_PER_STEP || page.length + events * EVENT_BYTES > poll.bytesMax) {
-        [poll.first, poll.firstSub] = [cursor.main, cursor.sub];
+        poll.first = cursor.main;
+        poll.firstSub = cursor.sub;
         return;
       }
       encoder.load(cursor);
@@ -217,10 +220,12 @@ export class FeedServer implements Task {
       if (withPrev) encoder.loadPrev(cursor);
       writeEvent(encoder, withPrev, page);
       // The next read may give up, and the page then ends here.
-      [poll.first, poll.firstSub] = [cursor.main, cursor.sub + 1];
+      poll.first = cursor.main;
+      poll.firstSub = cursor.sub + 1;
       events += 1;
     }
-    [poll.first, poll.firstSub] = [poll.last + 1, 0];
+    poll.first = poll.last + 1;
+    poll.firstSub = 0;
   }
 
   #open(id: number, group: number): ServedFeed {
@@ -287,7 +292,10 @@ export class FeedServer implements Task {
 
 /** Lets the poll read up to a cut, if that is a later one. */
 function extend(poll: OpenPoll, slots: number, last: number): void {
-  if (last > poll.last) [poll.slots, poll.last] = [slots, last];
+  if (last > poll.last) {
+    poll.slots = slots;
+    poll.last = last;
+  }
 }
 
 function bytesOf({ key, end }: WatchSpec): number {

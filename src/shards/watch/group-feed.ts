@@ -126,13 +126,17 @@ export class GroupFeed {
   rewind(revision: number): void {
     if (this.#poll !== null) this.#poll.validUpTo = Math.min(this.#poll.validUpTo, revision);
     if (revision > this.#complete) return;
-    [this.#complete, this.#nextSub] = [revision, 0];
+    this.#complete = revision;
+    this.#nextSub = 0;
     while (this.newest > revision) this.#charge(-this.#events.pop()!.memoryBytes);
   }
 
   /** The lane needs no further events up to `revision`. */
   skipTo(revision: number): void {
-    if (revision > this.#complete) [this.#complete, this.#nextSub] = [revision, 0];
+    if (revision > this.#complete) {
+      this.#complete = revision;
+      this.#nextSub = 0;
+    }
   }
 
   /** Forgets all events and ranges. The replica forgets the feed when no more polls come. */
@@ -166,7 +170,8 @@ export class GroupFeed {
       const { ledger, link, electionTimeoutMs } = this.#options;
       const isOld = nowMs - poll.sinceMs >= QUIET_TIMEOUTS * electionTimeoutMs;
       if (!isNeeded && !isOld && poll.validUpTo === Infinity) return;
-      [poll.isUrgent, poll.sinceMs] = [true, nowMs];
+      poll.isUrgent = true;
+      poll.sinceMs = nowMs;
       const value = { feed: this.#id, serial: this.#serial, last: ledger.revision };
       link().ask(this.#registration!.replica, this.#request({ case: "flush", value }));
     }
@@ -185,7 +190,8 @@ export class GroupFeed {
   #send(isNeeded: boolean, nowMs: number): void {
     const { ledger, client, link, electionTimeoutMs } = this.#options;
     if (nowMs >= this.#returnMs) {
-      [this.#tries, this.#returnMs] = [0, nowMs + RETURN_TIMEOUTS * electionTimeoutMs];
+      this.#tries = 0;
+      this.#returnMs = nowMs + RETURN_TIMEOUTS * electionTimeoutMs;
       if (this.#registration?.replica !== client.replica(this.#group, 0)) this.#registration = null;
     }
     const isNew = this.#registration === null;
@@ -243,7 +249,8 @@ export class GroupFeed {
     const news = events.filter((event) => event.revision > this.#complete);
     for (const event of news) this.#events.push(event);
     this.#charge(memoryOf(news));
-    [this.#complete, this.#nextSub] = [revision - 1, sub];
+    this.#complete = revision - 1;
+    this.#nextSub = sub;
     this.rewind(poll.validUpTo);
   }
 

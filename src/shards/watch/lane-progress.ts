@@ -75,7 +75,8 @@ export class LaneProgress {
       if (--left === 0) this.#attempt(request);
     };
     const goal = { revision: this.#ledger.revision, reached };
-    [request.goal, request.lanes] = [goal, lanes];
+    request.goal = goal;
+    request.lanes = lanes;
     for (const lane of lanes) lane.seek(goal);
     if (lanes.every((lane) => proven.includes(lane))) for (const lane of lanes) lane.hold(goal);
   }

@@ -183,14 +183,18 @@ export class WatchLane implements GroupHandle, FeedReader {
       else if (!this.#isClosed) this.#work = this.#nextWork(nowMs);
     }
     if (this.#work === null) return false;
-    if (this.#work.next().done === true) [this.#work, this.position] = [null, this.reached];
+    if (this.#work.next().done === true) {
+      this.#work = null;
+      this.position = this.reached;
+    }
     return true;
   }
 
   #nextWork(nowMs: number): Sliced<void> | null {
     const { revision } = this.#options.feeds.ledger;
     const { compactRevision } = this.#options.store;
-    let [last, lostBelow] = [revision, 0];
+    let last = revision;
+    let lostBelow = 0;
     for (const hold of this.#holds) last = Math.min(last, hold.revision);
     for (const feed of this.#feeds) {
       last = Math.min(last, feed.complete());

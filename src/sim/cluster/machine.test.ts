@@ -88,7 +88,8 @@ test("a fast clock is ahead and its timers are early", () => {
   const { clock, machine } = machineWithLog();
   const { clock: own } = machine.running!;
   machine.setRate(2);
-  const [ownMs, worldMs] = [own.monotonicMs(), clock.monotonicMs()];
+  const ownMs = own.monotonicMs();
+  const worldMs = clock.monotonicMs();
   let firedMs = 0;
   own.startTimer(100, () => (firedMs = clock.monotonicMs()));
   clock.runUntilIdle();

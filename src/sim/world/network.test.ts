@@ -70,11 +70,13 @@ test("ends: graceful, half closed, destroyed", () => {
   a.socket.end();
   a.write("ignored");
   clock.runUntilIdle();
-  assert.deepEqual([b.text, b.events], ["last", ["end"]]);
+  assert.equal(b.text, "last");
+  assert.deepEqual(b.events, ["end"]);
   b.write("still");
   b.socket.end();
   clock.runUntilIdle();
-  assert.deepEqual([a.text, a.events], ["still", ["end", "close null"]]);
+  assert.equal(a.text, "still");
+  assert.deepEqual(a.events, ["end", "close null"]);
   assert.deepEqual(b.events, ["end", "close null"]);
   const second = connected(3);
   second.a.write("lost or not");
@@ -97,7 +99,8 @@ test("a writer is told when the queue is full and when it is empty", () => {
   b.socket.resume();
   clock.runUntilIdle();
   assert.equal(b.text.length, 400_000);
-  assert.deepEqual([a.socket.queuedBytes(), a.events], [0, ["drain"]]);
+  assert.equal(a.socket.queuedBytes(), 0);
+  assert.deepEqual(a.events, ["drain"]);
 });
 
 test("a partition holds bytes back, one way or both, and heals", () => {
@@ -106,7 +109,8 @@ test("a partition holds bytes back, one way or both, and heals", () => {
   a.write("held");
   b.write("through");
   clock.runUntilIdle();
-  assert.deepEqual([a.text, b.text], ["through", ""]);
+  assert.equal(a.text, "through");
+  assert.equal(b.text, "");
   hub.heal();
   clock.runUntilIdle();
   assert.equal(b.text, "held");
@@ -127,7 +131,8 @@ test("resets, crashes, refusals and taken ports", () => {
   const { clock, hub, a, b } = connected(6);
   hub.reset("b", "a");
   clock.runUntilIdle();
-  assert.deepEqual([a.events, b.events], [["close ECONNRESET"], ["close ECONNRESET"]]);
+  assert.deepEqual(a.events, ["close ECONNRESET"]);
+  assert.deepEqual(b.events, ["close ECONNRESET"]);
   const results: string[] = [];
   const note = (result: object): void => {
     results.push(result instanceof Error ? result.message : "listening");

@@ -18,7 +18,8 @@ test(`timers come by time, then by number (SEED=${SEED})`, () => {
     if (prng.chance(0.6)) continue;
     left.sort((a, b) => a.atMs - b.atMs || a.number - b.number);
     const first = left.shift()!;
-    assert.deepEqual([timers.firstMs, timers.firstNumber], [first.atMs, first.number]);
+    assert.equal(timers.firstMs, first.atMs);
+    assert.equal(timers.firstNumber, first.number);
     timers.pop()();
     assert.equal(seen.at(-1), first.number);
   }

@@ -102,7 +102,8 @@ export class Timers {
     const times = new Float64Array(length);
     times.set(this.#times);
     this.#times = times;
-    const [numbers, indexes] = [new Uint32Array(length), new Uint32Array(length)];
+    const numbers = new Uint32Array(length);
+    const indexes = new Uint32Array(length);
     numbers.set(this.#numbers);
     indexes.set(this.#indexes);
     this.#numbers = numbers;

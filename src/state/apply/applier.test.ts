@@ -345,7 +345,8 @@ test("v2 entries set the version and a member's name, and v2 keys stop the membe
     v2Put(1, "/0/version", "3.5.0"),
     v2Put(2, "/0/members/a/attributes", `{"name":"m1","clientURLs":null}`),
   ]);
-  assert.deepEqual([membership.clusterVersion, membership.get(10n)!.name], ["3.5.0", "m1"]);
+  assert.equal(membership.clusterVersion, "3.5.0");
+  assert.equal(membership.get(10n)!.name, "m1");
   assert.throws(() => applyAll(machine, [v2Put(3, "/1/lock", "x")]), /entry 3 .* key \/lock/u);
   assert.equal(machine.committer.consistentIndex, 2);
 });

@@ -12,7 +12,8 @@ function add(password: string, hashedPassword: string, noPassword = false): Auth
 test("a password in plain text stops the member, but only where etcd would hash it", () => {
   const authStore = new AuthStore(openMemoryBackend());
   assert.throws(() => applyAuth(authStore, 7, add("secret", "")), /entry 7 .* plain text.* etcd/u);
-  assert.deepEqual([authStore.users(), authStore.revision], [[], 1]);
+  assert.deepEqual(authStore.users(), []);
+  assert.equal(authStore.revision, 1);
   assert.equal(applyAuth(authStore, 8, add("secret", "", true)), null);
   assert.equal(applyAuth(authStore, 9, add("secret", "")), "userExists");
 });

@@ -91,10 +91,13 @@ test("a revocation without keys is no revision; one of very many is cut into ste
 
 test("a step of a revocation deletes few keys, looks at few, and copies none", () => {
   const { entries, store, put, lessor } = rig();
-  const [keys, deletionsMax, looksMax] = [5000, 100, 2 * STEP_KEYS + 100];
+  const keys = 5000;
+  const deletionsMax = 100;
+  const looksMax = 2 * STEP_KEYS + 100;
   entries.grant({ id: 5n, ttl: 10 });
   for (let key = 0; key < keys; key += 1) put(`k${(key * 7) % keys}`, 5n);
-  let [deletions, looks] = [0, 0];
+  let deletions = 0;
+  let looks = 0;
   const spans = new Set<ByteSpan>();
   const { delete: deleteKey, keyOf } = store;
   store.delete = (key) => {
@@ -108,7 +111,8 @@ test("a step of a revocation deletes few keys, looks at few, and copies none", (
   };
   const work = entries.revokeInSteps(5n);
   for (let isOver = false; !isOver;) {
-    [deletions, looks] = [0, 0];
+    deletions = 0;
+    looks = 0;
     isOver = work.next().done === true;
     assert.ok(deletions <= deletionsMax, `${deletions} deletions in a step`);
     assert.ok(looks <= looksMax, `${looks} looks in a step`);

@@ -110,7 +110,8 @@ function* sortedKeysOf(lessor: Lessor, slot: number, store: KvStore): Sliced<Uin
     id = lessor.keyAfter(id);
     if ((at + 1) % STEP_KEYS === 0) yield;
   }
-  const [x, y] = [newSpan(), newSpan()];
+  const x = newSpan();
+  const y = newSpan();
   const sort = new SlicedSort(ids, (idX, idY) => {
     store.keyOf(idX, x);
     store.keyOf(idY, y);

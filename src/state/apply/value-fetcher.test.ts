@@ -79,7 +79,8 @@ function coldMachine(isWanted: boolean, keys = ["a", "b", "c", "d"], valueBytes 
     reads.admit(1, (main - 2) * cache.blockBytes, 1);
     if (!isCached(main - 2)) blocked.add(keys[main - 2]!);
   };
-  const [getOne, getMany] = [backend.getChange.bind(backend), backend.getChanges.bind(backend)];
+  const getOne = backend.getChange.bind(backend);
+  const getMany = backend.getChanges.bind(backend);
   backend.getChange = (main, sub, out) => (read(main), getOne(main, sub, out));
   backend.getChanges = (batch) => {
     for (const main of batch.mains.subarray(0, batch.count)) read(main);
@@ -109,7 +110,7 @@ function coldMachine(isWanted: boolean, keys = ["a", "b", "c", "d"], valueBytes 
   /** Returns the number of pauses. */
   const run = (ops: readonly Op[], afterWait = (): void => {}): number => {
     const entries = ops.map(entryOf);
-    for (let [at, waits] = [0, 0]; ; waits += 1) {
+    for (let at = 0, waits = 0; ; waits += 1) {
       at += applier.apply(entries, at);
       if (at === entries.length) return waits;
       assert.ok(applier.wait !== null && store.readRevision === store.currentRevision);
@@ -175,7 +176,8 @@ test("the keys, the bytes, the later entries and the waits of one fetch are boun
     coldMachine(true, keys),
     coldMachine(true, keys.slice(0, 3), FETCH_BYTES_MAX / 2),
   ]) {
-    assert.deepEqual([run([del("k-l", true)]), blocked.size], [1, 1]);
+    assert.equal(run([del("k-l", true)]), 1);
+    assert.equal(blocked.size, 1);
   }
   const puts = keys.map((key) => put(key, { prevKv: true }));
   for (const waits of [1, 2]) {
@@ -200,5 +202,6 @@ test("a wait has an age until it ends, and skips later entries that it cannot de
   assert.equal(applier.waitMs, 700);
   endStall();
   clock.runUntilIdle();
-  assert.deepEqual([applier.wait, applier.waitMs], [null, 0]);
+  assert.equal(applier.wait, null);
+  assert.equal(applier.waitMs, 0);
 });

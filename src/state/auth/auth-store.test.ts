@@ -65,12 +65,14 @@ test("a user's roles are in bytewise order, and a deleted one is taken away in o
     authStore.grantRole("alice", role);
   }
   authStore.deleteRole("r1");
-  assert.deepEqual([authStore.rolesOf("alice"), authStore.revision], [["\uff21", "\u{1f511}"], 9]);
+  assert.deepEqual(authStore.rolesOf("alice"), ["\uff21", "\u{1f511}"]);
+  assert.equal(authStore.revision, 9);
 });
 
 test("a grant replaces only the first permission of its key; a revocation takes all copies", () => {
   const authStore = withAlice();
-  const [single, range] = [permission(1, "a", ""), permission(0, "a", "c")];
+  const single = permission(1, "a", "");
+  const range = permission(0, "a", "c");
   for (const each of [permission(0, "a", ""), range, range, single])
     authStore.grantPermission("r1", each);
   assert.deepEqual(authStore.permissionsOf("r1"), [single, range, range]);

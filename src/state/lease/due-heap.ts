@@ -98,7 +98,8 @@ export class DueHeap {
     let capacity = this.#places.length;
     if (slot < capacity && this.#size + 1 < capacity) return;
     while (capacity <= slot || capacity <= this.#size + 1) capacity *= 2;
-    const [slots, places] = [new Uint32Array(capacity), new Uint32Array(capacity)];
+    const slots = new Uint32Array(capacity);
+    const places = new Uint32Array(capacity);
     const dueMs = new Float64Array(capacity);
     slots.set(this.#slots);
     places.set(this.#places);

@@ -251,7 +251,8 @@ test("a pause of the process is not counted, whichever call comes first after it
   assert.deepEqual(due, []);
   const lessor = tickingLessor();
   assert.equal(lessor.secondsLeft(lessor.find(1n), afterMs), 999);
-  assert.deepEqual([lessor.nextExpiryMs, lessor.expiryMsOf(lessor.find(1n))], [6e6, 6e6]);
+  assert.equal(lessor.nextExpiryMs, 6e6);
+  assert.equal(lessor.expiryMsOf(lessor.find(1n)), 6e6);
 });
 
 test("a pause does not lengthen what begins after it", () => {

@@ -90,7 +90,8 @@ test("of cleared alarms only the latest stay seen: clients choose their ids and 
   }
   const ids = [...alarms.seen()].map(({ memberId }) => memberId);
   assert.equal(ids.length, 65);
-  assert.deepEqual([ids[0], ids.at(-1)], [1n, 1000n]);
+  assert.equal(ids[0], 1n);
+  assert.equal(ids.at(-1), 1000n);
 });
 
 test("checking, raising and clearing an alarm does not visit the other alarms", () => {

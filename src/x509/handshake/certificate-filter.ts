@@ -72,7 +72,8 @@ export class CertificateFilter {
       const info = Buffer.of(0, length, label.length, ...Buffer.from(label), 0, 1);
       return createHmac(hash, secret).update(info).digest().subarray(0, length);
     };
-    const [key, iv] = [expand("tls13 key", keyBytes), expand("tls13 iv", NONCE_BYTES)];
+    const key = expand("tls13 key", keyBytes);
+    const iv = expand("tls13 iv", NONCE_BYTES);
     let sequence = 0;
     this.#decrypt = (head, body) => {
       const nonce = Buffer.from(iv);

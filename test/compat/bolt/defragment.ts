@@ -22,7 +22,8 @@ const KILL_MS_MAX = 120;
  */
 export async function defragmentAndCheck(seed: number): Promise<string> {
   const dir = mkdtempSync(path.join(tmpdir(), "bolt-"));
-  const [file, copy] = [path.join(dir, "db"), path.join(dir, "copy")];
+  const file = path.join(dir, "db");
+  const copy = path.join(dir, "copy");
   const disk = new NodeDisk();
   const onFailure = (error: Error): never => {
     throw error;
@@ -37,13 +38,15 @@ export async function defragmentAndCheck(seed: number): Promise<string> {
       main = await churn(backend, main, prng);
       backend.commit();
       await idle(backend);
-      const [content, before] = [contentOf(backend), statSync(file).size];
+      const content = contentOf(backend);
+      const before = statSync(file).size;
       await defragment(backend, () => {
         copyFileSync(file, copy);
         check(copy);
         checks += 1;
       });
-      const [after, used] = [statSync(file).size, backend.sizeInUseBytes];
+      const after = statSync(file).size;
+      const used = backend.sizeInUseBytes;
       if (contentOf(backend) !== content) throw new Error("the content is another");
       if (after > 1.1 * used + 400_000) throw new Error(`${after} bytes for ${used}`);
       sizes.push(`${before} to ${after}`);

@@ -271,7 +271,8 @@ function fold(reader: BoltReader) {
   const cursor = reader.changes();
   const tree = reader.tree("key");
   let hash = crc32cUpdate(0, Buffer.from("key"), 0, 3);
-  let [last, changes] = [1, 0];
+  let last = 1;
+  let changes = 0;
   for (; cursor.next() && tree.next(); changes += 1) {
     hash = crc32cUpdate(hash, tree.key.bytes, tree.key.start, tree.key.end);
     hash = crc32cUpdate(hash, tree.value.bytes, tree.value.start, tree.value.end);

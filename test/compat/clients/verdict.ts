@@ -16,7 +16,8 @@ export type Unserved = Readonly<Record<string, string>>;
 export function judge(report: Report, unserved: Unserved): Report {
   return report.map((line) => {
     const space = line.indexOf(" ");
-    const [outcome, name] = [line.slice(0, space), line.slice(space + 1)];
+    const outcome = line.slice(0, space);
+    const name = line.slice(space + 1);
     if (outcome === "FAIL") return line;
     const known = Object.keys(unserved).find((method) => name.startsWith(method));
     if (outcome === "unserved") {

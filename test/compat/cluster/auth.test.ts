@@ -76,7 +76,8 @@ async function play(t: TestContext, endpoints: readonly string[]): Promise<void>
     assert.equal(await follower.kv.get("leased"), null);
   }
   for (const { kv } of roots) {
-    assert.deepEqual([(await kv.get("a"))?.version, await kv.get("b")], [4, null]);
+    assert.equal((await kv.get("a"))?.version, 4);
+    assert.equal(await kv.get("b"), null);
   }
 }
 

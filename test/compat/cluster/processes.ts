@@ -50,7 +50,8 @@ function newProcess(dir: string, id: string, maker: Maker, urls: readonly string
     ...["--listen-client-urls", clientUrl, "--advertise-client-urls", clientUrl],
     ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
   ];
-  const [name, endpoint] = [`${id} (${maker})`, new URL(clientUrl).host];
+  const name = `${id} (${maker})`;
+  const endpoint = new URL(clientUrl).host;
   const where = { endpoint, peerUrl, dataDir };
   return { id, name, maker, ...where, args, initialCluster: "", child: null, log: "" };
 }

@@ -82,7 +82,8 @@ for (const [program, script] of Object.entries(RECIPES)) {
   const skip = spawnSync(program, ["version"]).error && `${program} is not installed`;
   test(`${program}: three members rotate to a CA of the same name under load`, { skip }, () =>
     withTempDir(async (dir) => {
-      const [old, next] = [issue(dir, script), issue(dir, script)];
+      const old = issue(dir, script);
+      const next = issue(dir, script);
       install(dir, old);
       const flags = ["--", "--peer-"].flatMap((prefix) => [
         `${prefix}cert-file=${dir}/cert`,

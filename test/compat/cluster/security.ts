@@ -123,7 +123,8 @@ async function checkToken(
 
 /** Followers forward lease calls, and every member accepts the leader's revocation at expiry. */
 async function checkLeases(root: Client, anns: readonly Client[]): Promise<void> {
-  const [own, foreign] = [await root.lease.grant(3600), await root.lease.grant(3600)];
+  const own = await root.lease.grant(3600);
+  const foreign = await root.lease.grant(3600);
   await root.kv.put("foreign", "v", { lease: foreign.id });
   for (const { kv, lease } of anns) {
     await kv.put("app/leased", "v", { lease: own.id });

@@ -75,10 +75,8 @@ class Discovery {
   ): Promise<void> {
     const random = this.#random;
     const restart = (at: number, afterMs: number): Promise<void> => {
-      const [signal, downMs] = [
-        random.chance(0.5) ? "SIGKILL" : "SIGTERM",
-        random.chance(0.2) ? LONG_MS : 0,
-      ] as const;
+      const signal = random.chance(0.5) ? "SIGKILL" : "SIGTERM";
+      const downMs = random.chance(0.2) ? LONG_MS : 0;
       return sleep(afterMs).then(() => this.#agents[at].restart(signal, downMs));
     };
     await Promise.all([restart(random.below(2), random.below(8000)), this[fault](name)]);
@@ -105,7 +103,8 @@ class Discovery {
 
   /** The standby misses the last changes. */
   async failOver(name: string): Promise<void> {
-    const [port, flag] = [await freePort(), `--standby-of=http://${this.#member.endpoint}`];
+    const port = await freePort();
+    const flag = `--standby-of=http://${this.#member.endpoint}`;
     this.#site = name;
     const standby = await this.#launch(name, port, flag);
     await succeeds(() => ctl(standby, "get", "k"));

@@ -30,7 +30,8 @@ interface Scene {
 
 /** Registers the agent's own port as a healthy instance. Returns a function that fails it. */
 async function register({ http }: Scene, Name: string, ...Tags: string[]) {
-  const [Port, Check] = [Number(http.address.split(":")[1]), { TTL: "1h", Status: "passing" }];
+  const Port = Number(http.address.split(":")[1]);
+  const Check = { TTL: "1h", Status: "passing" };
   await http.ok("PUT agent/service/register", { Name, Tags, Port, Check });
   return () => http.ok(`PUT agent/check/fail/service:${Name}`);
 }

@@ -78,7 +78,8 @@ export function consulPath(): string {
 /** Starts a Consul server in memory, with the node name `a`. */
 export async function startOracle(...settings: string[]): Promise<ConsulServer> {
   const [http, server] = await freePorts(2);
-  const [dns, serf] = [await unreservedPort(), await unreservedPort()];
+  const dns = await unreservedPort();
+  const serf = await unreservedPort();
   const config = [
     `ports{http=${http},dns=${dns},server=${server},serf_lan=${serf},serf_wan=-1,grpc=-1}`,
     "connect{enabled=false} limits{http_max_conns_per_client=0}",
@@ -96,7 +97,8 @@ export async function startConsul(
   endpoints: readonly string[],
   ...flags: string[]
 ): Promise<ConsulServer> {
-  const [[http], dns] = [await freePorts(1), await unreservedPort()];
+  const [http] = await freePorts(1);
+  const dns = await unreservedPort();
   const addresses = [`--http-addr=127.0.0.1:${http}`, `--dns-addr=127.0.0.1:${dns}`];
   const args = ["consul", `--endpoints=${endpoints.join()}`, "--node=a", ...addresses, ...flags];
   return serverOf(() => spawnServer(args), /serving the Consul API/, http, dns);

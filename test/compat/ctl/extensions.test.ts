@@ -39,7 +39,8 @@ class Rig {
   /** The output of a command that must end with `code` and be silent on standard error. */
   async out(line: string, code = 0): Promise<string> {
     const result = await this.run(line);
-    assert.deepEqual([result.code, result.err], [code, ""], line);
+    assert.equal(result.code, code, line);
+    assert.equal(result.err, "", line);
     return result.out;
   }
 
@@ -107,9 +108,11 @@ function exploreTests(rig: Rig): void {
     await rig.fill("big/a", 100);
     for (let at = 0; at < 8; at++) await rig.put(`big/b${at}`, new Uint8Array(50_000));
     const [tree] = jsonLines(await rig.out("tree big/ -w json --max-recv-bytes 120000"));
-    assert.deepEqual([tree!["keys"], tree!["bytes"]], [108, 100 * 10 + 8 * 50_006]);
+    assert.equal(tree!["keys"], 108);
+    assert.equal(tree!["bytes"], 100 * 10 + 8 * 50_006);
     const { code, err } = await rig.run("tree big/ --max-recv-bytes 20000");
-    assert.deepEqual([code, err.includes("larger than max")], [1, true]);
+    assert.equal(code, 1);
+    assert.equal(err.includes("larger than max"), true);
   });
 
   test("diff joins many pages, by prefix, revision and cluster", async () => {
@@ -204,7 +207,8 @@ function loadTests(rig: Rig): void {
     const { out, err } = await rig.run("check perf --auto-compact --auto-defrag", fast);
     const report = /^Compacting .*\nCompacted .*\nDefragmenting .*\nDefragmented .*\n.*writes\/s\n/;
     assert.match(out, report);
-    assert.deepEqual([err, await rig.count("/etcdctl-check-perf/")], ["", 0]);
+    assert.equal(err, "");
+    assert.equal(await rig.count("/etcdctl-check-perf/"), 0);
   });
 }
 

@@ -76,7 +76,8 @@ class LiveRun {
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), TIMEOUT_MS);
     const how = await this.#ended;
     clearTimeout(timer);
-    const [stdout, stderr] = [Buffer.concat(this.#out), Buffer.concat(this.#err)];
+    const stdout = Buffer.concat(this.#out);
+    const stderr = Buffer.concat(this.#err);
     const text = normalise({ args: this.#args }, { exitCode: 0, stdout, stderr }, identity);
     return `${how}\n${text.replace(/\/[0-9a-f]{11,16}\b/g, "/LEASE")}`;
   }

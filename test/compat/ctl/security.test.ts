@@ -198,7 +198,8 @@ for (const tokens of ["simple", `jwt,sign-method=HS256,priv-key=${file("other.ke
     const fixed = connect({ token: (await auth.authenticate("ann", "pw")).token });
     const { header } = await fixed.kv.put("a/k", "v");
     const client = connect({ tls: TLS, auth: { username: "ann", password: "pw" } });
-    const [first, second] = [await Session.open(client), await Session.open(client)];
+    const first = await Session.open(client);
+    const second = await Session.open(client);
 
     await invalidate();
     await assert.rejects(fixed.kv.get("a/k"), { code: /InvalidAuthToken|AuthOldRevision/ });

@@ -93,7 +93,8 @@ export function runTool(tool: Tool, step: Step, identity: Identity, at: number):
     child.stdin.end(step.stdin ?? "");
     child.on("close", (code) => {
       clearTimeout(timer);
-      const [stdout, stderr] = [Buffer.concat(out), Buffer.concat(err)];
+      const stdout = Buffer.concat(out);
+      const stderr = Buffer.concat(err);
       resolve({ exitCode: code ?? -1, stdout, stderr });
     });
   });
@@ -219,10 +220,12 @@ export async function run(options: LongOptions): Promise<LongResult> {
   // Starts all runs, two at a time. Errors are reported below, where the results are awaited.
   for (const pair of list.flatMap(({ wanted, got }) => [wanted, got]))
     answers(pair).catch(() => {});
-  let [passed, failed] = [0, 0];
+  let passed = 0;
+  let failed = 0;
   for (const { wanted, got } of list) {
     try {
-      const [left, right] = [await answers(wanted), await answers(got)];
+      const left = await answers(wanted);
+      const right = await answers(got);
       const result = compare(`${left.key} = ${right.key}`, titles, left.known, right.known);
       passed += result.passed;
       failed += result.failed;

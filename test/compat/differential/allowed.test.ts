@@ -17,7 +17,8 @@ const range = (keys: string[], ...end: string[]): string[] => [
 ];
 const SORTED = { call: "RangeStream", fields: { sort_target: 3n } } as const;
 const DENIED = 'code 7 "etcdserver: permission denied"';
-const [VALUE, LEASE] = ['  value: "v"', "  lease: 7"];
+const VALUE = '  value: "v"';
+const LEASE = "  lease: 7";
 
 /** For each allowance in order: a difference that it covers, and changes that make it a bug. */
 const CASES: readonly (readonly [Outcome, ...Partial<Outcome>[]])[] = [

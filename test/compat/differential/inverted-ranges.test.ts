@@ -22,7 +22,8 @@ test("an inverted range gets etcd's verdict, in whatever order roles grant keys"
     t.after(() => client.close());
     return client;
   };
-  const [{ auth }, ann] = [connect("root"), connect("ann")];
+  const { auth } = connect("root");
+  const ann = connect("ann");
   for (const name of ["root", "ann"]) await auth.userAdd(name, "pw");
   await auth.userGrantRole("root", "root");
   await auth.enable();

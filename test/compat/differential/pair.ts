@@ -269,7 +269,8 @@ export class Pair {
     // No member of a sharded cluster has the whole database.
     if (call === "Hash" && this.#isSharded) return "hash: ";
     if (call !== "LeaseTimeToLive") return NO_LINE;
-    const [theirs, ours] = [secondsLeft(etcd), secondsLeft(skein)];
+    const theirs = secondsLeft(etcd);
+    const ours = secondsLeft(skein);
     // Both servers round to seconds, and each may have granted the lease and answered later by up
     // to `#apartMs`.
     const toleranceS = 1 + Math.floor((2 * this.#apartMs) / 1000);

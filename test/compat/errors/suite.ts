@@ -83,7 +83,8 @@ export async function run(options: LongOptions): Promise<LongResult> {
     programs.push({ label: "etcd 3.7", command: etcd, prefix: [] });
   }
   if (only !== "etcd") programs.push(skeinProgram());
-  let [passed, failed] = [0, 0];
+  let passed = 0;
+  let failed = 0;
   for (const program of programs) {
     for (const group of GROUPS) {
       let result: GroupResult;

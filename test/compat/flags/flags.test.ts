@@ -76,7 +76,8 @@ test("a refused start has etcd's exit code and words", (t) => {
   if (etcd === undefined) return;
   const differences: string[] = [];
   for (const each of FLAG_CASES) {
-    const [theirs, ours] = [ofEtcd(etcd, each), ofSkein(each)];
+    const theirs = ofEtcd(etcd, each);
+    const ours = ofSkein(each);
     if (theirs.exit === ours.exit && theirs.reason === ours.reason) continue;
     const what = [...each.args, JSON.stringify(each.env ?? {}), each.file ?? ""].join(" ");
     differences.push(

@@ -146,7 +146,8 @@ export function mutate(body: Case["body"], random: Prng): Buffer {
   let text = Buffer.from(body).toString("latin1");
   for (let left = 1 + random.below(2); left > 0; left--) {
     const at = random.below(text.length + 1);
-    const [head, tail] = [text.slice(0, at), text.slice(at)];
+    const head = text.slice(0, at);
+    const tail = text.slice(at);
     text =
       head +
       pick([

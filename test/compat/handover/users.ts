@@ -120,7 +120,8 @@ export class HandedUsers {
 
   async #step(): Promise<void> {
     const pick = <T>(list: readonly T[]): T => list[this.#prng.below(list.length)]!;
-    const [user, role] = [pick(USERS), pick(ROLES)];
+    const user = pick(USERS);
+    const role = pick(ROLES);
     const range: Fields = [
       [2, pick(KEYS)],
       [3, pick(RANGE_ENDS)],

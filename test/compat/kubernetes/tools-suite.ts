@@ -163,7 +163,8 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const bin = install(PACKAGES.kubernetes);
   const harness = new Harness("etcd", bin);
   const plane = new ControlPlane(harness);
-  let [passed, failed] = [0, 0];
+  let passed = 0;
+  let failed = 0;
   console.log(`logs are in ${harness.dir}`);
   try {
     await plane.start();

@@ -184,7 +184,8 @@ export function randomProgram(prng: Prng, length: number): Step[] {
       case 6:
         return { do: "leases" };
       case 7: {
-        const [from, end] = [key(), key()];
+        const from = key();
+        const end = key();
         return remove(from, from < end ? end : "");
       }
       case 8: {

@@ -133,7 +133,8 @@ export function randomProgram(prng: Prng, length: number): Step[] {
   const name = (): string => NAMES[prng.below(NAMES.length)]!;
   const lease = (): bigint => LEASES[prng.below(LEASES.length)]!;
   const claim = (make: (name: string, lease: bigint) => Step): Step => {
-    const [to, by] = [name(), lease()];
+    const to = name();
+    const by = lease();
     // Only one call at a time for each key: the order of two would depend on the network.
     const id = `${to}/${by}`;
     if (busy.has(id)) {

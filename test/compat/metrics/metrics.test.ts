@@ -135,7 +135,8 @@ function differences(etcd: Scrape, skein: Scrape): string[] {
     if (ours === undefined) return listed.test(name) ? [] : [`${name} is missing`];
     if (listed.test(name)) return [`${name} is exported, and listed as left out`];
     if (ours.help === theirs.help) return [`${name} has etcd's help text`];
-    const [a, b] = [shapeOf(theirs), shapeOf(ours)];
+    const a = shapeOf(theirs);
+    const b = shapeOf(ours);
     return a === b ? [] : [`${name}: etcd ${a}, Skein ${b}`];
   });
 }

@@ -49,7 +49,8 @@ async function migrate(
   seed: number,
 ): Promise<number> {
   const ca = await TestAuthority.create(dir);
-  const [server, root] = [await ca.issue("member"), await ca.issue("root")];
+  const server = await ca.issue("member");
+  const root = await ca.issue("root");
   const tls = { caFile: ca.own.certFile, certFile: root.certFile, keyFile: root.keyFile };
   const cluster = await ProcessCluster.start([from, from, from], {
     scheme: "https",

@@ -128,7 +128,11 @@ export async function startRestored(old: OldCluster): Promise<void> {
     await old.restore(1);
     await old.start("skein", old.members, ["--max-cluster-version=3.7"]);
     const found = await old.view();
-    assert.deepEqual([found.kvs, found.members.map(({ name }) => name)], [kvs, ["m0"]]);
+    assert.deepEqual(found.kvs, kvs);
+    assert.deepEqual(
+      found.members.map(({ name }) => name),
+      ["m0"],
+    );
     await until("version 3.7", () =>
       old.call(async ({ maintenance }) => (await maintenance.status()).storageVersion === "3.7.0"),
     );

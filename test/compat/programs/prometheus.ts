@@ -100,7 +100,8 @@ function dashboardQueries(): string[] {
 /** Starts the cluster with a certificate that expires in a week, and Prometheus. */
 async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>> {
   const ca = await TestAuthority.create(harness.dir);
-  const [server, root] = [await ca.issue("member", { days: 7 }), await ca.issue("root")];
+  const server = await ca.issue("member", { days: 7 });
+  const root = await ca.issue("root");
   const [port, backupPort, ...metricsPorts] = await freePorts(5);
   const targets = metricsPorts.map((each) => `127.0.0.1:${each}`);
   const endpoints = await harness.startCluster({

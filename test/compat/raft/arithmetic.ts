@@ -17,7 +17,8 @@ export function randomQuorums(prng: Prng): readonly string[] {
   return Array.from({ length: COMMANDS }, () => {
     const ids = (): readonly string[] =>
       Array.from({ length: prng.between(1, VOTERS_MAX) }, () => String(prng.between(1, IDS_MAX)));
-    const [incoming, outgoing] = [ids(), ids()];
+    const incoming = ids();
+    const outgoing = ids();
     const form = prng.below(4);
     const named = form === 0 ? incoming : form === 1 ? outgoing : [...incoming, ...outgoing];
     const isVote = prng.chance(0.5);

@@ -32,7 +32,8 @@ const NETWORKS = [
   V6_LOOPBACK + "f".repeat(32),
   MAPPED + "f".repeat(32),
 ];
-const [SERVER, CLIENT] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
+const SERVER = "1.3.6.1.5.5.7.3.1";
+const CLIENT = "1.3.6.1.5.5.7.3.2";
 const USAGES = [SERVER, CLIENT, "2.5.29.37.0", "1.3.6.1.5.5.7.3.3", "2.16.840.1.113730.4.1"];
 const POLICIES = ["1.2.3", "2.25.99999999999", "2.5.29.32.0"];
 

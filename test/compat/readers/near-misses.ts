@@ -22,7 +22,9 @@ type Changes = Readonly<Record<number, Fields>> & { readonly host?: string; read
 
 const ROOT = 3;
 const DOMAINS = ["a.test", "A.test", "ba.test", "b.a.test", "*.test"];
-const [POLICY, OTHER_POLICY, ANY_POLICY] = ["1.2.3", "1.2.4", "2.5.29.32.0"];
+const POLICY = "1.2.3";
+const OTHER_POLICY = "1.2.4";
+const ANY_POLICY = "2.5.29.32.0";
 const OWN_NAME = altNames("dns:a.test");
 
 const rsaKeyOf = (bits: number) =>

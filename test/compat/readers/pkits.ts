@@ -10,7 +10,8 @@ import { oracleCacheDir } from "../oracles/oracles.ts";
 import { BOUNDARY_MS } from "./certificates.ts";
 import type { Chain } from "./chains.ts";
 
-const [PACKAGE, VERSION] = ["cryptography_vectors", "50.0.2"];
+const PACKAGE = "cryptography_vectors";
+const VERSION = "50.0.2";
 const LEAVES = 223;
 
 /** Returns the folder of the certificates. The first call takes them from a package of PyPI. */

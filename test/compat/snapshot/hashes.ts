@@ -38,7 +38,8 @@ export async function compareHashes(dir: string, writes: number, seed: number): 
       await server.stop();
     }
   };
-  const [theirs, ours] = [await answersOf(etcd), await answersOf(SKEIN)];
+  const theirs = await answersOf(etcd);
+  const ours = await answersOf(SKEIN);
   for (const [at, answer] of theirs.entries()) expectEqual("HashKV", ours[at], answer);
   expectEqual("number of answers", ours.length, theirs.length);
   const refusals = ours.filter(({ said }) => typeof said === "string").length;

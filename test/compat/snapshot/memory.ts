@@ -71,7 +71,8 @@ async function fill(client: Client): Promise<void> {
  */
 async function readSlowly(client: Client, look: () => void): Promise<number> {
   const digest = createHash("sha256");
-  let [bytes, puts] = [0, 0];
+  let bytes = 0;
+  let puts = 0;
   let last: Uint8Array = new Uint8Array(0);
   for await (const { blob } of client.maintenance.snapshot()) {
     digest.update(last);

@@ -36,7 +36,8 @@ const AS_M1 = [
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const { rounds, puts, writes } = SIZES[size];
-  let [passed, failed] = [0, 0];
+  let passed = 0;
+  let failed = 0;
   for (let round = 0; round < rounds; round += 1) {
     const dir = mkdtempSync(path.join(tmpdir(), "snapshot-"));
     try {
@@ -107,7 +108,8 @@ async function inspect(file: string, client: Client): Promise<string> {
   writeFileSync(database, bytes.subarray(0, bytes.length - DIGEST_BYTES));
   bboltCheck(database);
   const status = ["snapshot", "status", file, "-w", "json"];
-  const [theirs, ours] = [await etcdutl()(status), await skeinutl()(status)];
+  const theirs = await etcdutl()(status);
+  const ours = await skeinutl()(status);
   expectEqual(`${name}: status`, ours, theirs);
   expectEqual(`${name}: status`, theirs.exitCode, 0);
   const bySkein = new Map<string, DataReport>();

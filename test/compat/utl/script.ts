@@ -62,6 +62,7 @@ export async function compareScript(
   files: MadeFiles,
   dir: string,
 ): Promise<void> {
-  const [found, wanted] = [await play(ours, files, dir), await play(theirs, files, dir)];
+  const found = await play(ours, files, dir);
+  const wanted = await play(theirs, files, dir);
   found.forEach((result, at) => expectEqual(LINES[at] ?? "the database", result, wanted[at]));
 }

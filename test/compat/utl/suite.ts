@@ -30,7 +30,8 @@ const BUMP = 1_000_000_000;
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const { rounds, steps } = SIZES[size];
   const both: Both = { ours: skeinutl(), theirs: etcdutl() };
-  let [passed, failed] = [0, 0];
+  let passed = 0;
+  let failed = 0;
   for (let round = 0; round < rounds; round += 1) {
     // All versions at the same time, as most of the time is spent waiting for servers.
     const results = await Promise.all(
@@ -114,7 +115,8 @@ class Scenario {
         ),
       program: () => this.#program(),
     };
-    let [passed, failed] = [0, 0];
+    let passed = 0;
+    let failed = 0;
     for (const [what, part] of Object.entries(parts)) {
       try {
         await part();
@@ -209,7 +211,8 @@ class Scenario {
       writeFileSync(file, bytes);
       const restore = (tool: Tool, to: string): Promise<Outcome> =>
         tool(["snapshot", "restore", file, "--data-dir", path.join(this.#dir, `${to} ${what}`)]);
-      const [ours, theirs] = [this.#both.ours, this.#both.theirs];
+      const ours = this.#both.ours;
+      const theirs = this.#both.theirs;
       expectEqual(what, await restore(ours, "ours"), await restore(theirs, "theirs"));
       if (what === "without digest") continue;
       const { exitCode } = await ours(["check", file]);
@@ -293,7 +296,8 @@ class Scenario {
       ...["--initial-advertise-peer-urls", url],
       ...flags,
     ]);
-    const [onOurs, onTheirs] = [await skeinStartedOn(ours), await skeinStartedOn(theirs)];
+    const onOurs = await skeinStartedOn(ours);
+    const onTheirs = await skeinStartedOn(theirs);
     const [found, wanted] = await Promise.all([startedOn(ours), startedOn(theirs)]);
     expectEqual("what etcd says", found, wanted);
     expectEqual("what Skein says after skeinutl", onOurs, wanted);

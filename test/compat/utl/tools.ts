@@ -40,7 +40,8 @@ function errorIn(stderr: string): string {
 export function skeinutl(): Tool {
   const world = realWorld();
   return async (args) => {
-    let [stdout, stderr] = ["", ""];
+    let stdout = "";
+    let stderr = "";
     const captured = {
       ...world,
       out: (text: string): void => void (stdout += text),

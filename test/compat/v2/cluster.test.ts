@@ -147,7 +147,8 @@ test("a proxy that missed compacted events says so, and catches up", LIMIT, asyn
   // A new server recovers the history that is not compacted.
   for (const each of [url, (await startProxy(t, endpoints)).url]) {
     const { node, prevNode } = await send(each, `GET /a?wait=true&waitIndex=${index + 3}`);
-    assert.deepEqual([prevNode?.value, node.value], ["2", "3"]);
+    assert.equal(prevNode?.value, "2");
+    assert.equal(node.value, "3");
   }
 });
 
@@ -234,7 +235,8 @@ test("a delete denial forbids a TTL that a v3 client writes into a node", LIMIT,
     ["/top/kep", true, 1, true],
   ] as const) {
     const node = { path, isDirectory, expiresMs, value: "1\n", action: "set", createdIndex: 7 };
-    const [key, value] = [keyOf(path), encodeNode(node)];
+    const key = keyOf(path);
+    const value = encodeNode(node);
     const inTxn = () => app.kv.runTxn({ success: [ops.put(key, value)] });
     for (const write of [() => app.kv.put(key, value), inTxn]) {
       await (isAllowed ? write() : assert.rejects(write(), /permission denied/u, path));

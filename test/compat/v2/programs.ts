@@ -119,7 +119,8 @@ test("v2 programs", { timeout: 600_000 }, async (t) => {
 async function checkTls(t: TestContext, url: string): Promise<void> {
   await withTempDir(async (dir) => {
     const issued = await issueCertificate({ commonName: "proxy", days: 1, hosts: ["127.0.0.1"] });
-    const [cert, key] = [path.join(dir, "cert"), path.join(dir, "key")];
+    const cert = path.join(dir, "cert");
+    const key = path.join(dir, "key");
     writeFileSync(cert, issued.cert);
     writeFileSync(key, issued.key);
     const proxy = await startProxy(t, [url], `--cert-file=${cert}`, `--key-file=${key}`);
@@ -137,7 +138,9 @@ async function checkMembers(url: string): Promise<void> {
   assert.match(await skeinctl(url, `member update ${id} ${peer}`), /^Updated member/);
   assert.match(await skeinctl(url, "member remove 1234"), /No such member: 1234/);
   const self = (await (await fetch(`${url}/v2/stats/self`)).json()) as Record<string, unknown>;
-  assert.deepEqual([self["name"], self["id"], self["state"]], ["m1", id, "StateLeader"]);
+  assert.equal(self["name"], "m1");
+  assert.equal(self["id"], id);
+  assert.equal(self["state"], "StateLeader");
   const leader = await (await fetch(`${url}/v2/stats/leader`)).json();
   assert.deepEqual(leader, { leader: id, followers: {} });
   // Last, because the cluster then has no quorum.

@@ -120,9 +120,13 @@ export class WireClient implements Disposable {
 
   #receive(fields: Fields): void {
     try {
-      const [xid, zxid, error] = [fields.number(), fields.long(), fields.number()];
+      const xid = fields.number();
+      const zxid = fields.long();
+      const error = fields.number();
       if (xid === XID_EVENT) {
-        const [number, state, path] = [fields.number(), fields.number(), fields.path()];
+        const number = fields.number();
+        const state = fields.number();
+        const path = fields.path();
         assert.equal(state, STATE_CONNECTED);
         return this.onReply({ op: "event", error, zxid, number, path });
       }

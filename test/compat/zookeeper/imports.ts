@@ -97,8 +97,10 @@ export async function compareImport(seed: number, dir: string, endpoint: string)
   const expected = await expectedOf(dir, settings);
   await using instance = await startInstance([endpoint], prefix, "--container-check-interval=24h");
   const { nodes, zxid } = await dump(instance.port);
-  for (const [name, node] of expected.nodes)
-    assert.deepEqual([name, nodes.get(name)], [name, node]);
+  for (const [name, node] of expected.nodes) {
+    assert.equal(name, name);
+    assert.deepEqual(nodes.get(name), node);
+  }
   assert.equal(nodes.size, expected.nodes.size);
   assert.ok(zxid > expected.zxid);
 }

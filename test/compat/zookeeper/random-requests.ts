@@ -99,7 +99,8 @@ export class RandomRequests {
 
   #change(): Request {
     const random = this.#random;
-    const [path, data] = [this.#path(), random.pick([null, "", "\0\xff", `v${random.below(99)}`])];
+    const path = this.#path();
+    const data = random.pick([null, "", "\0\xff", `v${random.below(99)}`]);
     if (random.chance(0.25)) return { op: "setData", path, data, version: this.#version() };
     if (random.chance(0.4)) return { op: "delete", path, version: this.#version() };
     const flags = this.#isOdd()

@@ -184,7 +184,9 @@ export class Fields {
   results(): Reply[] {
     const results: Reply[] = [];
     for (;;) {
-      const [code, isDone, error] = [this.number(), this.#take(1)[0], this.number()];
+      const code = this.number();
+      const isDone = this.#take(1)[0];
+      const error = this.number();
       if (isDone) return results;
       const op = (Object.keys(OPERATIONS) as Operation[]).find((o) => OPERATIONS[o][0] === code);
       assert.ok(op !== undefined || code === -1, `a result has the unknown type ${code}`);

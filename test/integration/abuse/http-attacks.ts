@@ -87,7 +87,9 @@ function flood(
   return { name, needs, run };
 }
 
-const [V2, METAD, MANAGEMENT] = ["/v2/keys", "/many/1", "/v1/rule"] as const;
+const V2 = "/v2/keys";
+const METAD = "/many/1";
+const MANAGEMENT = "/v1/rule";
 const form = (
   name: string,
   count: number,

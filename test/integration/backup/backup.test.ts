@@ -173,7 +173,8 @@ test("a lost catalog is rebuilt, with the changes that no copy lists", async (t)
   await rig.stop();
 
   // A process stores a file, and crashes before the catalog lists it.
-  const [catalog, copy] = [readFileSync(path("catalog")), readFileSync(path("catalog.copy"))];
+  const catalog = readFileSync(path("catalog"));
+  const copy = readFileSync(path("catalog.copy"));
   await rig.start(endpoints);
   await rig.put(client, "c");
   await rig.stop();
@@ -210,7 +211,8 @@ test("a restore keeps delete denials", async (t) => {
   const { deleteDenials } = await client.settings.get();
   await rig.restored([], async ({ settings }, { out }) => {
     const found = await settings.get();
-    assert.deepEqual([found.features, found.deleteDenials], [["delete-denial"], deleteDenials]);
+    assert.deepEqual(found.features, ["delete-denial"]);
+    assert.deepEqual(found.deleteDenials, deleteDenials);
     assert.ok(out.includes(`id is ${found.header.clusterId.toString(16)}.`));
   });
 });

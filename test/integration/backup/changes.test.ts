@@ -30,7 +30,9 @@ for (const kind of ["log", "watch"]) {
     if (kind === "watch")
       t.mock.method(Changes.prototype, "snapshot", () => Promise.reject(refusal));
     const { client, endpoints } = await testMember(t);
-    const [endpoint, from, file] = [endpoints[0]!, `--from=${rig.location}`, `${rig.dir}/file`];
+    const endpoint = endpoints[0]!;
+    const from = `--from=${rig.location}`;
+    const file = `${rig.dir}/file`;
     await client.kv.put(KEY, "old");
     await rig.start(endpoints);
     await rig.put(client, KEY, JSON.stringify(SECRET));

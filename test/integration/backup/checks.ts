@@ -57,7 +57,8 @@ export class Place {
 
   /** Runs `skeinutl backup COMMAND --from …`. */
   async utl(command: string, ...flags: string[]): Promise<Outcome> {
-    let [out, err] = ["", ""];
+    let out = "";
+    let err = "";
     const world = {
       ...realWorld(),
       env: this.env,

@@ -66,7 +66,8 @@ export class Operator {
   async actRandomly(count: number): Promise<void> {
     const pick = <T>(list: readonly T[]): T => list[this.#prng.uint32() % list.length]!;
     for (let at = 0; at < count; at += 1) {
-      const [event, mode] = [pick(EVENTS), pick(MODES)];
+      const event = pick(EVENTS);
+      const mode = pick(MODES);
       console.log(`    ${event}, backup ${mode}`);
       await this.act(event, mode);
     }

@@ -29,7 +29,8 @@ async function describe(client: Client) {
 }
 
 test(`skein backup follows a sharded member, for restores and undo (SEED=${SEED})`, async (t) => {
-  const [rig, prng] = [new Rig(t), new Prng(SEED)];
+  const rig = new Rig(t);
+  const prng = new Prng(SEED);
   await using stack = new AsyncDisposableStack();
   const server = await startServer(skeinProgram(), ["--shards=3", "--bcrypt-cost=4"]);
   stack.defer(() => server.kill());
@@ -94,7 +95,8 @@ test("a catalog is rebuilt from files that have only a part of one revision", as
     ).header.revision,
   );
   await rig.stop();
-  const [repository, backup] = [await rig.repository(), await rig.reached(1)];
+  const repository = await rig.repository();
+  const backup = await rig.reached(1);
   const files = await Promise.all(changesFiles(backup).map((name) => repository.read(name)));
   const batches = files.flatMap((content) => [...decodeBatches(content)]);
   assert.ok(batches.some(({ entries }) => entries.length === 0));

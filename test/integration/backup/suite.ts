@@ -200,7 +200,8 @@ async function targetCalls({ place, s3 }: Context): Promise<string> {
   assert.deepEqual((await target.files("many")).sort(), names.sort());
   assert.deepEqual((await target.folders()).sort(), ["many", "many2"]);
   await target.removeFolder("many");
-  assert.deepEqual([await target.files("many"), await target.get("many/1")], [[], null]);
+  assert.deepEqual(await target.files("many"), []);
+  assert.equal(await target.get("many/1"), null);
   assert.equal(String(await target.get("many2/kept")), "many2/kept");
   if (s3 === null) return `${MANY_FILES} files`;
   const wrongKey = new Place(place.location, "", { ...place.env, AWS_SECRET_ACCESS_KEY: "x" });
@@ -217,7 +218,10 @@ async function lag(context: Context): Promise<string> {
   await place.reached(1);
   const unstored: { revision: number; repliedMs: number }[] = [];
   const lagsMs: number[] = [];
-  let [sent, replied, failed, isSending] = [0, 0, 0, true];
+  let sent = 0;
+  let replied = 0;
+  let failed = 0;
+  let isSending = true;
   const poll = async (): Promise<void> => {
     const isDone = (): boolean => !isSending && lagsMs.length + failed === sent;
     for (; !isDone(); await sleep(100)) {
@@ -237,7 +241,10 @@ async function lag(context: Context): Promise<string> {
           replied += 1;
           unstored.push({ revision: header.revision, repliedMs: performance.now() });
         },
-        () => void ([replied, failed] = [replied + 1, failed + 1]),
+        () => {
+          replied = replied + 1;
+          failed = failed + 1;
+        },
       );
     }
     await sleep(2);

@@ -190,7 +190,8 @@ function change<T>(what: string, member: Process, how: (client: Client) => Promi
 }
 
 function judge(killed: readonly Notice[], restarted: readonly Notice[]): void {
-  const [p90, max] = [waitOf(killed, 0.9), waitOf(killed, 1)];
+  const p90 = waitOf(killed, 0.9);
+  const max = waitOf(killed, 1);
   if (p90 > DEATH_MS.p90 || max > DEATH_MS.max) throw new Error("an election took too long");
   if (waitOf(restarted, 1) > HAND_OVER_MS) throw new Error("a restart made clients wait");
   if (restarted.some(({ inDoubt }) => inDoubt > 0)) throw new Error("a restart made writes fail");

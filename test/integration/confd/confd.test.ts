@@ -69,7 +69,8 @@ test("--onetime changes a file only if it differs, and --noop only shows how", a
   const before = fs.statSync(`${dir}/out`);
   await once(0);
   const after = fs.statSync(`${dir}/out`);
-  assert.deepEqual([read("out"), after.mode & 0o777], ["\nné\n", 0o640]);
+  assert.equal(read("out"), "\nné\n");
+  assert.equal(after.mode & 0o777, 0o640);
   assert.notEqual(after.ino, before.ino, "the file is replaced, not rewritten");
   await once(0);
   assert.equal(read("reloads"), "\n");
@@ -132,7 +133,8 @@ test("nginx follows its upstreams", { skip: !HAS_NGINX && "needs nginx" }, async
   const good = read("out");
   await client.kv.put("/up/2", "127.0.0.1:1 nonsense");
   await program.saw(/check_cmd failed.*invalid parameter/);
-  assert.deepEqual([read("out"), await status()], [good, 200]);
+  assert.equal(read("out"), good);
+  assert.equal(await status(), 200);
   assert.equal((await fetch(`${url}/health`)).status, 503);
   await client.kv.delete("/up/", { prefix: true });
   await until(status, 502);

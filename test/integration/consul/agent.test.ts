@@ -61,7 +61,8 @@ test("without a cluster, the agent answers, takes heartbeats and lets TTLs expir
     "health/service/web?cached",
   ])
     await a.http.ok(`GET ${path}`);
-  assert.deepEqual([a.lookUp("web.service.consul"), a.agent.unreadiness()], ["127.0.0.1", null]);
+  assert.equal(a.lookUp("web.service.consul"), "127.0.0.1");
+  assert.equal(a.agent.unreadiness(), null);
   assert.match(a.agent.problem()!, /DNS answers are stale/);
 });
 
@@ -80,10 +81,8 @@ for (const hasDir of [true, false]) {
       a.clock.nowMs += 5000;
       a = await startAgent(t, endpoints, options);
       await a.http.ok(`PUT session/renew/${session}`);
-      assert.deepEqual(
-        [a.lookUp("dead.service.consul"), a.lookUp("live.service.consul")],
-        ["NXDOMAIN", "127.0.0.1"],
-      );
+      assert.equal(a.lookUp("dead.service.consul"), "NXDOMAIN");
+      assert.equal(a.lookUp("live.service.consul"), "127.0.0.1");
       await a.advance(5000);
       assert.equal(a.lookUp("live.service.consul"), "NXDOMAIN");
       await a.crash();
@@ -109,7 +108,8 @@ test("an old result of a probe outlasts a restart, but not the failure of the no
 test("a host with the same name gets the node neither at a restart nor later", async (t) => {
   const member = await testMember(t);
   const start = (host: string) => startAgent(t, member.endpoints, { host });
-  const [first, twin] = [await start("first"), await start("twin")];
+  const first = await start("first");
+  const twin = await start("twin");
   await first.agent.stop("stop");
   await first.crash();
   await twin.advance(0);
@@ -140,7 +140,10 @@ test("a registration that the disk lacks is not acknowledged, and health says so
 test("leave removes a node, and force-leave only a node whose agent has ended", async (t) => {
   const member = await testMember(t);
   const start = (node: string) => startAgent(t, member.endpoints, { node });
-  const [a, b, c, d] = [await start("a"), await start("b"), await start("c"), await start("d")];
+  const a = await start("a");
+  const b = await start("b");
+  const c = await start("c");
+  const d = await start("d");
   for (const [name, rig] of Object.entries({ a, b, c, d })) await register(rig, name);
   const session = await a.http.session();
   await b.http.ok("PUT agent/leave");
@@ -168,7 +171,8 @@ test("neither a new agent, a new note nor a row that a query leaves out wakes it
   const b = await startAgent(t, endpoints, { node: "b" });
   await a.http.ok("PUT agent/check/pass/web?note=new");
   await a.advance(1000);
-  assert.deepEqual([await indexes(a), await indexes(b)], [before, before]);
+  assert.deepEqual(await indexes(a), before);
+  assert.deepEqual(await indexes(b), before);
   await register(b, "web");
   await a.advance(0);
   await a.http.ok("PUT agent/service/deregister/web");

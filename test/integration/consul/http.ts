@@ -38,7 +38,8 @@ export class ConsulHttp {
       .on("error", () => {});
     request.end(typeof body === "string" ? body : JSON.stringify(body));
     const [response] = (await once(request, "response")) as [http.IncomingMessage];
-    const [{ headers }, text] = [response, await readText(response)];
+    const { headers } = response;
+    const text = await readText(response);
     const isJson = headers["content-type"] === "application/json";
     const index = Number(headers["x-consul-index"] ?? 0);
     return {

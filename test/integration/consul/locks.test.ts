@@ -31,7 +31,8 @@ function beforeNextTxn(
 
 test("a session ends twice its TTL after the last renewal, and then delays its lock", async (t) => {
   const { member, a, b } = await twoAgents(t);
-  const [first, second] = [await b.http.session({ TTL: "10s" }), await a.http.session()];
+  const first = await b.http.session({ TTL: "10s" });
+  const second = await a.http.session();
   assert.equal(await b.http.ok(`PUT kv/k?acquire=${first}`, "value"), true);
   assert.equal((await member.client.kv.get("consul/kv/k"))?.text(), "value");
   await a.advance(19_999);
@@ -64,7 +65,8 @@ test("a slow acquisition loses against whatever has happened meanwhile", async (
     ["delayed", ["kv/delayed?acquire=OTHER", "session/destroy/OTHER"], /^false/],
     ["ended", ["session/destroy/OWN"], /^invalid session/],
   ] as const) {
-    const [own, other] = [await b.http.session(), await a.http.session({ Behavior: "delete" })];
+    const own = await b.http.session();
+    const other = await a.http.session({ Behavior: "delete" });
     beforeNextTxn(t, b, async () => {
       for (const path of events)
         await a.http.ok(`PUT ${path.replace("OWN", own).replace("OTHER", other)}`);
@@ -103,7 +105,8 @@ test("the end of a session releases more locks than one transaction holds", asyn
   }
   await b.http.ok(`PUT session/destroy/${Session}`);
   const { body, text } = await b.http.send("GET kv/?recurse");
-  assert.deepEqual([body.length, text.includes(Session)], [192, false]);
+  assert.equal(body.length, 192);
+  assert.equal(text.includes(Session), false);
 });
 
 test("a dead janitor loses its locks, and its services become critical", async (t) => {

@@ -114,10 +114,8 @@ test("a user and DNS get their own part", async (t) => {
   assert.deepEqual(await app.ok("GET kv/?keys"), ["own/k"]);
   assert.deepEqual(await app.ok("GET catalog/services"), { own: [] });
   await until(async () => a.lookUp("x.service.consul") === "NXDOMAIN");
-  assert.deepEqual(
-    [a.lookUp("own.service.consul"), a.lookUp("a.node.consul")],
-    ["127.0.0.1", "NXDOMAIN"],
-  );
+  assert.equal(a.lookUp("own.service.consul"), "127.0.0.1");
+  assert.equal(a.lookUp("a.node.consul"), "NXDOMAIN");
   await app.ok("PUT agent/service/register", { Name: "own", Address: "a.node.consul" });
   assert.equal(a.lookUp("own.service.consul"), "a.node.consul", "an alias shows no hidden address");
 });

@@ -71,7 +71,8 @@ test("it reloads its files, keeps its directory to itself, and leaves at SIGTERM
     using second = await startConsul(endpoints, ...flags);
     await until(async () => (await listed()) === "api consul");
     await second.http.ok("PUT agent/leave");
-    assert.deepEqual([(await second.program.exited).code, await listed()], [0, ""]);
+    assert.equal((await second.program.exited).code, 0);
+    assert.equal(await listed(), "");
   }));
 
 test("it passes the samples that Consul passes", async (t) => {

@@ -20,8 +20,10 @@ function stallWatches({ client }: Rig): () => void {
 
 test("a client that only makes blocking queries sees every change", async (t) => {
   const { endpoints } = await testMember(t);
-  const [a, b] = [await startAgent(t, endpoints), await startAgent(t, endpoints, { node: "b" })];
-  const [random, writer] = [new Prng(1), new RandomClient(a.http)];
+  const a = await startAgent(t, endpoints);
+  const b = await startAgent(t, endpoints, { node: "b" });
+  const random = new Prng(1);
+  const writer = new RandomClient(a.http);
   const reads = READS.filter((line) => !/raw|keys|tag|db|n2|kv\/(ab|é|a\/b\/c)/.test(line));
   const block = (line: string, index: number) =>
     b.http.send(`${line}${line.includes("?") ? "&" : "?"}index=${index}`).catch(() => null);
@@ -42,11 +44,12 @@ test("a client that only makes blocking queries sees every change", async (t) =>
         view.last = (await view.next)!;
         view.next = block(view.line, view.last.index);
       }
-      assert.deepEqual(
-        [(await b.http.send(view.line)).index, view.last.text],
-        [now.index, now.text],
+      assert.equal(
+        (await b.http.send(view.line)).index,
+        now.index,
         `${view.line} after ${JSON.stringify(request)}`,
       );
+      assert.equal(view.last.text, now.text, `${view.line} after ${JSON.stringify(request)}`);
     };
     await Promise.all(views.map(check));
   }

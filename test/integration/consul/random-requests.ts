@@ -51,7 +51,10 @@ export const READS = [
 /** A write. `hasAgent` adds those of `/v1/agent`. */
 export function randomWrite(random: Prng, hasAgent: boolean): RandomRequest {
   const pick = <T>(...choices: T[]): T => choices[random.below(choices.length)];
-  const [key, slot, Node, ID] = [pick(...KEYS), pick(...SLOTS), pick(...NODES), pick(...IDS)];
+  const key = pick(...KEYS);
+  const slot = pick(...SLOTS);
+  const Node = pick(...NODES);
+  const ID = pick(...IDS);
   const value = () => pick("", "1", "2");
   const index = (name: string) => pick("0", "1", `$I:${name};`, `$I:${name};`);
   const flags = pick("", "", "flags=7&", "flags=18446744073709551615&");

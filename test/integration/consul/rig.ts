@@ -41,10 +41,8 @@ export async function startAgent(
 ) {
   const { node = "a", clock = { nowMs: 0 }, auth, dnsLogin, memoryBytes, dataDir = "" } = options;
   const platform = withResources(nodePlatform(logger, memoryDisk()), memoryBytes);
-  const [client, callers] = [
-    new Client({ endpoints, ...(auth && { auth }) }),
-    new Client({ endpoints }),
-  ];
+  const client = new Client({ endpoints, ...(auth && { auth }) });
+  const callers = new Client({ endpoints });
   const stopping = new AbortController();
   const agent = new ConsulAgent({
     platform,
@@ -98,7 +96,8 @@ export async function startAgent(
 }
 
 async function serve(platform: ProcessPlatform, agent: ConsulAgent) {
-  const [server, exchanges] = [new Http1Server(platform), new Exchanges(platform)];
+  const server = new Http1Server(platform);
+  const exchanges = new Exchanges(platform);
   const handler: HttpHandler = (request, response) =>
     exchanges.serve((each) => agent.api.handle(each), request, response);
   const listener = (await new Promise<unknown>((resolve) => {

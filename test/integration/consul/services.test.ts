@@ -25,10 +25,8 @@ test("a TTL check expires, and an instance that stays critical is removed", asyn
   await advance(119_999);
   assert.equal((await http.ok("GET health/checks/web"))[0].Output, "TTL expired");
   await advance(1);
-  assert.deepEqual(
-    [await http.ok("GET agent/services"), await http.ok("GET agent/checks")],
-    [{}, {}],
-  );
+  assert.deepEqual(await http.ok("GET agent/services"), {});
+  assert.deepEqual(await http.ok("GET agent/checks"), {});
 });
 
 test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) => {
@@ -42,10 +40,8 @@ test("HTTP, TCP and gRPC checks; a restarted agent continues them", async (t) =>
       .end(String(headers["x-a"]).repeat(url === "/201" ? 1e5 : 1));
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  const [host, member] = [
-    `127.0.0.1:${(server.address() as AddressInfo).port}`,
-    new URL(endpoints[0]).host,
-  ];
+  const host = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const member = new URL(endpoints[0]).host;
   const cases = [
     [{ HTTP: `http://${host}/302`, Header: { "X-A": ["b"] } }, /^passing .*200 OK Output: b$/],
     [{ HTTP: `http://${host}/201` }, /^passing/],
@@ -113,11 +109,14 @@ test("the client library and the catalog see each other's instances", async (t) 
   const [{ Service, Checks }] = await http.ok(
     "GET health/service/web?filter=Checks.Status==critical",
   );
-  assert.deepEqual([Service.Address, Service.Port, Checks[0].Output], ["::1", 443, "broken"]);
+  assert.equal(Service.Address, "::1");
+  assert.equal(Service.Port, 443);
+  assert.equal(Checks[0].Output, "broken");
   await own.close();
   await http.ok("PUT agent/service/maintenance/w?enable=true&reason=upgrade");
   await advance(0);
-  assert.deepEqual([await registry.list("web"), lookUp("web.service.consul")], [[], "NXDOMAIN"]);
+  assert.deepEqual(await registry.list("web"), []);
+  assert.equal(lookUp("web.service.consul"), "NXDOMAIN");
   assert.match((await client.kv.get("services/.failing/web/w@a"))!.text(), /upgrade/);
   assert.equal((await client.kv.get("services/db/db@a"))!.text(), "not ours");
 });
@@ -213,7 +212,8 @@ test("DNS: names, sizes and malformed queries", async (t) => {
     [688, 40],
   ]) {
     const { answers, flag_tc } = dns.decode(agent.dns!.respond(query(size), false)!);
-    assert.deepEqual([answers!.length, flag_tc], [count, false]);
+    assert.equal(answers!.length, count);
+    assert.equal(flag_tc, false);
   }
   const random = new Prng(1);
   for (let round = 0; round < 2000; round++) {

@@ -80,7 +80,8 @@ export async function kubernetes(maker: Maker, screenshots?: string): Promise<vo
   };
   const rewrite = await deploy(harness);
   const healthy = await doctor("", env);
-  assert.deepEqual([healthy.findings, healthy.unchecked], [[], []]);
+  assert.deepEqual(healthy.findings, []);
+  assert.deepEqual(healthy.unchecked, []);
   assert.ok(healthy.space!.writers.some(({ manager }) => manager === "helm"));
   await rewrite(200);
   assert.deepEqual((await doctor("", env)).findings, [], "no compaction is due in a new cluster");
@@ -110,7 +111,8 @@ async function visitConsole(env: Record<string, string>, screenshots?: string): 
   await program.saw(/\/console\/\n/);
   await using browser = await launchChromium();
   const world = new World(browser);
-  [world.label, world.screenshots] = ["doctor", screenshots];
+  world.label = "doctor";
+  world.screenshots = screenshots;
   const page = await browser.newPage({ viewport: { width: 1440, height: 1130 } });
   page.setDefaultTimeout(WAIT_MS);
   await page.goto(`${/http:\S+/.exec(program.stdout)![0]}#/overview`);

@@ -13,7 +13,8 @@ import { Clinic, doctor, eventually, shell } from "./clinic.ts";
 /** A member is frozen, then dead and replaced; then the majority is lost, and then all. */
 export async function failures(maker: Maker): Promise<void> {
   await using clinic = await Clinic.start([maker, maker, maker]);
-  const [{ cluster }, victim] = [clinic, clinic.member(2)];
+  const { cluster } = clinic;
+  const victim = clinic.member(2);
   const top = async () =>
     (await shell(`skeinctl top --once --interval=100ms ${clinic.flags}`)).code;
   await clinic.client.kv.put("a", "1");
@@ -25,7 +26,9 @@ export async function failures(maker: Maker): Promise<void> {
   await clinic.follow(frozen);
   await cluster.end(victim, "SIGKILL");
   const dead = await clinic.expect("member-down");
-  assert.deepEqual([dead.status, dead.cluster!.failuresTolerated, await top()], ["critical", 0, 1]);
+  assert.equal(dead.status, "critical");
+  assert.equal(dead.cluster!.failuresTolerated, 0);
+  assert.equal(await top(), 1);
   const replacement = dead.findings[0]!.commands[1]!;
   assert.equal(await clinic.paste(replacement), "");
   await clinic.paste(replacement.slice("# ".length));

@@ -21,7 +21,8 @@ async function rewrite({ client }: Clinic, times: number): Promise<void> {
 export async function fullOfHistory(maker: Maker): Promise<void> {
   await using clinic = await Clinic.start([maker, maker, maker], { flags: [QUOTA] });
   const fresh = await clinic.expect();
-  assert.deepEqual([fresh.cluster!.failuresTolerated, fresh.unchecked], [1, []]);
+  assert.equal(fresh.cluster!.failuresTolerated, 1);
+  assert.deepEqual(fresh.unchecked, []);
   await assert.rejects(rewrite(clinic, 1000), { code: "NoSpace" });
   const logIndex = async () => (await clinic.client.maintenance.status()).raftIndex;
   const report = await clinic.expect("no-space", "quota", "fast-history");
@@ -33,10 +34,12 @@ export async function fullOfHistory(maker: Maker): Promise<void> {
     await doctor(clinic.flags),
     await doctor(`--snapshot ${file}`),
   ]) {
-    const [liveBytes, oldVersions] = [KEY.length + VALUE.length, version - 1];
+    const liveBytes = KEY.length + VALUE.length;
+    const oldVersions = version - 1;
     const historyBytes = oldVersions * liveBytes;
     assert.deepEqual(space!.keys, [{ name: KEY, keys: 1, liveBytes, oldVersions, historyBytes }]);
-    assert.deepEqual([space!.writers[0]!.name, findings[0]!.id], [KEY, "no-space"]);
+    assert.equal(space!.writers[0]!.name, KEY);
+    assert.equal(findings[0]!.id, "no-space");
   }
   assert.equal(await logIndex(), before, "the doctor has written to the log");
   assert.match(await clinic.paste(`skeinctl tree ${clinic.flags}`), /278 kB +\d\d MB .* big/);
@@ -183,7 +186,8 @@ export async function users(maker: Maker): Promise<void> {
   await auth.enable();
   const as = (user: string) =>
     `${clinic.flags} --metrics-urls=${metrics} --user=${user}:${PASSWORD}`;
-  const [app, nobody] = [await doctor(as("app")), await doctor(as("nobody"))];
+  const app = await doctor(as("app"));
+  const nobody = await doctor(as("nobody"));
   assert.deepEqual(
     app.space?.keys.map(({ name }) => name),
     ["own/a"],

@@ -73,7 +73,8 @@ async function asynchronous(sites: Sites, seed: number): Promise<string> {
   east.restart();
   await east.serves("STANDBY", 2);
   assert.equal(await east.client.kv.get("lost"), null);
-  const [key, value] = [btoa("lost"), btoa(SECRET)];
+  const key = btoa("lost");
+  const value = btoa(SECRET);
   const line = JSON.stringify({ revision: lost, type: "PUT", key, value });
   assert.ok((await divergenceReport(east, 1)).includes(line), "the report has the lost write");
 

@@ -178,7 +178,8 @@ async function containsPipeFaults(gateway: Tool): Promise<void> {
 async function namesClients({ tools }: AllPrograms, auditLog: string): Promise<void> {
   const forged = { "skein-forwarded-for": "10.0.0.1:1" };
   for (const [at, name] of ["member", "v2-proxy", "member", "grpc-proxy"].entries()) {
-    const [{ port }, localAddress] = [tools[name]!, `127.0.0.${at + 2}`];
+    const { port } = tools[name]!;
+    const localAddress = `127.0.0.${at + 2}`;
     const key = `from-${localAddress}`;
     if (at < 2) await ask(port, `PUT /v2/keys/${key}`, { localAddress, headers: forged });
     else {

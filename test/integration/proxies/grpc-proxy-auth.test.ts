@@ -155,7 +155,8 @@ test("a resumed watch is checked again, and learns of a compaction behind it", a
     assert.equal((await watch.create("secret")).canceled, false);
     return watch;
   };
-  const [alice, carol] = [await watchAs("alice"), await watchAs("carol")];
+  const alice = await watchAs("alice");
+  const carol = await watchAs("carol");
   await gateway.kill();
   await root.auth.roleRevokePermission("alice", SECRET);
   await root.kv.put("secret", "1");

@@ -189,7 +189,8 @@ test("a watch outlives its member, with endpoints from the member list", async (
 test("mutual TLS on both sides; a certificate with a common name is refused", (t) =>
   withTempDir(async (dir) => {
     const ca = await TestAuthority.create(dir);
-    const [named, nameless] = [await ca.issue("root"), await ca.issue("")];
+    const named = await ca.issue("root");
+    const nameless = await ca.issue("");
     const secure = `https://127.0.0.1:${await freePort()}`;
     const urls = `--listen-client-urls=http://$ENDPOINT,${secure}`;
     const server = await startServer(skeinProgram(), [urls, ...ca.serverFlags(named)]);

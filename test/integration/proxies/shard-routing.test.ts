@@ -41,5 +41,6 @@ test("the client and the proxy send puts to the leaders, one of which does not v
   await until("routed puts through the proxy", () => routesAll(via, "shop/"));
   const reply = await via.call("/skeinpb.Shards/Routes", new Uint8Array(0));
   const { groups, members } = decodeShardRoutes(reply, 0, reply.length);
-  assert.deepEqual([groups, members], [[], []]);
+  assert.deepEqual(groups, []);
+  assert.deepEqual(members, []);
 });

@@ -66,7 +66,8 @@ export class CheckedLoad {
       const page = await kv.range(from, { rangeEnd: "load0", revision, limit: PAGE_KEYS });
       for (const { key, modRevision } of page.kvs) stored.set(utf8Text(key), modRevision);
       for (const each of page.kvs) this.#checkValue(each);
-      [from, more] = [`${utf8Text(page.kvs.at(-1)!.key)}\0`, page.more];
+      from = `${utf8Text(page.kvs.at(-1)!.key)}\0`;
+      more = page.more;
     }
     for (const [key, at] of this.#acknowledged) assert.equal(stored.get(key), at, `${key} is lost`);
     const isOver = (): boolean => (this.#events.at(-1)?.revision ?? 0) >= revision;

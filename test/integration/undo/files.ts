@@ -60,11 +60,9 @@ export function compareFiles(target: string, prng: Prng): Promise<void> {
     await writeHistory(client, prng);
     const run = (line: string, ...more: string[]) => ctl(endpoint, [...more, ...line.split(" ")]);
     const readAll = (...more: string[]) => Promise.all(READS.map((line) => run(line, ...more)));
-    const [root, snapshot, database] = [
-      "--user=root:secret",
-      `${dir}/snap`,
-      `${dataDir}/member/snap/db`,
-    ];
+    const root = "--user=root:secret";
+    const snapshot = `${dir}/snap`;
+    const database = `${dataDir}/member/snap/db`;
     const expected = await readAll(root);
     assert.deepEqual(
       expected.map(({ code }) => code),

@@ -64,7 +64,8 @@ class Round {
   }
 
   async writeHistory(): Promise<State> {
-    const [{ kv, lease }, prng] = [this.#client, this.#prng];
+    const { kv, lease } = this.#client;
+    const prng = this.#prng;
     const { id } = await lease.grant(3600);
     for (let left = prng.below(60); left > 0; left--) {
       const value = Buffer.alloc(this.#pick([0, 1, 1500]), this.#pick([0, 97, 255]));
@@ -86,17 +87,20 @@ class Round {
 
   /** Without `reported`, the undo was interrupted, and each key may still be as before. */
   async #check(before: State, goal: State, reported?: ReadonlyMap<string, string>): Promise<void> {
-    const [after, { start, end }] = [await this.state(), this.#selection[1]];
+    const after = await this.state();
+    const { start, end } = this.#selection[1];
     const content = (kv: Kv | undefined): string => JSON.stringify([kv?.value, kv?.lease]);
     for (const key of new Set([before, goal, after].flatMap(({ kvs }) => [...kvs.keys()]))) {
       const [was, wanted, is] = [before, goal, after].map(({ kvs }) => kvs.get(key));
-      const [name, reason] = [JSON.stringify(key), reported?.get(key) ?? ""];
+      const name = JSON.stringify(key);
+      const reason = reported?.get(key) ?? "";
       const isInside = key >= start && (end === "" || key < end);
       if (this.#written.has(key)) {
         assert.equal(is?.value, this.#written.get(key), `${name} was overwritten`);
         if (isInside && reported) assert.match(reason, /changed/, `${name} is not reported`);
       } else if (!isInside || content(was) === content(wanted)) {
-        assert.deepEqual([is, reason], [was, ""], `${name} was touched`);
+        assert.deepEqual(is, was, `${name} was touched`);
+        assert.equal(reason, "", `${name} was touched`);
       } else if (
         wanted?.lease &&
         (await this.#client.lease.timeToLive(BigInt(wanted.lease))).ttl < 0
@@ -104,7 +108,8 @@ class Round {
         assert.deepEqual(is, was, `${name} was written without its lease`);
         if (reported) assert.match(reason, /lease/, `${name} is not reported`);
       } else if (reported || content(is) !== content(was)) {
-        assert.deepEqual([content(is), reason], [content(wanted), ""], `${name} is not put back`);
+        assert.equal(content(is), content(wanted), `${name} is not put back`);
+        assert.equal(reason, "", `${name} is not put back`);
       }
     }
     this.#written.clear();
@@ -112,11 +117,9 @@ class Round {
 
   /** Another client writes just before each transaction, and a request or a response is lost. */
   async undoWithFaults(goal: State): Promise<void> {
-    const [real, prng, before] = [
-      clientStore(this.#client, 60_000),
-      this.#prng,
-      await this.state(),
-    ];
+    const real = clientStore(this.#client, 60_000);
+    const prng = this.#prng;
+    const before = await this.state();
     const lost = new EtcdError(GrpcCode.unavailable, "the connection was lost");
     let applied = 0;
     const txn: Store["txn"] = async (expected, writes) => {
@@ -129,11 +132,9 @@ class Round {
       if (prng.chance(0.2)) throw lost;
       return outcome;
     };
-    const [keys, stop, reported] = [
-      this.#selection[1],
-      new AbortController(),
-      new Map<string, string>(),
-    ];
+    const keys = this.#selection[1];
+    const stop = new AbortController();
+    const reported = new Map<string, string>();
     const past = () => real.scan(keys, goal.revision);
     const plan = await planUndo(
       { store: { ...real, txn }, keys, past, signal: stop.signal },
@@ -234,7 +235,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       "shards-backup",
       ...Object.keys(FILE_TARGETS),
     );
-  const [result, rounds] = [{ passed: 0, failed: 0 }, size === "full" ? 50 : 12];
+  const result = { passed: 0, failed: 0 };
+  const rounds = size === "full" ? 50 : 12;
   const prng = new Prng(seed);
   for (const target of targets.filter((name) => new RegExp(values.only ?? "").test(name))) {
     try {

@@ -22,7 +22,8 @@ async function afterMistake(t: TestContext, value = "v", flags = {}) {
     flags: { "initial-cluster-token": "undo", ...flags },
   });
   t.after(() => member.close());
-  const [client, endpoints] = [member.client(), member.clientUrls];
+  const client = member.client();
+  const endpoints = member.clientUrls;
   const { id } = await client.lease.grant(3600, { id: 7n });
   await client.kv.put("p/a", value);
   await client.kv.put("p/b", value, { lease: id });
@@ -113,7 +114,8 @@ test("access to the prefix is enough, and a delete denial stops the undo", async
 
 test("a backup is read by age, and one of another history only if it is named", async (t) => {
   const rig = new Rig(t);
-  const [source, other] = [await afterMistake(t, "mine"), await afterMistake(t, "theirs")];
+  const source = await afterMistake(t, "mine");
+  const other = await afterMistake(t, "theirs");
   await rig.start(source.endpoints);
   const { id } = await rig.put(source.client, "p/c");
   await rig.stop();
@@ -216,7 +218,8 @@ test("get -w yaml decodes objects, and no command shows a Secret unasked", async
 test("a namespace comes back from the backup that has the beginning of its deletion", async (t) => {
   const rig = new Rig(t);
   const { client, endpoints, expect } = await afterMistake(t);
-  const [{ kv }, key] = [client, "/registry/namespaces/shop"];
+  const { kv } = client;
+  const key = "/registry/namespaces/shop";
   await kv.put(key, json("n"));
   await rig.start(endpoints);
   await kv.put("/registry/secrets/shop/db", secret("hunter"));

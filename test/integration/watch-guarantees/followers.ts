@@ -92,11 +92,15 @@ export class FollowerStream {
 
   /** Waits for a progress report of `revision` or later. @throws Error when none comes. */
   async reaches(revision: number): Promise<void> {
-    let [told, toldMs] = [this.events, performance.now()];
+    let told = this.events;
+    let toldMs = performance.now();
     while (this.reached < revision) {
       // The time limit starts again with each event, since the machine may need long for millions
       // of them.
-      if (this.events > told) [told, toldMs] = [this.events, performance.now()];
+      if (this.events > told) {
+        told = this.events;
+        toldMs = performance.now();
+      }
       const { status } = this.#call!;
       if (performance.now() - toldMs > SILENCE_MAX_MS || status !== null) {
         const where = `it is at ${this.reached} after ${told} events, status ${status}`;

@@ -125,10 +125,9 @@ test("a token expires when it is unused, and a password change ends it for open 
   const renewals = ann.start("LeaseKeepAlive", LEASE_1);
   world.login("root").must("UserChangePassword", LOCK_OUT_ANN);
   world.first.member!.send(renewals.id, LEASE_1);
-  assert.deepEqual(
-    [renewals.messages.length, renewals.status, ann.put("a")],
-    [1, INVALID, INVALID],
-  );
+  assert.equal(renewals.messages.length, 1);
+  assert.equal(renewals.status, INVALID);
+  assert.equal(ann.put("a"), INVALID);
 });
 
 test("a login fails if the password changes while it is checked", () => {
@@ -160,7 +159,8 @@ test("a restart keeps authentication on, and replays refusals as refusals", () =
     // The header of this user's entries is longer than 127 bytes.
     const name = "ä".repeat(100);
     const user = world.newUser(name);
-    assert.deepEqual([user.put("b"), user.put("a")], [DENIED, "ok"]);
+    assert.equal(user.put("b"), DENIED);
+    assert.equal(user.put("a"), "ok");
     world.clock.runFor(delayMs);
     world.kill(world.first, "power");
     world.start();
@@ -263,7 +263,8 @@ test("a user that loses its role sees no next leader, and its cleanup is not ret
   world.first.member!.cancel(lock.id);
   world.root.must("LeaseRevoke", LEASE_1);
   world.clock.runFor(1000);
-  assert.deepEqual([observer.status, received(observer).match(/<a..>/gu)], ["ok", ["<a/1>"]]);
+  assert.equal(observer.status, "ok");
+  assert.deepEqual(received(observer).match(/<a..>/gu), ["<a/1>"]);
   assert.equal(world.first.member!.replica.service.locks.keys.size, 0);
 });
 
@@ -275,9 +276,11 @@ test("a lock needs read permission on all its keys, not only on the caller's own
   world.grant("ann", 2, "x/1", "");
   const hasKey = (): boolean =>
     Buffer.from(world.root.must("Range", rangeBytes("x/1"))).includes("x/1");
-  assert.deepEqual([ann.call("Lock", request), hasKey()], [DENIED, false]);
+  assert.equal(ann.call("Lock", request), DENIED);
+  assert.equal(hasKey(), false);
   // As in etcd, a candidate's key is put before the refusal, and stays.
-  assert.deepEqual([ann.call("Campaign", request), hasKey()], [DENIED, true]);
+  assert.equal(ann.call("Campaign", request), DENIED);
+  assert.equal(hasKey(), true);
   assert.equal(ann.call("Campaign", request), DENIED);
   assert.equal(world.first.member!.replica.service.locks.keys.size, 0);
   const corrupt = (action: number): Uint8Array =>

@@ -26,7 +26,8 @@ const isEtcd =
 
 test("the key was written and the answer lost: the same place, once", async () => {
   const world = await ClientWorld.start(1);
-  const [one, two] = [world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
   const session = await world.until(Session.open(one, { ttl: 30 }));
   world.net.block("server", "client-1");
   const locking = new Mutex(session, "m").lock();
@@ -50,7 +51,8 @@ test("the key was written and the answer lost: the same place, once", async () =
 
 test("a write that was given up and comes late does not keep the lock for ever", async () => {
   const world = await ClientWorld.start(7);
-  const [one, two] = [world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
   const session = await world.until(Session.open(one, { ttl: 60 }));
   world.net.block("client-1", "server");
   const locking = new Mutex(session, "m").lock();
@@ -67,7 +69,8 @@ test("a write that was given up and comes late does not keep the lock for ever",
 
 test("a waiter cancelled while the answer is in flight leaves no key behind", async () => {
   const world = await ClientWorld.start(2);
-  const [one, two] = [world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
   const session = await world.until(Session.open(one, { ttl: 30 }));
   world.net.block("server", "client-1");
   const locking = new Mutex(session, "m").lock({ timeoutMs: 100 });
@@ -82,7 +85,7 @@ test("a waiter cancelled while the answer is in flight leaves no key behind", as
 
 test("a cancelled waiter leaves no key behind when calls overtake each other", async () => {
   const world = await ClientWorld.start(10);
-  const [endpoint] = ["server:2379"];
+  const endpoint = "server:2379";
   const client = world.connect({ endpoints: [endpoint!, endpoint!, endpoint!] });
   const session = await world.until(Session.open(client, { ttl: 60 }));
   world.net.latencyMs = { min: 1, max: 100 };
@@ -144,7 +147,9 @@ test("when a lock is free one session is woken, not all", async () => {
 
 test("a campaign and its observers outlive broken connections", async () => {
   const world = await ClientWorld.start(5);
-  const [one, two, three] = [world.connect(), world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
+  const three = world.connect();
   const a = await world.until(Session.open(one, { ttl: 20 }));
   const b = await world.until(Session.open(two, { ttl: 20 }));
   const seen: string[] = [];
@@ -182,7 +187,8 @@ test("a campaign and its observers outlive broken connections", async () => {
 
 test("what a leader said long ago and comes late does not replace what it says now", async () => {
   const world = await ClientWorld.start(11);
-  const [one, two] = [world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
   const session = await world.until(Session.open(one, { ttl: 60 }));
   const leading = await world.until(new Election(one, "e").campaign(session, "a"));
   // The first attempt seems to fail; it arrives later.
@@ -203,7 +209,8 @@ test("what a leader said long ago and comes late does not replace what it says n
 
 test("an owner that is cut off knows that its time is over before the next one owns", async () => {
   const world = await ClientWorld.start(9);
-  const [one, two] = [world.connect(), world.connect()];
+  const one = world.connect();
+  const two = world.connect();
   const first = await world.until(Session.open(one, { ttl: 6 }));
   await world.until(new Mutex(first, "m").lock());
   const next = new Mutex(await world.until(Session.open(two, { ttl: 6 })), "m").lock();
@@ -221,7 +228,9 @@ test("an owner that is cut off knows that its time is over before the next one o
 
 test("a process that starts again with the lease of its session has what it had", async () => {
   const world = await ClientWorld.start(8);
-  const [before, after, other] = [world.connect(), world.connect(), world.connect()];
+  const before = world.connect();
+  const after = world.connect();
+  const other = world.connect();
   const first = await world.until(Session.open(before, { ttl: 20 }));
   const { revision } = await world.until(new Mutex(first, "m").lock());
   const leading = await world.until(new Election(before, "e").campaign(first, "old"));

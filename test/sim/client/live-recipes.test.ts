@@ -18,7 +18,9 @@ const ids = (instances: readonly Instance[]): string => instances.map(({ id }) =
 scenario(
   "registry: an instance leaves with its lease, and returns by itself",
   async ({ world, connect }) => {
-    const [one, two, reader] = [connect(), connect(), connect()];
+    const one = connect();
+    const two = connect();
+    const reader = connect();
     const registry = new Registry(reader);
     const web = await registry.discover("web");
     assert.throws(() => web.pick(), /"web" has no healthy instance/);
@@ -39,7 +41,8 @@ scenario(
     assert.deepEqual([web.pick().id, web.pick().id].sort(), ["a:1", "b"]);
     world.isolate(1);
     await world.sleep(12_000);
-    assert.deepEqual([a.status, ids(await registry.list("web"))], ["reconnecting", "b"]);
+    assert.equal(a.status, "reconnecting");
+    assert.equal(ids(await registry.list("web")), "b");
     world.net.heal();
     await world.sleep(40_000);
     assert.equal(a.status, "registered");
@@ -122,7 +125,8 @@ scenario(
 );
 
 scenario("config: validate may refuse with false, but not with a promise", async ({ connect }) => {
-  const [client, defaults] = [connect(), { size: 1 }];
+  const client = connect();
+  const defaults = { size: 1 };
   const config = await Config.open(client, "c/", { defaults, validate: ({ size }) => size > 0 });
   await assert.rejects(config.set({ size: 0 }), /validate refused/);
   assert.equal(await client.kv.exists("c/size"), false);
@@ -167,7 +171,8 @@ scenario(
     await assert.rejects(Config.open(clients[1], "c/", options), /must be an array/);
     await config.set({ tags: undefined });
     await world.sleep(100);
-    assert.deepEqual([config.value, config.error], [{ ...good, level: "debug" }, null]);
+    assert.deepEqual(config.value, { ...good, level: "debug" });
+    assert.equal(config.error, null);
     await configs[1].set({ level: "trace" }, { lease: await clients[1].lease.keep(5) });
     await world.sleep(10_000);
     assert.equal(config.value.level, "trace");
@@ -194,7 +199,8 @@ scenario(
     assert.deepEqual(config.value, { a: 1, b: 0 });
     world.net.heal();
     await world.sleep(20_000);
-    assert.deepEqual([config.value, config.error], [{ a: 0, b: 2 }, null]);
+    assert.deepEqual(config.value, { a: 0, b: 2 });
+    assert.equal(config.error, null);
   },
 );
 
@@ -293,6 +299,8 @@ scenario(
     const expected = ["prot", "Port"].map(
       (name) => `Config ignores "c/${name}"; its fields are port`,
     );
-    assert.deepEqual([errors, warnings, config.value], [expected, expected, { port: 2 }]);
+    assert.deepEqual(errors, expected);
+    assert.deepEqual(warnings, expected);
+    assert.deepEqual(config.value, { port: 2 });
   },
 );

@@ -46,7 +46,8 @@ const untilAborted = ({ signal }: Leadership) =>
 for (const [recipe, wait] of Object.entries(WAITS)) {
   for (const [name, lose] of Object.entries(LOSSES)) {
     scenario(`${recipe}: a waiter gets its turn after ${name}`, async ({ world, connect }) => {
-      const [client, other] = [connect(), connect()];
+      const client = connect();
+      const other = connect();
       await new Queue(other, "queue").push(1);
       const holder = await wait(other);
       const [held] = await leasesOf(other);
@@ -69,7 +70,8 @@ for (const [name, lose] of Object.entries({ ...LOSSES, "the deletion of its key"
   scenario(
     `run: leads again after ${name}, once its work has ended`,
     async ({ world, connect }) => {
-      const [client, other] = [connect(), connect()];
+      const client = connect();
+      const other = connect();
       const log: string[] = [];
       const work = async (leadership: Leadership): Promise<void> => {
         log.push("start");
@@ -94,7 +96,8 @@ for (const [name, lose] of Object.entries({ ...LOSSES, "the deletion of its key"
 scenario(
   "run: a stop ends the work, and only then lets another lead",
   async ({ world, connect }) => {
-    const [election, stop] = [new Election(connect(), "x"), new AbortController()];
+    const election = new Election(connect(), "x");
+    const stop = new AbortController();
     const leaders: unknown[] = [];
     const work = async (leadership: Leadership): Promise<void> => {
       await untilAborted(leadership);

@@ -172,7 +172,8 @@ test("a watch continues without a gap on its connection across a Raft snapshot",
   await world.pass(1000);
   const revisions = Array.from({ length: MISSED_PUTS + 2 }, (_, at) => at + 2);
   assert.deepEqual(watched(raw), ["created", ...revisions]);
-  assert.deepEqual([raw.closed, raw.goaway], [false, null]);
+  assert.equal(raw.closed, false);
+  assert.equal(raw.goaway, null);
 });
 
 test("a watch ends with the compaction error if the Raft snapshot lacks its events", async () => {
@@ -181,10 +182,9 @@ test("a watch ends with the compaction error if the Raft snapshot lacks its even
   await heal();
   await world.pass(1000);
   assert.deepEqual(watched(raw), ["created", 2, "compacted at 20"]);
-  assert.deepEqual(
-    [raw.closed, raw.goaway, raw.streams.get(WATCH_STREAM)!.ended],
-    [false, null, false],
-  );
+  assert.equal(raw.closed, false);
+  assert.equal(raw.goaway, null);
+  assert.equal(raw.streams.get(WATCH_STREAM)!.ended, false);
 });
 
 test("a member that loses quorum during an install serves serializable reads", async () => {

@@ -15,7 +15,8 @@ const TTL = { ttl: 5 };
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
 
 scenario("semaphore: competing clients use all permits and no more", async ({ world, connect }) => {
-  let [holders, most] = [0, 0];
+  let holders = 0;
+  let most = 0;
   const work = async (): Promise<void> => {
     most = Math.max(most, ++holders);
     await world.sleep(100);
@@ -55,7 +56,9 @@ scenario("semaphore: an expired permit goes to the oldest waiter", async ({ worl
 scenario(
   "read-write lock: competing readers overlap, and writers are alone",
   async ({ world, connect }) => {
-    let [readers, writers, mostReaders] = [0, 0, 0];
+    let readers = 0;
+    let writers = 0;
+    let mostReaders = 0;
     const workers = upTo(5).map(async () => {
       const shared = new ReadWriteLock(connect(), "rw");
       for (const _ of upTo(6)) {
@@ -171,14 +174,17 @@ scenario(
       [lost, ...jobs].map(({ value }) => value),
       upTo(20),
     );
-    assert.deepEqual([await queue.tryTake(), await queue.size()], [null, 20]);
+    assert.equal(await queue.tryTake(), null);
+    assert.equal(await queue.size(), 20);
     world.isolate(1);
     const retried = await queue.take();
-    assert.deepEqual([retried.id, lost.signal.aborted], [lost.id, true]);
+    assert.equal(retried.id, lost.id);
+    assert.equal(lost.signal.aborted, true);
     await assert.rejects(lost.ack(), NotOwnerError);
     // The consumer has not noticed yet that its lease is gone.
     await client.lease.revoke((await client.kv.get(`q/claims/${retried.id}`))!.lease);
     await assert.rejects(retried.ack(ops.put("done", "")), NotOwnerError);
-    assert.deepEqual([await client.kv.exists("done"), await queue.size()], [false, 20]);
+    assert.equal(await client.kv.exists("done"), false);
+    assert.equal(await queue.size(), 20);
   },
 );

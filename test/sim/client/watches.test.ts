@@ -75,7 +75,8 @@ test(`a watch tells each change once and in order, whatever breaks (seed ${SEED}
 
 test("what a watch missed while it was cut off, and what was compacted then", async () => {
   const world = await ClientWorld.start(SEED);
-  const [writer, reader] = [world.connect(), world.connect()];
+  const writer = world.connect();
+  const reader = world.connect();
   const watch = reader.watch("k", { createdNotify: true });
   assert.equal((await world.until(watch.next())).value?.revision, 1);
   const next = watch.next();

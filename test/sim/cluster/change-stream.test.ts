@@ -181,7 +181,8 @@ test("a purged log is reported, and a stream does not retain it", () => {
 });
 
 test("a position of another history is refused, even with the same ids, index and term", () => {
-  const [world, twin] = [started(SEED, 1), started(SEED + 1, 1)];
+  const world = started(SEED, 1);
+  const twin = started(SEED + 1, 1);
   const machine = world.newLeader();
   const own = snapshotPosition(world, machine);
   const other = snapshotPosition(twin, twin.newLeader());

@@ -87,7 +87,8 @@ function fill(world: ClusterWorld, machine: Machine): void {
     pb.encodeLeaseGrantRequestToBytes({ id: LEASE, ttl: 600 }),
   );
   for (let at = 0; at < 2 * KEYS; at += 1) {
-    const [key, value] = [utf8(`k/${at % KEYS}`), utf8(valueOf(at % KEYS, Math.floor(at / KEYS)))];
+    const key = utf8(`k/${at % KEYS}`);
+    const value = utf8(valueOf(at % KEYS, Math.floor(at / KEYS)));
     const put = {
       ...pb.createPutRequest(),
       key,
@@ -152,14 +153,16 @@ function answerOf(world: ClusterWorld, machine: Machine, read: Read): Buffer {
 }
 
 function assertServes(world: ClusterWorld, machine: Machine): void {
-  let [live, renewals] = ["", 0];
+  let live = "";
+  let renewals = 0;
   const member = machine.member!;
   probe(member, "/livez", (text) => (live = text));
   const callId = member.open("Lease/LeaseKeepAlive", () => (renewals += 1));
   member.send(callId, pb.encodeLeaseKeepAliveRequestToBytes({ id: LEASE }));
   assert.equal(world.get(machine, "warm"), "value");
   world.clock.runFor(300);
-  assert.deepEqual([live.slice(0, 3), renewals], ["200", 1]);
+  assert.equal(live.slice(0, 3), "200");
+  assert.equal(renewals, 1);
 }
 
 function assertHasValues(message: Uint8Array, round: number): void {
@@ -212,7 +215,8 @@ for (const kind of ["plain", "encrypted", "shards"]) {
     assert.ok(world.clock.runUntil(() => compacted().length > 0, 30_000));
     assert.ok(world.call(machine, "Maintenance/Defragment", NO_BYTES).ok);
     world.clock.runFor(20_000);
-    assert.deepEqual([blocked, world.fatal], [[], []]);
+    assert.deepEqual(blocked, []);
+    assert.deepEqual(world.fatal, []);
     assertHasValues(list(), round);
     makeCold(world, machine);
     assertHasValues(answerOf(world, machine, ["", "Range", range(ALL)]), 1);
@@ -231,7 +235,8 @@ for (const kind of ["plain", "encrypted", "shards"]) {
     // These entries leave the leader's memory while the snapshot is installed.
     for (let at = 0; at < 150; at += 1) world.put(others[0]!, "warm", "x".repeat(3000));
     world.clock.runFor(8000);
-    assert.deepEqual([blocked.flat(), world.fatal], [[], []]);
+    assert.deepEqual(blocked.flat(), []);
+    assert.deepEqual(world.fatal, []);
     assert.ok(others.some(({ disk }) => disk.reads.fetchedBlocks > 50));
     assertHasValues(answerOf(world, behind, ["", "Range", range(ALL)]), 1);
   });
@@ -245,7 +250,8 @@ function storesOf(kind: string, { member }: Machine): object[] {
 /** Cuts a follower off until it needs Raft snapshots, and runs until an install begins. */
 function beginInstall(world: ClusterWorld, kind: string, machine: Machine): void {
   const others = world.machines.filter((each) => each !== machine);
-  const [old, names] = [storesOf(kind, machine), others.map(({ name }) => name)];
+  const old = storesOf(kind, machine);
+  const names = others.map(({ name }) => name);
   world.network.partition([machine.name], names);
   for (let at = 0; at < 20; at += 1) {
     assert.ok(world.put(others[0]!, `w${at}`, "x".repeat(40_000)).ok);
@@ -298,7 +304,8 @@ for (const kind of ["plain", "encrypted", "shards"]) {
         assert.equal(codes[at], method === "Watch/Watch" ? undefined : Code.ok, name);
         assert.ok(bytes.equals(before[at]!) || bytes.equals(after[at]!), name);
       }
-      assert.deepEqual([world.fatal, machine.disk.reads.pendingBlocks], [[], 0]);
+      assert.deepEqual(world.fatal, []);
+      assert.equal(machine.disk.reads.pendingBlocks, 0);
       before = after;
     }
     assertHasValues(answerOf(world, machine, ["", "Range", range(ALL)]), 1);
@@ -341,7 +348,9 @@ test("a leader whose apply waits for the device keeps the leases, says so, and h
   assert.ok(world.put(world.newLeader(machine), "new", "value").ok);
   endStall();
   assert.equal(world.get(machine, "k/21"), "later");
-  assert.deepEqual([blocked, world.fatal, member.dispatcher.refusals()], [[], [], []]);
+  assert.deepEqual(blocked, []);
+  assert.deepEqual(world.fatal, []);
+  assert.deepEqual(member.dispatcher.refusals(), []);
 });
 
 test("puts fill the batch while its pages are not cached, then wait with a reason", (t) => {
@@ -362,7 +371,8 @@ test("puts fill the batch while its pages are not cached, then wait with a reaso
     assert.ok(world.put(machine, "large", "x".repeat(200_000)).ok);
   }
   world.clock.runFor(7000);
-  assert.deepEqual([blocked, dispatcher.refusals()[0]?.name], [[], "DISK_HUNG"]);
+  assert.deepEqual(blocked, []);
+  assert.equal(dispatcher.refusals()[0]?.name, "DISK_HUNG");
   endStall();
   world.clock.runFor(100);
   assert.ok(world.put(machine, "new", "value").ok);

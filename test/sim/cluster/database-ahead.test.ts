@@ -63,7 +63,8 @@ function assertTakesPart(world: ClusterWorld, machine: Machine): void {
     world.kill(machine, "power");
     world.start([machine]);
   }
-  assert.deepEqual([world.fatal, world.replaced], [[], 1]);
+  assert.deepEqual(world.fatal, []);
+  assert.equal(world.replaced, 1);
 }
 
 /**

@@ -126,7 +126,8 @@ function started() {
   const root = new Session(world, leader, "root");
   root.ok(["skeinpb.Settings/FeatureEnable", FEATURE]);
   root.ok(rule("Deny", "guard", "m", "p"));
-  const [ann, bob] = [new Session(world, follower, "ann"), new Session(world, leader, "bob")];
+  const ann = new Session(world, follower, "ann");
+  const bob = new Session(world, leader, "bob");
   ann.ok(put("n"));
   return { world, leader, follower, root, ann, bob };
 }

@@ -141,7 +141,8 @@ function halfRemoved(seed: number, value: string): ReturnType<typeof survivor> {
   let isAcknowledged = false;
   leader.member!.call("Put", putBytes("behind", value), ({ ok }) => (isAcknowledged = ok));
   world.clock.runFor(30);
-  assert.deepEqual([group.commitIndex, group.lastIndex], [removalIndex - 1, removalIndex + 1]);
+  assert.equal(group.commitIndex, removalIndex - 1);
+  assert.equal(group.lastIndex, removalIndex + 1);
   world.kill(left, "power");
   assert.ok(world.clock.runUntil(() => isAcknowledged, LONG_MS));
   for (const machine of world.machines) if (machine !== left) world.kill(machine, "power");

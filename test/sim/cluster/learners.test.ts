@@ -35,7 +35,8 @@ function started(config: Partial<MemberConfig> = {}) {
   };
   const change = (method: string) => (at: Machine, id: bigint) =>
     textOf(world.call(at, method, pb.encodeMemberPromoteRequestToBytes({ id })));
-  const [demote, promote] = [change("skeinpb.Members/Demote"), change("Cluster/MemberPromote")];
+  const demote = change("skeinpb.Members/Demote");
+  const promote = change("Cluster/MemberPromote");
   settle();
   feature("Enable");
   const [first, second] = world.machines.filter((each) => each !== leader) as [Machine, Machine];

@@ -178,7 +178,8 @@ class Campaign {
 
   async #lookAtStep(crash: Crashed, options: LifeOptions & { seed: number }): Promise<void> {
     const name = `scenario ${options.seed}, ${crash.step}`;
-    const [place, before] = [this.#steps, this.#crashes];
+    const place = this.#steps;
+    const before = this.#crashes;
     this.#crashes += 1;
     this.#steps += 1;
     await this.#check(crash.disk, name, options.shape);

@@ -101,7 +101,8 @@ class Round {
     }
     const { acknowledged } = this.#ledger;
     const { hits } = this.#disk.faults;
-    const [ended, survived] = [this.#ended, this.#survived];
+    const ended = this.#ended;
+    const survived = this.#survived;
     const vital = this.#vital.files;
     return { problems: this.#problems, hits, ended, survived, acknowledged, vital };
   }

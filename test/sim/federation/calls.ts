@@ -8,7 +8,8 @@ import { type Cluster, type FederationWorld, type Host, serves, statusOf } from 
 type Decode<T> = (bytes: Uint8Array, start: number, end: number) => T;
 
 export function putRequest(key: string, value: string, lease = 0n): Uint8Array {
-  const [keyBytes, valueBytes] = [Buffer.from(key), Buffer.from(value)];
+  const keyBytes = Buffer.from(key);
+  const valueBytes = Buffer.from(value);
   const request = { ...etcd.createPutRequest(), key: keyBytes, value: valueBytes, lease };
   return etcd.encodePutRequestToBytes(request);
 }

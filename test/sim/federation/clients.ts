@@ -214,7 +214,9 @@ export class Clients {
     const host = this.#pick();
     if (host === undefined) return this.#after(200, () => this.#watch(cache, from));
     const member = host.member!;
-    let [revision, isCompacted, isOver] = [from, false, false];
+    let revision = from;
+    let isCompacted = false;
+    let isOver = false;
     const callId = member.open("Watch/Watch", (bytes) => {
       const { compactRevision, events } = pb.decodeWatchResponse(bytes, 0, bytes.length);
       isCompacted ||= compactRevision > 0;

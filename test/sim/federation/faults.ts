@@ -196,7 +196,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     if (faultTarget.isSynchronous) return null;
     if (faultTarget.usesWitness)
       return command(faultTarget, anyStandby(faultTarget), promotion(), "promoted by hand");
-    const [old, next] = [primaryOf(faultTarget), anyStandby(faultTarget)];
+    const old = primaryOf(faultTarget);
+    const next = anyStandby(faultTarget);
     if (faultTarget.shunned.size > 0 || !serves(old, "PRIMARY")) return null;
     faultTarget.shunned.add(old);
     faultTarget.world.kill(old.hosts);

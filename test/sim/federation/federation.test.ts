@@ -218,23 +218,26 @@ test("a promotion bumps the revision, and the old primary reports its tail and f
   calls.put(w, "held", "1", id);
   world.cut(east.hosts);
   assert.equal(calls.put(e, "lost", "tail"), 4);
-  const [current, ahead, old] = [calls.watch(w, 4), calls.watch(w, 5), calls.watch(e, 5)];
+  const current = calls.watch(w, 4);
+  const ahead = calls.watch(w, 5);
+  const old = calls.watch(e, 5);
   world.clock.runFor(500);
   world.stall(east.hosts);
   world.network.reset(e.name, w.name);
   world.clock.runFor(10_000);
   const outlook = decoded(calls.promote(w, { dryRun: true }), pb.decodePromoteResponse);
-  assert.deepEqual(
-    [outlook.epoch, outlook.lossless, outlook.fenced, outlook.revision],
-    [2, false, false, 3],
-  );
+  assert.equal(outlook.epoch, 2);
+  assert.equal(outlook.lossless, false);
+  assert.equal(outlook.fenced, false);
+  assert.equal(outlook.revision, 3);
   assert.match(outlook.warnings.join(), /after revision 3 may be lost.*Stop east first/u);
   assert.ok(serves(west, "PRIMARY") === false);
   assert.ok(calls.promote(w).ok);
   assert.equal(calls.put(w, "new", "1"), REVISION_BUMP + 4);
   assert.equal(calls.renew(w, id), 5);
   world.until("the event", () => current.length > 0);
-  assert.deepEqual([current, ahead], [[`new=1@${REVISION_BUMP + 4}`], ["compacted"]]);
+  assert.deepEqual(current, [`new=1@${REVISION_BUMP + 4}`]);
+  assert.deepEqual(ahead, ["compacted"]);
 
   world.resume(east.hosts);
   world.network.heal();
@@ -383,7 +386,8 @@ test("a backup of either cluster replays to the same keys, and stops within an e
   const { world, calls, east, west, e, w } = started();
   calls.useSynchronous(east, west);
   const backups = [e, w].map(({ member }) => {
-    const [seed, changes]: [pb.SeedResponse[], pb.ChangesResponse[]] = [[], []];
+    const seed: pb.SeedResponse[] = [];
+    const changes: pb.ChangesResponse[] = [];
     const receive = (bytes: Uint8Array) => seed.push(pb.decodeSeedResponse(bytes, 0, bytes.length));
     let isSent = false;
     member!.call("skeinpb.Changes/Snapshot", new Uint8Array(0), () => (isSent = true), receive);

@@ -55,7 +55,8 @@ test("a user whom the primary has deleted gets nothing done at a standby that la
       assert.match(errorOf(outcome), /revision of auth store is old/u);
     assert.equal(stateOf(w)!.isPrimary, switchesOver);
     const { lessor, store } = (switchesOver ? w : e).member!.replica;
-    assert.deepEqual([lessor.size, store.compactRevision], [1, -1]);
+    assert.equal(lessor.size, 1);
+    assert.equal(store.compactRevision, -1);
     logIn(calls, w, "root");
     world.until("the deletion", () => w.member!.replica.authStore.account("app") === null);
     for (const call of [GRANT, COMPACT, ALARM])
@@ -87,7 +88,8 @@ test("a primary with a full disk refuses forwarded writes, but not deletes", (t)
   const errors = outcomes.filter(({ ok }) => !ok).map(errorOf);
   assert.equal(errors.length, 3);
   for (const error of errors) assert.match(error, /the primary's disk is almost full/u);
-  assert.deepEqual([calls.get(e, "a"), calls.get(e, "seeded")], [undefined, undefined]);
+  assert.equal(calls.get(e, "a"), undefined);
+  assert.equal(calls.get(e, "seeded"), undefined);
   isShort.mock.restore();
   calls.put(w, "a", "1");
 });

@@ -103,7 +103,9 @@ export class HistoryChecker {
   /** A call that begins after an answer gets no older epoch and no older revision. */
   #checkRealTime(): void {
     const returned = this.answers.toSorted((a, b) => a.returnMs - b.returnMs);
-    let [next, newest, latest] = [0, returned[0]!, returned[0]!];
+    let next = 0;
+    let newest = returned[0]!;
+    let latest = returned[0]!;
     for (const answer of this.answers.toSorted((a, b) => a.callMs - b.callMs)) {
       for (; next < returned.length && returned[next]!.returnMs < answer.callMs; next += 1) {
         if (returned[next]!.revision > newest.revision) newest = returned[next]!;
@@ -136,7 +138,8 @@ export class HistoryChecker {
   #checkSurvivors(revisions: readonly (readonly [number, Revision])[]): void {
     const written = new Set<string>();
     for (let at = 1; at < revisions.length; at += 1) {
-      const [[previous, before], [revision, { keys, atMs }]] = [revisions[at - 1]!, revisions[at]!];
+      const [previous, before] = revisions[at - 1]!;
+      const [revision, { keys, atMs }] = revisions[at]!;
       const step = revision - previous;
       if (step !== 1 && step % REVISION_BUMP !== 0)
         wrong(`revision ${revision} follows ${previous}`);

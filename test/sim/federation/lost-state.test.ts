@@ -140,7 +140,8 @@ test("a restored primary begins a new federation by force; the old standby keeps
   wipe(world, west);
   world.start(west.hosts);
   world.until("a new standby", () => serves(west, "STANDBY"));
-  assert.deepEqual([calls.get(w, "new"), calls.get(w, "unwanted")], ["1", undefined]);
+  assert.equal(calls.get(w, "new"), "1");
+  assert.equal(calls.get(w, "unwanted"), undefined);
 });
 
 test("neither a mistake in --standby-of nor a removed standby fences a cluster", () => {
@@ -444,7 +445,8 @@ test("a refused standby keeps trying a URL of the primary whose neighbour is dea
 for (const kept of ["majority", "forced member"]) {
   test(`a standby that follows a forced member stops, until the ${kept} is chosen`, () => {
     const { world, calls, east, west, e, w } = started({ size: 3 });
-    const [majority, { config }] = [east.hosts.slice(0, 2), east];
+    const majority = east.hosts.slice(0, 2);
+    const { config } = east;
     world.clock.runFor(500);
     world.kill(east.hosts);
     east.config = { ...config, forceNewCluster: true };

@@ -55,7 +55,8 @@ class FederationSimulation {
 
   run(): Outcome {
     const { world, tally } = this.#faultTarget;
-    let [wrong, message]: [ViolationKind | null, string] = [null, ""];
+    let wrong: ViolationKind | null = null;
+    let message: string = "";
     try {
       this.#setUp();
       this.#trouble();

@@ -21,7 +21,8 @@ export function started({ size = 1, config = {}, standbyConfig = {}, prepare }: 
   const east = world.add("east", size, undefined, config);
   const west = world.add("west", size, east, { ...config, ...standbyConfig });
   const witness = world.add("witness", 1);
-  const [e, w] = [east.hosts.at(-1)!, west.hosts.at(-1)!];
+  const e = east.hosts.at(-1)!;
+  const w = west.hosts.at(-1)!;
   world.start([...east.hosts, ...witness.hosts]);
   calls.put(e, "seeded", "1");
   prepare?.(calls, e);

@@ -86,7 +86,8 @@ test("a forwarded proposal that arrives two terms late is not applied again", ()
     world.clock.runFor(10);
     world.node(1n).transferLeader(0, 3n, () => {});
   });
-  assert.deepEqual([position, transfer(1n)], [0, undefined]);
+  assert.equal(position, 0);
+  assert.equal(transfer(1n), undefined);
   world.hub.heal();
   world.clock.runFor(1000);
   assert.deepEqual(world.node(1n).stateMachine(0)!.ids, [7]);
@@ -139,7 +140,8 @@ test("a move to a node that is down leaves the voters alone, and can be cancelle
   const code = failureOf<void>(world, (done) => {
     node.setReplicas(0, [1n, 2n, 9n], done);
     world.clock.runFor(20_000);
-    assert.deepEqual([node.status(0)!.voters, node.status(0)!.learners], [THREE, [9n]]);
+    assert.deepEqual(node.status(0)!.voters, THREE);
+    assert.deepEqual(node.status(0)!.learners, [9n]);
     node.setReplicas(0, THREE, () => {});
   });
   assert.deepEqual(code, ["superseded", true]);
@@ -268,8 +270,10 @@ for (const trouble of ["none", "a damaged backlog", "a follower that stands stil
   test(`the writes during a Raft snapshot wait in a bounded file; trouble: ${trouble}`, () => {
     const options = { logBytes: 20_000 };
     const world = worldOf(1, { nodes: 4, isPadded: () => true, hasStorage: () => true, options });
-    const [leader, disk] = [world.node(1n), diskOf(world, 1n)];
-    const [machine, readSync] = [leader.stateMachine(0)!, disk.readSync.bind(disk)];
+    const leader = world.node(1n);
+    const disk = diskOf(world, 1n);
+    const machine = leader.stateMachine(0)!;
+    const readSync = disk.readSync.bind(disk);
     const snapshot = machine.snapshot.bind(machine);
     const snapshots = (): number => world.tally.counts.get("sent a Raft snapshot") ?? 0;
     // Twelve round trips, in which the group takes 48 KB or more.
@@ -292,7 +296,8 @@ for (const trouble of ["none", "a damaged backlog", "a follower that stands stil
     }
     if (isStill) return assert.ok(largest > 6e6 && largest < 7e6, `${largest} bytes`);
     assert.deepEqual(leader.status(0)!.voters, [1n, 2n, 4n]);
-    assert.deepEqual([snapshots(), world.files(1n, ".snap")], [trouble === "none" ? 1 : 2, []]);
+    assert.equal(snapshots(), trouble === "none" ? 1 : 2);
+    assert.deepEqual(world.files(1n, ".snap"), []);
   });
 }
 

@@ -49,10 +49,8 @@ function write(world: World): void {
   world.clock.runFor(SETTLE_MS);
 }
 
-const [WITHOUT, WITH] = [
-  [1n, 2n, 3n],
-  [1n, 2n, 4n],
-];
+const WITHOUT = [1n, 2n, 3n];
+const WITH = [1n, 2n, 4n];
 /** The first replicas of the group, and its moves after the copy. */
 const HISTORIES = {
   "its first replica": [WITHOUT, WITH],
@@ -102,7 +100,8 @@ test("a node that creates a group late has lost nothing", () => {
   for (const id of [1n, 2n]) world.node(id).createGroup(0, nodes, () => {});
   write(world);
   create(nodes);
-  assert.deepEqual([failures, world.node(4n).stateMachine(0)!.ids], [[], [7]]);
+  assert.deepEqual(failures, []);
+  assert.deepEqual(world.node(4n).stateMachine(0)!.ids, [7]);
 });
 
 test("a learner without a replica has lost nothing, also when its leader steps down", (t) => {
@@ -119,5 +118,6 @@ test("a learner without a replica has lost nothing, also when its leader steps d
   assert.equal(world.node(1n).status(0)!.leader, null);
   mock.restore();
   world.clock.runFor(SETTLE_MS);
-  assert.deepEqual([failures, world.node(4n).status(0)?.voters], [[], WITH]);
+  assert.deepEqual(failures, []);
+  assert.deepEqual(world.node(4n).status(0)?.voters, WITH);
 });

@@ -143,7 +143,8 @@ export function writeSnapshot(out: ByteWriter, { data, metadata }: Snapshot): vo
 }
 
 export function readSnapshot(from: Reader): Snapshot {
-  const [index, term] = [from.number(), from.number()];
+  const index = from.number();
+  const term = from.number();
   const confState: ConfState = {
     voters: from.ids(),
     learners: from.ids(),

@@ -126,9 +126,12 @@ export class Member {
 
   /** Whether this member would vote for `other`, by the logs that both have on disk. */
   wouldElect(other: Member): boolean {
-    const [own, its] = [this.#storage, other.#storage];
-    const [last, itsLast] = [own.lastIndex(), its.lastIndex()];
-    const [term, itsTerm] = [own.term(last), its.term(itsLast)];
+    const own = this.#storage;
+    const its = other.#storage;
+    const last = own.lastIndex();
+    const itsLast = its.lastIndex();
+    const term = own.term(last);
+    const itsTerm = its.term(itsLast);
     return itsTerm > term || (itsTerm === term && itsLast >= last);
   }
 

@@ -131,7 +131,8 @@ export class Operator {
   readonly #replace: Plan = ({ voters }) => {
     const id = this.#newcomer();
     if (id === null) return null;
-    const [addNode, removeNode] = [ConfChangeType.addNode, ConfChangeType.removeNode];
+    const addNode = ConfChangeType.addNode;
+    const removeNode = ConfChangeType.removeNode;
     return [
       { type: addNode, nodeId: id },
       { type: removeNode, nodeId: this.#one(voters) },

@@ -89,7 +89,8 @@ export class Registers {
   }
 
   save(): Uint8Array {
-    const [values, numbers] = [this.#values, this.#numbers];
+    const values = this.#values;
+    const numbers = this.#numbers;
     return pack([this.applied, this.hash, values.length, ...values, numbers.length, ...numbers]);
   }
 

@@ -104,7 +104,9 @@ for (const kind of ["restore", "force"] as const) {
 
 test("a rolled-back majority denies no write, also after a restart, until it is disarmed", () => {
   const { cluster, accidents, hosts } = founded("static");
-  const [[intact, ...rest], { operator }, { world }] = [hosts, accidents, cluster];
+  const [intact, ...rest] = hosts;
+  const { operator } = accidents;
+  const { world } = cluster;
   const copies = rest.map((host) => operator.copy(host));
   accidents.requireWrites(hosts);
   intact.crash("kill");

@@ -96,7 +96,8 @@ export class Accidents {
   }
 
   awaitReady(host: RepairHost): void {
-    let [answer, isReady] = ["", false];
+    let answer = "";
+    let isReady = false;
     const onAnswer = (got: string): void => void (isReady ||= (answer = got).startsWith("200"));
     for (let waitedMs = 0; waitedMs < PATIENCE_MS; waitedMs += PROBE_MS) {
       if (host.machine.run !== null) probe(host.machine.run, "/readyz", onAnswer);
@@ -160,7 +161,8 @@ export class Accidents {
   #write(hosts: readonly RepairHost[]): string[] {
     const keys: string[] = [];
     for (let at = 0; at < PUTS; at += 1) {
-      const [key, host] = [`k${(this.#puts += 1)}`, hosts[at % hosts.length]!];
+      const key = `k${(this.#puts += 1)}`;
+      const host = hosts[at % hosts.length]!;
       if (!host.isServing) continue;
       host.machine.member!.call("Put", putBytes(key, ""), ({ ok }) => ok && keys.push(key));
     }
@@ -186,7 +188,8 @@ function live(cluster: RepairCluster, plan: Plan, prng: Prng): void {
     // Only the first member of a grown cluster has flags that name no other member.
     const host = machines[prng.chance(0.7) ? 0 : prng.below(machines.length)]!;
     const kind = ACCIDENTS[prng.below(isSharded ? 2 : ACCIDENTS.length)]!;
-    const [frozenStarts, copyAt] = [prng.below(4), prng.below(3)];
+    const frozenStarts = prng.below(4);
+    const copyAt = prng.below(3);
     if (plan.without.includes(kind)) continue;
     accidents.strike(host, kind, frozenStarts, copyAt);
     accidents.rejoin(host);

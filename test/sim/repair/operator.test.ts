@@ -105,7 +105,8 @@ for (const state of STATES) {
     const newer = write("new", 3);
     operator.mount(first, right);
     serve(first);
-    assert.deepEqual([first.id, keysAt(first)], [id, [...old, ...newer]]);
+    assert.equal(first.id, id);
+    assert.deepEqual(keysAt(first), [...old, ...newer]);
   });
 }
 
@@ -162,7 +163,8 @@ for (const step of ["removed", "added", "published"] as const) {
     operator.rejoin(host);
     serve(host);
     until(() => cluster.isWhole());
-    assert.deepEqual([membership.list().length, keysAt(host)], [3, old]);
+    assert.equal(membership.list().length, 3);
+    assert.deepEqual(keysAt(host), old);
   });
 }
 

@@ -70,7 +70,9 @@ test("a delete denial covers deletions and leases, and federation cannot be enab
       "DeleteRange",
       pb.encodeDeleteRangeRequestToBytes({ ...range(key, end), prevKv: false }),
     );
-  assert.deepEqual([remove("a2"), remove("a", "b"), remove("a1")], [DENIED, DENIED, "ok"]);
+  assert.equal(remove("a2"), DENIED);
+  assert.equal(remove("a", "b"), DENIED);
+  assert.equal(remove("a1"), "ok");
   assert.equal(ann.call("LeaseRevoke", LEASE_1), DENIED);
   const corrupt = (action: number): Uint8Array =>
     world.root.must("Alarm", pb.encodeAlarmRequestToBytes({ action, memberID: 1n, alarm: 2 }));

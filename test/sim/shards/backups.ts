@@ -41,11 +41,9 @@ export class Backups {
 
   /** Observes the members' control replicas until the result is disposed. */
   observeControl(): Disposable {
-    const [prototype, world, states] = [
-      ShardedKeySpace.prototype as ApplyHook,
-      this.#world,
-      this.#states,
-    ];
+    const prototype = ShardedKeySpace.prototype as ApplyHook;
+    const world = this.#world;
+    const states = this.#states;
     // oxlint-disable-next-line typescript/unbound-method
     const { applyEntry } = prototype;
     prototype.applyEntry = function (entry, run) {
@@ -92,7 +90,8 @@ export class Backups {
       const first = recording.seed.header!.revision;
       const hashes = new Set(this.#hashes);
       const whole = recording.restore(Infinity, (index, replay) => {
-        const [found, wanted] = [controlStateOf(replay), this.#states.get(index)];
+        const found = controlStateOf(replay);
+        const wanted = this.#states.get(index);
         if (found !== (wanted ?? found)) {
           checker.problems.push(`before entry ${index}, the backup has ${found}, not ${wanted}`);
         }
@@ -137,7 +136,8 @@ function* problemsOf(
 ): Generator<string, void, void> {
   const name = `the restore from ${first} to ${goal}`;
   if (store.currentRevision !== goal) return yield `${name} is at ${store.currentRevision}`;
-  const [wanted, values] = [[] as string[], new Map<string, string>()];
+  const wanted = [] as string[];
+  const values = new Map<string, string>();
   for (let revision = 2; revision <= goal; revision += 1) {
     for (const [sub, { kind, key, bytes }] of (history.get(revision) ?? []).entries()) {
       if (revision > first) wanted.push(`${revision} ${sub} ${kind !== "put"} ${hex(bytes)}`);
@@ -145,14 +145,16 @@ function* problemsOf(
       else values.delete(hex(key));
     }
   }
-  const [found, changes] = [[] as string[], store.newChangeCursor()];
+  const found = [] as string[];
+  const changes = store.newChangeCursor();
   for (changes.seek(first + 1, 0); changes.next();) {
     const { main, sub, isTombstone, value } = changes;
     found.push(`${main} ${sub} ${isTombstone} ${hex(copyOfSpan(value))}`);
   }
   if (String(found) !== String(wanted)) yield `${name} has another history`;
   if (store.keyCount !== values.size) yield `${name} has ${store.keyCount} of ${values.size} keys`;
-  const [keys, stored] = [store.newCursor(), newSpan()];
+  const keys = store.newCursor();
+  const stored = newSpan();
   for (keys.open(allKeys(), goal); keys.next() && store.readKeyValue(keys, stored);) {
     const { key, lease } = decodeKeyValue(stored.bytes, stored.start, stored.end);
     if (values.get(hex(key)) !== hex(copyOfSpan(stored))) yield `${name} has another value`;

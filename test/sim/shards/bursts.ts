@@ -40,7 +40,8 @@ export class Bursts {
   /** Puts one or two keys; every second time, only if the first has a recent value. */
   #write(): void {
     const { checker, prng, tally } = this.#around;
-    const [name, key] = [`u${++this.#writes}`, `burst${prng.below(KEYS)}`];
+    const name = `u${++this.#writes}`;
+    const key = `burst${prng.below(KEYS)}`;
     const names = prng.chance(0.05) ? [key, "burst"] : [key];
     const changes = names.map((each): Change => ({ key: each, value: `${name}-`, lease: 0n }));
     const expected = prng.chance(0.5) ? this.#sent.get(key) : undefined;

@@ -80,7 +80,8 @@ test("each of six members holds half of the keys, and all survive a loss of powe
   for (const machine of world.machines) world.kill(machine, "power");
   world.start();
   const { kvs, header } = rangeAll(world, world.newLeader());
-  assert.deepEqual([kvs.length, header!.revision], [120, 121]);
+  assert.equal(kvs.length, 120);
+  assert.equal(header!.revision, 121);
   const held = (): number[] =>
     world.machines.map(({ member }) => {
       return [...groupsOf(member!).values()].reduce(
@@ -98,10 +99,12 @@ test("a shard that is down stops only the requests and the watchers that need it
   const routing = Routing.even(3, 3);
   const isLost = (key: string): boolean => groupsOf(down.member!).has(routing.shardOf(utf8(key)));
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
-  const [lost, kept] = [keys.find(isLost)!, keys.find((key) => !isLost(key))!];
+  const lost = keys.find(isLost)!;
+  const kept = keys.find((key) => !isLost(key))!;
   assert.ok(world.put(up, lost, "1").ok);
   world.kill(down, "power");
-  const [ofAll, ofOne] = [watch(up, { ...ALL, startRevision: 1 }), watch(up, { key: utf8(kept) })];
+  const ofAll = watch(up, { ...ALL, startRevision: 1 });
+  const ofOne = watch(up, { key: utf8(kept) });
   const deletion = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: false });
   for (const outcome of [world.put(up, lost, "2"), world.call(up, "DeleteRange", deletion)]) {
     assert.deepEqual(outcome, {

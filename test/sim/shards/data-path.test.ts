@@ -30,7 +30,8 @@ function started(members: number, config: Partial<MemberConfig> = {}): ClusterWo
 
 /** Keeps IN_FLIGHT puts of 256 bytes in flight on each member, until `count` are done. */
 function saturate(world: ClusterWorld, count: number): void {
-  let [sent, done] = [0, 0];
+  let sent = 0;
+  let done = 0;
   const put = (machine: Machine): void => {
     if (sent === count) return;
     machine.member!.call("Put", putBytes(`k${sent++}`, "x".repeat(256)), (outcome) => {
@@ -57,7 +58,8 @@ function elapsedMs({ clock }: ClusterWorld, work: () => void): number {
 }
 
 test("under load a put costs 0.05 entries and 0.4 pages on three members, and no timer", (t) => {
-  const [world, puts] = [started(3), 20_000];
+  const world = started(3);
+  const puts = 20_000;
   const before = entriesOf(world.machines[0]!);
   const pages = t.mock.method(PageStore.prototype, "newPage");
   const timers = world.machines.map(({ member }) =>
@@ -140,13 +142,15 @@ for (const how of ["kill", "power"] as const) {
       assert.ok(elapsedMs(world, () => assert.equal(world.get(up, key), `${at}`)) < PROMPT_MS);
       world.clock.runFor(100);
     }
+    assert.equal(world.get(up, kept), undefined);
     assert.deepEqual(
-      [world.get(up, kept), waiting.map(({ ok }) => ok)],
-      [undefined, [false, false]],
+      waiting.map(({ ok }) => ok),
+      [false, false],
     );
     world.start(dead);
     world.clock.runFor(3000);
-    assert.deepEqual([world.get(dead[0]!, lost), world.get(dead[0]!, replaced)], [undefined, "v"]);
+    assert.equal(world.get(dead[0]!, lost), undefined);
+    assert.equal(world.get(dead[0]!, replaced), "v");
     // The second lease has taken a revision without an event, which must not count as damage.
     const files: (Uint8Array | string)[] = [];
     saveSnapshot(up.member!, (file) => files.push(file));

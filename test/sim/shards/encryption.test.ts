@@ -12,7 +12,8 @@ function spyOn(disk: Disk, kinds: Set<string>): void {
   const see = (file: FileId, bytes: Uint8Array): void => {
     if (Buffer.from(bytes).includes(MARKER)) kinds.add(paths.get(file)!.replace(/\d+/gu, "N"));
   };
-  const [open, write] = [disk.openSync.bind(disk), disk.writeSync.bind(disk)];
+  const open = disk.openSync.bind(disk);
+  const write = disk.writeSync.bind(disk);
   const submit = disk.submit.bind(disk);
   disk.openSync = (path, options) => {
     const file = open(path, options);

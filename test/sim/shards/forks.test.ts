@@ -25,7 +25,8 @@ function rolledBack() {
   write(OWN_KEYS);
   stop();
   const right = [b.disk, c.disk] as const;
-  [b.disk, c.disk] = [copies[0]!, copies[1]!];
+  b.disk = copies[0]!;
+  c.disk = copies[1]!;
   const keysAt = (machine: Machine): string[] =>
     [...OWN_KEYS, ...FORK_KEYS].filter((key) => world.get(machine, key, true) !== undefined);
   return { world, a, b, c, right, write, stop, keysAt };
@@ -47,7 +48,9 @@ for (const when of ["after", "before"]) {
     const { raft } = shardingOf(a.member!.host).node;
     const hasLeader = () => raft.groups().some((shard) => raft.status(shard)!.leader !== null);
     assert.ok(!world.clock.runUntil(hasLeader, 4000), "a shard follows the other side");
-    assert.deepEqual([keysAt(a), keysAt(b), world.fatal], [OWN_KEYS, FORK_KEYS, []]);
+    assert.deepEqual(keysAt(a), OWN_KEYS);
+    assert.deepEqual(keysAt(b), FORK_KEYS);
+    assert.deepEqual(world.fatal, []);
     const [refusal] = a.member!.replica.forks.refusals();
     assert.ok(refusal!.explainsNoLeader);
     assert.match(refusal!.message, /skeinutl shard export/u);
@@ -57,7 +60,9 @@ for (const when of ["after", "before"]) {
     [b.disk, c.disk] = right;
     world.start();
     write(["after1", "after2", "after3", "after4"]);
-    assert.deepEqual([keysAt(a), world.get(a, "after4"), world.fatal], [OWN_KEYS, "", []]);
+    assert.deepEqual(keysAt(a), OWN_KEYS);
+    assert.equal(world.get(a, "after4"), "");
+    assert.deepEqual(world.fatal, []);
   });
 }
 

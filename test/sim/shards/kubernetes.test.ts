@@ -54,7 +54,8 @@ test("Kubernetes' requests wait for no timer, although no member holds all group
   assert.ok(world.machines.every(({ member }) => groupsOf(member!).size === 3));
   const servers = world.machines.map((machine) => apiServer(world, machine));
   for (let pods = 1; pods <= 60; pods += 1) {
-    const [server, id] = [servers[pods % servers.length]!, BigInt(pods)];
+    const server = servers[pods % servers.length]!;
+    const id = BigInt(pods);
     // Idle groups stop their heartbeats.
     if (pods % 7 === 0) world.clock.runFor(3000);
     const { header } = server.create(`/pods/${pods}`);

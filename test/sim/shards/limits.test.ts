@@ -134,10 +134,9 @@ test("a large range is read from each group in pages", (t) => {
   for (const limit of [0, 6, 23, 30]) {
     const answer = bytesOf(world.call(machine, "Range", rangeBytes({ limit })));
     const { kvs, count, more } = pb.decodeRangeResponse(...answer);
-    assert.deepEqual(
-      [namesOf(kvs), count, more],
-      [keys.slice(0, limit || 30), 30, kvs.length < 30],
-    );
+    assert.deepEqual(namesOf(kvs), keys.slice(0, limit || 30));
+    assert.equal(count, 30);
+    assert.equal(more, kvs.length < 30);
     if (limit === 0) assert.ok(reads.mock.callCount() >= 7);
   }
   assert.equal(usedBytes(machine, "ranges"), 0);
@@ -154,7 +153,9 @@ test("a client's reads wait on the coordinator, and end there if they are cancel
   );
   for (const callId of calls.slice(50, 150)) member.cancel(callId);
   world.clock.runFor(100);
-  assert.deepEqual([answers, reads.mock.callCount(), usedBytes(machine, "ranges")], [100, 100, 0]);
+  assert.equal(answers, 100);
+  assert.equal(reads.mock.callCount(), 100);
+  assert.equal(usedBytes(machine, "ranges"), 0);
 });
 
 test("gets wait on the coordinator too, and end there if they are cancelled", (t) => {
@@ -170,7 +171,8 @@ test("gets wait on the coordinator too, and end there if they are cancelled", (t
   for (const callId of calls.slice(2500, 4500)) member.cancel(callId);
   world.clock.runFor(100);
   const keys = messages.mock.calls.flatMap((call) => call.arguments[0].keys);
-  assert.deepEqual([answers, keys.length], [3000, 3000]);
+  assert.equal(answers, 3000);
+  assert.equal(keys.length, 3000);
 });
 
 for (const [name, fields] of Object.entries({
@@ -267,7 +269,8 @@ test("a member with an almost full disk refuses puts to its shards, but not dele
   const { routing } = shardingOf(full.host).ledger;
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   const isThere = (key: string): boolean => groupsOf(full).has(routing.shardOf(utf8(key)));
-  const [there, here] = [keys.find(isThere)!, keys.find((key) => !isThere(key))!];
+  const there = keys.find(isThere)!;
+  const here = keys.find((key) => !isThere(key))!;
   bytesOf(world.put(machine, there, "1"));
   t.mock.getter(full.replica.storage.quota.disk, "isShort", () => true);
   const outcome = world.put(machine, there, "2");

@@ -18,7 +18,8 @@ test(`clients ask several members for a lock during faults; one has it (SEED=${S
   const world = shardedWorld(SEED, { members: 3, config: { shards: 2, shardReplicas: 2 } });
   const clients = new ClusterLockClients(SEED, 4, true, world);
   clients.run(Number(process.env["RUN_MS"] ?? 1));
-  assert.deepEqual([clients.problems, world.fatal], [[], []]);
+  assert.deepEqual(clients.problems, []);
+  assert.deepEqual(world.fatal, []);
   assert.ok(clients.given > 4, `only ${clients.given} were given`);
   const held = ({ member }: Machine): number => {
     const { memory, queues, waiters, keys } = member!.replica.service.locks;
@@ -62,8 +63,10 @@ test("candidates lead in order, a cancelled one leaves no key, and an observer s
   assert.equal(valueOf(pb.decodeLeaderResponse(told.message, 0, told.message.length)), "new");
   b.member!.cancel(calls[1]!);
   until(() => b.member!.replica.service.locks.keys.size === 0);
-  assert.deepEqual([world.get(a, "e/2"), won.length], [undefined, 1]);
+  assert.equal(world.get(a, "e/2"), undefined);
+  assert.equal(won.length, 1);
   assert.ok(world.call(b, `${ELECTION}/Resign`, pb.encodeResignRequestToBytes({ leader })).ok);
   until(() => seen.length === 3 && won.length === 2);
-  assert.deepEqual([seen, text(leaderKeyOf(won[1]!).key)], [["v1", "new", "v3"], "e/3"]);
+  assert.deepEqual(seen, ["v1", "new", "v3"]);
+  assert.equal(text(leaderKeyOf(won[1]!).key), "e/3");
 });

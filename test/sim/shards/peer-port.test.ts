@@ -69,5 +69,6 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
   }
   world.clock.runFor(3000);
   assert.ok(world.put(world.machines[0]!, "k", "w").ok);
-  assert.deepEqual([world.get(world.machines[1]!, "k"), world.fatal], ["w", []]);
+  assert.equal(world.get(world.machines[1]!, "k"), "w");
+  assert.deepEqual(world.fatal, []);
 });

@@ -42,7 +42,8 @@ test("replicas and votes spread over the zones, and leave a member that stays do
   assert.ok(world.put(learner, "k", "v").ok);
   world.kill(b, "power");
   settle(world, () => !membership.get(idOf(learner))!.isLearner);
-  assert.deepEqual([held(), world.get(learner, "k")], [[2, 0, 2, 2], "v"]);
+  assert.deepEqual(held(), [2, 0, 2, 2]);
+  assert.equal(world.get(learner, "k"), "v");
 });
 
 test("leaderships leave before a graceful shutdown, and return to the member's new URL", () => {

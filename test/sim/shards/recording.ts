@@ -43,7 +43,8 @@ export class Recording {
 
   /** Continues the stream on `member`. */
   attach(member: SimMember, withoutEffects = false): void {
-    let [isCurrent, callId] = [true, -1];
+    let isCurrent = true;
+    let callId = -1;
     const request = pb.encodeChangesRequestToBytes({ after: this.position, withoutEffects });
     this.detach();
     this.failure = null;

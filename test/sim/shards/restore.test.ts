@@ -70,7 +70,8 @@ test("the shards do not start the control group of a restored member before its 
   let term = 0;
   world.boot(machine, { onOpen: () => (term = machine.member!.replica.group.term) });
   world.publish(machine);
-  assert.deepEqual([term, world.get(machine, "k0")], [1, "k0"]);
+  assert.equal(term, 1);
+  assert.equal(world.get(machine, "k0"), "k0");
 });
 
 test("a first member of a restored cluster does not start without the restored keys", () => {

@@ -113,12 +113,16 @@ class ShardSimulation {
   }
 
   #live(): void {
-    const [prng, faultTarget, { clock }] = [this.#prng, this.#faultTarget, this.#world];
+    const prng = this.#prng;
+    const faultTarget = this.#faultTarget;
+    const { clock } = this.#world;
     const isSkewed = prng.chance(0.15);
     for (const host of faultTarget.machines) host.start();
     this.#until("first leader", () => faultTarget.leader() !== null);
-    const [clients, holders] = [new Clients(this.#around()), new Holders(this.#around())];
-    const [bank, races] = [new Bank(this.#around()), new LeaseRaces(this.#around())];
+    const clients = new Clients(this.#around());
+    const holders = new Holders(this.#around());
+    const bank = new Bank(this.#around());
+    const races = new LeaseRaces(this.#around());
     const watchers = new Watchers(this.#around());
     const streams = new SharedStreams(this.#around());
     streams.start();
@@ -222,7 +226,8 @@ class ShardSimulation {
 
   /** A healthy group may be taken for absent. Only then does a barrier race with many writes. */
   #suspectGroups(prng: Prng): Disposable {
-    const [{ prototype }, faultTarget] = [GroupClient, this.#faultTarget];
+    const { prototype } = GroupClient;
+    const faultTarget = this.#faultTarget;
     // oxlint-disable-next-line typescript/unbound-method
     const { unconfirmed } = prototype;
     const share = prng.chance(0.4) && !this.#plan.without.includes("barrier") ? 0.15 : 0;
@@ -300,7 +305,8 @@ class ShardSimulation {
   #run(ms: number): void {
     const { clock } = this.#world;
     const untilMs = clock.monotonicMs() + ms;
-    const [crashes, answers] = [this.#faultTarget.problems, this.#checker.problems];
+    const crashes = this.#faultTarget.problems;
+    const answers = this.#checker.problems;
     do {
       if (crashes.length > 0) throw new Violation("crash", crashes[0]!);
       if (answers.length > 0) throw new Violation("answer", answers[0]!);
@@ -313,7 +319,8 @@ class ShardSimulation {
 /** Safety must not depend on a leader's latches, which a new leader lacks for a moment. */
 function withoutLeaderLatches(): Disposable {
   // oxlint-disable-next-line typescript/unbound-method
-  const [{ step }, { holdsAny }] = [WriteQueue.prototype, Latches.prototype];
+  const { step } = WriteQueue.prototype;
+  const { holdsAny } = Latches.prototype;
   WriteQueue.prototype.step = function () {
     Latches.prototype.holdsAny = () => false;
     try {

@@ -49,7 +49,9 @@ test("a slow snapshot holds back compaction, and ends that hold", () => {
   assert.ok(typeof file !== "string", String(file));
   assert.ok(world.clock.monotonicMs() - sinceMs > 6000, "the shards have had time to compact");
   const { currentRevision, compactRevision, changes } = readSnapshot(file);
-  assert.deepEqual([currentRevision, compactRevision, changes.length], [revision, -1, 2 * KEYS]);
+  assert.equal(currentRevision, revision);
+  assert.equal(compactRevision, -1);
+  assert.equal(changes.length, 2 * KEYS);
   assert.ok(world.clock.runUntil(() => compacted().every((each) => each > 0), 2000));
 });
 

@@ -113,7 +113,8 @@ export class WatchLedger {
   }
 
   #add(revision: number, key: string, event: Event): void {
-    const [hash, prevHash] = [hashEvent(event), hashKeyValue(event.prevKv)];
+    const hash = hashEvent(event);
+    const prevHash = hashKeyValue(event.prevKv);
     this.events.push({ revision, key, isDelete: event.type === 1, hash, prevHash });
   }
 }

@@ -34,7 +34,9 @@ function checkWhole(responses: readonly WatchResponse[]): void {
 test("stalled and slow readers delay nobody, have a bounded queue, learn of compaction", () => {
   const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
   const prng = new Prng(SEED);
-  const [fast, slow, stalled] = [world.open(), world.open(), world.open()];
+  const fast = world.open();
+  const slow = world.open();
+  const stalled = world.open();
   for (const callId of [fast, slow, stalled]) world.watch(callId, "k", ALL);
   world.drain(fast, slow, stalled);
   const value = "v".repeat(1000);
@@ -102,7 +104,9 @@ test("many events of one revision are one message, or fragments below the limit"
   const value = "v".repeat(400);
   const names = Array.from({ length: 3000 }, (_, i) => `k${String(i).padStart(60, "0")}`);
   for (let at = 0; at < names.length; at += 50) world.putAll(names.slice(at, at + 50), value);
-  const [whole, cut, late] = [world.open(), world.open(), world.open()];
+  const whole = world.open();
+  const cut = world.open();
+  const late = world.open();
   world.watch(whole, "k", { ...ALL, prevKv: true });
   world.watch(cut, "k", { ...ALL, prevKv: true, fragment: true });
   world.delete("k", "l");

@@ -20,7 +20,8 @@ const DIVERGENCE = /differs from|out of order|not writing|Only skein zookeeper|C
 export async function runPlan(plan: Plan): Promise<Outcome> {
   const run = new ZkRun(plan);
   const { world, tally, clients, list } = run;
-  let [wrong, message]: [Outcome["wrong"], string] = [null, ""];
+  let wrong: Outcome["wrong"] = null;
+  let message: string = "";
   try {
     await world.run(() => run.scenario());
   } catch (error) {

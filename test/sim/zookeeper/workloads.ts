@@ -45,7 +45,8 @@ export class AppendList {
 
   /** Call it before a backup, and its result when the backup is restored. */
   mark(): () => void {
-    const [count, known] = [this.acknowledged.length, this.#knownLength];
+    const count = this.acknowledged.length;
+    const known = this.#knownLength;
     return () => {
       this.acknowledged.length = count;
       this.#knownLength = known;

@@ -31,7 +31,8 @@ export function rangeText(key: string, rangeEnd: string): string {
 
 /** Formats a key, range or prefix as `role get` does. */
 export function keysText(permission: Pick<Permission, "key" | "rangeEnd">): string {
-  const [key, end] = [byteText(permission.key), byteText(permission.rangeEnd)];
+  const key = byteText(permission.key);
+  const end = byteText(permission.rangeEnd);
   if (end === "") return key;
   const isPrefix = key !== "" && end === byteText(prefixEnd(permission.key));
   return `${rangeText(key, end)}${isPrefix ? ` (prefix ${key})` : ""}`;

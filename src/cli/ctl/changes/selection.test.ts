@@ -42,7 +42,8 @@ test("a key must have both the prefix and the namespace", () => {
   ] as const) {
     const found = select(line);
     const bits = keys.map((key) => Number(found.wants(Buffer.from(key)))).join("");
-    assert.deepEqual([found.prefix, bits], [prefix, wanted]);
+    assert.equal(found.prefix, prefix);
+    assert.equal(bits, wanted);
   }
 });
 
@@ -78,7 +79,8 @@ test("an end without a date takes it from the other end", () => {
     ["2026-01-05", "2026-01-05", "05T00:00", "05T23:59:59.999"],
   ] as const) {
     const { span } = select(`from=b since=${since} until=${until}`, at("20T16:25"));
-    assert.deepEqual([span.sinceMs, span.untilMs], [at(first), at(last)], `${since} ${until}`);
+    assert.equal(span.sinceMs, at(first), `${since} ${until}`);
+    assert.equal(span.untilMs, at(last), `${since} ${until}`);
   }
 });
 

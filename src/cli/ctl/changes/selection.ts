@@ -54,7 +54,8 @@ function periodOf(flags: FlagSet, nowMs: number): Period {
   if (at && (since || until)) refuse("give either --at, or --since and --until");
   if (at && at[0] === at[1]) refuse("--at takes a time or a day; for an age, use --since");
   if (!since || !until) return at ?? [since?.[0] ?? 0, until?.[1] ?? Infinity];
-  const [first, last] = [flags.text("since"), flags.text("until")];
+  const first = flags.text("since");
+  const last = flags.text("until");
   const byMs = lacksDate(last) ? nowMs : Math.min(nowMs, until[1]);
   const [fromMs] = parsePeriod(first, nowMs, { byMs })!;
   return [fromMs, parsePeriod(last, nowMs, { fromMs })![1]];

@@ -135,7 +135,8 @@ async function collected(
 ): Promise<RangeResult> {
   const kvs: KeyValue[] = [];
   let header: RangeResult["header"] = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
-  let [more, count] = [false, 0];
+  let more = false;
+  let count = 0;
   for await (const chunk of kv.rangeStream(key, options)) {
     for (const each of chunk.kvs) kvs.push(each);
     header = chunk.header ?? header;

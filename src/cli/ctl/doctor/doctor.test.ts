@@ -35,7 +35,8 @@ test("commands repeat the connection, without secrets and what the shell already
     ["--key=k", { key: "k" }, { ETCDCTL_USER: "ann:secret" }],
   ];
   for (const [line, expected, env = {}] of cases) {
-    const [flags, io] = [new FlagSet(GLOBAL_FLAGS), { env } as Io];
+    const flags = new FlagSet(GLOBAL_FLAGS);
+    const io = { env } as Io;
     flags.parse(line.split(" "));
     applyEnvironment(flags, io);
     assert.deepEqual(connectionFlags({ args: [], flags, io }, "same").flags, expected);
@@ -135,7 +136,8 @@ test("a file is measured exactly, with its deleted keys", async (t) => {
     { name: "b", keys: 0, liveBytes: 0, oldVersions: 2, historyBytes: 11 },
     { name: "a", keys: 1, liveBytes: 4, oldVersions: 1, historyBytes: 2 },
   ]);
-  assert.deepEqual([code, writes], [0, 4]);
+  assert.equal(code, 0);
+  assert.equal(writes, 4);
   assert.match(
     (await ctl(["doctor", "--snapshot", file])).out,
     /HEALTHY[^]*\nb \(deleted\)[^]*all 4 rev/,

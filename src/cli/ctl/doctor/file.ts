@@ -26,9 +26,12 @@ function withDamage(diagnosis: Diagnosis, { damage }: SnapshotFile): Diagnosis {
 export function examineFile(file: SnapshotFile, io: Io): ExaminedFile {
   const { revision, sizeBytes: fileBytes, sizeInUseBytes: inUseBytes, changeCount } = file;
   const oldestRevision = Math.max(1, file.compactRevision);
-  const [sums, tally, writers] = [new KeySums(changeCount), new SpaceTally(), new Writers()];
+  const sums = new KeySums(changeCount);
+  const tally = new SpaceTally();
+  const writers = new Writers();
   const progress = new ProgressBar(io);
-  let [done, readHistoryBytes] = [0, 0];
+  let done = 0;
+  let readHistoryBytes = 0;
   for (const { kv } of file.changes()) {
     progress.show("measuring", ++done, 2 * changeCount);
     sums.add(kv.key, kv.key.length + kv.value.length);

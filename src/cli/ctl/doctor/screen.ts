@@ -181,7 +181,9 @@ type Parts = Partial<Record<keyof typeof CELLS, number>>;
 
 /** `whole` bytes would fill all `columns`. */
 function bar(layout: Layout, parts: Parts, whole: number, columns: number): string {
-  let [text, bytes, drawn] = ["", 0, 0];
+  let text = "";
+  let bytes = 0;
+  let drawn = 0;
   for (const [part, partBytes] of Object.entries(parts) as [keyof Parts, number][]) {
     bytes += partBytes;
     const end = Math.min(columns, Math.round((columns * bytes) / whole));

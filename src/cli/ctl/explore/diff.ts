@@ -59,10 +59,8 @@ async function printDiff(invocation: Invocation, session: Session, other: Client
   const { args, flags, io } = invocation;
   const textOf = wantsJson(flags) ? jsonText : simpleText;
   const [prefix = "", destPrefix = prefix] = args;
-  const [revision, destRevision] = [
-    boundedFlag(flags, "rev", 0),
-    boundedFlag(flags, "dest-rev", 0),
-  ];
+  const revision = boundedFlag(flags, "rev", 0);
+  const destRevision = boundedFlag(flags, "dest-rev", 0);
   const { timeoutMs } = session;
   const { kv } = await session.client();
   const source = await pinKeys({ kv, prefix: rawBytes(prefix), revision, timeoutMs });
@@ -75,7 +73,8 @@ async function printDiff(invocation: Invocation, session: Session, other: Client
     timeoutMs,
   });
   const progress = new ProgressBar(io);
-  let [read, isDifferent] = [0, false];
+  let read = 0;
+  let isDifferent = false;
   try {
     for await (const pair of pairs(source, dest)) {
       const [a, b] = pair;

@@ -68,7 +68,8 @@ function lineOf({ type, kv, time }: Change, isJson: boolean, values: ValuePrinte
 
 /** Prints each change, and how its Kubernetes object differs from the one before. */
 function printerOf({ flags, io }: Invocation): (change: Change) => void {
-  const [isJson, values] = [wantsJson(flags), new ValuePrinter(flags)];
+  const isJson = wantsJson(flags);
+  const values = new ValuePrinter(flags);
   let before: { value: string } | undefined;
   return (change) => {
     io.out(lineOf(change, isJson, values));
@@ -135,7 +136,8 @@ export async function readHistory(query: HistoryQuery, io: Io): Promise<void> {
 
 async function printHistory(invocation: Invocation, session: Session): Promise<number> {
   const { args, flags, io } = invocation;
-  const [print, progress] = [printerOf(invocation), new ProgressBar(io)];
+  const print = printerOf(invocation);
+  const progress = new ProgressBar(io);
   const query: HistoryQuery = {
     key: rawBytes(args[0]!),
     fromRevision: Math.max(1, boundedFlag(flags, "rev", 0)),

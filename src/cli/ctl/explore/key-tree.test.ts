@@ -7,7 +7,8 @@ function treeOf(keys: Iterable<string>, separator = "/", childrenMax = Infinity)
   const tree = new KeyTree({ ...shape, childrenMax });
   for (const key of keys) {
     // Only marked keys have a size: "+" live bytes, and "!" more bytes of history.
-    const [bytes, historyBytes] = [key.endsWith("+") ? 5 : 0, key.endsWith("!") ? 9 : 0];
+    const bytes = key.endsWith("+") ? 5 : 0;
+    const historyBytes = key.endsWith("!") ? 9 : 0;
     tree.add(Buffer.from(key), { keys: 1, bytes, historyBytes });
   }
   return tree.finish();
@@ -26,7 +27,9 @@ test("the largest children are kept and come first, history included", () => {
   const keys = ["a", "b/1", "b/2", "b/3+", "c", "d", "e", "f", "g/1", "g/2+", "g/3!"];
   const tree = treeOf(keys, "/", 2);
   assert.equal(outline(tree), "11(g/3(3!1 2+1) b/3(3+1 11))");
-  assert.deepEqual([tree.omitted.keys, tree.bytes, tree.historyBytes], [5, 10, 9]);
+  assert.equal(tree.omitted.keys, 5);
+  assert.equal(tree.bytes, 10);
+  assert.equal(tree.historyBytes, 9);
 });
 
 test("a child that is left out gives its memory back", () => {
@@ -37,5 +40,6 @@ test("a child that is left out gives its memory back", () => {
 test("beyond its memory limit the tree only counts", () => {
   const keys = Array.from({ length: 100 }, (_, at) => String(100 + at).padEnd(2 ** 20, "x"));
   const { children, omitted } = treeOf(keys);
-  assert.deepEqual([children.length, omitted.keys], [32, 68]);
+  assert.equal(children.length, 32);
+  assert.equal(omitted.keys, 68);
 });

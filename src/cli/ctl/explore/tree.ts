@@ -60,8 +60,10 @@ async function readKeys(
   tree: KeyTree,
   onProgress: (done: number, total: number) => void,
 ): Promise<Reading> {
-  const [prefix, revision] = [args[0] ?? "", boundedFlag(flags, "rev", 0)];
-  const [client, { timeoutMs }] = [await session.client(), session];
+  const prefix = args[0] ?? "";
+  const revision = boundedFlag(flags, "rev", 0);
+  const client = await session.client();
+  const { timeoutMs } = session;
   if (revision > 0 || flags.flag("keys-only")) {
     const keys = await pinKeys({ kv: client.kv, prefix: rawBytes(prefix), revision, timeoutMs });
     let done = 0;
@@ -97,7 +99,8 @@ async function printTree(invocation: Invocation, session: Session, shape: TreeSh
   const reading = await readKeys(invocation, session, tree, (done, total) =>
     progress.show("reading keys", done, total),
   ).finally(() => progress.end());
-  const [root, isHex] = [tree.finish(), flags.flag("hex")];
+  const root = tree.finish();
+  const isHex = flags.flag("hex");
   if (isJson) io.out(`${JSON.stringify({ ...reading, ...jsonOf(root, reading) })}\n`);
   else {
     io.out(`     KEYS     SIZE${reading.history ? "  HISTORY" : ""}  PATH\n`);

@@ -78,7 +78,8 @@ export class ValuePrinter {
 
   /** The lines in which two Kubernetes objects differ. If only one is an object, its `block`. */
   changes(before: Stored | undefined, after: Stored | undefined): string {
-    const [from, to] = [this.#yaml(before), this.#yaml(after)];
+    const from = this.#yaml(before);
+    const to = this.#yaml(after);
     if (from === null || to === null) return indented(signed(" ", from ?? to));
     if (before!.value === after!.value) return "";
     if (from === to) return indented(["  # Only hidden data or managedFields differ."]);

@@ -42,7 +42,8 @@ function withCheck(
   remedy: (command: string) => string,
   body: (check: Check) => Promise<number>,
 ): Promise<number> {
-  const [load, text] = [invocation.flags.text("load"), invocation.flags.text("prefix")];
+  const load = invocation.flags.text("load");
+  const text = invocation.flags.text("prefix");
   const model = MODELS.find(({ names }) => names.some((name) => name === load));
   if (model === undefined) throw new ToolError(Exit.badFeature, `unknown load option ${load}`);
   const prefix = rawBytes(text);
@@ -110,7 +111,8 @@ function errorLines({ errors }: Measurement): string[] {
 /** The report of `check perf` for a load at `rate` writes per second. It ends with PASS or FAIL. */
 export function perfVerdict(measurement: Measurement, rate: number): readonly string[] {
   const { latencies } = measurement;
-  const [slowestMs, stddevMs] = [latencies.percentileMs(100), latencies.stddevMs];
+  const slowestMs = latencies.percentileMs(100);
+  const stddevMs = latencies.stddevMs;
   const seconds = (ms: number): string => `${(ms / 1000).toFixed(6)}s`;
   const writes = `${Math.floor(throughput(measurement)) + 1} writes/s`;
   const lines = [

@@ -45,10 +45,13 @@ export function throughput({ latencies, elapsedMs }: Measurement): number {
 /** Runs a load until it ends or `signal` aborts. No request is in flight when it resolves. */
 export async function runLoad(load: Load, io: Io, signal: AbortSignal): Promise<Measurement> {
   const { name, total, durationMs = Infinity, rate } = load;
-  const [latencies, errors] = [new Latencies(), new Map<string, number>()];
+  const latencies = new Latencies();
+  const errors = new Map<string, number>();
   const progress = new ProgressBar(io);
   const startMs = io.nowMs();
-  let [started, failed, nextDueMs] = [0, 0, startMs];
+  let started = 0;
+  let failed = 0;
+  let nextDueMs = startMs;
   const isStopped = (): boolean => signal.aborted || failed >= ERRORS_MAX;
   const work = async (): Promise<void> => {
     while (started < total) {

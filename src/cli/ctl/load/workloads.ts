@@ -107,10 +107,12 @@ export async function* crudWorkload(bench: Bench): AsyncGenerator<Measurement> {
 export async function* watchWorkload(bench: Bench): AsyncGenerator<Measurement> {
   const { io, clientFor, timeoutMs, signal } = bench;
   const count = boundedFlag(bench.flags, "watchers", 1, WATCHERS_MAX);
-  const [latencies, errors] = [new Latencies(), new Map<string, number>()];
+  const latencies = new Latencies();
+  const errors = new Map<string, number>();
   const fail = (text: string, times: number) => errors.set(text, (errors.get(text) ?? 0) + times);
   const stops = Array.from({ length: count }, () => new AbortController());
-  let [created, activeMs] = [0, io.nowMs()];
+  let created = 0;
+  let activeMs = io.nowMs();
   const watch = async (stop: AbortController, at: number): Promise<void> => {
     const options = { prefix: true, createdNotify: true, signal: stop.signal };
     try {

@@ -148,7 +148,8 @@ const QUALIFIERS = { "drop-after": "synchronous", "witness-ttl": "witness", forc
 function runConfigure(invocation: Invocation): Promise<number> {
   requireArgs(invocation, 0, "federation configure command requires no arguments");
   const { flags } = invocation;
-  const [standby, witness] = [fromByteString(flags.text("synchronous")), flags.list("witness")];
+  const standby = fromByteString(flags.text("synchronous"));
+  const witness = flags.list("witness");
   const isGiven = [
     standby !== "",
     flags.flag("asynchronous"),

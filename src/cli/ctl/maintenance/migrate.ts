@@ -32,7 +32,8 @@ async function v2PathsAt(url: string, session: Session): Promise<string[] | null
   // With --listen-client-http-urls, this URL speaks only gRPC.
   const keys = await get("/v2/keys").catch(() => null);
   if (keys?.headers["x-etcd-cluster-id"] === undefined) return null;
-  const [users, roles] = [await get("/v2/auth/users"), await get("/v2/auth/roles")];
+  const users = await get("/v2/auth/users");
+  const roles = await get("/v2/auth/roles");
   // v2 authentication is on, which needs this user.
   if (users.status === 401) return ["/2/users/root"];
   const found: {

@@ -17,7 +17,8 @@ interface Trouble {
 /** Each turn with its time, the first word of each message, and the result. At first, a leads. */
 async function run(trouble: Trouble): Promise<string> {
   const log: string[] = [];
-  let [nowMs, hasBegun] = [0, false];
+  let nowMs = 0;
+  let hasBegun = false;
   const targets = ["a", "b", "c"].map((name): DefragTarget => {
     const lasts = (seconds = 0) => name === "b" && hasBegun && nowMs < 1000 * seconds;
     return {

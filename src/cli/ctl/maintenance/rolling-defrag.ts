@@ -43,7 +43,8 @@ export async function defragmentInTurn(all: readonly DefragTarget[], io: Output)
       for (const { name } of silent) {
         io.err(`Failed to defragment etcd member[${name}]. It does not answer.\n`);
       }
-      [left, isComplete] = [left.filter((each) => !silent.includes(each)), false];
+      left = left.filter((each) => !silent.includes(each));
+      isComplete = false;
       continue;
     }
     left = left.filter((each) => each !== next);

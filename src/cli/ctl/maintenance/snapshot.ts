@@ -27,7 +27,8 @@ async function receive(
   file: NewFile,
   options: { readonly timeoutMs?: number },
 ): Promise<Received> {
-  let [bytes, version] = [0, ""];
+  let bytes = 0;
+  let version = "";
   const progress = new ProgressBar(io);
   try {
     for await (const piece of client.maintenance.snapshot(options)) {

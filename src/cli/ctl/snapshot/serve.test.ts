@@ -35,7 +35,8 @@ test("commands that read take a file, and all others refuse it", async (t) => {
     assert.match(out + err, expected, line);
     assert.equal(code, exitCode, line);
   }
-  assert.deepEqual([readFileSync(path), readdirSync(dirname(path))], [before, ["snap.db"]]);
+  assert.deepEqual(readFileSync(path), before);
+  assert.deepEqual(readdirSync(dirname(path)), ["snap.db"]);
 });
 
 test("the server of a file tells its revision, and refuses writes", async (t) => {

@@ -8,7 +8,9 @@ export async function ctl(
   env: Io["env"] = {},
   nodeRoot?: string,
 ): Promise<{ code: number; out: string; err: string }> {
-  let [out, err, rest] = ["", "", stdin];
+  let out = "";
+  let err = "";
+  let rest = stdin;
   const io: Io = {
     out: (text) => (out += text),
     err: (text) => (err += text),

@@ -56,7 +56,8 @@ function valueText({ value, lease }: Kv, other: Kv | undefined, printer: ValuePr
   while (same < value.length && value[same] === other?.value[same]) same++;
   const start = Math.max(0, same - CONTEXT_BYTES);
   const end = start + SHOWN_VALUE_BYTES;
-  const [before, after] = [start > 0 ? "..." : "", end < value.length ? "..." : ""];
+  const before = start > 0 ? "..." : "";
+  const after = end < value.length ? "..." : "";
   const excerpt = before + word(value.slice(start, end), isHex) + after;
   return `${excerpt} (${value.length} bytes)${leaseText}`;
 }

@@ -54,7 +54,8 @@ test("a file is a source at any of its revisions, and a foreign one needs consen
 
 test("a namespace comes back from the history, and after a compaction from a file", async (t) => {
   const { kv, undo, save } = await cluster(t);
-  const [key, shop] = ["/k/namespaces/shop", "--namespace shop --registry-prefix /k"];
+  const key = "/k/namespaces/shop";
+  const shop = "--namespace shop --registry-prefix /k";
   const remove = async (): Promise<void> => {
     await kv.put(key, json("n", TERMINATING));
     await kv.delete("/k/secrets/", { prefix: true });

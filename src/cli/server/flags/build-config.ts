@@ -117,7 +117,8 @@ function parseCluster(text: string): Parsed<readonly InitialMember[]> {
   const members = new Map<string, Set<string>>();
   for (const part of text.split(",").map((each) => each.trim())) {
     if (part === "") continue;
-    const [member, url] = [part.slice(0, part.indexOf("=")), part.slice(part.indexOf("=") + 1)];
+    const member = part.slice(0, part.indexOf("="));
+    const url = part.slice(part.indexOf("=") + 1);
     if (!part.includes("=") || url === "") {
       return { error: `empty URL given for "${part.replace(/=.*/, "")}"` };
     }

@@ -264,11 +264,14 @@ test("every TLS key of the configuration file reaches its own role only", () => 
     allowedHostnames: ["g"],
   };
   const client = configOf(["--config-file=f"], { file: `client-transport-security: {${keys}}` });
-  assert.deepEqual([client.clientTls, client.peerTls], [expected, {}]);
+  assert.deepEqual(client.clientTls, expected);
+  assert.deepEqual(client.peerTls, {});
   const peer = configOf(["--config-file=f"], { file: `peer-transport-security: {${keys}}` });
-  assert.deepEqual([peer.clientTls, peer.peerTls], [{}, expected]);
+  assert.deepEqual(peer.clientTls, {});
+  assert.deepEqual(peer.peerTls, expected);
   const lists = configOf(["--client-crl-file=a", "--peer-crl-file=b"]);
-  assert.deepEqual([lists.clientTls, lists.peerTls], [{ crlFile: "a" }, { crlFile: "b" }]);
+  assert.deepEqual(lists.clientTls, { crlFile: "a" });
+  assert.deepEqual(lists.peerTls, { crlFile: "b" });
 });
 
 test("a flag without effect is warned about by name, at its default it is not", () => {

@@ -102,7 +102,8 @@ function checkUrls(settings: Settings): string | null {
 }
 
 function checkShards(settings: Settings): string | null {
-  const [shards, replicas] = [settings.number("shards"), settings.number("shard-replicas")];
+  const shards = settings.number("shards");
+  const replicas = settings.number("shard-replicas");
   if (settings.text("shard-zone").length > ZONE_LENGTH_MAX) {
     return `--shard-zone must have at most ${ZONE_LENGTH_MAX} characters`;
   }
@@ -174,7 +175,8 @@ function checkFeatures(settings: Settings): string | null {
 }
 
 function checkTls(settings: Settings): string | null {
-  const [min, max] = [settings.text("tls-min-version"), settings.text("tls-max-version")];
+  const min = settings.text("tls-min-version");
+  const max = settings.text("tls-max-version");
   return checkTlsVersions(min, max, settings.list("cipher-suites"), "--cipher-suites");
 }
 

@@ -18,7 +18,8 @@ function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
 
 function gapRow(previous: Backup, next: Backup): string[] {
   const { end } = previous;
-  const [first, last] = [end.revision + 1, next.start.revision - 1];
+  const first = end.revision + 1;
+  const last = next.start.revision - 1;
   const unit = previous.isWatched || next.isWatched ? "revision" : "index";
   const isSame = previous.history === next.history && end[unit] <= next.start[unit];
   const revisions = !isSame ? "new history" : first <= last ? `${first}-${last}` : "-";

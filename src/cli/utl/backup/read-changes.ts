@@ -38,7 +38,8 @@ function decode(stored: ByteSpan): KeyValue {
 
 function valueAt(store: KvStore, key: Uint8Array, revision: number): KeyValue | undefined {
   if (store.checkRevision(revision) !== null) return undefined;
-  const [cursor, stored] = [store.newCursor(), newSpan()];
+  const cursor = store.newCursor();
+  const stored = newSpan();
   cursor.open({ key: newSpan(key), end: newSpan() }, revision);
   return cursor.next() && store.readKeyValue(cursor, stored) ? decode(stored) : undefined;
 }

@@ -77,7 +77,8 @@ export async function openBackupKeys(
   const backup = chosen?.backup ?? chooseForReading(backups, goal);
   const dir = `${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-${randomUUID()}`;
   const remove = (): void => rmSync(dir, { recursive: true, force: true });
-  const [path, progress] = [`${dir}/db`, newProgress(world)];
+  const path = `${dir}/db`;
+  const progress = newProgress(world);
   world.disk.mkdirSync(dir);
   signal.addEventListener("abort", remove);
   try {

@@ -129,7 +129,8 @@ export class Replay implements Disposable {
 
   /** Each span is valid until the next one. */
   *#keysAt(revision: number): Generator<ByteSpan, void, undefined> {
-    const [cursor, stored] = [this.store.newCursor(), newSpan()];
+    const cursor = this.store.newCursor();
+    const stored = newSpan();
     for (cursor.open(allKeys(), revision); cursor.next();) {
       assert(this.store.readKeyValue(cursor, stored), "the revision is not compacted");
       yield stored;

@@ -49,7 +49,8 @@ const FLAGS: readonly FlagSpec[] = [
 
 /** Parses a time with a zone to ms since the epoch; null if it is invalid. */
 export function parseTime(text: string): number | null {
-  const [timeMs, day] = [Date.parse(text), TIME.exec(text)?.[1]];
+  const timeMs = Date.parse(text);
+  const day = TIME.exec(text)?.[1];
   if (day === undefined || Number.isNaN(timeMs)) return null;
   // Date.parse turns February 30 into a day of March.
   return timeText(Date.parse(day)).startsWith(day) ? timeMs : null;
@@ -192,7 +193,9 @@ const ONE_MEMBER_NOTE =
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
-  const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
+  const goal = goalOf(flags);
+  const bump = bumpOf(flags);
+  const place = destinationOf(invocation);
   const sharded = await shardedRestoreOf(flags);
   const { repository, backups, revisionMax } = await openSource(invocation);
   const backup = choose(backups, goal);
@@ -207,7 +210,8 @@ async function run(invocation: Invocation): Promise<number> {
       `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpRevision}`,
     );
   const progress = newProgress(world);
-  const [skipsHashes, mayCompact] = [flags.flag("skip-hash-check"), bump !== null];
+  const skipsHashes = flags.flag("skip-hash-check");
+  const mayCompact = bump !== null;
   const work = {
     world,
     progress,

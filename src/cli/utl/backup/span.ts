@@ -39,17 +39,22 @@ export function mayBeWithin({ sinceMs, untilMs }: Span, time: ChangeTime): boole
 /** Backups overlap. Assigns each revision of a history to the first backup that has it. */
 export function readingsOf(backups: readonly Backup[], span: Span): Reading[] {
   const readings: Reading[] = [];
-  let [next, earliestMs] = [0, 0];
+  let next = 0;
+  let earliestMs = 0;
   for (const [at, backup] of backups.entries()) {
     const { history, start, end } = backup;
-    if (backups[at - 1]?.history !== history) [next, earliestMs] = [0, 0];
+    if (backups[at - 1]?.history !== history) {
+      next = 0;
+      earliestMs = 0;
+    }
     const fromRevision = Math.max(span.fromRevision, next);
     const toRevision = Math.min(span.toRevision, end.revision);
     const isInTime =
       Math.max(start.timeMs, end.timeMs) >= span.sinceMs && earliestMs <= span.untilMs;
     if (isInTime && fromRevision <= toRevision)
       readings.push({ backup, fromRevision, toRevision, earliestMs });
-    [next, earliestMs] = [Math.max(next, end.revision + 1), end.completeMs];
+    next = Math.max(next, end.revision + 1);
+    earliestMs = end.completeMs;
   }
   return readings;
 }
@@ -62,12 +67,14 @@ export function uncoveredParts(
 ): string[] {
   const { fromRevision, toRevision, sinceMs, untilMs } = span;
   const parts: string[] = [];
-  const [{ start }, { end }] = [backups[0]!, backups.at(-1)!];
+  const { start } = backups[0]!;
+  const { end } = backups.at(-1)!;
   if (sinceMs > 0 && sinceMs < start.timeMs)
     parts.push(`The backup has no times before ${timeText(start.timeMs)}.`);
   for (const [at, next] of backups.slice(1).entries()) {
     const previous = backups[at]!;
-    const [fromMs, toMs] = [previous.end.completeMs, next.start.timeMs];
+    const fromMs = previous.end.completeMs;
+    const toMs = next.start.timeMs;
     if (!hasGap(previous, next) || untilMs < fromMs || sinceMs > toMs) continue;
     const gap = `The backup has a gap from ${timeText(fromMs)} to ${timeText(toMs)}`;
     if (previous.history !== next.history)

@@ -113,7 +113,8 @@ test("each wanted change is read once, with the earlier value and its time", asy
 });
 
 test("only a recorded TTL replaces that of the snapshot, and a guess is reported", () => {
-  assert.deepEqual([ttlToStore(5, true), ttlToStore(undefined, true)], [5, null]);
+  assert.equal(ttlToStore(5, true), 5);
+  assert.equal(ttlToStore(undefined, true), null);
   assert.match(watchNote(backupOf(1, 2), 1), /Users, roles.*\nWarning: 1 of .* 60 s/);
   assert.doesNotMatch(watchNote(backupOf(1, 2), 0), /Warning/);
 });

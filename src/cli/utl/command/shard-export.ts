@@ -39,7 +39,8 @@ const FLAGS: readonly FlagSpec[] = [
 function membersOf(flags: FlagSet): MemberDirs[] {
   const listOf = (name: string): string[] =>
     flags.list(name).map((dir) => fromByteString(dir).replace(/(?<=.)\/+$/u, ""));
-  const [dataDirs, walDirs] = [listOf("data-dir"), listOf("wal-dir")];
+  const dataDirs = listOf("data-dir");
+  const walDirs = listOf("wal-dir");
   if (dataDirs.length === 0) throw new UsageError("--data-dir must name a directory");
   if (walDirs.length > 0 && walDirs.length !== dataDirs.length) {
     throw new UsageError("give one --wal-dir for each --data-dir, or none");
@@ -145,7 +146,8 @@ function gapsOf(exported: Exported): string[] {
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags, args } = invocation;
   const { disk } = world;
-  const [path, scratchDir] = [args[0]!, `${args[0]}.part`];
+  const path = args[0]!;
+  const scratchDir = `${args[0]}.part`;
   const existing = [path, scratchDir].find((each) => disk.existsSync(each));
   if (existing !== undefined) {
     throw new ToolError(Exit.error, `${existing} exists. Remove it, or choose another name.`);

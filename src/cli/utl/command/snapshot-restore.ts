@@ -212,10 +212,8 @@ function contentOf(disk: World["disk"], dir: string): string[] | null {
 export async function shardedRestoreOf(
   flags: FlagSet,
 ): Promise<{ readonly tokenSuffix: string; readonly restore: typeof restore } | null> {
-  const [shards, replicas] = [
-    Number(flags.number("shards")),
-    Number(flags.number("shard-replicas")),
-  ];
+  const shards = Number(flags.number("shards"));
+  const replicas = Number(flags.number("shard-replicas"));
   const problem = shardFlagsProblem(shards, replicas, flags.changed("shard-replicas"));
   if (problem !== null) throw new UsageError(problem);
   const rules = flags.list("shard-rule").map((text) => {

@@ -17,7 +17,8 @@ test("an event is live only within a second after a read that did not have it", 
   assert.ok(!reads.isLive(101));
   reads.reach(5);
   reads.add(6, 900);
-  assert.deepEqual([reads.isLive(1100), reads.isLive(1101)], [true, false]);
+  assert.equal(reads.isLive(1100), true);
+  assert.equal(reads.isLive(1101), false);
 });
 
 test("a watch is stuck after it has owed an event, and sent none, for 30 s", () => {
@@ -25,6 +26,7 @@ test("a watch is stuck after it has owed an event, and sent none, for 30 s", () 
   assert.ok(!reads.isStuck(0, 99_000));
   reads.add(5, 100);
   reads.add(5, 600);
-  assert.deepEqual([reads.isStuck(0, 30_100), reads.isStuck(0, 30_101)], [false, true]);
+  assert.equal(reads.isStuck(0, 30_100), false);
+  assert.equal(reads.isStuck(0, 30_101), true);
   assert.ok(!reads.isStuck(101, 30_101));
 });

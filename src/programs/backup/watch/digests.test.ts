@@ -5,9 +5,12 @@ import type { HistoryMark } from "../catalog.ts";
 import { addToDigest, encodeDigests, KeysDigest, proofAfter, withMark } from "./digests.ts";
 
 test("the digest of the keys depends on the live keys, and not on the way to them", () => {
-  const [digest, live, prng] = [new KeysDigest(), new Map<number, Buffer>(), new Prng(1)];
+  const digest = new KeysDigest();
+  const live = new Map<number, Buffer>();
+  const prng = new Prng(1);
   for (let at = 0; at < 1000; at += 1) {
-    const [key, stored] = [prng.below(300), prng.chance(0.3) ? null : Buffer.from(`${at}`)];
+    const key = prng.below(300);
+    const stored = prng.chance(0.3) ? null : Buffer.from(`${at}`);
     digest.set(Buffer.from(`${key}`), stored);
     if (stored === null) live.delete(key);
     else live.set(key, stored);

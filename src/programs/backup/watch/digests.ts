@@ -29,7 +29,8 @@ export class KeysDigest {
   /** `stored` is the key's encoded mvccpb.KeyValue, or null for a deletion. */
   set(key: Uint8Array, stored: Uint8Array | null): void {
     const keyHash = sha256(key);
-    const [parts, id] = [this.#parts[keyHash[0]!]!, keyHash.readUIntLE(1, DIGEST_BYTES)];
+    const parts = this.#parts[keyHash[0]!]!;
+    const id = keyHash.readUIntLE(1, DIGEST_BYTES);
     const part = stored === null ? 0 : addToDigest(0, stored);
     this.value = (this.value + MODULUS - (parts.get(id) ?? 0) + part) % MODULUS;
     if (stored === null) parts.delete(id);

@@ -63,14 +63,17 @@ export class WatchEncoder {
   }
 
   #endPart({ effects }: Encoded): void {
-    const [revision, data] = [this.revision + 1, encodeEffectDataToBytes(this.#data)];
+    const revision = this.revision + 1;
+    const data = encodeEffectDataToBytes(this.#data);
     effects.push({ index: revision, part: this.#part++, revision, data });
     this.#data = { changes: [], ended: [], leases: [] };
   }
 
   #endRevision(out: Encoded): void {
     this.#endPart(out);
-    [this.revision, this.#part, this.#sub] = [this.revision + 1, 0, 0];
+    this.revision = this.revision + 1;
+    this.#part = 0;
+    this.#sub = 0;
     const data = encodeDigests(this.#keys.value, this.#eventsDigest);
     out.entries.push({ type: 0, term: 0, index: this.revision, data });
   }

@@ -60,7 +60,9 @@ export async function* eventsAfter(
   session: Session,
   after: number,
 ): AsyncGenerator<WatchMessage, never, undefined> {
-  let [last, createdAt, isFragment] = [after, 0, false];
+  let last = after;
+  let createdAt = 0;
+  let isFragment = false;
   for await (const { response, bytes } of fragmentsAfter(session, after)) {
     const { events, header, compactRevision } = response;
     if (compactRevision > 0) throw new WatchCompactedError(compactRevision);

@@ -50,7 +50,8 @@ function shortest(value: number): Decimal {
 
 /** Every float is n / 2^k, which is n × 5^k / 10^k. */
 function exact(value: number): Decimal {
-  let [scaled, k] = [value, 0];
+  let scaled = value;
+  let k = 0;
   for (; !Number.isInteger(scaled); k++) scaled *= 2;
   const digits = String(BigInt(scaled) * 5n ** BigInt(k));
   return normalized(digits, digits.length - k);

@@ -42,7 +42,8 @@ export function sprintf(template: string, values: readonly Value[]): string {
   let isReordered = false;
   const text = template.replace(DIRECTIVE, (_, ...groups: (string | undefined)[]) => {
     const [givenFlags = "", widthText, precisionText, indexText, verb = ""] = groups;
-    let [problems, isBadIndex] = ["", false];
+    let problems = "";
+    let isBadIndex = false;
     const seek = (part: string | undefined): void => {
       if (!part?.startsWith("[")) return;
       isReordered = true;
@@ -61,7 +62,8 @@ export function sprintf(template: string, values: readonly Value[]): string {
     const width = size(widthText, "%!(BADWIDTH)") ?? 0;
     let precision = size(precisionText, "%!(BADPREC)");
     if (precision !== undefined && precision < 0) {
-      [precision, problems] = [undefined, `${problems}%!(BADPREC)`];
+      precision = undefined;
+      problems = `${problems}%!(BADPREC)`;
     }
     seek(indexText);
     if (verb === "") return `${problems}%!(NOVERB)`;

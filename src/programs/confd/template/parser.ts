@@ -128,7 +128,8 @@ class Parser {
   }
 
   #branch(kind: Branch["kind"], line: number): Branch {
-    const [variableCount, wasInRange] = [this.#variables.length, this.#isInRange];
+    const variableCount = this.#variables.length;
+    const wasInRange = this.#isInRange;
     const pipeline = this.#pipeline("}}", kind === "range" ? 2 : 1);
     this.#isInRange ||= kind === "range";
     const body = this.#list();
@@ -150,7 +151,8 @@ class Parser {
 
   #define(name: string, line: number): void {
     const outer = [this.#variables, this.#isInRange] as const;
-    [this.#variables, this.#isInRange] = [["$"], false];
+    this.#variables = ["$"];
+    this.#isInRange = false;
     const body = this.#nested(() => this.#list());
     this.#end("define", line);
     [this.#variables, this.#isInRange] = outer;

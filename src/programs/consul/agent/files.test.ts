@@ -8,7 +8,8 @@ import { AgentDirectory } from "./files.ts";
 test("a directory gives back what was saved, and refuses foreign and damaged files", async () => {
   using dir = mkdtempDisposableSync(`${tmpdir()}/skein-agent-`);
   const load = (node = "a") => new AgentDirectory(dir.path, node).load();
-  const [directory, { register, records }] = [new AgentDirectory(dir.path, "a"), testNode()];
+  const directory = new AgentDirectory(dir.path, "a");
+  const { register, records } = testNode();
   assert.equal(await directory.load(), null);
   await directory.save([]);
   assert.deepEqual(await load(), [], "an agent without instances adopts none");
@@ -31,5 +32,6 @@ test("a directory gives back what was saved, and refuses foreign and damaged fil
     await assert.rejects(load(), /is damaged/);
   }
   rmSync(`${dir.path}/node-name`);
-  assert.deepEqual([await load(), readdirSync(dir.path)], [null, []]);
+  assert.equal(await load(), null);
+  assert.deepEqual(readdirSync(dir.path), []);
 });

@@ -48,7 +48,8 @@ class ReplyInput {
 
   async line(): Promise<string> {
     if (++this.#lines > LINES_MAX) throw new Error("the response has too many headers");
-    let [line, part] = ["", ""];
+    let line = "";
+    let part = "";
     while (!part.endsWith("\n")) {
       part = await this.take(Infinity);
       line += part.slice(0, LINE_BYTES_MAX - line.length);
@@ -66,7 +67,8 @@ async function readHeaders(input: ReplyInput): Promise<Map<string, string>> {
       throw new Error(`malformed header line: ${line}`);
     const match = /^(location|content-length|transfer-encoding):(.*)$/is.exec(line);
     if (match === null) continue;
-    const [name, value] = [match[1].toLowerCase(), match[2].trim()];
+    const name = match[1].toLowerCase();
+    const value = match[2].trim();
     if (!headers.has(name)) headers.set(name, value);
     if (name === "content-length" && headers.get(name) !== value)
       throw new Error("the Content-Length headers differ");
@@ -101,7 +103,8 @@ export async function readReply(
     const [, statusText, code] = STATUS_LINE.exec(line) ?? [];
     if (statusText === undefined)
       throw new Error(`malformed HTTP response ${JSON.stringify(line)}`);
-    const [status, headers] = [Number(code), await readHeaders(input)];
+    const status = Number(code);
+    const headers = await readHeaders(input);
     if (status < 200 && status !== SWITCHING_PROTOCOLS) continue;
     const encoding =
       (!line.startsWith("HTTP/1.0") && headers.get("transfer-encoding")?.toLowerCase()) ||

@@ -174,7 +174,8 @@ export class LocalNode {
   async #reload(): Promise<void> {
     const definitions = await readDefinitions(this.#configDirs);
     if (this.isRestored) this.#define(definitions);
-    [this.#definitions, this.#configProblem] = [definitions, null];
+    this.#definitions = definitions;
+    this.#configProblem = null;
   }
 
   #define(definitions: Definitions): void {

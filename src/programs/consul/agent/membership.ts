@@ -148,7 +148,8 @@ export class AgentMembership {
     // An agent that cannot follow the cluster reports no checks, so it must not look alive.
     if (this.#lease?.lost || mirror.ageMs > LEASE_TTL_S * 1000) {
       this.#lease?.release();
-      [this.#lease, this.#mayReplace] = [null, true];
+      this.#lease = null;
+      this.#mayReplace = true;
     }
     if (mirror.problem !== null) return;
     if (this.hasRival && !this.#hasHadNode) return this.#waitForRival();
@@ -158,7 +159,9 @@ export class AgentMembership {
     const wasAlive = this.isAlive;
     this.wasDown ||= !mirror.state.get(agentKey(this.node.Node)) || !this.#isPassing;
     await writer.ensure((plan) => this.#register(plan, id));
-    [this.#mayReplace, this.#hasHadNode, this.#waitingSinceMs] = [false, true, Infinity];
+    this.#mayReplace = false;
+    this.#hasHadNode = true;
+    this.#waitingSinceMs = Infinity;
     // The node must not become healthy while the catalog has old results of its checks.
     if (!wasAlive) await this.#sendInstances();
     await writer.ensure((plan) => (this.holdsNode(plan) ? this.#markAlive(plan) : undefined));

@@ -36,7 +36,8 @@ test("a listen address means this host, and only the same host gets the headers"
     await once(server.listen(0, "127.0.0.1"), "listening");
     return (server.address() as AddressInfo).port;
   };
-  const [port, other] = [await listen(), await listen()];
+  const port = await listen();
+  const other = await listen();
   for (const [fields, ending] of [
     [{ TCP: `[::]:${port}` }, "Success"],
     [{ HTTP: `http://:${port}` }, "secret"],

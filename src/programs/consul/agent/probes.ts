@@ -105,7 +105,8 @@ async function askHttp(
 ): Promise<ProbeReply> {
   if (!(url.protocol in PORTS)) throw new Error(`the protocol ${url.protocol} is not supported`);
   const request = requestOf(url, definition);
-  const [host, port] = [urlToHttpOptions(url).hostname!, Number(url.port || PORTS[url.protocol])];
+  const host = urlToHttpOptions(url).hostname!;
+  const port = Number(url.port || PORTS[url.protocol]);
   const isSecure = url.protocol === "https:";
   const socket = isSecure
     ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1", lookup)

@@ -39,7 +39,8 @@ test("an answer is cut where Consul cuts it, and each SRV record keeps its addre
       const bytes = message.encode("NOERROR", marks);
       const { answers, additionals, flag_tc } = dns.decode(bytes);
       assert.ok(bytes.length <= (udpPayloadSize || 512));
-      assert.deepEqual([answers!.length, flag_tc], [count, marks && count < 400]);
+      assert.equal(answers!.length, count);
+      assert.equal(flag_tc, marks && count < 400);
       assert.deepEqual(
         additionals!.flatMap((each) => (each.type === "A" ? each.name : [])),
         answers!.flatMap((each) => (each.type === "SRV" ? each.data.target : [])),

@@ -130,7 +130,8 @@ export class DnsMessage {
     const { type } = this;
     const added = new Set<string>();
     const glues = new Map<string, Buffer>();
-    let [offset, glueBytes] = [this.#head.length, 0];
+    let offset = this.#head.length;
+    let glueBytes = 0;
     for (let at = 0; at < targets.length; at++) {
       const target = targets[(first + at) % targets.length];
       const isAddress = type === target.type || (type === "ANY" && target.type !== "CNAME");

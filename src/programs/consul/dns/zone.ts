@@ -104,7 +104,8 @@ export class DnsZone {
       const node = this.#mirror.state.get(nodeKey(name));
       return node && mayRead(RIGHTS.node(name)) ? targetsAt(node.record.Address) : [];
     }
-    const [srv, tagged] = [SRV_NAME.exec(name), TAGGED_NAME.exec(name)];
+    const srv = SRV_NAME.exec(name);
+    const tagged = TAGGED_NAME.exec(name);
     const [service, tag] = srv
       ? [srv[1], srv[2] === "tcp" ? "" : srv[2]]
       : [tagged?.[2], tagged?.[1]];

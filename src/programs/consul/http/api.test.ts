@@ -5,7 +5,10 @@ import { CHECKS, NODES, SERVICES, SESSIONS } from "../store/tables.ts";
 import { testApi } from "../testing/api.ts";
 import { ROUTES } from "./api.ts";
 
-const [WEB, DB, NODE, BOB] = ["services/web/", "services/db/", "nodes/a/", "sessions/bob/"];
+const WEB = "services/web/";
+const DB = "services/db/";
+const NODE = "nodes/a/";
+const BOB = "sessions/bob/";
 /** Each write, with the keys that its caller must be allowed to write. */
 const WRITES: [line: string, keys: string[], body?: object][] = [
   ["PUT kv/k", ["kv/k"]],
@@ -144,7 +147,8 @@ test("a write needs exactly its permissions, and a refusal changes nothing", asy
     }
     cluster.allow(...keys.map((key) => `write ${key}`));
     assert.match(await ask(line, body, {}), /^403/, line);
-    assert.deepEqual([cluster.state.revision, actions], [revision, []], line);
+    assert.equal(cluster.state.revision, revision, line);
+    assert.deepEqual(actions, [], line);
     assert.match(await ask(line, body), /^200(?! false)/, line);
   }
 });

@@ -28,10 +28,8 @@ function nodeFilter({ params }: ConsulRequest) {
 function instancesQuery(request: ConsulRequest, hasHealth: boolean) {
   const name = request.required("service name");
   const tags = [...new Set(request.params.getAll("tag").map((tag) => tag.toLowerCase()))];
-  const [isOnWantedNode, needsPassing] = [
-    nodeFilter(request),
-    hasHealth && request.flag("passing"),
-  ];
+  const isOnWantedNode = nodeFilter(request);
+  const needsPassing = hasHealth && request.flag("passing");
   const isWanted = ({ node, service, checks }: CatalogInstance): boolean =>
     isOnWantedNode(node) &&
     tags.every((tag) => hasTag(service.record, tag)) &&

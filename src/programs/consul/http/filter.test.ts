@@ -32,11 +32,8 @@ test("operators, selectors and precedence", () => {
     ["None is empty", "None is not empty"],
     ["Port == 80 or Port == 1 and b in Tags", "(Port == 80 or Port == 1) and not a in Tags"],
   ]) {
-    assert.deepEqual(
-      [parseFilter(holds, SHAPE)!(ITEM), parseFilter(fails, SHAPE)!(ITEM)],
-      [true, false],
-      holds,
-    );
+    assert.equal(parseFilter(holds, SHAPE)!(ITEM), true, holds);
+    assert.equal(parseFilter(fails, SHAPE)!(ITEM), false, holds);
   }
 });
 

@@ -114,10 +114,8 @@ test("a caller that may only write can neither read a value nor confirm a guess"
     ["write kv/k", 3],
   ] as const) {
     cluster.allow(right);
-    assert.deepEqual(
-      [await ask("PUT kv/k", "guess"), cluster.state.revision],
-      ["200 true", revision],
-    );
+    assert.equal(await ask("PUT kv/k", "guess"), "200 true");
+    assert.equal(cluster.state.revision, revision);
   }
   assert.match(await ask("GET kv/k"), /^403/);
   for (const verb of ["get", "get-tree", "check-index", "check-not-exists"])

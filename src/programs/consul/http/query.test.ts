@@ -130,12 +130,13 @@ test("a wait has a time limit, ignores other keys, and leaves nothing behind", a
     const answer = send(`GET kv/k?index=${query}`);
     assert.ok(await isWaiting());
     cluster.putText("kv/k2", "");
-    assert.deepEqual(
-      [await isWaiting(), cluster.calls.length, timers[0].delayMs],
-      [true, 2, (limitMs * 33) / 32],
-    );
+    assert.equal(await isWaiting(), true);
+    assert.equal(cluster.calls.length, 2);
+    assert.equal(timers[0].delayMs, (limitMs * 33) / 32);
     timers[0].fire();
-    assert.deepEqual([await isWaiting(), timers, cluster.mirror.listeners.size], [false, [], 0]);
+    assert.equal(await isWaiting(), false);
+    assert.deepEqual(timers, []);
+    assert.equal(cluster.mirror.listeners.size, 0);
     assert.deepEqual(await answer, await send("GET kv/k?index=1"));
   }
 });
@@ -146,7 +147,8 @@ test("an outage fails a waiting query unless it is stale, and a shutdown answers
   await settle();
   cluster.mirror.problem = "cut off";
   for (const listener of cluster.mirror.listeners) listener({ entries: [], topics: null });
-  assert.deepEqual([await answers[0], await isWaiting()], ["500 No cluster leader", true]);
+  assert.equal(await answers[0], "500 No cluster leader");
+  assert.equal(await isWaiting(), true);
   stop.abort();
   assert.equal(await answers[1], "200 old");
 });
@@ -186,9 +188,11 @@ test("a client selects one list at a time, which delays no other client and no g
   void ask("GET kv/?keys&index=2");
   const lists = [ask("GET kv/?keys"), ask("GET health/service/web")];
   assert.equal(await ask("GET kv/k?raw"), "200 old");
-  assert.deepEqual([await isWaiting(), queue.size], [false, 4]);
+  assert.equal(await isWaiting(), false);
+  assert.equal(queue.size, 4);
   queue.delete(earlier);
   [...queue][0].wake();
   assert.deepEqual(await Promise.all(lists), ['200 ["k"]', "200 []"]);
-  assert.deepEqual([await isWaiting(), parts.turns.size], [true, 0]);
+  assert.equal(await isWaiting(), true);
+  assert.equal(parts.turns.size, 0);
 });

@@ -180,7 +180,8 @@ class QueryRun<Row> {
 
   /** Takes all that the answer needs from one version of the state. */
   #capture() {
-    const [query, { state }] = [this.#query, this.#source];
+    const query = this.#query;
+    const { state } = this.#source;
     this.#hasChanged = false;
     const ownIndex = query.index?.(state);
     this.#all = query.rows(state);
@@ -211,7 +212,9 @@ class QueryRun<Row> {
 
   /** Invariant: the result and `#shown` depend on no record that the caller may not read. */
   async #selectFor(grant: Grant): Promise<Selection> {
-    const [request, query, { seen, filter }] = [this.#request, this.#query, this.#options];
+    const request = this.#request;
+    const query = this.#query;
+    const { seen, filter } = this.#options;
     const { floor, revision, heading, hasHash } = await request.step(() => this.#capture());
     if (query.source !== "local" && revision > grant.revision) {
       // The client's other lists must not wait for the cluster too.
@@ -267,6 +270,8 @@ class QueryRun<Row> {
   }
 
   #dropRows(): void {
-    [this.#all, this.#changes, this.#shown] = [[], [], []];
+    this.#all = [];
+    this.#changes = [];
+    this.#shown = [];
   }
 }

@@ -28,10 +28,8 @@ test("the token comes from the query, Consul's header, a bearer header or the de
 
 test("a request remembers only the very permissions that the cluster has allowed", async () => {
   const { cluster, parts } = testApi();
-  const [request, read] = [
-    requestOf(parts, "token=ann:pw"),
-    { action: "get", key: "kv/a" } as const,
-  ];
+  const request = requestOf(parts, "token=ann:pw");
+  const read = { action: "get", key: "kv/a" } as const;
   cluster.allow("read kv/a");
   assert.ok(!request.isAuthorized([read]));
   await request.authorize([read]);

@@ -86,7 +86,8 @@ test("every renewal of a TTL is written, until the session is destroyed", async 
   }
   assert.equal(await ask("GET session/node/b"), await ask("GET session/info/t"));
   const waiting = ask("GET session/info/s?index=7");
-  assert.deepEqual([await ask("PUT session/destroy/s"), await waiting], ["200 true", "200 []"]);
+  assert.equal(await ask("PUT session/destroy/s"), "200 true");
+  assert.equal(await waiting, "200 []");
   assert.equal(await ask("PUT session/renew/s"), "404 Session id 's' not found");
   assert.deepEqual(cluster.keys(SESSIONS.dir), ["t"]);
   for (const line of [

@@ -101,7 +101,8 @@ function list(
   request: ConsulRequest,
   rows: (state: ConsulState) => Stored<SessionRecord>[],
 ): Promise<Reply> {
-  const [scope, topics] = [allUnder("sessions/"), [TOPICS.table(SESSIONS)]];
+  const scope = allUnder("sessions/");
+  const topics = [TOPICS.table(SESSIONS)];
   return serveQuery(request, { scope, topics, rows, entryOf: (row) => row, view: sessionView });
 }
 

@@ -103,8 +103,10 @@ test("places are shared by permission and by user, go round, and a TTL needs non
     register({ Name: "other", Check: { CheckID: "t", TTL: "1s", Status: "passing" } });
     void runner.tick(0);
     advance(1000);
-    assert.deepEqual([probes.length, check("t")!.Status], [places, "critical"]);
-    const [first, second] = [await run(0, "critical"), await run(1000, "critical")];
+    assert.equal(probes.length, places);
+    assert.equal(check("t")!.Status, "critical");
+    const first = await run(0, "critical");
+    const second = await run(1000, "critical");
     assert.equal(second.length, places);
     assert.ok(first.every(({ target }) => target !== second[0].target));
   }

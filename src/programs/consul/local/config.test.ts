@@ -30,7 +30,8 @@ test("a reload replaces what files have defined, and keeps all else", () => {
     load({ service: web }, { service: { ...web, tags: ["x"] } }),
     "_service_maintenance:web b c api web",
   );
-  assert.deepEqual([check("c")!.Status, check("c")!.ServiceTags], ["passing", ["x"]]);
+  assert.equal(check("c")!.Status, "passing");
+  assert.deepEqual(check("c")!.ServiceTags, ["x"]);
   const tagsAfter = (tag: string): string => {
     load({ service: { ...web, tags: [tag], enable_tag_override: true } });
     return check("c")!.ServiceTags.join();
@@ -39,7 +40,8 @@ test("a reload replaces what files have defined, and keeps all else", () => {
   records.change((plan) =>
     plan.put(serviceKey("a", "web"), { ...records.instance("web").Service, Tags: ["theirs"] }),
   );
-  assert.deepEqual([tagsAfter("y"), tagsAfter("z")], ["theirs", "z"]);
+  assert.equal(tagsAfter("y"), "theirs");
+  assert.equal(tagsAfter("z"), "z");
   assert.throws(
     () => load({ check: { id: "d", service_id: "none", ttl: "1h" } }),
     /does not exist/,
@@ -64,7 +66,8 @@ test("a file that is not understood is refused", () => {
 });
 
 test("a file may be empty, or converted from HCL", () => {
-  const [meta, check] = [{ v: "1" }, { ttl: "1s" }];
+  const meta = { v: "1" };
+  const check = { ttl: "1s" };
   assert.deepEqual(parseDefinitions(new Map([["a.json", "\n"]])), parse());
   assert.deepEqual(
     parse({ service: [{ name: "a", meta: [meta], check: [check] }, { name: "b" }] }),

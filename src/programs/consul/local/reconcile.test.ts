@@ -19,7 +19,8 @@ const recordsOf = (state: ConsulState) =>
   [...state.under(serviceKey("a")), ...state.under(checkKey("a"))].map(({ record }) => record);
 
 function setUp() {
-  const [node, catalog] = [testNode(), new ConsulState()];
+  const node = testNode();
+  const catalog = new ConsulState();
   const { records } = node;
   const write = (planner: (plan: WritePlan) => void): void => {
     for (const id of instancesToCompare(records, catalog, applyPlan(catalog, planner)))
@@ -49,7 +50,8 @@ test("after any changes, restores and foreign writes, the catalog equals the age
     const { records, catalog, register, advance, write, send } = setUp();
     let backup = catalog.under("");
     for (let step = 0; step < 60; step++) {
-      const [ID, CheckID] = [pick("1", "2", "x/y"), pick("c", "d", "e")];
+      const ID = pick("1", "2", "x/y");
+      const CheckID = pick("c", "d", "e");
       const key = pick<string>(serviceKey("a", ID), checkKey("a", CheckID));
       const registration = () =>
         register(
@@ -153,10 +155,8 @@ test("with EnableTagOverride, the catalog decides the tags until the next regist
     write((plan) =>
       plan.put(serviceKey("a", "web"), { ...before, Service, Tags: ["theirs"], Port: 9 }),
     );
-    assert.deepEqual(
-      [listed(), check("c")!.ServiceTags],
-      [{ ...before, Tags: [expected] }, [expected]],
-    );
+    assert.deepEqual(listed(), { ...before, Tags: [expected] });
+    assert.deepEqual(check("c")!.ServiceTags, [expected]);
     register({ ...WEB, Tags: ["new"], EnableTagOverride });
     assert.deepEqual(listed().Tags, ["new"]);
   }

@@ -70,7 +70,8 @@ export function adoptable(
 /** With `EnableTagOverride`, the catalog decides the tags once it has shown the registration. */
 export function adoptTags(local: LocalRecords, catalog: ConsulState, id: string): void {
   const key = serviceKey(local.node, id);
-  const [own, listed] = [local.state.get(key)?.record, catalog.get(key)?.record];
+  const own = local.state.get(key)?.record;
+  const listed = catalog.get(key)?.record;
   if (own === undefined || listed?.Service !== own.Service) return;
   if (!isDeepStrictEqual(own.Tags, listed.Tags)) {
     if (!own.EnableTagOverride || local.unconfirmed.has(id)) return;

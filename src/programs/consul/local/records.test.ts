@@ -12,11 +12,13 @@ type Node = ReturnType<typeof testNode>;
 
 function expiresIn({ advance, check, records, clock }: Node, ms: number): void {
   advance(ms - 1);
-  assert.deepEqual([check("c")!.Status, records.hasExpiry], ["passing", false]);
+  assert.equal(check("c")!.Status, "passing");
+  assert.equal(records.hasExpiry, false);
   clock.nowMs += 1;
   assert.ok(records.hasExpiry);
   advance(0);
-  assert.deepEqual([check("c")!.Status, records.hasExpiry], ["critical", false]);
+  assert.equal(check("c")!.Status, "critical");
+  assert.equal(records.hasExpiry, false);
 }
 
 test("only a heartbeat, a refusal of heartbeats or a new TTL moves a deadline", () => {
@@ -49,7 +51,8 @@ test("a probe has no deadline, and a refusal of heartbeats revives no check", ()
   records.excuse();
   records.renew(checkKey("a", "p"));
   advance(1);
-  assert.deepEqual([check("c")!.Status, check("p")!.Status], ["critical", "passing"]);
+  assert.equal(check("c")!.Status, "critical");
+  assert.equal(check("p")!.Status, "passing");
   assert.equal(check("c")!.Output, "TTL expired (last output before timeout follows): slow");
 });
 
@@ -107,7 +110,9 @@ test("a new registration keeps the state of its checks, and the other checks unl
     records.change((plan) => setMaintenance(plan, "a", "web", reason));
   register({ ...web(), Tags: ["x"], Address: "::1", Port: 1 });
   const { Status, Notes, ServiceTags } = check("_service_maintenance:web")!;
-  assert.deepEqual([Status, Notes, ServiceTags], ["critical", "first", ["x"]]);
+  assert.equal(Status, "critical");
+  assert.equal(Notes, "first");
+  assert.deepEqual(ServiceTags, ["x"]);
   assert.deepEqual(records.instance("web").Service!.TaggedAddresses!["lan_ipv6"], {
     Address: "::1",
     Port: 1,
@@ -131,5 +136,6 @@ test("a refused change leaves nothing behind", () => {
     status: 404,
   });
   records.change((plan) => removeService(plan, "a", "web"));
-  assert.deepEqual([records.instance("web").Service, records.unsent.size], [null, 0]);
+  assert.equal(records.instance("web").Service, null);
+  assert.equal(records.unsent.size, 0);
 });

@@ -93,7 +93,8 @@ export class LocalRecords {
   commit(plan: WritePlan): boolean {
     const { state } = this;
     const modRevision = ++state.revision;
-    const [entries, topics] = [[] as Stored[], new SortedMap<true>()];
+    const entries = [] as Stored[];
+    const topics = new SortedMap<true>();
     for (const [key, written] of plan.writes) {
       const before = state.get(key);
       const after = written && {
@@ -124,7 +125,8 @@ export class LocalRecords {
 
   /** Starts the TTL of a check again. Ignores any other key. */
   renew(key: string): void {
-    const [entry, times] = [this.state.get<CheckRecord>(key), this.#times.get(key)];
+    const entry = this.state.get<CheckRecord>(key);
+    const times = this.#times.get(key);
     if (!entry || !times || ttlMsOf(entry.record) <= 0) return;
     times.deadlineMs = this.#settings.nowMs() + ttlMsOf(entry.record);
     this.#mark(entry);

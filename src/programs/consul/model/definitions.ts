@@ -113,7 +113,8 @@ const AGENT_CHECK_BODY: Decoder<CheckRecord | null> = (value, name) => {
   if (Object.values(OTHER_CHECKS(value, name)).some(({ length }) => length > 0)) {
     throw notSupported("Script checks, and all types but TTL, HTTP, TCP and gRPC", 400);
   }
-  const [check, definition] = [CHECK(value, name), DEFINITION(value, name)];
+  const check = CHECK(value, name);
+  const definition = DEFINITION(value, name);
   const isZero = (each: unknown): boolean =>
     !each || (typeof each === "object" && Object.keys(each).length === 0);
   if (Object.values(value ?? {}).every(isZero)) return null;
@@ -139,7 +140,8 @@ export interface ServiceDefinition {
 /** The body of `agent/service/register`, and a `service` in a file. */
 export const AGENT_SERVICE_BODY: Decoder<ServiceDefinition> = (value, name) => {
   SPELLING.agentService(value, name);
-  const [service, own] = [SERVICE_BODY(value, name), OWN_CHECKS(value, name)];
+  const service = SERVICE_BODY(value, name);
+  const own = OWN_CHECKS(value, name);
   const { ID, Service, Address } = service;
   if (Service === "") throw new HttpError(400, "Missing service name");
   if (["0.0.0.0", "::", "[::]"].includes(Address))

@@ -50,8 +50,10 @@ test("an operation whose condition does not hold says why, and changes nothing",
   ];
   const { cluster, run } = setUp();
   run(LOCK);
-  for (const [verb, fields, failure] of cases)
-    assert.deepEqual([run(keyOp(verb, fields)), cluster.state.revision], [failure, 4]);
+  for (const [verb, fields, failure] of cases) {
+    assert.deepEqual(run(keyOp(verb, fields)), failure);
+    assert.equal(cluster.state.revision, 4);
+  }
 });
 
 test("a read, a check that holds and a write of the same state keep the index", () => {
@@ -61,7 +63,8 @@ test("a read, a check that holds and a write of the same state keep the index", 
     assert.deepEqual(run(keyOp(verb, { Index: 4, Session: "s" })), [get()], verb);
   for (const verb of ["check-not-exists", "get-tree", "delete", "delete-cas", "delete-tree"])
     assert.deepEqual(run(keyOp(verb, { Key: "x", Index: 9 })), [], verb);
-  assert.deepEqual([cluster.state.revision, get("x").Key], [4, "x"]);
+  assert.equal(cluster.state.revision, 4);
+  assert.equal(get("x").Key, "x");
 });
 
 test("each write gives the value, flags, holder, lock index and indexes that Consul gives", () => {
@@ -173,7 +176,8 @@ test("a key that another program has created again does not inherit the old lock
   cluster.putText("kv/k", "new");
   assert.equal(get().Holder, null);
   end("s");
-  assert.deepEqual([get().Value, cluster.keys(KEY_METAS.dir)], ["new", []]);
+  assert.equal(get().Value, "new");
+  assert.deepEqual(cluster.keys(KEY_METAS.dir), []);
 });
 
 test("a transaction fails if a concurrent write has made one of its conditions false", () => {
@@ -204,7 +208,8 @@ test("a transaction fails if a concurrent write has made one of its conditions f
 });
 
 test("in any order of operations, a lock is granted exactly if no other session holds it", () => {
-  const [random, { cluster, run, get, end }] = [new Prng(1), setUp()];
+  const random = new Prng(1);
+  const { cluster, run, get, end } = setUp();
   let holder: string | undefined;
   for (let step = 0; step < 300; step++) {
     const Session = random.pick(["s", "t"]);

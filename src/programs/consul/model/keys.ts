@@ -115,7 +115,8 @@ export function applyKeyOp(plan: WritePlan, op: KeyOp): KeyOutcome {
     plan.deleteTree(key);
     return [];
   }
-  const [pair, name] = [read(plan, op.Key), quote(op.Key)];
+  const pair = read(plan, op.Key);
+  const name = quote(op.Key);
   switch (Verb) {
     case "set":
     case "cas":

@@ -35,7 +35,8 @@ export function copyInstance(plan: WritePlan, path: string): void {
   const id = fromByteString(path);
   if (!/^[^/]+\/./.test(path) || toByteString(id) !== path) return;
   const keys = [keyIn(REGISTRY, path), keyIn(FAILURES, path)] as const;
-  const [listed, failing] = [plan.get(keys[0])?.record, plan.get(keys[1])?.record];
+  const listed = plan.get(keys[0])?.record;
+  const failing = plan.get(keys[1])?.record;
   if (listed?.Addr && !listed.Consul)
     return copyToCatalog(plan, id, listed.Addr, listed.Metadata, null);
   if (failing?.address && !failing.Consul)
@@ -67,7 +68,8 @@ function copyToCatalog(
   const Tags = Array.isArray(metadata["tags"]) ? metadata["tags"] : [];
   const pairs = Object.entries(metadata).filter(([, value]) => typeof value === "string");
   const Meta = Object.fromEntries(pairs) as Record<string, string>;
-  const [key, CheckID] = [serviceKey(Node, ID), `service:${ID}`];
+  const key = serviceKey(Node, ID);
+  const CheckID = `service:${ID}`;
   plan.put(nodeKey(Node), { Node });
   plan.put(key, { Node, ID, Service: ID.split("/", 1)[0], Tags, Address, Port, Meta });
   plan.put(checkKey(Node, CheckID), {
@@ -82,7 +84,8 @@ function copyToCatalog(
 /** Reads the catalog without guards, because each later change causes another call. */
 function copyToRegistry(plan: WritePlan, path: string): void {
   const { state } = plan;
-  const [listedKey, failureKey] = [keyIn(REGISTRY, path), keyIn(FAILURES, path)];
+  const listedKey = keyIn(REGISTRY, path);
+  const failureKey = keyIn(FAILURES, path);
   const [id, node] = path.slice(path.indexOf("/") + 1).split("@");
   const service = state.get(keyIn(SERVICES, `${node}/${id}`));
   const instance = service && instanceOf(state, service);

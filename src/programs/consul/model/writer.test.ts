@@ -78,7 +78,8 @@ test("a failed write is not repeated, and a lasting refusal of the agent is repo
     cluster.nowMs = 29_999;
     assert.match(String(cluster.writer.problem), problem);
     cluster.nowMs += 1;
-    assert.deepEqual([cluster.writer.problem, cluster.calls], [null, ["sync", "write"]]);
+    assert.equal(cluster.writer.problem, null);
+    assert.deepEqual(cluster.calls, ["sync", "write"]);
   }
 });
 
@@ -92,7 +93,8 @@ test("ensure calls the cluster only if the state needs a change", async () => {
 
 test("the repairs of a write need no permission, are all made, and cannot fail it", async () => {
   for (const doRepairsFail of [false, true]) {
-    const [cluster, asked] = [new TestCluster(), [] as Need[]];
+    const cluster = new TestCluster();
+    const asked = [] as Need[];
     cluster.add(NODES, { Node: "n" });
     for (let id = 0; id < 170; id++) cluster.add(SERVICES, { Node: "n", ID: String(id) });
     cluster.onCall = () => doRepairsFail && cluster.calls.length > 2 && Promise.reject(NO_LEADER);
@@ -156,7 +158,8 @@ test("a full store shortens the output of a check, and keeps its status", () => 
     [0.59, 200],
     [0.6, 128],
   ]) {
-    const [plan, key] = [new TestCluster().writer.newPlan(), checkKey("n", "c")];
+    const plan = new TestCluster().writer.newPlan();
+    const key = checkKey("n", "c");
     plan.put(key, { Status: "critical", Output: "x".repeat(200) });
     limitGrowth(plan, used, false);
     assert.partialDeepStrictEqual(plan.get(key)?.record, {

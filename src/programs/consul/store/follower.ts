@@ -37,7 +37,8 @@ export interface StateChange {
 
 /** Writes a new history mark, and returns its revision. A running agent then hands over. */
 export async function markHistory({ client, prefixes }: FollowOptions): Promise<number> {
-  const [key, value] = [clusterKey(prefixes, HISTORY_MARK.dir), JSON.stringify(randomUUID())];
+  const key = clusterKey(prefixes, HISTORY_MARK.dir);
+  const value = JSON.stringify(randomUUID());
   return (await client.kv.put(key, value, { timeoutMs: CALL_TIMEOUT_MS })).header.revision;
 }
 
@@ -77,7 +78,8 @@ export class StateFollower extends FollowLink {
       for await (const kv of scan) {
         const key = relativeKey(prefixes, kv.key);
         if (key === null) continue;
-        const [known, entry] = [previous.get(key), decodeEntry(key, kv, nowMs())];
+        const known = previous.get(key);
+        const entry = decodeEntry(key, kv, nowMs());
         const isSame = isDeepStrictEqual(known, { ...entry, seenMs: known?.seenMs });
         this.#set(key, isSame ? known : entry);
       }

@@ -49,11 +49,13 @@ const indexes = (state: ConsulState, mayRead = (_: string) => true) =>
   QUERIES.map((topics) => visibleIndex(state.changesOf(topics), state.floor, mayRead));
 
 test("a new agent gets the same indexes, none falls, and none shows a secret", () => {
-  const [random, state] = [new Prng(1), newState()];
+  const random = new Prng(1);
+  const state = newState();
   const mayRead = (key: string): boolean => /^(kv\/own|(services|nodes)\/own\/)$/.test(key);
   for (let step = 0; step < 400; step++) {
     const name = random.chance(0.5) ? "own" : "secret";
-    const [before, visible] = [indexes(state), indexes(state, mayRead)];
+    const before = indexes(state);
+    const visible = indexes(state, mayRead);
     const writes: [string, unknown][] = [
       [`kv/${name}`, `${step}`],
       [nodeKey(name), { Node: name, Address: `${step}` }],
@@ -70,10 +72,8 @@ test("a new agent gets the same indexes, none falls, and none shows a secret", (
     assert.ok(indexes(state).every((index, at) => index >= before[at]));
     const other = loaded(state);
     for (const page of handoverPages(state)!) other.addRemovals(page.Removals);
-    assert.deepEqual(
-      [indexes(other), indexes(other, mayRead)],
-      [indexes(state), indexes(state, mayRead)],
-    );
+    assert.deepEqual(indexes(other), indexes(state));
+    assert.deepEqual(indexes(other, mayRead), indexes(state, mayRead));
   }
 });
 
@@ -96,9 +96,11 @@ test("a handover counts with its last page, and only for agents that watched all
       assert.ok(!isHandedOver(state, 5));
       applyPlan(state, (plan) => plan.put(HANDOVER.dir, page));
     }
-    assert.deepEqual([isHandedOver(state, 5), isHandedOver(state, 6)], [pages !== null, false]);
+    assert.equal(isHandedOver(state, 5), pages !== null);
+    assert.equal(isHandedOver(state, 6), false);
     write(state, FLOOR.dir, "");
-    assert.deepEqual([isHandedOver(state, 5), [...state.removals()]], [true, []]);
+    assert.equal(isHandedOver(state, 5), true);
+    assert.deepEqual([...state.removals()], []);
   }
 });
 

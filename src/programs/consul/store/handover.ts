@@ -58,7 +58,8 @@ export function hasSameAnswers(previous: ConsulState, loaded: ConsulState): bool
   if (loaded.floor === 0 || previous.floor !== loaded.floor) return false;
   if (loaded.revision < previous.revision) return false;
   return [FLOOR, VALUES, SESSIONS, NODES, SERVICES, CHECKS].every(({ dir }) => {
-    const [before, after] = [previous.under<unknown>(dir), loaded.under<unknown>(dir)];
+    const before = previous.under<unknown>(dir);
+    const after = loaded.under<unknown>(dir);
     return before.length === after.length && before.every((entry, at) => entry === after[at]);
   });
 }

@@ -158,7 +158,8 @@ export class ConsulMirror {
     });
     if (!knowsIndexes) await this.#awaitHandover(follower, marked);
     while (!signal.aborted) {
-      const [round, startMs] = [++rounds.started, platform.monotonicMs()];
+      const round = ++rounds.started;
+      const startMs = platform.monotonicMs();
       try {
         await follower.confirm();
       } catch (error) {

@@ -40,10 +40,14 @@ test("a plan fails if a key that it has read was deleted", () => {
 });
 
 test("the plan's reads and its transaction agree with the same steps on a map", () => {
-  const [random, cluster, model] = [new Prng(1), new TestCluster(), new Map<string, string>()];
+  const random = new Prng(1);
+  const cluster = new TestCluster();
+  const model = new Map<string, string>();
   const keys = ["kv/a", "kv/a\0", "kv/a/", "kv/a/b", "kv/a/c", "kv/a0", "kv/a\xff", "kv/b"];
   const step = (plan: WritePlan): void => {
-    const [key, value, kind] = [random.pick(keys), random.pick(["", "x", "\xff"]), random.below(5)];
+    const key = random.pick(keys);
+    const value = random.pick(["", "x", "\xff"]);
+    const kind = random.below(5);
     if (kind === 0) plan.deleteTree(key);
     else if (kind === 1) plan.delete(key);
     else plan.write(key, value);
@@ -74,16 +78,14 @@ test("a plan has a transaction only if it writes or deletes something", () => {
     cluster.add(NODES, { Node: "n" });
     cluster.putText(nodeKey("malformed"), "{");
     const [, txn] = cluster.change((plan) => [planner(plan), plan.toTxn(PREFIXES)]);
-    assert.deepEqual(
-      [txn !== null, cluster.state.revision],
-      [hasTxn, hasTxn ? 4 : 3],
-      String(planner),
-    );
+    assert.equal(txn !== null, hasTxn, String(planner));
+    assert.equal(cluster.state.revision, hasTxn ? 4 : 3, String(planner));
   }
 });
 
 test("a record needs the permissions for its old and its new form, even if it is unchanged", () => {
-  const [cluster, key] = [new TestCluster(), serviceKey("n", "1")];
+  const cluster = new TestCluster();
+  const key = serviceKey("n", "1");
   const rightsFor = (Service: string | null) =>
     cluster.change((plan) => {
       if (Service === null) plan.delete(key);
@@ -94,7 +96,8 @@ test("a record needs the permissions for its old and its new form, even if it is
   assert.deepEqual(rightsFor("web"), ["put services/web/"]);
   assert.deepEqual(rightsFor("db"), ["put services/web/", "put services/db/"]);
   assert.deepEqual(rightsFor(null), ["put services/db/"]);
-  assert.deepEqual([rightsFor(null), cluster.keys(SERVICES.dir)], [[], []]);
+  assert.deepEqual(rightsFor(null), []);
+  assert.deepEqual(cluster.keys(SERVICES.dir), []);
 });
 
 test("a plan accepts exactly the records that are small enough to be read again", () => {

@@ -104,7 +104,8 @@ export function strictStruct<T>(
   fields: Parameters<typeof struct<T>>[0],
   ignored: readonly string[] = [],
 ): Decoder<Readonly<T>> {
-  const [decode, known] = [struct<T>(fields), [...Object.keys(fields), ...ignored].map(normalized)];
+  const decode = struct<T>(fields);
+  const known = [...Object.keys(fields), ...ignored].map(normalized);
   return (value, name) => {
     const other = entriesOf(value, name).find(
       ([key, each]) => each && !known.includes(normalized(key)),

@@ -4,7 +4,9 @@ import { Prng } from "../../../base/prng.ts";
 import { SortedMap } from "./sorted-map.ts";
 
 test("it agrees with a sorted array, while chunks are split and emptied", () => {
-  const [random, map, model] = [new Prng(1), new SortedMap<string>(), new Set<string>()];
+  const random = new Prng(1);
+  const map = new SortedMap<string>();
+  const model = new Set<string>();
   for (let round = 0; round < 60; round++) {
     for (let count = 0; count < 300; count++) {
       const key = String(random.below(5000));
@@ -13,7 +15,8 @@ test("it agrees with a sorted array, while chunks are split and emptied", () => 
     }
     const prefix = round % 20 === 19 ? "" : String(random.below(15));
     const expected = [...model].filter((key) => key.startsWith(prefix)).sort();
-    assert.deepEqual([map.under(prefix), map.hasUnder(prefix)], [expected, expected.length > 0]);
+    assert.deepEqual(map.under(prefix), expected);
+    assert.equal(map.hasUnder(prefix), expected.length > 0);
     for (const key of expected) if (model.delete(key)) map.delete(key);
     assert.equal(map.hasUnder(prefix), false);
   }

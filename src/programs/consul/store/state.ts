@@ -174,7 +174,9 @@ export class ConsulState {
     if (entry === undefined) this.#entries.delete(key);
     else this.#entries.set(key, entry);
     if (key !== FLOOR.dir) return;
-    [this.floor, this.#topics, this.topicBytes] = [this.revisionOf(key), new SortedMap(), 0];
+    this.floor = this.revisionOf(key);
+    this.#topics = new SortedMap();
+    this.topicBytes = 0;
   }
 
   /** Records that `entry` was written or removed at `revision`. Returns the topics of the entry. */

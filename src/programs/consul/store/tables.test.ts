@@ -22,10 +22,9 @@ test("each record has its documented key, and the permission of its service, nod
   ];
   for (const [table, fields, key, right = key] of cases) {
     const record = table.decode({ Node: "N", ...fields }, "");
-    assert.deepEqual(
-      [table.keyOf!(record), tableOf(key), rightOf({ key, record })],
-      [key, table, right],
-    );
+    assert.equal(table.keyOf!(record), key);
+    assert.deepEqual(tableOf(key), table);
+    assert.equal(rightOf({ key, record }), right);
   }
 });
 

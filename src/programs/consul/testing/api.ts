@@ -48,7 +48,9 @@ function exchangeOf(line: string, body: string, headers: Record<string, string>,
 
 /** Requests have the token of `ann`, unless they have other headers. */
 export function testApi(defaultLogin?: string) {
-  const [cluster, node, stop] = [new TestCluster(), testNode(), new AbortController()];
+  const cluster = new TestCluster();
+  const node = testNode();
+  const stop = new AbortController();
   const timers: { delayMs: number; fire: () => void }[] = [];
   /** What the endpoints have told the agent to do. */
   const actions: string[] = [];

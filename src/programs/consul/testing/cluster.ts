@@ -76,7 +76,8 @@ export class TestCluster {
         return stub({ token: "valid" });
       },
       userGet: async (name, options) => {
-        assert.deepEqual([name, options?.token], ["ann", "valid"]);
+        assert.equal(name, "ann");
+        assert.equal(options?.token, "valid");
         return stub({ roles: Object.keys(this.rights!) });
       },
       roleGet: async (role) => stub({ permissions: [this.rights![Number(role)]] }),
@@ -168,7 +169,9 @@ export class TestCluster {
   }
 
   #set(full: Uint8Array, revision: number, kv?: KeyValue): void {
-    const [{ state }, key, topics] = [this, relativeKey(PREFIXES, full), new SortedMap<true>()];
+    const { state } = this;
+    const key = relativeKey(PREFIXES, full);
+    const topics = new SortedMap<true>();
     if (kv) this.#kvs.set(latin1Text(full), kv);
     else this.#kvs.delete(latin1Text(full));
     state.revision = revision;
@@ -187,7 +190,8 @@ export class TestCluster {
   }
 
   #holds(condition: v3.Condition): boolean {
-    const [target, found] = [condition.targetUnion!, this.#find(condition)];
+    const target = condition.targetUnion!;
+    const found = this.#find(condition);
     const accepts = (order: number) =>
       [order === 0, order > 0, order < 0, order !== 0][condition.result];
     if (target.case === "value")

@@ -94,7 +94,8 @@ export async function readableRanges(
   const ranges: KeyRange[] = [];
   for (const role of user === undefined ? [] : (await auth.userGet(user, { timeoutMs })).roles) {
     for (const { type, key, rangeEnd } of (await auth.roleGet(role, { timeoutMs })).permissions) {
-      const [start, end] = [textOf(key), textOf(rangeEnd)];
+      const start = textOf(key);
+      const end = textOf(rangeEnd);
       if (type === "write") continue;
       ranges.push(end === "" ? onlyKey(start) : { start, end: end === "\0" ? "" : end });
     }

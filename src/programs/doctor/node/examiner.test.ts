@@ -84,15 +84,16 @@ test("a member is recognized by the id in its answer, never by its address", asy
 
 test("a missing list and a foreign endpoint are facts, but a refused login is not", async () => {
   const alone = await examine([2], { 2: { id: 2, list: TIMEOUT } });
+  assert.equal(alone.listError, "late");
   assert.deepEqual(
-    [alone.listError, alone.members.map(({ id }) => id), alone.federation],
-    ["late", ["2"], { isServing: true, problem: "p" }],
+    alone.members.map(({ id }) => id),
+    ["2"],
   );
+  assert.deepEqual(alone.federation, { isServing: true, problem: "p" });
   const mixed = await examine([1, 3], { 1: { id: 1 }, 3: { id: 3, clusterId: 8n } });
-  assert.deepEqual(
-    [mixed.foreignEndpoints, mixed.spareReplicas, mixed.federation],
-    [[url(3)], 0, null],
-  );
+  assert.deepEqual(mixed.foreignEndpoints, [url(3)]);
+  assert.equal(mixed.spareReplicas, 0);
+  assert.equal(mixed.federation, null);
   await assert.rejects(examine([2, 1], { 1: { id: 1, status: NO_USER, list: NO_USER } }), NO_USER);
 });
 
@@ -117,7 +118,8 @@ test("a user who has connected with TLS is not led to a URL without it", () => {
     dialable(["http://a", "https://b", "x:y:z"], [parseEndpoint(given, false)]).map(
       (each) => each.authority,
     );
-  assert.deepEqual([hosts("http://g"), hosts("https://g")], [["a", "b"], ["b"]]);
+  assert.deepEqual(hosts("http://g"), ["a", "b"]);
+  assert.deepEqual(hosts("https://g"), ["b"]);
 });
 
 test("a user who may not read everything gets the ranges with a right to read", async () => {

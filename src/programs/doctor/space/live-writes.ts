@@ -58,7 +58,8 @@ export class LiveWrites {
 }
 
 function watchPeriod(source: Pick<Source, "watch" | "nowMs">, keys: KeyRange): Period {
-  const [stop, writers] = [new AbortController(), new Writers()];
+  const stop = new AbortController();
+  const writers = new Writers();
   const period: Period = { writers, startMs: source.nowMs(), stop, endMs: null, error: null };
   const timer = setTimeout(() => stop.abort(), PERIOD_MS);
   stop.signal.addEventListener("abort", () => {

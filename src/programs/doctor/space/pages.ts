@@ -34,7 +34,10 @@ export async function* pagesOf(
   keysMax = PAGE_KEYS_MAX,
 ): AsyncGenerator<readonly Version[], undefined> {
   let { start } = keys;
-  let [limit, prefixBytes, keysInPrefix, directoryEnd] = [PAGE_KEYS_FIRST, 0, 0, ""];
+  let limit = PAGE_KEYS_FIRST;
+  let prefixBytes = 0;
+  let keysInPrefix = 0;
+  let directoryEnd = "";
   for (;;) {
     const prefixEnd = endOfPrefix(start.slice(0, prefixBytes));
     const end = [keys.end, prefixEnd, directoryEnd].filter(Boolean).sort()[0] ?? "";
@@ -68,7 +71,10 @@ export async function* pagesOf(
     }
     if (end === keys.end) return;
     start = end;
-    if (end === directoryEnd) [limit, directoryEnd] = [PAGE_KEYS_FIRST, ""];
+    if (end === directoryEnd) {
+      limit = PAGE_KEYS_FIRST;
+      directoryEnd = "";
+    }
     if (end === prefixEnd) {
       prefixBytes = end.length - Number(keysInPrefix < keysMax);
       keysInPrefix = 0;

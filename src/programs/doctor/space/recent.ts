@@ -63,7 +63,8 @@ export async function readRecent(source: Source, extent: Extent): Promise<Recent
   const keysBefore = await countKeys(source, ranges, floor).catch(() => Infinity);
   if (keysBefore - extent.keys > DELETIONS_MAX) return recent;
   for (let bytes = 0; recent.afterRevision > floor && bytes < WATCH_BYTES_MAX;) {
-    const [after, last] = [Math.max(floor, recent.afterRevision - step), recent.afterRevision];
+    const after = Math.max(floor, recent.afterRevision - step);
+    const last = recent.afterRevision;
     const parts = await Promise.all(ranges.map((range) => watchSpan(source, range, after, last)));
     const changes = parts.flatMap((part) => part.changes);
     for (const change of changes) {

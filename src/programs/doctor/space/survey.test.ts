@@ -35,7 +35,8 @@ async function keysOf(source: Pick<Source, "range">): Promise<string[]> {
 
 test("a small store is measured exactly, whatever its history", async () => {
   for (let seed = 0; seed < 30; seed++) {
-    const [prng, store] = [new Prng(seed), new ModelStore()];
+    const prng = new Prng(seed);
+    const store = new ModelStore();
     const [steps, length] = seed === 29 ? [2500, 8] : [seed * 8, 3];
     for (let step = 0; step < steps; step++) {
       const parts = Array.from({ length }, () => prng.pick(["", "a", "/", "\0", "\xff"]));
@@ -68,7 +69,9 @@ test("a key with much history is found behind any number of later writes", async
     const { keys, isExact, readRevisions } = await survey(store.put("noise", 5, 2000));
     const ratio = keys[0]![1].historyBytes / store.truth()[0]![1].historyBytes;
     assert.ok(ratio > 0.75 && ratio < 1.25, `${name}: ${ratio}`);
-    assert.deepEqual([isExact, readRevisions, keys[1]], [false, 640, store.truth()[1]]);
+    assert.equal(isExact, false);
+    assert.equal(readRevisions, 640);
+    assert.deepEqual(keys[1], store.truth()[1]);
   }
 });
 
@@ -126,10 +129,9 @@ test("a failed watch or a compaction makes an estimate, and other errors fail", 
   const store = new ModelStore().put("a", 5, 9).compact().put("a", 5, 9);
   const fail = () => Promise.reject(new Error("no"));
   const unwatched = await survey({ source: { ...store.source, watch: fail } }, 0);
-  assert.deepEqual(
-    [unwatched.keys, unwatched.isExact, unwatched.readRevisions],
-    [store.truth(), false, 0],
-  );
+  assert.deepEqual(unwatched.keys, store.truth());
+  assert.equal(unwatched.isExact, false);
+  assert.equal(unwatched.readRevisions, 0);
   const partial: Source["watch"] = async (_keys, _from, _signal, onChanges) =>
     onChanges([], store.revision - 1);
   assert.equal((await survey({ source: { ...store.source, watch: partial } }, 0)).readRevisions, 0);
@@ -171,10 +173,8 @@ test("pages start small in each directory, and shrink after a refusal", async ()
     MIB,
     filled(700, (at) => `/r/pods/${at}`),
   );
-  assert.deepEqual(
-    [(await keysOf(store.source)).length, store.cost.pageBytesMax],
-    [1000, 16 * MIB],
-  );
+  assert.equal((await keysOf(store.source)).length, 1000);
+  assert.equal(store.cost.pageBytesMax, 16 * MIB);
   const refusing = (max: number): Pick<Source, "range"> => ({
     range: (keys, at, limit) =>
       limit > max

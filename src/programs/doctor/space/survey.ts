@@ -75,11 +75,13 @@ export async function surveyKeys(
   const readPages = isSampled ? sampledPages : pagesOf;
   let done = 0;
   for (const range of ranges) {
-    let [start, live] = [range.start, [] as Version[]];
+    let start = range.start;
+    let live = [] as Version[];
     for await (const page of readPages(source, range, options.isPinned ? revision : 0)) {
       if (live.length >= CHUNK_KEYS) {
         await history.measure({ start, end: page[0]!.key }, live, onKey);
-        [start, live] = [page[0]!.key, []];
+        start = page[0]!.key;
+        live = [];
       }
       live.push(...page);
       options.onProgress((done += page.length), keys);
@@ -92,7 +94,8 @@ export async function surveyKeys(
 /** Finds the last compaction by bisection. It needs no metric, and only the right to read `key`. */
 async function readableRevisions(source: Source, key: Bytes) {
   const { revision } = await source.range(onlyKey(key), 0, 0);
-  let [low, high] = [1, revision];
+  let low = 1;
+  let high = revision;
   while (low < high) {
     const middle = Math.floor((low + high) / 2);
     if (await source.range(onlyKey(key), middle, 0).catch(unlessCompacted)) high = middle;

@@ -37,7 +37,8 @@ test("Kubernetes objects add up by resource and by namespace", () => {
 test("the largest keys survive any number of small ones", () => {
   const small = Object.fromEntries(Array.from({ length: 21_000 }, (_, at) => [`k/${at}/`, 1]));
   const { keys, total, prefixes } = report({ first: 5, ...small, last: 9 });
-  assert.deepEqual([text(keys.slice(0, 2)), keys.length], ["last9 first5", 20]);
+  assert.equal(text(keys.slice(0, 2)), "last9 first5");
+  assert.equal(keys.length, 20);
   assert.equal(text(prefixes.slice(0, 2)), "k/21000 14");
   assert.deepEqual(total, {
     keys: 21_002,

@@ -61,7 +61,8 @@ test("a writer ranks by its share of the writes or of the bytes, whichever is la
 
 test("live writes cover two watches from the present, which end early under a flood", async () => {
   const watches: Parameters<Source["watch"]>[] = [];
-  const [live, failure] = [new LiveWrites(), Promise.withResolvers<void>()];
+  const live = new LiveWrites();
+  const failure = Promise.withResolvers<void>();
   let nowMs = 0;
   const watch: Source["watch"] = (...request) => (watches.push(request), failure.promise);
   const at = (timeMs: number, bytes = 1): number[] => {

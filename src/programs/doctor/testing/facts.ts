@@ -23,7 +23,8 @@ export function latency(recent: number[] = [], overall: number[] = []): Latency 
 }
 
 function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember {
-  const [fast, sizes] = [latency(), { fileBytes: MB, inUseBytes: MB, quotaBytes: 1000 * MB }];
+  const fast = latency();
+  const sizes = { fileBytes: MB, inUseBytes: MB, quotaBytes: 1000 * MB };
   const goodState = { version: "3.6.1", leader: "a", revision: 900, lagEntries: 0, errors: [] };
   const goodVitals = {
     isSkein: false,
@@ -79,7 +80,8 @@ export function spaceOf(
   coverage: Partial<Coverage> = {},
   key = "/k/1",
 ): Space {
-  const [tally, writers] = [new SpaceTally(), new Writers()];
+  const tally = new SpaceTally();
+  const writers = new Writers();
   tally.add(key, { ...noUsage(), keys: 1, ...usage });
   writers.add({ key, bytes: 10, value: () => "" });
   const revisions = { revision: 900, oldestRevision: 1, readRevisions: 64, readHistoryBytes: 10 };

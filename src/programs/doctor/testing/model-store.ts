@@ -25,7 +25,8 @@ export class ModelStore {
 
   put(key: string, bytes: number, times = 1): this {
     for (let count = 0; count < times; count++) {
-      const [old, modRevision] = [this.#latest.get(key), ++this.revision];
+      const old = this.#latest.get(key);
+      const modRevision = ++this.revision;
       const createRevision = old?.createRevision ?? modRevision;
       const version = { key, bytes, createRevision, modRevision, version: (old?.version ?? 0) + 1 };
       this.#latest.set(key, version);
@@ -126,7 +127,8 @@ export class ModelStore {
 
 /** The number of keys below `key`. */
 function rank(view: readonly Version[], key: string): number {
-  let [low, high] = [0, view.length];
+  let low = 0;
+  let high = view.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (view[middle]!.key < key) low = middle + 1;

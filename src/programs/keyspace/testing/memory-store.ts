@@ -40,7 +40,8 @@ export class MemoryStore implements Store {
 
   /** Writes as another client. The watch lags until the next transaction or `syncWatch`. */
   write(values: Values): void {
-    const [next, modRevision] = [new Map(this.states.at(-1)), this.states.length];
+    const next = new Map(this.states.at(-1));
+    const modRevision = this.states.length;
     for (const [key, text] of Object.entries(values)) {
       const [value, lease = null] = text?.split("@") ?? [];
       const createRevision = next.get(key)?.createRevision ?? modRevision;

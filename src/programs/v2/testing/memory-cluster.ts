@@ -91,7 +91,8 @@ export class MemoryCluster {
   commit(parts: TxnParts): v3.TxnResult {
     this.#checkTxn(parts);
     const succeeded = (parts.compare ?? []).every((condition) => this.#holds(condition));
-    const [modRevision, eventCount] = [this.revision + 1, this.#events.length];
+    const modRevision = this.revision + 1;
+    const eventCount = this.#events.length;
     const responses: v3.OpResult[] = [];
     let { kvs } = this;
     for (const { request } of (succeeded ? parts.success : parts.failure) ?? []) {

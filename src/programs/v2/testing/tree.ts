@@ -35,7 +35,8 @@ export function errorText(error: unknown): string {
 
 /** A tree after these writes, of which the first has index 2. The wall clock begins at 0. */
 export async function newTree(...writes: string[]) {
-  const [clock, cluster] = [new VirtualClock(0), new MemoryCluster()];
+  const clock = new VirtualClock(0);
+  const cluster = new MemoryCluster();
   const options = { token: "caller", signal: new AbortController().signal };
   const access = { client: cluster.clientFor(options.token), options };
   /** Each write goes through a server of its own, unless it names a store. */

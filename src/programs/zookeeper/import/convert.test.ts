@@ -25,7 +25,8 @@ test("ephemeral nodes, quotas and the old servers' addresses are left out", () =
     records.map(({ path, data }) => path + data),
     BUILT_IN_PATHS,
   );
-  assert.deepEqual([ephemerals, warnings], [1, ["quotas are left out"]]);
+  assert.equal(ephemerals, 1);
+  assert.deepEqual(warnings, ["quotas are left out"]);
 });
 
 test("parents come first, the root keeps its ACL, and new zxids lie above the old ones", () => {
@@ -34,7 +35,9 @@ test("parents come first, the root keeps its ACL, and new zxids lie above the ol
     records.slice(0, 3).map(({ path }) => path),
     ["/", "/a", "/a/b"],
   );
-  assert.deepEqual([records[0].acl, checkpoint.base, warnings], [aclOf("ip", "::1"), 2 ** 52, []]);
+  assert.deepEqual(records[0].acl, aclOf("ip", "::1"));
+  assert.equal(checkpoint.base, 2 ** 52);
+  assert.deepEqual(warnings, []);
   assert.notEqual(checkpoint.digest, converted({}, 2 ** 52).checkpoint.digest);
   assert.throws(() => converted({}, 2 ** 52 + 1), /too high/);
 });

@@ -27,7 +27,8 @@ const LINUX = { skip: process.platform !== "linux" };
 
 test("a log that is open for writing is refused, but not its copy", LINUX, async () => {
   using dir = mkdtempDisposableSync(`${tmpdir()}/skein-test-`);
-  const [own, copy] = [`${dir.path}/own`, `${dir.path}/copy`];
+  const own = `${dir.path}/own`;
+  const copy = `${dir.path}/copy`;
   for (const each of [own, copy]) cpSync(FIXTURES, each, { recursive: true });
   await using _writer = await open(`${own}/log.c5`, "a");
   await using _reader = await open(`${copy}/log.c5`, "r");

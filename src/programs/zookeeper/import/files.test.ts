@@ -4,7 +4,9 @@ import { logOf, snapshotOf } from "../testing/data-files.ts";
 import { adler32, openSnapshot, transactionsOf } from "./files.ts";
 
 const log = (): Buffer => logOf(Buffer.from("one"), Buffer.from("tBo"));
-const [FIRST, SECOND, END] = [16, 32, 48];
+const FIRST = 16;
+const SECOND = 32;
+const END = 48;
 
 function read(file: Buffer): string {
   const seen: string[] = [];

@@ -23,7 +23,8 @@ export class ZkImportError extends Error {
 
 /** The Adler-32 checksum (RFC 1950 §8.2). `before` is that of the preceding bytes. */
 export function adler32(bytes: Uint8Array, before = 1): number {
-  let [low, high] = [before & 0xffff, before >>> 16];
+  let low = before & 0xffff;
+  let high = before >>> 16;
   for (let at = 0; at < bytes.length; at++) {
     low = (low + bytes[at]) % ADLER_MODULUS;
     high = (high + low) % ADLER_MODULUS;

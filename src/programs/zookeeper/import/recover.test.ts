@@ -20,7 +20,8 @@ function withSnapshot(snapshot: string): Files {
 
 for (const snapshot of SNAPSHOTS) {
   test(`${snapshot} and the logs give the tree that ZooKeeper served`, () => {
-    const [recovered, tree] = [recoverFrom(withSnapshot(snapshot)), new ZkTree()];
+    const recovered = recoverFrom(withSnapshot(snapshot));
+    const tree = new ZkTree();
     const lines = convert(recovered, () => {})
       .records.map((record) => tree.add(record))
       .filter(({ record }) => !record.path.startsWith("/zookeeper"))
@@ -50,8 +51,12 @@ test("damage is refused or changes nothing; only a lost end of the last log is a
     else span.fill(0);
     try {
       const { nodes, zxid, warnings } = recoverFrom(files);
-      if (seed % 4 === 0 && zxid < intact.zxid) assert.match(warnings.join(), /was copied/);
-      else assert.deepEqual([zxid, nodes], [intact.zxid, intact.nodes]);
+      if (seed % 4 === 0 && zxid < intact.zxid) {
+        assert.match(warnings.join(), /was copied/);
+      } else {
+        assert.equal(zxid, intact.zxid);
+        assert.deepEqual(nodes, intact.nodes);
+      }
       outcomes.add("accepted");
     } catch (error) {
       assert.ok(error instanceof ZkImportError, `seed ${seed}: ${String(error)}`);

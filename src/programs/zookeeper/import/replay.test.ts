@@ -42,7 +42,8 @@ test("the result does not depend on the moment at which a snapshot has seen each
   const states = txns.map((txn) => new Map(apply(exact, txn).map(([path, n]) => [path, { ...n }])));
   const paths = new Set(states.flatMap((state) => [...state.keys()]));
   for (let seed = 0; seed < 20; seed++) {
-    const [random, fuzzy] = [new Prng(seed), empty()];
+    const random = new Prng(seed);
+    const fuzzy = empty();
     const start = random.below(txns.length);
     for (const path of paths) {
       const node = random.pick(states.slice(start)).get(path);

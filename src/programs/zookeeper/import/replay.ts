@@ -85,11 +85,14 @@ export class FuzzyTree {
       case DELETE_CONTAINER:
         return this.#delete(input.string(), header.zxid);
       case Op.setData: {
-        const [path, data, version] = [input.string(), input.data(), input.int()];
+        const path = input.string();
+        const data = input.data();
+        const version = input.int();
         return this.#update(path, { data, version, mzxid: header.zxid, mtime: header.timeMs });
       }
       case Op.setAcl: {
-        const [path, acl] = [input.string(), this.#acls.of(decodeAcl(input))];
+        const path = input.string();
+        const acl = this.#acls.of(decodeAcl(input));
         return this.#update(path, { acl, aversion: input.int() });
       }
       case Op.multi: {
@@ -112,7 +115,9 @@ export class FuzzyTree {
   }
 
   #create({ type, zxid, timeMs, session }: TxnHeader, input: JuteReader): void {
-    const [path, data, acl] = [input.string(), input.data(), this.#acls.of(decodeAcl(input))];
+    const path = input.string();
+    const data = input.data();
+    const acl = this.#acls.of(decodeAcl(input));
     const isEphemeral = (type === Op.create || type === Op.create2) && input.bool();
     this.#changeParent(path, zxid, input.int());
     const ttlMs = type === Op.createTtl ? input.long() : 0;

@@ -17,7 +17,8 @@ const fail = () => Promise.reject(NO_LEADER);
 const passing = (length: number) => Array.from({ length }, () => null);
 
 function setUp() {
-  const [cluster, stop] = [new MemoryCluster(), new AbortController()];
+  const cluster = new MemoryCluster();
+  const stop = new AbortController();
   const write = (paths: string[], data = LARGE, prefix = "z/") => {
     const records = paths.map((path) => nodeRecord({ path, data, acl }));
     return writeTree(
@@ -64,7 +65,8 @@ test("a transaction has at most 128 nodes or 1 MiB", async () => {
       Array.from({ length }, (_, at) => `/${at}`),
       "x".repeat(bytes),
     );
-    assert.deepEqual([cluster.calls.length - 2, cluster.kvs.length - 1], [batches, length]);
+    assert.equal(cluster.calls.length - 2, batches);
+    assert.equal(cluster.kvs.length - 1, length);
   }
 });
 

@@ -12,12 +12,15 @@ test("fields are big-endian, and null differs from empty", () => {
   const input = new JuteReader(new Uint8Array(bytes));
   const numbers = [input.bool(), input.int(), input.long(), input.long()];
   assert.deepEqual(numbers, [true, -2, -1, 0x1_8000_0001]);
-  assert.deepEqual(
-    [input.string(), input.data(), input.data(), input.data()],
-    ["é", "é", null, ""],
-  );
-  assert.deepEqual([input.buffer(), input.isAtEnd, input.string()], [null, false, ""]);
-  assert.deepEqual([input.isAtEnd, out.length], [true, 0]);
+  assert.equal(input.string(), "é");
+  assert.equal(input.data(), "é");
+  assert.equal(input.data(), null);
+  assert.equal(input.data(), "");
+  assert.equal(input.buffer(), null);
+  assert.equal(input.isAtEnd, false);
+  assert.equal(input.string(), "");
+  assert.equal(input.isAtEnd, true);
+  assert.equal(out.length, 0);
   const long = "€".repeat(1000);
   assert.equal(new JuteReader(out.string(long).take()).string(), long);
 });

@@ -96,7 +96,9 @@ export function decodeConnect(frame: Uint8Array): Handshake {
   const input = new JuteReader(frame);
   // The protocol has only one version.
   input.int();
-  const [lastZxid, timeoutMs, session] = [input.long(), input.int(), input.long()];
+  const lastZxid = input.long();
+  const timeoutMs = input.int();
+  const session = input.long();
   const password = input.data() ?? "";
   return { lastZxid, timeoutMs, session, password, isShort: input.isAtEnd };
 }

@@ -20,7 +20,8 @@ test("a pipelined read runs between its neighbours, and an event precedes its da
     replies.map(({ xid, zxid }) => `${xid}@${zxid}`),
     ["1@20", "2@20", "-1@30", "3@30", "4@30"],
   );
-  assert.deepEqual([replies[1].body.data(), replies[4].body.data()], ["1", "2"]);
+  assert.equal(replies[1].body.data(), "1");
+  assert.equal(replies[4].body.data(), "2");
 });
 
 test("a login applies only to the requests behind it", () => {
@@ -44,15 +45,20 @@ test("the password moves a session, and a wrong one changes nothing", () => {
   const rig = new PortRig();
   const owner = rig.connect();
   const stranger = rig.connect({ ...owner.granted!, password: "x".repeat(16) });
-  assert.deepEqual([stranger.granted!.session, stranger.isClosed], [0, true]);
-  assert.deepEqual([owner.isClosed, rig.entries], [false, 1]);
+  assert.equal(stranger.granted!.session, 0);
+  assert.equal(stranger.isClosed, true);
+  assert.equal(owner.isClosed, false);
+  assert.equal(rig.entries, 1);
   const moved = rig.connect(owner.granted);
-  assert.deepEqual([moved.granted, owner.isClosed], [owner.granted, true]);
+  assert.deepEqual(moved.granted, owner.granted);
+  assert.equal(owner.isClosed, true);
   moved.send([Op.closeSession]);
   moved.send(create("/late"));
   rig.clock.runFor(0);
   const late = rig.connect(owner.granted);
-  assert.deepEqual([rig.codes(moved), moved.isClosed, late.granted!.session], [[0], true, 0]);
+  assert.deepEqual(rig.codes(moved), [0]);
+  assert.equal(moved.isClosed, true);
+  assert.equal(late.granted!.session, 0);
 });
 
 test("a client that is ahead is judged only after a new confirmation", () => {
@@ -77,7 +83,8 @@ test("a session expires if its owner has seen a lost zxid", () => {
   rig.connect({ ...owner.granted!, password: "", lastZxid: 15 });
   assert.equal(rig.machine.sessions.size, 1);
   assert.equal(rig.connect({ ...owner.granted!, lastZxid: 15 }).granted!.session, 0);
-  assert.deepEqual([rig.machine.sessions.size, owner.isClosed], [0, true]);
+  assert.equal(rig.machine.sessions.size, 0);
+  assert.equal(owner.isClosed, true);
 });
 
 test("pings keep a session, but an unconfirmed instance sends nothing", () => {
@@ -90,8 +97,10 @@ test("pings keep a session, but an unconfirmed instance sends nothing", () => {
     assert.deepEqual(rig.codes(peer, [Op.ping]), [0]);
   }
   rig.clock.runFor(1);
-  assert.deepEqual([rig.codes(peer, [Op.ping]), peer.isClosed], [[], true]);
-  assert.deepEqual([rig.connect().isClosed, rig.entries], [true, 1]);
+  assert.deepEqual(rig.codes(peer, [Op.ping]), []);
+  assert.equal(peer.isClosed, true);
+  assert.equal(rig.connect().isClosed, true);
+  assert.equal(rig.entries, 1);
 });
 
 test("with a required login, nothing is read or logged before it", () => {
@@ -99,7 +108,8 @@ test("with a required login, nothing is read or logged before it", () => {
   for (const request of [GET, create("/a"), [Op.addWatch, "/", 1], [Op.sync, "/"]]) {
     const peer = rig.connect();
     const codes = rig.codes(peer, [Op.ping], [Op.auth, 0, "digest", "ann:x"], request, LOGIN);
-    assert.deepEqual([codes, peer.isClosed], [[0, 0, Code.authRequired], true]);
+    assert.deepEqual(codes, [0, 0, Code.authRequired]);
+    assert.equal(peer.isClosed, true);
   }
   assert.deepEqual(rig.codes(rig.connect(), [Op.ping, "x".repeat(8192)]), []);
   assert.equal(rig.entries, 0);
@@ -137,9 +147,11 @@ test("bad input closes its own connection, and does not reach the log", () => {
     [[Op.sasl, ""], [Code.authFailed]],
   ];
   for (const [request, codes] of cases) {
-    const [peer, entries] = [rig.connect(), rig.entries];
+    const peer = rig.connect();
+    const entries = rig.entries;
     assert.deepEqual(rig.codes(peer, request, create("/b")), codes);
-    assert.deepEqual([peer.isClosed, rig.entries], [true, entries]);
+    assert.equal(peer.isClosed, true);
+    assert.equal(rig.entries, entries);
   }
   assert.deepEqual(rig.codes(other, set(longest)), [Code.noNode]);
   assert.equal(rig.port.platform.memory.usedBytes, 0);
@@ -190,7 +202,8 @@ test("the first reply has the flag readOnly only if the client has sent it", () 
 
 test("requests before the end of the input are answered; a lost client's are dropped", () => {
   const rig = new PortRig();
-  const [ended, lost] = [rig.dial().connect(), rig.connect()];
+  const ended = rig.dial().connect();
+  const lost = rig.connect();
   for (const byte of jute(8, 1, Op.ping)) {
     ended.socket.write(Buffer.of(byte));
     rig.settle();
@@ -200,7 +213,8 @@ test("requests before the end of the input are answered; a lost client's are dro
   lost.close();
   ended.send(create("/a"));
   ended.socket.end();
-  assert.deepEqual([rig.codes(ended), ended.isClosed], [[0, 0], true]);
+  assert.deepEqual(rig.codes(ended), [0, 0]);
+  assert.equal(ended.isClosed, true);
 });
 
 test("a client that does not read, or that outruns the log, is slowed and loses nothing", () => {
@@ -217,22 +231,28 @@ test("a client that does not read, or that outruns the log, is slowed and loses 
 
 test("the client with too many watches or unread events loses its connection", () => {
   const rig = new PortRig({}, new MemoryBudget(Infinity, { connections: 2e5, watchers: 1e5 }));
-  const [greedy, deaf, writer] = [rig.connect(), rig.connect(), rig.connect(null, "10.0.0.2")];
+  const greedy = rig.connect();
+  const deaf = rig.connect();
+  const writer = rig.connect(null, "10.0.0.2");
   const path = "/".padEnd(10_000, "a");
   rig.ask(greedy, ...[1, 2, 3, 4, 5].map((each) => [Op.exists, path + each, true]));
   rig.ask(deaf, create(path), [Op.addWatch, "/", 1]);
   deaf.socket.pause();
   for (let left = 40; left > 0; left--)
     rig.ask(writer, [Op.getData, path, true], [Op.setData, path, "", -1]);
-  assert.deepEqual([greedy.isClosed, deaf.isClosed, writer.isClosed], [true, true, false]);
-  assert.deepEqual([rig.port.counts.evicted, rig.service.watches.count], [2, 0]);
+  assert.equal(greedy.isClosed, true);
+  assert.equal(deaf.isClosed, true);
+  assert.equal(writer.isClosed, false);
+  assert.equal(rig.port.counts.evicted, 2);
+  assert.equal(rig.service.watches.count, 0);
 });
 
 test("a host has a limited number of connections, and of abandoned sessions", () => {
   const rig = new PortRig({ connectionsPerHostMax: 1 });
   const [first] = [1, 2, 3, 4].map(() => {
     const peer = rig.connect();
-    assert.deepEqual([peer.isClosed, rig.connect().isClosed], [false, true]);
+    assert.equal(peer.isClosed, false);
+    assert.equal(rig.connect().isClosed, true);
     peer.close();
     rig.settle();
     return peer.granted;
@@ -259,7 +279,8 @@ test("a session that the log refuses is not granted, and not reported as expired
   rig.clock.runFor(0);
   rig.proposals.pop()!.done(Code.quotaExceeded);
   rig.settle();
-  assert.deepEqual([peer.granted, peer.isClosed], [null, true]);
+  assert.equal(peer.granted, null);
+  assert.equal(peer.isClosed, true);
 });
 
 test("a shutdown answers the writes in flight, and keeps the sessions", async () => {
@@ -268,8 +289,10 @@ test("a shutdown answers the writes in flight, and keeps the sessions", async ()
   peer.send(create("/a"));
   rig.clock.runFor(0);
   const drained = rig.port.drain(1000);
-  assert.deepEqual([rig.codes(peer, create("/b")), peer.isClosed], [[0], true]);
-  assert.deepEqual([rig.connect().isClosed, rig.machine.sessions.size], [true, 1]);
+  assert.deepEqual(rig.codes(peer, create("/b")), [0]);
+  assert.equal(peer.isClosed, true);
+  assert.equal(rig.connect().isClosed, true);
+  assert.equal(rig.machine.sessions.size, 1);
   rig.clock.runFor(10);
   await drained;
 });
@@ -313,19 +336,19 @@ test("four-letter words need to be allowed, and follow the health", () => {
   assert.match(say("srvr"), /Mode: read-only\n/);
   assert.equal(say("isro"), "ro");
   rig.health.unreadiness = () => "cut off";
-  assert.deepEqual([say("isro"), say("ruok")], ["null", "imok"]);
+  assert.equal(say("isro"), "null");
+  assert.equal(say("ruok"), "imok");
   assert.match(say("srvr"), /not currently serving/);
 });
 
 test("waiting reads whose replies have grown far beyond the window close their connection", () => {
   const rig = new PortRig();
-  const [writer, reader] = [rig.connect(), rig.connect()];
+  const writer = rig.connect();
+  const reader = rig.connect();
   writer.send(create("/a", 0, "x".repeat(500_000)));
   rig.clock.runFor(0);
-  assert.deepEqual(
-    [rig.codes(reader, create("/b"), ...times(40, GET)), reader.isClosed],
-    [[], true],
-  );
+  assert.deepEqual(rig.codes(reader, create("/b"), ...times(40, GET)), []);
+  assert.equal(reader.isClosed, true);
 });
 
 test("wrong passwords are counted, and after ten the logins of their host wait", () => {
@@ -335,7 +358,8 @@ test("wrong passwords are counted, and after ten the logins of their host wait",
   rig.ask(rig.connect(), [Op.sasl, ""], [Op.sasl, "wrong"]);
   assert.deepEqual(rig.codes(rig.connect(), LOGIN, digest("ann:y")), [0, 0]);
   const peer = rig.connect();
-  assert.deepEqual([rig.port.counts.denied, rig.codes(peer, LOGIN, GET)], [10, []]);
+  assert.equal(rig.port.counts.denied, 10);
+  assert.deepEqual(rig.codes(peer, LOGIN, GET), []);
   assert.deepEqual(rig.codes(rig.connect(null, "10.0.0.2"), LOGIN), [0]);
   rig.clock.runFor(1000);
   assert.deepEqual(rig.codes(peer), [0, Code.noNode]);
@@ -354,20 +378,25 @@ test("a client with a certificate is admitted, and its memory counts for its sub
 
 test("the refusal of a SASL request has a token, and that of addauth has none", () => {
   const rig = new PortRig();
-  const [sasl, auth] = [rig.connect(), rig.connect()];
+  const sasl = rig.connect();
+  const auth = rig.connect();
   const frame = jute(-4, Op.auth, 0, "other", "");
   auth.socket.write(Buffer.concat([jute(frame.length), frame]));
   assert.equal(rig.ask(sasl, [Op.sasl, ""])[0].body.data(), null);
-  assert.deepEqual([rig.ask(auth)[0].body.isAtEnd, rig.port.counts.sent], [true, 4]);
+  assert.equal(rig.ask(auth)[0].body.isAtEnd, true);
+  assert.equal(rig.port.counts.sent, 4);
 });
 
 test("a fault in a read behind a write closes only its connection", (t) => {
   const rig = new PortRig();
-  const [peer, other] = [rig.connect(), rig.connect()];
+  const peer = rig.connect();
+  const other = rig.connect();
   const log = t.mock.method(rig.port.platform.logger, "log", () => {});
   t.mock.method(rig.service.watches, "add", () => {
     throw new TypeError("a bug");
   });
   rig.ask(peer, create("/a"), [Op.exists, "/a", true]);
-  assert.deepEqual([peer.isClosed, log.mock.callCount(), rig.codes(other, GET)], [true, 1, [0]]);
+  assert.equal(peer.isClosed, true);
+  assert.equal(log.mock.callCount(), 1);
+  assert.deepEqual(rig.codes(other, GET), [0]);
 });

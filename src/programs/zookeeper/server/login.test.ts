@@ -32,11 +32,14 @@ function respond(challenge: string, name: string, password: string, authzid = ""
 }
 
 test("the address and the certificate are identities, and only the certificate is a login", () => {
-  const [plain, secure] = [loginOf(SUPER, "", "[fe80::1%eth0]:5"), loginOf("x509:CN=a", "CN=a")];
-  assert.deepEqual([namesOf(plain), plain.user], [["ip:fe80::1"], null]);
+  const plain = loginOf(SUPER, "", "[fe80::1%eth0]:5");
+  const secure = loginOf("x509:CN=a", "CN=a");
+  assert.deepEqual(namesOf(plain), ["ip:fe80::1"]);
+  assert.equal(plain.user, null);
   assert.deepEqual(namesOf(secure), ["super:", "x509:CN=a"]);
   const other = loginOf("sasl:CN=a", "CN=a");
-  assert.deepEqual([namesOf(other), other.user], [["x509:CN=a"], "x509:CN=a"]);
+  assert.deepEqual(namesOf(other), ["x509:CN=a"]);
+  assert.equal(other.user, "x509:CN=a");
   const schemes = ["ip", "x509", "sasl", "super", "world"];
   assert.deepEqual(
     schemes.filter((each) => plain.addAuth(each, "a")),
@@ -51,10 +54,12 @@ test("the address and the certificate are identities, and only the certificate i
 test("any digest is an identity, but only a listed one is a login", () => {
   const login = loginOf();
   for (const secret of ["ann:wrong", "bob:undefined", "super:wrong", "ann", "ann"]) {
-    assert.deepEqual([login.addAuth("digest", secret), login.user], [true, null]);
+    assert.equal(login.addAuth("digest", secret), true);
+    assert.equal(login.user, null);
   }
   login.addAuth("digest", "super:test");
-  assert.deepEqual([namesOf(login).slice(4), login.user], [["super:", SUPER], SUPER]);
+  assert.deepEqual(namesOf(login).slice(4), ["super:", SUPER]);
+  assert.equal(login.user, SUPER);
   const listed = loginOf();
   listed.addAuth("digest", "ann:sécret");
   assert.deepEqual([listed.user], namesOf(listed));
@@ -88,5 +93,6 @@ test("a SASL response is valid only for its own challenge", () => {
   const [response] = respond(login.sasl("")!, "ann", "sécret");
   assert.equal(login.sasl(response.padEnd(4096)), null);
   assert.match(login.sasl(response)!, /^realm="zk-sasl-md5"/);
-  assert.deepEqual([login.sasl(response), login.user], [null, null]);
+  assert.equal(login.sasl(response), null);
+  assert.equal(login.user, null);
 });

@@ -11,7 +11,8 @@ const remove = (path: string) => [Op.delete, path, -1];
 
 function setUp(...writes: Field[][]) {
   const rig = new PortRig();
-  const [peer, writer] = [rig.connect(), rig.connect()];
+  const peer = rig.connect();
+  const writer = rig.connect();
   rig.ask(writer, ...writes);
   return { rig, peer, writer, body: (request: Field[]) => rig.ask(peer, request)[0].body };
 }
@@ -31,7 +32,8 @@ test("each read needs READ, and a refused one sets no watch", () => {
       [op, "/w", true],
       [op, "/x", op !== Op.exists],
     );
-    assert.deepEqual([codes, rig.service.watches.count], [[0, Code.noAuth, Code.noNode], 0]);
+    assert.deepEqual(codes, [0, Code.noAuth, Code.noNode]);
+    assert.equal(rig.service.watches.count, 0);
   }
 });
 
@@ -74,11 +76,12 @@ test("reads return data, names, counts and identities", () => {
     ]),
   );
   const header = () => [both.int(), both.bool(), both.int()];
-  assert.deepEqual([header(), both.int(), header()], [[-1, false, -101], -101, [4, false, 0]]);
-  assert.deepEqual(
-    [both.data(), readStat(both).numChildren, header()],
-    ["\xff", 2, [-1, true, -1]],
-  );
+  assert.deepEqual(header(), [-1, false, -101]);
+  assert.equal(both.int(), -101);
+  assert.deepEqual(header(), [4, false, 0]);
+  assert.equal(both.data(), "\xff");
+  assert.equal(readStat(both).numChildren, 2);
+  assert.deepEqual(header(), [-1, true, -1]);
   assert.deepEqual(rig.codes(peer, [Op.reconfig], [Op.ping]), [Code.reconfigDisabled, 0]);
 });
 
@@ -94,14 +97,10 @@ test("a multiRead with a huge reply is refused", () => {
 });
 
 test("each kind of watch gets its events, and several watches get each event once", () => {
-  const [data, children] = [
-    [Op.getData, "/a", true],
-    [Op.getChildren, "/a", true],
-  ];
-  const [persistent, recursive] = [
-    [Op.addWatch, "/a", 0],
-    [Op.addWatch, "/a", 1],
-  ];
+  const data = [Op.getData, "/a", true];
+  const children = [Op.getChildren, "/a", true];
+  const persistent = [Op.addWatch, "/a", 0];
+  const recursive = [Op.addWatch, "/a", 1];
   const cases: [Field[][], string][] = [
     [[data], "3 /a"],
     [[children], "4 /a"],
@@ -122,7 +121,9 @@ test("each kind of watch gets its events, and several watches get each event onc
     peer.close();
     rig.settle();
     const { count, pathCount, watcherCount } = rig.service.watches;
-    assert.deepEqual([count, pathCount, watcherCount], [0, 0, 0]);
+    assert.equal(count, 0);
+    assert.equal(pathCount, 0);
+    assert.equal(watcherCount, 0);
   }
 });
 
@@ -162,7 +163,8 @@ test("a multiRead sets no watch, and only exists refuses a path with a zero byte
   const { rig, peer } = setUp();
   const reads = multi(Op.multiRead, [[Op.getData, "/", true]]);
   const codes = rig.codes(peer, reads, [Op.exists, "/\0", true], [Op.getData, "/\0", true]);
-  assert.deepEqual([codes, rig.service.watches.count], [[0, Code.badArguments, Code.noNode], 0]);
+  assert.deepEqual(codes, [0, Code.badArguments, Code.noNode]);
+  assert.equal(rig.service.watches.count, 0);
 });
 
 test("the reply to addWatch has a code as its body", () => {

@@ -146,7 +146,8 @@ export class ZkReads {
   /** Fires each one-shot watch whose change the client has missed, and sets all others again. */
   #setWatches(request: SetWatches, caller: ZkCaller): void {
     const { tree } = this.#machine;
-    const [watches, watcher] = [this.#watches, this.#watcher];
+    const watches = this.#watches;
+    const watcher = this.#watcher;
     const restore = (path: string, kind: number, type: number, zxid: "mzxid" | "pzxid"): void => {
       const record = tree.get(path)?.record;
       if (record === undefined) watcher.notify(EventType.deleted, path, -1);

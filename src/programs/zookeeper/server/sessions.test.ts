@@ -29,24 +29,33 @@ function setUp(own: string, instances: string[], zxidBound = 2) {
 test("a silent session is disconnected after its timeout, and then expires once", () => {
   const { sweep, attach, proposals } = setUp("a", ["b", "a"]);
   const timer = attach();
-  assert.deepEqual([sweep(3000), timer.disconnect === null], [0, false]);
-  assert.deepEqual([sweep(3001), timer.disconnect === null], [0, true]);
-  assert.deepEqual([sweep(3500), sweep(3501), sweep(9000), proposals[0].entry], [0, 1, 1, EXPIRY]);
+  assert.equal(sweep(3000), 0);
+  assert.equal(timer.disconnect === null, false);
+  assert.equal(sweep(3001), 0);
+  assert.equal(timer.disconnect === null, true);
+  assert.equal(sweep(3500), 0);
+  assert.equal(sweep(3501), 1);
+  assert.equal(sweep(9000), 1);
+  assert.deepEqual(proposals[0].entry, EXPIRY);
   proposals[0].done(Code.quotaExceeded);
-  assert.deepEqual([sweep(12_500), sweep(12_501)], [1, 2], "a refused expiry waits again");
+  assert.equal(sweep(12_500), 1, "a refused expiry waits again");
+  assert.equal(sweep(12_501), 2, "a refused expiry waits again");
 });
 
 test("a client that has got events is given the time to notice the silence", () => {
   const { sweep, attach } = setUp("a", ["a"]);
   attach().sentMs = 3000;
-  assert.deepEqual([sweep(5500), sweep(5501)], [0, 1]);
+  assert.equal(sweep(5500), 0);
+  assert.equal(sweep(5501), 1);
 });
 
 test("an outage disconnects after a third of the timeout, and stops the timer", () => {
   const { sessions, sweep, attach } = setUp("a", ["a"]);
   const timer = attach();
-  assert.deepEqual([sweep(1100, 100), timer.disconnect === null], [0, false]);
-  assert.deepEqual([sweep(1101, 100), timer.disconnect === null], [0, true]);
+  assert.equal(sweep(1100, 100), 0);
+  assert.equal(timer.disconnect === null, false);
+  assert.equal(sweep(1101, 100), 0);
+  assert.equal(timer.disconnect === null, true);
   assert.equal(sweep(9000, 1000), 0, "time that is not confirmed does not count");
   sessions.excuse(8000, 9000);
   assert.equal(sweep(11_500), 0, "the outage does not count");
@@ -83,7 +92,9 @@ test("only the janitor ends a vanished instance's session, a timeout after it ha
   ] as const;
   for (const [instances, zxidBound, expected] of cases) {
     const { sweep } = setUp("b", [...instances], zxidBound);
-    assert.deepEqual([sweep(9000), sweep(12_500), sweep(12_501)], [0, 0, expected]);
+    assert.equal(sweep(9000), 0);
+    assert.equal(sweep(12_500), 0);
+    assert.equal(sweep(12_501), expected);
   }
 });
 
@@ -94,5 +105,6 @@ test("a session that has ended loses its connection, and no longer counts for it
   assert.equal(sessions.countOf("host"), 1);
   rig.apply(EXPIRY);
   sessions.onChanged(1);
-  assert.deepEqual([sessions.countOf("host"), timer.disconnect], [0, null]);
+  assert.equal(sessions.countOf("host"), 0);
+  assert.equal(timer.disconnect, null);
 });

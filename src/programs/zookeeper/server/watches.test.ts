@@ -19,7 +19,9 @@ test("a write visits a bounded number of watches, and no open connection misses 
   }
   const fitting = VISITS_MAX.perWrite / 1000;
   watches.fire(Array(fitting).fill(change), 1);
-  assert.deepEqual([watches.count, events], [1000, 10 * fitting]);
+  assert.equal(watches.count, 1000);
+  assert.equal(events, 10 * fitting);
   watches.fire(Array(fitting + 2).fill(change), 2);
-  assert.deepEqual([watches.count, events], [8, 20 * fitting + 16]);
+  assert.equal(watches.count, 8);
+  assert.equal(events, 20 * fitting + 16);
 });

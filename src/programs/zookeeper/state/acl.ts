@@ -50,7 +50,8 @@ export class AclTable {
   resolve(requested: readonly AclEntry[], caller: ZkCaller): Acl | null {
     if (requested === OPEN_ACL) return this.#open;
     const entries: AclEntry[] = [];
-    let [characters, expanded] = [0, 0];
+    let characters = 0;
+    let expanded = 0;
     for (const entry of withoutRepeats(requested)) {
       const isAuth = entry.scheme === "auth";
       if (isAuth ? caller.logins.length === 0 : !isValidIdentity(entry)) return null;

@@ -14,9 +14,12 @@ test("the end of a session deletes its own ephemeral nodes under one zxid", () =
     if (isExpiry) rig.apply({ type: "expire", session: 1, fence: 1 });
     else rig.write([Op.closeSession]);
     assert.deepEqual(rig.changes, ["2 /a", "4 /", "2 /b", "4 /", "2 /c", "4 /"]);
-    assert.deepEqual([rig.last.answer, rig.last.session, rig.machine.zxid], [0, 1, rig.zxid]);
+    assert.equal(rig.last.answer, 0);
+    assert.equal(rig.last.session, 1);
+    assert.equal(rig.machine.zxid, rig.zxid);
     assert.deepEqual([...rig.machine.sessions.keys()], [2]);
-    assert.deepEqual([rig.code(create("/late")), rig.apply(MOVE)], [-112, -112]);
+    assert.equal(rig.code(create("/late")), -112);
+    assert.equal(rig.apply(MOVE), -112);
   }
 });
 
@@ -25,8 +28,11 @@ test("a move needs the password, and makes all entries with the old fence void",
   const { machine } = rig;
   const before = machine.digest;
   assert.equal(rig.apply({ ...MOVE, passwordHash: "x" }), Code.sessionExpired);
-  assert.deepEqual([machine.digest, rig.last.session], [before, 0]);
-  assert.deepEqual([rig.apply(MOVE, "b"), rig.last.session, machine.zxid], [Code.ok, 1, 2]);
+  assert.equal(machine.digest, before);
+  assert.equal(rig.last.session, 0);
+  assert.equal(rig.apply(MOVE, "b"), Code.ok);
+  assert.equal(rig.last.session, 1);
+  assert.equal(machine.zxid, 2);
   assert.deepEqual(
     { type: "move", ...machine.sessions.get(1) },
     { ...MOVE, instance: "b", fence: 4 },
@@ -64,10 +70,9 @@ test("a container is deleted only if it has had children, has none, and is uncha
     assert.equal(rig.apply(stale), Code.badVersion);
   }
   const [entry] = due();
-  assert.deepEqual(
-    [rig.apply(entry), rig.changes, rig.machine.zxid],
-    [0, ["2 /c", "4 /"], rig.zxid],
-  );
+  assert.equal(rig.apply(entry), 0);
+  assert.deepEqual(rig.changes, ["2 /c", "4 /"]);
+  assert.equal(rig.machine.zxid, rig.zxid);
   assert.equal(rig.apply(entry), Code.noNode);
 });
 
@@ -89,7 +94,8 @@ test("an exception undoes and fails only its entry", () => {
   caller.may = () => rig.tree.get("/a") === undefined || assert.fail("a bug");
   assert.equal(rig.code(multi(Op.multi, [create("/a"), create("/b")]), caller), Code.systemError);
   assert.match(String(rig.last.fault), /a bug/);
-  assert.deepEqual([rig.changes, rig.code(create("/a"))], [[], Code.ok]);
+  assert.deepEqual(rig.changes, []);
+  assert.equal(rig.code(create("/a")), Code.ok);
   rig.zxid--;
   assert.throws(() => rig.write(create("/c")), /must rise/);
 });
@@ -104,14 +110,17 @@ test("a zxid is foreign if it is in the future, or in the gap before a recent jo
     [0, 2, 3, 4, 5, 36, 37].filter((zxid) => rig.machine.isForeign(zxid)),
     [3, 4, 37],
   );
-  assert.deepEqual([join(), rig.machine.isForeign(3), rig.apply(MOVE)], [0, false, 0]);
+  assert.equal(join(), 0);
+  assert.equal(rig.machine.isForeign(3), false);
+  assert.equal(rig.apply(MOVE), 0);
 });
 
 test("after a reported restore, only newer sessions can be resumed", () => {
   const rig = new MachineRig();
   rig.apply({ type: "join", isRestored: true });
   rig.apply({ ...MOVE, type: "open", id: 3 });
-  assert.deepEqual([rig.apply(MOVE), rig.apply({ ...MOVE, id: 3 })], [Code.sessionExpired, 0]);
+  assert.equal(rig.apply(MOVE), Code.sessionExpired);
+  assert.equal(rig.apply({ ...MOVE, id: 3 }), 0);
 });
 
 test("settings change one by one, the rules never fall, and a summary restores all", () => {

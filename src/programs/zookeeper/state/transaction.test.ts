@@ -45,7 +45,9 @@ test("a refused write gets its code, changes nothing, and takes a zxid", () => {
   for (const [name, requests] of Object.entries(cases)) {
     for (const request of requests) {
       assert.equal(rig.code(request), Code[name as keyof typeof Code], jute(...request).toString());
-      assert.deepEqual([rig.tree.digest, rig.changes, rig.machine.zxid], [digest, [], rig.zxid]);
+      assert.equal(rig.tree.digest, digest);
+      assert.deepEqual(rig.changes, []);
+      assert.equal(rig.machine.zxid, rig.zxid);
     }
   }
 });
@@ -103,7 +105,8 @@ test("each write changes its own fields of the Stat, and reports its changes", (
   for (const [request, result, changed, changes] of steps) {
     Object.assign(stat, changed);
     assert.deepEqual(rig.write(request), { op: request[0], ...result });
-    assert.deepEqual([statOf(rig.tree.get("/a")!), rig.changes], [stat, changes]);
+    assert.deepEqual(statOf(rig.tree.get("/a")!), stat);
+    assert.deepEqual(rig.changes, changes);
   }
 });
 
@@ -153,7 +156,8 @@ test("a multi sees its own changes, and takes effect as a whole or not at all", 
     failed,
     [0, 0, 0, 0, 0, 0, -110, -2].map((code) => ({ op: -1, code })),
   );
-  assert.deepEqual([state(), rig.changes], [before, []]);
+  assert.deepEqual(state(), before);
+  assert.deepEqual(rig.changes, []);
   const results = rig.write(multi(Op.multi, parts)) as { op: number }[];
   assert.deepEqual(
     results.map(({ op }) => op),

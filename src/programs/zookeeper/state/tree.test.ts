@@ -40,7 +40,8 @@ test("every field of a record changes the digest", () => {
 
 test("the counts and indexes follow additions, replacements and removals", () => {
   const { tree } = newMachine();
-  const [root, parent] = [tree.get("/")!, tree.get("/zookeeper")!];
+  const root = tree.get("/")!;
+  const parent = tree.get("/zookeeper")!;
   const { bytes, digest } = tree;
   const counts = () => [
     [tree.size, tree.bytes - bytes, tree.ephemeralCount, tree.perishable.size],

@@ -30,14 +30,17 @@ export class ZkAudit {
    * `checkpoint` must be the current one, and be finished. @throws EtcdError
    */
   async step(checkpoint: Checkpoint): Promise<string[]> {
-    const [link, log, pageKeys] = [this.#link, this.#log, this.#pageKeys];
+    const link = this.#link;
+    const log = this.#log;
+    const pageKeys = this.#pageKeys;
     const { tree, sessions } = log.machine;
     const zxidBound = log.zxidAt(checkpoint.revision + 1);
     const pass = (this.#pass ??= { from: Key.sessions, seen: new Set(), zxidBound });
     const found: string[] = [];
     const report = (id: RecordId): void => void (log.markChanged(id) && found.push(recordKey(id)));
     const page = link.store.kv.scan(pass.from, { rangeEnd: RANGE_END, pageKeys, ...link.limits() });
-    let [keys, bytes] = [0, 0];
+    let keys = 0;
+    let bytes = 0;
     for await (const kv of page) {
       const id = recordIdOf(kv.keyText());
       if (id !== null) {

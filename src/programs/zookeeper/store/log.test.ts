@@ -39,7 +39,8 @@ const keysOf = ({ writes }: Capture) =>
 test("a zxid comes from base, revision and index, and a batch out of order is refused", () => {
   const { log, apply } = setUp();
   const { czxid, ctime } = log.machine.tree.get("/a")!.record;
-  assert.deepEqual([czxid, ctime], [100 + 4096 + 1, 77]);
+  assert.equal(czxid, 100 + 4096 + 1);
+  assert.equal(ctime, 77);
   for (const [name, revision] of [
     ["a/1", 2],
     ["a/3", 2],
@@ -65,10 +66,12 @@ test("a capture has the changes since the checkpoint, as of the end of a batch",
   assert.deepEqual(first.covered, { a: 1, b: 7 });
   log.cover(first.checkpoint);
   const second = await capture();
-  assert.deepEqual([keysOf(second), second.covered], [["-tree/a", "tree/"], { a: 2 }]);
+  assert.deepEqual(keysOf(second), ["-tree/a", "tree/"]);
+  assert.deepEqual(second.covered, { a: 2 });
   assert.equal(log.fullness, 1 / LOG_MAX.batches);
   log.cover(second.checkpoint);
-  assert.deepEqual([log.fullness, log.includes(first.checkpoint)], [0, false]);
+  assert.equal(log.fullness, 0);
+  assert.equal(log.includes(first.checkpoint), false);
   apply("a/3", 4, request(create("/c", 0, "x".repeat(LOG_MAX.bytes / 100))));
   assert.equal(log.fullness.toFixed(3), "0.010");
 });
@@ -95,7 +98,8 @@ test("each request of a batch keeps its own caller", () => {
 
 test("batches and deltas are split at their limits, and a large item goes alone", () => {
   const fitting = (bytes: number): number => {
-    const [encoder, entry] = [new BatchEncoder(1, 0), request(["x".repeat(bytes)])];
+    const encoder = new BatchEncoder(1, 0);
+    const entry = request(["x".repeat(bytes)]);
     for (let count = 0; ; count++) if (!encoder.add(entry)) return count;
   };
   assert.deepEqual([0, 500_000, 1_100_000].map(fitting), [4096, 2, 1]);

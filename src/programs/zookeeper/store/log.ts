@@ -103,7 +103,10 @@ export class ZkLog {
     if (!Number.isSafeInteger(zxid + BATCH_ENTRIES_MAX)) {
       throw new ZkDataError("the tree has used up its zxids; copy its nodes to another --prefix");
     }
-    if (revision > this.#revisionMax) [this.#base, this.#origin] = [zxid, revision];
+    if (revision > this.#revisionMax) {
+      this.#base = zxid;
+      this.#origin = revision;
+    }
     this.#isApplying = true;
     this.#numbers.set(instance, number);
     for (const entry of entries) {

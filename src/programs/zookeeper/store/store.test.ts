@@ -104,8 +104,10 @@ scenario("a batch enters the log once, and fails only if it can never get there"
     const a = await writer();
     a.watch.lagMs = 150;
     a.faults.push(...faults);
-    assert.deepEqual([await a.open(2), a.appender.refusal], [code, code ? FULL : null]);
-    assert.deepEqual([await a.open(3), a.appender.refusal], [Code.ok, null]);
+    assert.equal(await a.open(2), code);
+    assert.deepEqual(a.appender.refusal, code ? FULL : null);
+    assert.equal(await a.open(3), Code.ok);
+    assert.equal(a.appender.refusal, null);
     assert.deepEqual([...(await a.reload()).machine.sessions.keys()], code ? [1, 3] : [1, 2, 3]);
   }
 });
@@ -121,7 +123,8 @@ scenario("hosts take turns in a batch, and writes wait while the log is full", a
   fullness = 0.99;
   a.link.wake();
   await Promise.all(answers);
-  assert.deepEqual([[...a.log.machine.sessions.keys()], await a.count("log/")], [[1, 2, 4, 3], 2]);
+  assert.deepEqual([...a.log.machine.sessions.keys()], [1, 2, 4, 3]);
+  assert.equal(await a.count("log/"), 2);
 });
 
 scenario("an instance cannot write into a shorter history", async () => {
@@ -159,7 +162,9 @@ scenario("a confirmation waits for all batches, also those of a vanished instanc
   await world.admin.lease.revoke(b.lease);
   const askedMs = world.clock.monotonicMs();
   const { instances, zxidBound, startMs, rules } = await z.follower.confirm();
-  assert.deepEqual([instances, startMs, rules], [["z", "c"], askedMs, 1]);
+  assert.deepEqual(instances, ["z", "c"]);
+  assert.equal(startMs, askedMs);
+  assert.equal(rules, 1);
   assert.equal(zxidBound, z.log.machine.sessions.get(2)!.fence + 4096);
   z.watch.lagMs = 0;
   assert.equal(await z.open(3), Code.ok, "the watch was opened again at the right revision");
@@ -212,7 +217,8 @@ scenario("a janitor that was paused at any step changes nothing when it goes on"
       a.checkpoint(...Array<Fault>(steps).fill(pass), overtaken),
       CheckpointConflict,
     );
-    assert.deepEqual([(await a.reload()).machine.sessions.size, await a.count("delta/")], [2, 0]);
+    assert.equal((await a.reload()).machine.sessions.size, 2);
+    assert.equal(await a.count("delta/"), 0);
   }
 });
 
@@ -263,7 +269,8 @@ scenario("an emptied prefix is not a new tree, and is served when its keys are b
   await b.open(3);
   await b.checkpoint();
   const { sessions, zxid } = (await b.reload()).machine;
-  assert.deepEqual([sessions.size, zxid > 4096e6], [3, true]);
+  assert.equal(sessions.size, 3);
+  assert.equal(zxid > 4096e6, true);
 });
 
 scenario("a repair that is interrupted, or overtaken by an instance, changes nothing", async () => {
@@ -298,14 +305,13 @@ scenario("the audit finds exactly the changed keys, and a checkpoint resets them
   await a.open(2);
   assert.deepEqual(await step(), ["tree/", "tree/new", "sessions/100", "tree/zookeeper"]);
   await a.checkpoint();
-  assert.deepEqual(
-    [(await a.reload()).machine.digest, await a.count("kafka/")],
-    [a.log.machine.digest, 1],
-  );
+  assert.equal((await a.reload()).machine.digest, a.log.machine.digest);
+  assert.equal(await a.count("kafka/"), 1);
 });
 
 scenario("a batch that is too large for gRPC does not block those behind it", async () => {
   const a = await writer();
   a.faults.push(before(new EtcdError(GrpcCode.resourceExhausted, "message larger than max")));
-  assert.deepEqual([await a.open(2), await a.open(3)], [Code.systemError, Code.ok]);
+  assert.equal(await a.open(2), Code.systemError);
+  assert.equal(await a.open(3), Code.ok);
 });

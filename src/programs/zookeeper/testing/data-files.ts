@@ -18,7 +18,8 @@ export function recordedFiles(): Files {
 
 /** Recovers from one directory, and collects the warnings. */
 export function recoverFrom(files: Files) {
-  const [names, warnings] = [Object.keys(files), [] as string[]];
+  const names = Object.keys(files);
+  const warnings = [] as string[];
   const source = { snapshots: names, logs: names, read: (name: string) => files[name] };
   return { ...recover(source, (text) => warnings.push(text)), warnings };
 }

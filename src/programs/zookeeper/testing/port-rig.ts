@@ -107,7 +107,9 @@ export class PortRig {
   codes(peer: ZkPeer, ...requests: Field[][]): (number | string)[] {
     return this.ask(peer, ...requests).map(({ xid, code, body }) => {
       if (xid !== EVENT_XID) return code;
-      const [type, , path] = [body.int(), body.int(), body.string()];
+      const type = body.int();
+      body.int();
+      const path = body.string();
       return `${type} ${path}`;
     });
   }

@@ -6,7 +6,8 @@ import { WHOLE_WORLDS } from "./worlds.ts";
 test("a world without anything that happens has one state", () => {
   const bounds = { ...WHOLE_WORLDS["elections"]!, terms: 0 };
   const { states, isComplete } = explore(bounds);
-  assert.deepEqual([states, isComplete], [1, true]);
+  assert.equal(states, 1);
+  assert.equal(isComplete, true);
 });
 
 test("the same world is the same states in every run", () => {

@@ -126,7 +126,8 @@ class Explorer {
 
   /** The outcome after all writes have become durable. */
   #synced({ state, sent }: Outcome): Outcome {
-    let [at, all] = [state, sent];
+    let at = state;
+    let all = sent;
     while (this.#members.view(at).writes > 0) {
       const next = this.#members.after(at, Input.sync);
       at = next.state;

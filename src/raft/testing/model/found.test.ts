@@ -20,7 +20,9 @@ test("a world that can do no more than a known one is left out", () => {
 test("a world that can do more covers the known one", () => {
   for (const more of [{ network: [4, 5, 6] }, { spent: 0 }]) {
     const found = foundOf([WORLD, { ...WORLD, ...more }]);
-    assert.deepEqual([found.size, found.isCovered(0), found.isCovered(1)], [2, true, false]);
+    assert.equal(found.size, 2);
+    assert.equal(found.isCovered(0), true);
+    assert.equal(found.isCovered(1), false);
   }
 });
 
@@ -35,7 +37,9 @@ test("worlds of which each can do something else both stay", () => {
   ];
   for (const difference of differences) {
     const found = foundOf([WORLD, { ...WORLD, ...difference }]);
-    assert.deepEqual([found.size, found.isCovered(0), found.isCovered(1)], [2, false, false]);
+    assert.equal(found.size, 2);
+    assert.equal(found.isCovered(0), false);
+    assert.equal(found.isCovered(1), false);
   }
 });
 
@@ -43,6 +47,7 @@ test("worlds and their parents are kept while the table grows", () => {
   const worlds = Array.from({ length: 1500 }, (_, ghost) => ({ ...WORLD, ghost }));
   const found = foundOf(worlds);
   for (const [at, world] of worlds.entries()) {
-    assert.deepEqual([found.world(at), found.parent(at)], [world, at]);
+    assert.deepEqual(found.world(at), world);
+    assert.equal(found.parent(at), at);
   }
 });

@@ -75,7 +75,8 @@ export class Ghosts {
    * Violation
    */
   #checkMatching(a: number, b: number): void {
-    const [one, other] = [this.#members.view(a), this.#members.view(b)];
+    const one = this.#members.view(a);
+    const other = this.#members.view(b);
     let at = Math.min(one.log.length, other.log.length) - 1;
     while (at >= 0 && one.logTerms[at] !== other.logTerms[at]) at -= 1;
     for (; at >= 0; at -= 1) {
@@ -128,7 +129,8 @@ export class Ghosts {
 
 /** True when a member with the log `other` would vote for a candidate with `log`. */
 function isUpToDate(log: readonly string[], other: readonly string[]): boolean {
-  const [term, otherTerm] = [lastTerm(log), lastTerm(other)];
+  const term = lastTerm(log);
+  const otherTerm = lastTerm(other);
   return term > otherTerm || (term === otherTerm && log.length >= other.length);
 }
 

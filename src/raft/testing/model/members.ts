@@ -99,7 +99,8 @@ export class Members {
     const messages = this.#play(testNode, input);
     for (const message of messages) checkVote(testNode, message);
     const sent = messages.map((content) => {
-      const [sender, receiver] = [Number(content.from) - 1, Number(content.to) - 1];
+      const sender = Number(content.from) - 1;
+      const receiver = Number(content.to) - 1;
       return this.messages.intern(messageText(content), { content, sender, receiver });
     });
     return { state: this.#intern(testNode, member, [...path, input]), sent };

@@ -50,7 +50,8 @@ export type PeerState = Partial<typeof HEALTHY & { id: bigint; members: readonly
 
 /** Member number `n`: by default a voter with that id, which has run. */
 export function member(n: number, fields: Partial<ClusterMember> = {}): ClusterMember {
-  const [name, peerUrls] = [`m${n}`, [`http://m${n}:${PEER_PORT}`]];
+  const name = `m${n}`;
+  const peerUrls = [`http://m${n}:${PEER_PORT}`];
   return { id: BigInt(n), name, peerUrls, clientUrls: ["http://c"], isLearner: false, ...fields };
 }
 

@@ -39,7 +39,8 @@ export class VirtualScan implements FileScan {
       return this.#bytes.subarray(offset - this.#start);
     }
     const { prng, later } = this.#options;
-    [this.#start, this.#end] = [offset, offset + count * (1 + prng.below(AHEAD_FACTOR_MAX))];
+    this.#start = offset;
+    this.#end = offset + count * (1 + prng.below(AHEAD_FACTOR_MAX));
     this.#bytes.fill(0xff);
     this.#bytes = this.#read(offset, this.#end - offset);
     if (!prng.chance(UNCACHED_CHANCE)) return this.#bytes;

@@ -112,7 +112,9 @@ test("read in steps, a transaction is what it is when decoded at once", () => {
       assert.equal(inOneGo(long.longestList()), longest);
       assert.deepEqual(opened(long), whole);
       long.close();
-      assert.deepEqual([long.compare, long.success, long.failure], [[], [], []]);
+      assert.deepEqual(long.compare, []);
+      assert.deepEqual(long.success, []);
+      assert.deepEqual(long.failure, []);
     }),
     { numRuns: 3000 },
   );

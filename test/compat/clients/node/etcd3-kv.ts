@@ -36,7 +36,8 @@ export const ETCD3_KV_CASES: readonly ClientCase[] = [
       assert.equal(await keys.get("a").number(), 42);
       assert.equal(await keys.get("a").json(), 42);
       assert.deepEqual(await keys.get("a").buffer(), Buffer.from("42"));
-      assert.deepEqual([await keys.get("a").exists(), await keys.get("b").exists()], [true, false]);
+      assert.equal(await keys.get("a").exists(), true);
+      assert.equal(await keys.get("b").exists(), false);
       assert.equal((await keys.get("a").exec()).kvs[0]?.version, "1");
     },
   },

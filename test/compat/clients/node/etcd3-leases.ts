@@ -15,7 +15,8 @@ export const ETCD3_LEASE_CASES: readonly ClientCase[] = [
       await lease.put("a").value("1");
       assert.equal(lease.revoked(), false);
       await lease.revoke();
-      assert.deepEqual([lease.revoked(), await keys.get("a")], [true, null]);
+      assert.equal(lease.revoked(), true);
+      assert.equal(await keys.get("a"), null);
     },
   },
   {

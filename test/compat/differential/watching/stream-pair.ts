@@ -92,7 +92,8 @@ export class StreamPair {
   /** Sends a WatchRequest to both servers. `compacted`: the compacted revision. */
   say(request: Uint8Array, compacted: bigint): void {
     const fields = parse(request);
-    const [create, cancel] = [fields.get(1)?.[0], fields.get(2)?.[0]];
+    const create = fields.get(1)?.[0];
+    const cancel = fields.get(2)?.[0];
     if (create instanceof Uint8Array) {
       this.#creating.push({ spec: readWatchSpec(create), compacted });
       this.#asked += 1;

@@ -29,7 +29,8 @@ export function readWatchReply(bytes: Uint8Array): WatchReply {
   const number = (at: number): bigint => BigInt.asIntN(64, (fields.get(at)?.[0] as bigint) ?? 0n);
   const header = parse(fields.get(1)?.[0] as Uint8Array);
   const revision = (header.get(3)?.[0] as bigint) ?? 0n;
-  const [isCreated, isCanceled] = [fields.has(3), fields.has(4)];
+  const isCreated = fields.has(3);
+  const isCanceled = fields.has(4);
   const parts = [isCreated ? CREATED : "", isCanceled ? "cancelled" : ""];
   if (fields.has(5)) parts.push(`compacted at ${number(5)}`);
   if (fields.has(6)) parts.push(textOf(fields.get(6)![0]!));

@@ -20,7 +20,8 @@ export function readWatchSpec(create: Uint8Array): WatchSpec {
   const key = text(1) || "\0";
   const end = text(2);
   const filters = (fields.get(5)?.at(-1) as Uint8Array | undefined) ?? new Uint8Array(0);
-  const [noPut, noDelete] = [filters.includes(NO_PUT), filters.includes(NO_DELETE)];
+  const noPut = filters.includes(NO_PUT);
+  const noDelete = filters.includes(NO_DELETE);
   const isIn = (other: string): boolean =>
     end === "" ? other === key : other >= key && (end === "\0" || other < end);
   return {

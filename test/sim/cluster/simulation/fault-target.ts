@@ -83,7 +83,8 @@ export class Host implements Victim<SimMember> {
 
   slowDisk(times: number): void {
     const { diskMs } = this.machine;
-    [diskMs.min, diskMs.max] = [DISK_MS.min * times, DISK_MS.max * times];
+    diskMs.min = DISK_MS.min * times;
+    diskMs.max = DISK_MS.max * times;
   }
 
   /** Lets all writes of the disk fail, after `after` more operations. */

@@ -77,7 +77,8 @@ export const EVENTS: Readonly<Record<string, Event>> = {
     const { world } = faultTarget;
     const cluster = remembered(faultTarget);
     if (cluster === null) return null;
-    const [right, { federation }] = [copyOf(world, cluster), cluster.config];
+    const right = copyOf(world, cluster);
+    const { federation } = cluster.config;
     lose(faultTarget, cluster, () => wipe(world, cluster))!();
     return () => {
       cluster.config = { ...cluster.config, federation: federation! };
@@ -106,7 +107,8 @@ export const EVENTS: Readonly<Record<string, Event>> = {
   },
   // The link is cut at the moment when the successor takes over.
   "interrupted switchover": (faultTarget) => {
-    const [old, next] = [primaryOf(faultTarget), anyStandby(faultTarget)];
+    const old = primaryOf(faultTarget);
+    const next = anyStandby(faultTarget);
     let heal: (() => void) | null = null;
     const poll = (): void => {
       if (heal !== null) return;

@@ -61,7 +61,8 @@ class EventSimulation {
 
   run(): Outcome {
     const { world, tally } = this.#faultTarget;
-    let [kind, message]: [ViolationKind | null, string] = [null, ""];
+    let kind: ViolationKind | null = null;
+    let message: string = "";
     try {
       this.#setUp();
       for (let round = 1; round <= ROUNDS && this.#round(round === ROUNDS); round += 1);

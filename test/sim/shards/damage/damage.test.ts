@@ -82,12 +82,14 @@ function lose(host: RepairHost): void {
 
 test("a leader with a wrong value is outvoted, and rebuilds only that group", () => {
   const { a, expectValues, untilRepaired } = started();
-  const [damaged, intact] = [pathOf(a, 0), pathOf(a, 1)];
+  const damaged = pathOf(a, 0);
+  const intact = pathOf(a, 1);
   diverge(a);
   untilRepaired(a);
   expectValues(a);
   assert.ok(contentOf(a.disk, damaged.replace(GROUPS, ASIDE)).includes("wrong-value"));
-  assert.deepEqual([pathOf(a, 1), alarms(a)], [intact, []]);
+  assert.equal(pathOf(a, 1), intact);
+  assert.deepEqual(alarms(a), []);
 });
 
 for (const [finder, selfRepairIntervalMs] of [

@@ -21,7 +21,8 @@ export function copyOf(host: RepairHost, group: number): FileCopy {
 }
 
 export function replaceFile(host: RepairHost, group: number, copy: FileCopy): void {
-  const [{ disk }, database] = [host, pathOf(host, group)];
+  const { disk } = host;
+  const database = pathOf(host, group);
   for (const [at, path] of [database, `${database}.sums`].entries()) {
     if (disk.existsSync(path)) disk.unlinkSync(path);
     if (copy[at]!.length > 0) writeFile(disk, path, copy[at]!);

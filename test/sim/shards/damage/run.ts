@@ -74,7 +74,8 @@ class DamageSimulation {
 
   /** @throws Violation */
   live(): void {
-    const [cluster, prng] = [this.cluster, this.#prng];
+    const cluster = this.cluster;
+    const prng = this.#prng;
     const { clock, tally, machines } = cluster;
     for (const host of machines) {
       host.start();
@@ -101,7 +102,8 @@ class DamageSimulation {
   }
 
   #round(): void {
-    const [cluster, prng] = [this.cluster, this.#prng];
+    const cluster = this.cluster;
+    const prng = this.#prng;
     const kind = DAMAGE_FAULTS[prng.below(DAMAGE_FAULTS.length)]!;
     const isOfMember = kind === "wiped member" || kind === "older member";
     this.#nemesis.remember();

@@ -75,7 +75,8 @@ class OperatorSimulation {
   }
 
   #nextEvent(): void {
-    const [cluster, prng] = [this.cluster, this.#prng];
+    const cluster = this.cluster;
+    const prng = this.#prng;
     const { machines } = cluster;
     const kind = prng.chance(0.6) ? "roll back" : this.#anyOf(OPERATOR_EVENTS);
     const victims = this.#victims.slice(Number(prng.chance(0.2)));

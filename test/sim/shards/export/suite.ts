@@ -53,11 +53,9 @@ function underLoad(
   const shardLogTuning = { logBytes: 64 * 1024, segmentBytes: 64 * 1024 };
   const config = { shards: SHARDS, snapshotCount: 200, snapshotCatchupEntries: 50 };
   const world = shardedWorld(seed, { members, config, shardLogTuning });
-  const [prng, checker, { clock }] = [
-    new Prng(seed),
-    new HistoryChecker(new LeaseChecker()),
-    world,
-  ];
+  const prng = new Prng(seed);
+  const checker = new HistoryChecker(new LeaseChecker());
+  const { clock } = world;
   const shared = { calls: new Calls(world, prng.fork()), checker, tally: new Tally(), clock };
   const around = () => ({ ...shared, prng: prng.fork() });
   const loads = [new Clients(around()), new Bank(around()), new LeaseRaces(around())];

@@ -20,7 +20,8 @@ export function runPlan(plan: Plan): Outcome {
   const config = { shards: prng.between(2, 4), snapshotCount: 200, snapshotCatchupEntries: 50 };
   const world = shardedWorld(prng.uint32(), { members: prng.between(3, 4), config });
   const { clock } = world;
-  const [tally, flows] = [new Tally(), new Flows(clock)];
+  const tally = new Tally();
+  const flows = new Flows(clock);
   const disturb = (): void => fault(world, prng, plan, tally);
   const rounds = new Rounds({ world, prng, tally, flows, disturb });
   const life = function* (): Flow<void> {
@@ -30,7 +31,9 @@ export function runPlan(plan: Plan): Outcome {
     while (flows.nowMs < endMs);
     yield* rounds.judge();
   };
-  let [wrong, message, hash]: [ViolationKind | null, string, number] = [null, "", 0];
+  let wrong: ViolationKind | null = null;
+  let message: string = "";
+  let hash: number = 0;
   try {
     world.start();
     world.newLeader();

@@ -33,7 +33,8 @@ function started(config: Partial<MemberConfig> = {}): [ClusterWorld, Machine] {
 
 /** A stream that records the revisions of its events and of its progress notifications. */
 function openStream({ member }: Machine) {
-  const [events, reports]: [number[], number[]] = [[], []];
+  const events: number[] = [];
+  const reports: number[] = [];
   const callId = member!.open("Watch/Watch", (bytes) => {
     const response = pb.decodeWatchResponse(bytes, 0, bytes.length);
     const { revision } = response.header!;
@@ -69,7 +70,8 @@ function feedRequests(t: TestContext, { member }: Machine, isLost = () => false)
 
 /** Makes `count` puts, `inFlight` at a time, through all members. */
 function load(world: ClusterWorld, inFlight: number, count: number, onPut = (_done: number) => {}) {
-  let [begun, done] = [0, 0];
+  let begun = 0;
+  let done = 0;
   const put = (member: number): void => {
     if (begun++ >= count) return;
     world.machines[member]!.member!.call("Put", putBytes(KEYS[begun % 20]!, "v"), ({ ok }) => {
@@ -154,8 +156,10 @@ test("a dead group delays neither the events nor the progress of watchers of oth
   const down = world.machines.find((each) => each !== up)!;
   const { routing } = shardingOf(up.member!.host).ledger;
   const isLost = (key: string): boolean => groupsOf(down.member!).has(routing.groupOf(utf8(key)));
-  const [lost, kept] = [KEYS.find(isLost)!, KEYS.find((key) => !isLost(key))!];
-  const [ofOne, ofBoth] = [openStream(up), openStream(up)];
+  const lost = KEYS.find(isLost)!;
+  const kept = KEYS.find((key) => !isLost(key))!;
+  const ofOne = openStream(up);
+  const ofBoth = openStream(up);
   ofOne.watch(kept);
   ofBoth.watch(kept);
   ofBoth.watch(kept, `${kept}!`);
@@ -166,9 +170,11 @@ test("a dead group delays neither the events nor the progress of watchers of oth
   assert.ok(world.put(up, kept, "v").ok);
   ofOne.askProgress();
   world.clock.runFor(PROMPT_MS);
-  assert.deepEqual([ofOne.events, ofOne.reports], [[23], [23]]);
+  assert.deepEqual(ofOne.events, [23]);
+  assert.deepEqual(ofOne.reports, [23]);
   world.clock.runFor(5000);
-  assert.deepEqual([ofBoth.events, ofBoth.reports], [[23], []]);
+  assert.deepEqual(ofBoth.events, [23]);
+  assert.deepEqual(ofBoth.reports, []);
   assert.equal(up.member!.replica.service.watch.hub.slowWatchers, 1);
   world.start([down]);
   assert.ok(world.clock.runUntil(() => ofBoth.events.length === 2, LIMIT_MS));
