@@ -24,12 +24,14 @@ const REFUSED = {
     'assert.deepStrictEqual([f(1), f(2)], [true, false], "why");',
     "deepEqual([a, b], [1, 2] satisfies C);",
   ],
+  "write statements in place of the comma operator": ["use(() => (work(), true));"],
   "write the fields without `...{ }`": ["use({ ...{ a, b } });", "use({ ...({ a } as B) });"],
 };
 
 const ALLOWED = [
   "[a, b] = [b, a];",
   "[list[i], list[j]] = [list[j]!, list[i]!];",
+  "for (;; a++, b++);",
   "const list = [a, b];",
   "list = [a, b];",
   "const [a, b] = pair;",

@@ -5,13 +5,13 @@ import { isGenerated, walk } from "./project.ts";
 
 const DEEP_EQUAL = /^(assert\.)?deep(Strict)?Equal$/;
 
-/** Reports declarations, assignments, assertions and fields that are folded into a literal. */
+/** Reports statements and fields that are folded into a literal, or joined by commas. */
 export function checkFolding(project: Project): readonly Finding[] {
   const findings: Finding[] = [];
   for (const source of project.sources) {
     if (isGenerated(source.path)) continue;
-    walk(source.program, (node) => {
-      const message = remedyFor(node, source);
+    walk(source.program, (node, parent) => {
+      const message = remedyFor(node, parent, source);
       if (message === null) return;
       const line = source.lineOf(node.start);
       findings.push({ path: source.path, line, rule: "folding", message });
@@ -21,7 +21,7 @@ export function checkFolding(project: Project): readonly Finding[] {
 }
 
 /** Says how to unfold the node. Returns null if the node is not folded. */
-function remedyFor(node: Node, source: SourceFile): string | null {
+function remedyFor(node: Node, parent: Node | undefined, source: SourceFile): string | null {
   switch (node.type) {
     case "VariableDeclarator":
       if (node.id.type !== "ArrayPattern" || !isFixedList(node.init)) return null;
@@ -31,6 +31,9 @@ function remedyFor(node: Node, source: SourceFile): string | null {
       return isSwap(node.left, node.right, source) ? null : "write one assignment for each target";
     case "CallExpression":
       return isFoldedAssertion(node, source) ? "write one assertion for each fact" : null;
+    case "SequenceExpression":
+      if (parent?.type === "ForStatement") return null;
+      return "write statements in place of the comma operator";
     case "SpreadElement":
       // The compiler does not report a misspelt or overwritten option that comes from a spread.
       if (unwrap(node.argument).type !== "ObjectExpression") return null;
