@@ -75,7 +75,7 @@ async function during(clinic: Clinic, work: Promise<unknown>, pid?: number): Pro
   const startMs = performance.now();
   const etcd = clinic.member(0).child!.pid;
   const done = new AbortController();
-  const latencies = [] as number[];
+  const latencies: number[] = [];
   let peaks = [0, 0, 0];
   void work.finally(() => done.abort());
   for (; !done.signal.aborted; await sleep(PUT_PAUSE_MS)) {

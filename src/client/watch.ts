@@ -183,7 +183,14 @@ export class Watches {
     };
     const forget = this.#rpc.onClose(leave);
     // A watch that is never iterated does not reach the `finally` below.
-    signal.addEventListener("abort", () => (forget(), leave()), { once: true });
+    signal.addEventListener(
+      "abort",
+      () => {
+        forget();
+        leave();
+      },
+      { once: true },
+    );
     try {
       for (;;) {
         const request = encodeWatchCreation({ ...created, startRevision: progress.next });

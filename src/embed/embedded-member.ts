@@ -97,7 +97,10 @@ function embedded(member: Member, encryption: Encryption | null): EmbeddedMember
       const client = localClient(member, options);
       const closeClient = client.close.bind(client);
       // A program that creates a client for each request must not fill the set.
-      client.close = () => (clients.delete(client), closeClient());
+      client.close = () => {
+        clients.delete(client);
+        closeClient();
+      };
       clients.add(client);
       return client;
     },

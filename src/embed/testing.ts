@@ -120,7 +120,14 @@ function recordingClients(platform: Platform, sockets: ByteSocket[]): Platform {
   const clientNetwork: Network = {
     connect: network.connect.bind(network),
     listen: (address, accept, ready) =>
-      network.listen(address, (socket) => (sockets.push(socket), accept(socket)), ready),
+      network.listen(
+        address,
+        (socket) => {
+          sockets.push(socket);
+          accept(socket);
+        },
+        ready,
+      ),
   };
   return { ...platform, clientNetwork };
 }

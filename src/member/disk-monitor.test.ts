@@ -129,7 +129,10 @@ test("a hung read is logged and counted once, refuses nothing, and lets later re
 test("a read that holds up apply counts as a hung disk", () => {
   let waitMs = DISK_HUNG_MS - 1;
   const { clock, isReported, refuses, handOvers } = monitored(1, 1, () => waitMs);
-  const state = () => (clock.runFor(2000), [isReported(), refuses("Put"), handOvers.length]);
+  const state = () => {
+    clock.runFor(2000);
+    return [isReported(), refuses("Put"), handOvers.length];
+  };
   assert.deepEqual(state(), [false, false, 0]);
   waitMs += 1;
   assert.deepEqual(state(), [true, true, 1]);

@@ -224,7 +224,16 @@ function httpHandlers(
     // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
     schedule: (path: string, work: () => void) => {
       const priority = /^\/(health|livez|readyz)/.test(path) ? "liveness" : "request";
-      scheduler.add({ step: () => (work(), true) }, priority, source);
+      scheduler.add(
+        {
+          step: () => {
+            work();
+            return true;
+          },
+        },
+        priority,
+        source,
+      );
     },
   };
   const { gateway, mounts, debugVars, startGate } = clientRoutes;

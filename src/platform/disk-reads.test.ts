@@ -72,7 +72,7 @@ test("a read gives up only inside an attempt, and fetches only the blocks that i
 
 test("a wait calls the listeners that were not cancelled", () => {
   const wait = new DiskWait();
-  const calls = [] as number[];
+  const calls: number[] = [];
   const listeners = [1, 2].map((id) => () => void calls.push(id));
   for (const listener of listeners) wait.listen(listener);
   wait.forget(listeners[0]!);

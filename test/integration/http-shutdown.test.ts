@@ -48,7 +48,12 @@ for (const protocol of ["TLS", "plaintext"]) {
     const rig = await TlsRig.open(t, own, { allowsPlaintext: true });
     const request = Promise.withResolvers<HttpResponse>();
     rig.serve = (socket) =>
-      socket.attach(server.accept(socket, (_, response) => (request.resolve(response), LISTENER))!);
+      socket.attach(
+        server.accept(socket, (_, response) => {
+          request.resolve(response);
+          return LISTENER;
+        })!,
+      );
     // This client never closes its side, which must not hold up the shutdown.
     const address = { host: "127.0.0.1", port: rig.port, allowHalfOpen: true };
     const client =

@@ -13,10 +13,10 @@ async function withLearner(t: TestContext, learnerReads: boolean) {
   const { client, endpoints } = await testCluster(t, { flags });
   const { members } = await until("list", () => client.cluster.memberList());
   const { id } = members.find(({ clientURLs }) => clientURLs[0] === endpoints[0])!;
-  await until(
-    "feature",
-    async () => (await client.settings.featureEnable("member-demotion"), true),
-  );
+  await until("feature", async () => {
+    await client.settings.featureEnable("member-demotion");
+    return true;
+  });
   const args = ["--endpoints", endpoints[1], "member", "demote", id.toString(16)];
   await until("demotion", async () => {
     const { stdout, stderr } = await runHere({ args }, args);

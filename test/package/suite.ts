@@ -192,8 +192,14 @@ export function run({ size }: LongOptions): Promise<LongResult> {
     const outcomes = await Promise.all(
       checks.map(([name, check]) =>
         check(setting).then(
-          () => (console.log(`ok: ${name}`), true),
-          (error: unknown) => (console.log(`FAILED: ${name}\n`, error), false),
+          () => {
+            console.log(`ok: ${name}`);
+            return true;
+          },
+          (error: unknown) => {
+            console.log(`FAILED: ${name}\n`, error);
+            return false;
+          },
         ),
       ),
     );

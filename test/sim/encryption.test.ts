@@ -174,7 +174,10 @@ test("a rotation under load survives a crash at each step, and retires the old k
   life.load(new Prng(1), 80);
   disk.keys = testKeys(2, 2, 1);
   isRotating = true;
-  rotateKeys(disk, DIRS, (error) => ((isRotating = false), assert.equal(error, null)));
+  rotateKeys(disk, DIRS, (error) => {
+    isRotating = false;
+    assert.equal(error, null);
+  });
   life.load(new Prng(2), 1000, { isOver: () => !isRotating });
   assert.ok(!isRotating && crashes.length > 10);
   for (const each of crashes) verify(each.world, each.ledger, keyed(2, 1));

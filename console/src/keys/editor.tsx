@@ -183,7 +183,13 @@ export function Editor({ edit, onDone }: EditorOptions) {
     setConflict(null);
   };
   return (
-    <form class="stack" onSubmit={(event) => (event.preventDefault(), save(edit.base))}>
+    <form
+      class="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        return save(edit.base);
+      }}
+    >
       {edit.base === null && (
         <Field label={t("Key")}>
           <input

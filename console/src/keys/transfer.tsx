@@ -59,7 +59,7 @@ function pairsOf(text: string, target: Bytes | null): Pair[] {
 }
 
 function* batches(pairs: readonly Pair[]): Generator<Pair[]> {
-  let batch = [] as Pair[];
+  let batch: Pair[] = [];
   let bytes = 0;
   for (const pair of pairs) {
     const size = 2 * pair[0].length + pair[1].length;

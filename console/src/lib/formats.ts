@@ -22,8 +22,14 @@ export function indentJson(json: string): string {
   let depth = 0;
   const newLine = (): string => `\n${"  ".repeat(Math.min(depth, INDENT_LEVELS_MAX))}`;
   const tokens = (json.match(JSON_TOKEN) ?? []).map((token) => {
-    if (token === "{" || token === "[") return (depth++, token + newLine());
-    if (token === "}" || token === "]") return (depth--, newLine() + token);
+    if (token === "{" || token === "[") {
+      depth++;
+      return token + newLine();
+    }
+    if (token === "}" || token === "]") {
+      depth--;
+      return newLine() + token;
+    }
     return token === "," ? token + newLine() : token === ":" ? ": " : token;
   });
   return tokens.join("");

@@ -81,7 +81,10 @@ test("near the memory limit garbage is collected, but live data does not cause a
   };
   const memory = { bytes: () => 200 * MIB + garbage, collect };
   const limit = new LimitCollection(600 * MIB, memory, () => (trims += 1));
-  const check = (mib: number): number => (limit.check(mib * MIB), collections);
+  const check = (mib: number): number => {
+    limit.check(mib * MIB);
+    return collections;
+  };
   assert.deepEqual([299, 300, 590, 590].map(check), [0, 1, 1, 1]);
   assert.equal(trims, 1, "what the collection has freed goes back to the system");
   garbage = 30 * MIB;

@@ -38,7 +38,10 @@ export async function startMemberWithV2(config: MemberConfig, platform: Platform
   for (const exchange of held) exchange.wake();
   const close = member.close.bind(member);
   // Watches end first, so that the shutdown does not wait for them.
-  member.close = () => (api.close(), close());
+  member.close = () => {
+    api.close();
+    return close();
+  };
   void member.closed.then(() => {
     api.close();
     callers.close();

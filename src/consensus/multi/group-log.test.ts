@@ -17,7 +17,10 @@ function rig(terms: number[] = [], bytes?: number) {
   log.snapshotBytes = Infinity;
   log.append(entriesFrom(2, terms, bytes));
   log.advance(baseAt(log.lastIndex(), terms.at(-1)));
-  const backlogFiles = (): number => (clock.runUntilIdle(), dir.list("snap").length);
+  const backlogFiles = (): number => {
+    clock.runUntilIdle();
+    return dir.list("snap").length;
+  };
   return { disk, dir, log, backlogFiles, spill: () => log.spill(files) };
 }
 
@@ -104,7 +107,10 @@ test("a backlog of twice the snapshot's size is dropped with the tail", () => {
   const { log, spill, backlogFiles } = rig([2, 3, 4, 5]);
   // The size of a frame with one entry.
   log.snapshotBytes = 26;
-  const firstIndexes = [1, 2, 3].map(() => (spill(), log.firstIndex()));
+  const firstIndexes = [1, 2, 3].map(() => {
+    spill();
+    return log.firstIndex();
+  });
   assert.deepEqual(firstIndexes, [2, 2, 6]);
   assert.equal(log.tailBytes, 0);
   assert.equal(backlogFiles(), 0);

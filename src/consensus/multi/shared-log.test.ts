@@ -33,7 +33,10 @@ const KIB = 1024;
 function rig(segmentBytes = KIB * KIB) {
   const changes: string[] = [];
   const hooks = { onChange: (): void => {} };
-  const beforeChange = (op: string): void => (changes.push(op), hooks.onChange());
+  const beforeChange = (op: string): void => {
+    changes.push(op);
+    hooks.onChange();
+  };
   const world = newDirectory({ latencyMs: { min: 1, max: 1 }, beforeChange });
   const log = new SharedLog(world.dir, world.clock, segmentBytes);
   changes.length = 0;
@@ -44,7 +47,10 @@ function rig(segmentBytes = KIB * KIB) {
     log.put(state);
     log.whenDurable(group, () => changes.push(`done:${group}`));
   };
-  const run = (): string => (world.clock.runUntilIdle(), changes.splice(0).join(" "));
+  const run = (): string => {
+    world.clock.runUntilIdle();
+    return changes.splice(0).join(" ");
+  };
   return { ...world, log, hooks, changes, put, run };
 }
 
@@ -115,7 +121,11 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
 
 test("segments are reclaimed only when the log is twice what it needs, and one segment", () => {
   const { dir, put, run } = rig(10 * KIB);
-  const files = [1, 2, 3, 4, 5].map(() => (put(0, 10 * KIB), run(), dir.list("log").join("")));
+  const files = [1, 2, 3, 4, 5].map(() => {
+    put(0, 10 * KIB);
+    run();
+    return dir.list("log").join("");
+  });
   // The last file is empty.
   assert.deepEqual(files, ["12", "123", "1234", "2345", "3456"]);
 });

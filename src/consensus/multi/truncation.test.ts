@@ -15,8 +15,8 @@ const CHUNKS = [new Uint8Array(256 * 1024).fill(1), Uint8Array.of(2)];
 /** Groups with so many applied entries, on a node that has room for 16. */
 function rig(lengths: readonly number[], hasStorage = false) {
   const { clock, disk, dir } = newDirectory({ latencyMs: { min: 1, max: 1 } });
-  const truncated = [] as number[];
-  const flushes = [] as (() => void)[];
+  const truncated: number[] = [];
+  const flushes: (() => void)[] = [];
   const groups = lengths.map((length, group) => {
     const log = newLog(group);
     log.append(
@@ -64,7 +64,11 @@ function rig(lengths: readonly number[], hasStorage = false) {
     },
   });
   const truncation = new Truncation(context, new Map(groups.map((it) => it.replica).entries()));
-  const tick = (): number[] => (truncation.run(), clock.runUntilIdle(), truncated);
+  const tick = (): number[] => {
+    truncation.run();
+    clock.runUntilIdle();
+    return truncated;
+  };
   return { clock, disk, dir, groups, first: groups[0]!, flushes, truncation, tick };
 }
 

@@ -449,7 +449,8 @@ test("counters by method, code and client version; lazy services on use", () => 
 test("plain requests over HTTP/2 are answered by the HTTP side", () => {
   const rig = new ServerRig({}, ({ method, target, host }, response) => {
     const reply = { status: 200, headers: [], body: `${method} ${target} ${host}` };
-    return (rig.clock.defer(() => response.send(reply)), null);
+    rig.clock.defer(() => response.send(reply));
+    return null;
   });
   const client = rig.client();
   const plain = (method: string, ...more: [string, string][]): Uint8Array =>

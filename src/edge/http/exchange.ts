@@ -209,14 +209,26 @@ export class Exchange implements HttpListener {
     return new Promise((resolve) => {
       const attempt = async (): Promise<T> => work();
       const client = this.#reservation.party.user ?? this.#host;
-      scheduler.add({ step: () => (resolve(attempt()), true) }, "request", client);
+      scheduler.add(
+        {
+          step: () => {
+            resolve(attempt());
+            return true;
+          },
+        },
+        "request",
+        client,
+      );
     });
   }
 
   /** Runs each slice of `work` as a `step`. */
   async run<T>(work: Sliced<T>): Promise<T> {
     for (;;) {
-      const next = await this.step(() => (this.signal.throwIfAborted(), work.next()));
+      const next = await this.step(() => {
+        this.signal.throwIfAborted();
+        return work.next();
+      });
       if (next.done === true) return next.value;
     }
   }

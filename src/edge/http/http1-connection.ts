@@ -71,8 +71,18 @@ export class Http1Connection implements SocketHandler {
   #hasClientEnded = false;
   /** `closing`: the last response is queued, and input is discarded. */
   #state: "open" | "upgraded" | "closing" | "closed" = "open";
-  readonly #inputTask = { step: (): true => (this.#parse(), true) };
-  readonly #outputTask = { step: (): true => (this.#finishOutput(), true) };
+  readonly #inputTask = {
+    step: (): true => {
+      this.#parse();
+      return true;
+    },
+  };
+  readonly #outputTask = {
+    step: (): true => {
+      this.#finishOutput();
+      return true;
+    },
+  };
 
   constructor(owner: Http1Owner, socket: ByteSocket, handler: HttpHandler) {
     this.owner = owner;

@@ -21,7 +21,10 @@ export const nodeCiphers: Ciphers = {
   xts(bytes) {
     const key = createSecretKey(bytes);
     const tweak = Buffer.alloc(16);
-    const tweakOf = (unit: number): Buffer => (tweak.writeUIntLE(unit, 0, 6), tweak);
+    const tweakOf = (unit: number): Buffer => {
+      tweak.writeUIntLE(unit, 0, 6);
+      return tweak;
+    };
     return {
       encrypt: (unit, data) => createCipheriv("aes-256-xts", key, tweakOf(unit)).update(data),
       decrypt: (unit, data) => createDecipheriv("aes-256-xts", key, tweakOf(unit)).update(data),

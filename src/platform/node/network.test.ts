@@ -299,7 +299,10 @@ test("a busy listener accepts many connections per iteration, until it is closed
   const listener = await new Promise<Listener>((resolve) =>
     new NodeNetwork().listen(
       { kind: "tcp", host: "127.0.0.1", port: 0 },
-      (socket) => (accepted++, socket.destroy()),
+      (socket) => {
+        accepted++;
+        socket.destroy();
+      },
       (result) => resolve(result as Listener),
     ),
   );

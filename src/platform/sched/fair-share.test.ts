@@ -65,7 +65,10 @@ test("a flood of connections spares users, other hosts and busy clients", () => 
   const table = new ClientTable(50);
   const evicted: string[] = [];
   const connect = (remoteAddress: string, inputs = 1): void => {
-    const evict = (): void => (evicted.push(remoteAddress), table.remove(connection));
+    const evict = (): void => {
+      evicted.push(remoteAddress);
+      table.remove(connection);
+    };
     const connection = { remoteAddress, user: null, inputs, lastInput: ++table.inputs, evict };
     assert.ok(table.add(connection, clock));
     clock.runFor(0);
@@ -215,7 +218,10 @@ test("holdings are listed by the weight that their owners have left", () => {
 test("a limit that counts only holdings keeps its ranking after an eviction", () => {
   const clock = new VirtualClock();
   let rankings = 0;
-  const share = new FairShare(clock, () => (rankings++, Array(8).fill(holdingOf("ann a:1 10"))));
+  const share = new FairShare(clock, () => {
+    rankings++;
+    return Array(8).fill(holdingOf("ann a:1 10"));
+  });
   share.reclaim({ user: "bob", address: "a:2" }, 1, 0);
   clock.runFor(0);
   assert.equal(share.canReclaim(), true);

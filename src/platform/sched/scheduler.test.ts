@@ -167,7 +167,15 @@ for (const behindMs of [0, 7, Infinity]) {
     const priorities = Object.keys(SLICE_MS) as Priority[];
     const ranMs: Record<string, number> = {};
     for (const priority of priorities)
-      scheduler.add({ step: () => ((ranMs[priority] = elapsedMs()), true) }, priority);
+      scheduler.add(
+        {
+          step: () => {
+            ranMs[priority] = elapsedMs();
+            return true;
+          },
+        },
+        priority,
+      );
     clock.runFor(2 * PACE_MS_MAX);
     const paced = priorities.map((priority) => [priority, Math.min(behindMs, PACE_MS_MAX)]);
     assert.deepEqual(ranMs, { ...Object.fromEntries(paced), apply: 0, liveness: 0 });

@@ -88,7 +88,10 @@ test("the streams of one client share a bound on renewals, and each of them adva
   const method = METHODS[methodIdOf("etcdserverpb.Lease/LeaseKeepAlive")]!;
   const frontEnd: unknown = { metadata() {}, holdInput() {} };
   let renewals = 0;
-  const renew = () => ((renewals += 1), () => {});
+  const renew = () => {
+    renewals += 1;
+    return () => {};
+  };
   const context = {
     responseQueues: new ResponseQueues(calls, memory),
     renew,

@@ -63,10 +63,10 @@ export class ResponseMemory {
       this.reservations.close(reservation);
     });
     calls.replyFrom(callId, message.length, {
-      read: (into, at, maxBytes) => (
-        this.reservations.take(reservation, 0),
-        source.read(into, at, maxBytes)
-      ),
+      read: (into, at, maxBytes) => {
+        this.reservations.take(reservation, 0);
+        return source.read(into, at, maxBytes);
+      },
       release: () => source.release(),
     });
   }

@@ -127,7 +127,10 @@ test("a failed deletion is repeated ever more slowly, and holds up no other", as
 
 test("a failed deletion is not repeated if its deadline has ended meanwhile", async () => {
   const { cluster, expirer, counts, after } = await rig("PUT /a?ttl=0", "PUT /b?ttl=1");
-  cluster.beforeCalls.push(() => (expirer.update("/a", null), Promise.reject(NO_LEADER)));
+  cluster.beforeCalls.push(() => {
+    expirer.update("/a", null);
+    return Promise.reject(NO_LEADER);
+  });
   assert.equal(await after(2000), "/a=~0");
   assert.equal(counts.errors, 0);
 });

@@ -17,9 +17,9 @@ async function follow(
   { cluster }: Awaited<ReturnType<typeof newTree>>,
   problem: Error | null = null,
 ) {
-  const events = [] as string[];
-  const updates = [] as string[];
-  const errors = [] as Error[];
+  const events: string[] = [];
+  const updates: string[] = [];
+  const errors: Error[] = [];
   const bugs: unknown[] = [];
   const stopping = new AbortController();
   t.after(() => stopping.abort());
@@ -151,7 +151,10 @@ for (const [rule, error, problem, next] of [
     // The next scan waits, so that the problem lasts however slow the machine is.
     const asked = Promise.withResolvers<void>();
     const scan = Promise.withResolvers<void>();
-    tree.cluster.beforeCalls.push(null, null, () => (asked.resolve(), scan.promise));
+    tree.cluster.beforeCalls.push(null, null, () => {
+      asked.resolve();
+      return scan.promise;
+    });
     await tree.write("PUT /a?ttl=1");
     await asked.promise;
     assert.equal(await follower.problem(), problem);

@@ -31,7 +31,7 @@ function guarded(members = THREE, isJoining = false) {
   membership.remove(REMOVED);
   const history = TermHistory.parse(HISTORY);
   const alarms = new Alarms();
-  const actions = [] as string[];
+  const actions: string[] = [];
   const group = {
     leader: 1n,
     leaderChanges: 1,

@@ -241,7 +241,12 @@ test("an unread list counts for a call that still holds it, so that its client c
   const rig = new Rig(1000);
   const slot = rig.grant(1, 2000);
   const holders: CallId[] = [];
-  rig.budget.reclaimWith({ reclaim: ({ byCall }) => (holders.push(...byCall.keys()), false) });
+  rig.budget.reclaimWith({
+    reclaim: ({ byCall }) => {
+      holders.push(...byCall.keys());
+      return false;
+    },
+  });
   for (const callId of [1, 2]) rig.lists.keys(callId, newHead(), slot);
   rig.run();
   for (const source of rig.sources) {

@@ -22,8 +22,8 @@ const [DENIED, TIMEOUT, STOPPED] = (["permissionDenied", "timeout", "stopped"] a
 function member() {
   const clock = new VirtualClock();
   const state = { isCurrent: false, round: 1, succeeded: 0, failed: 0 };
-  const users = [] as string[];
-  const outcomes = [] as string[];
+  const users: string[] = [];
+  const outcomes: string[] = [];
   /** Pairs of a user and a key that it may not read. */
   const forbidden = new Set<string>();
   const end = (callId: number, outcome: string): void => {

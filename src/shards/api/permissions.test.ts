@@ -50,7 +50,10 @@ function rig(leases: string[][], username = "ann", authStore = users()) {
     onAnswer: (answer: pb.Answer): pb.Answer | null => answer,
   };
   const authorizer = new Authorizer(authStore, stub({}), stub({}));
-  const record = <T>(id: number, verdict: T): T => (seen.recorded.push([id, verdict]), verdict);
+  const record = <T>(id: number, verdict: T): T => {
+    seen.recorded.push([id, verdict]);
+    return verdict;
+  };
   const access = { authenticator: { identify: () => hooks.identify() }, record };
   const host = stub<KeySpaceHost>({ authStore, authorizer, service: { access } });
   const leaseGroups = (id: bigint) => {
@@ -170,7 +173,10 @@ test("the groups of a lease are looked up after the member has caught up", () =>
 test("a change of the policy while the keys are read repeats the whole check", () => {
   for (const [revoked, verdict] of Object.entries({ w: DENIED, b: "noSpace", r: "allowed" })) {
     const { authStore, seen, hooks, check } = rig([["w"]]);
-    hooks.onAnswer = (answer) => (authStore.revokePermission("ann", only(revoked)), answer);
+    hooks.onAnswer = (answer) => {
+      authStore.revokePermission("ann", only(revoked));
+      return answer;
+    };
     const refusal = () => (revoked === "b" && seen.reads > 0 ? "noSpace" : null);
     assert.equal(check({ refusal }), verdict);
   }

@@ -263,7 +263,7 @@ export class GroupReader {
   ): Sliced<Uint8Array[]> {
     const keyIds = allLeases ? this.#leases.all() : this.#leases.of(lease);
     if (keyIds === undefined) return [];
-    const keys = [] as Uint8Array[];
+    const keys: Uint8Array[] = [];
     const key = newSpan();
     const except = new KeySet(leaseKeysExcept);
     let visited = 0;

@@ -81,7 +81,10 @@ function coldMachine(isWanted: boolean, keys = ["a", "b", "c", "d"], valueBytes 
   };
   const getOne = backend.getChange.bind(backend);
   const getMany = backend.getChanges.bind(backend);
-  backend.getChange = (main, sub, out) => (read(main), getOne(main, sub, out));
+  backend.getChange = (main, sub, out) => {
+    read(main);
+    return getOne(main, sub, out);
+  };
   backend.getChanges = (batch) => {
     for (const main of batch.mains.subarray(0, batch.count)) read(main);
     return getMany(batch);

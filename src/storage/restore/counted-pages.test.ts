@@ -16,7 +16,7 @@ test("a scan gives the same changes from a few buffers, and refuses a damaged le
   const scan = (Pages: typeof CountedPages) => {
     const pages = new Pages(disk, disk.openSync("/snap", {}), "/snap");
     const cursor = new ReadOnlyBackend(pages).changes();
-    const values = [] as Uint8Array[];
+    const values: Uint8Array[] = [];
     const buffers = new Set();
     while (cursor.next()) {
       // Another reader of the file must not disturb the cursor.

@@ -81,8 +81,9 @@ test("certificates in a record that OpenSSL would skip do not satisfy the filter
 
 test("the filter knows where the current record ends", () => {
   const filter = new CertificateFilter("client");
-  const missing = split(record(message(1)), 1).map(
-    (byte) => (filter.push(byte), filter.missingBytes),
-  );
+  const missing = split(record(message(1)), 1).map((byte) => {
+    filter.push(byte);
+    return filter.missingBytes;
+  });
   assert.deepEqual(missing, [4, 3, 2, 1, 4, 3, 2, 1, 5]);
 });

@@ -12,7 +12,10 @@ const FAULTS: Record<string, (world: ThreeMembers, name: string) => () => void> 
   frozen({ clocks, net }, name) {
     clocks.get(name)!.stall();
     net.stall(name);
-    return () => (clocks.get(name)!.resume(), net.resume(name));
+    return () => {
+      clocks.get(name)!.resume();
+      net.resume(name);
+    };
   },
   "cut off from its peers"({ net }, name) {
     net.partition(

@@ -95,7 +95,10 @@ class FederationSimulation {
         };
         const published = service.watch.published.bind(service.watch);
         const replaceDatabase = replica.replaceDatabase.bind(replica);
-        service.watch.published = () => (note(), published());
+        service.watch.published = () => {
+          note();
+          published();
+        };
         replica.replaceDatabase = () => {
           if (stateOf(host)?.shared !== undefined) tally.count("seeded again");
           replaceDatabase();

@@ -34,17 +34,35 @@ export class DamageFaults {
       if (random.chance(0.5)) host.crash("kill");
     };
     this.draw = mix(
-      [4, this.#fault("flipped page", isReckless, (h, r) => (flipDatabase(h, r), restarts(h, r)))],
+      [
+        4,
+        this.#fault("flipped page", isReckless, (h, r) => {
+          flipDatabase(h, r);
+          restarts(h, r);
+        }),
+      ],
       [
         2,
-        this.#fault("deleted database", isReckless, (h, r) => (deleteDatabase(h), restarts(h, r))),
+        this.#fault("deleted database", isReckless, (h, r) => {
+          deleteDatabase(h);
+          restarts(h, r);
+        }),
       ],
       [2, this.#fault("flipped log", false, flipAnySegment)],
       [
         1,
-        this.#fault("deleted log", false, (host) => (host.crash("kill"), deleteLog(host, false))),
+        this.#fault("deleted log", false, (host) => {
+          host.crash("kill");
+          deleteLog(host, false);
+        }),
       ],
-      [1, this.#fault("lost disk", false, (host) => (host.crash("kill"), deleteLog(host, true)))],
+      [
+        1,
+        this.#fault("lost disk", false, (host) => {
+          host.crash("kill");
+          deleteLog(host, true);
+        }),
+      ],
       [2, this.#fault("wrong value", false, (host) => this.#diverge(host))],
       [1, this.#spread()],
       [1, this.#beforeCommit()],

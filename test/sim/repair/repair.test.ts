@@ -71,7 +71,10 @@ test("a wrong value raises the alarm without proof of a common past", () => {
   const [leader, wrong] = hosts;
   for (let i = 0; i < 20; i += 1) assert.ok(world.put(leader.machine, "k", `${i}`).ok);
   world.clock.runFor(500);
-  restart(wrong, () => (diverge(wrong), wrong.marks.clear("history")));
+  restart(wrong, () => {
+    diverge(wrong);
+    wrong.marks.clear("history");
+  });
   assert.ok(wait(() => alarmsOf(leader).length > 0));
   assert.equal(cluster.canaryOf(wrong), "wrong");
 });

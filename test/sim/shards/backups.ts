@@ -136,7 +136,7 @@ function* problemsOf(
 ): Generator<string, void, void> {
   const name = `the restore from ${first} to ${goal}`;
   if (store.currentRevision !== goal) return yield `${name} is at ${store.currentRevision}`;
-  const wanted = [] as string[];
+  const wanted: string[] = [];
   const values = new Map<string, string>();
   for (let revision = 2; revision <= goal; revision += 1) {
     for (const [sub, { kind, key, bytes }] of (history.get(revision) ?? []).entries()) {
@@ -145,7 +145,7 @@ function* problemsOf(
       else values.delete(hex(key));
     }
   }
-  const found = [] as string[];
+  const found: string[] = [];
   const changes = store.newChangeCursor();
   for (changes.seek(first + 1, 0); changes.next();) {
     const { main, sub, isTombstone, value } = changes;

@@ -39,7 +39,7 @@ function scanOf({ signal }: UndoContext, store: BackupKeys["store"], revision: n
 function pastOf(context: UndoContext, store: BackupKeys["store"], revision: number): Past {
   const deletions: Past["deletions"] = async (_keys, first) => {
     const cursor = store.newChangeCursor();
-    const found = [] as Deletion[];
+    const found: Deletion[] = [];
     cursor.seek(Math.max(first, store.compactRevision + 1), 0);
     for (const { kv, isDeletion } of storedChanges(cursor)) {
       if (kv.modRevision > revision) break;

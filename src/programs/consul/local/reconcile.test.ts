@@ -107,7 +107,10 @@ test("records that no caller gave to this agent are neither removed nor adopted"
 
 test("a new status is sent at once, and a new note only after the delay", () => {
   const { register, beat, advance, send, catalog, write, check } = setUp();
-  const output = () => (send(), catalog.get(checkKey("a", "c"))!.record.Output);
+  const output = () => {
+    send();
+    return catalog.get(checkKey("a", "c"))!.record.Output;
+  };
   register(WEB);
   assert.equal(send(), 1);
   advance(10_000);
@@ -149,7 +152,10 @@ test("with EnableTagOverride, the catalog decides the tags until the next regist
     [true, "db", "own"],
   ] as const) {
     const { register, send, write, catalog, check } = setUp();
-    const listed = () => (send(), catalog.get(serviceKey("a", "web"))!.record);
+    const listed = () => {
+      send();
+      return catalog.get(serviceKey("a", "web"))!.record;
+    };
     register({ ...WEB, Tags: ["own"], EnableTagOverride });
     const before = listed();
     write((plan) =>

@@ -93,7 +93,7 @@ export class LocalRecords {
   commit(plan: WritePlan): boolean {
     const { state } = this;
     const modRevision = ++state.revision;
-    const entries = [] as Stored[];
+    const entries: Stored[] = [];
     const topics = new SortedMap<true>();
     for (const [key, written] of plan.writes) {
       const before = state.get(key);

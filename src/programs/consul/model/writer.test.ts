@@ -94,7 +94,7 @@ test("ensure calls the cluster only if the state needs a change", async () => {
 test("the repairs of a write need no permission, are all made, and cannot fail it", async () => {
   for (const doRepairsFail of [false, true]) {
     const cluster = new TestCluster();
-    const asked = [] as Need[];
+    const asked: Need[] = [];
     cluster.add(NODES, { Node: "n" });
     for (let id = 0; id < 170; id++) cluster.add(SERVICES, { Node: "n", ID: String(id) });
     cluster.onCall = () => doRepairsFail && cluster.calls.length > 2 && Promise.reject(NO_LEADER);

@@ -76,7 +76,7 @@ export async function surveyKeys(
   let done = 0;
   for (const range of ranges) {
     let start = range.start;
-    let live = [] as Version[];
+    let live: Version[] = [];
     for await (const page of readPages(source, range, options.isPinned ? revision : 0)) {
       if (live.length >= CHUNK_KEYS) {
         await history.measure({ start, end: page[0]!.key }, live, onKey);

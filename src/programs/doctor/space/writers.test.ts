@@ -64,7 +64,10 @@ test("live writes cover two watches from the present, which end early under a fl
   const live = new LiveWrites();
   const failure = Promise.withResolvers<void>();
   let nowMs = 0;
-  const watch: Source["watch"] = (...request) => (watches.push(request), failure.promise);
+  const watch: Source["watch"] = (...request) => {
+    watches.push(request);
+    return failure.promise;
+  };
   const at = (timeMs: number, bytes = 1): number[] => {
     nowMs = timeMs;
     if (watches.at(-1)?.[2].aborted === false) watches.at(-1)![3]([change("a", bytes)], 0);

@@ -19,7 +19,7 @@ export function recordedFiles(): Files {
 /** Recovers from one directory, and collects the warnings. */
 export function recoverFrom(files: Files) {
   const names = Object.keys(files);
-  const warnings = [] as string[];
+  const warnings: string[] = [];
   const source = { snapshots: names, logs: names, read: (name: string) => files[name] };
   return { ...recover(source, (text) => warnings.push(text)), warnings };
 }

@@ -95,7 +95,10 @@ test("a long shared prefix is not read again for each key that diverges from it"
     records.setKeyLocation(records.allocate(), location);
   }
   let reads = 0;
-  const get = (memory: Uint8Array, at: string): unknown => (reads++, memory[Number(at)]);
+  const get = (memory: Uint8Array, at: string): unknown => {
+    reads++;
+    return memory[Number(at)];
+  };
   const counted = new Proxy(keys.bytes(records.keyLocation(1)), { get });
   keys.bytes = () => counted;
   const order = [...inOneGo(recordsInOrder(records, keys))];

@@ -116,7 +116,10 @@ for (const [finder, selfRepairIntervalMs] of [
 }
 
 const UNDECIDED: Record<string, (a: RepairHost, b: RepairHost) => bigint> = {
-  "three different replicas": (_a, b) => (diverge(b, "third-value"), 0n),
+  "three different replicas": (_a, b) => {
+    diverge(b, "third-value");
+    return 0n;
+  },
   "a replica with another history": (a) => {
     const { file } = raftOf(a).stateMachine(0)!;
     file.origin.update({ history: 1 });
