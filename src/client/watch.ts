@@ -183,14 +183,11 @@ export class Watches {
     };
     const forget = this.#rpc.onClose(leave);
     // A watch that is never iterated does not reach the `finally` below.
-    signal.addEventListener(
-      "abort",
-      () => {
-        forget();
-        leave();
-      },
-      { once: true },
-    );
+    const onAbort = (): void => {
+      forget();
+      leave();
+    };
+    signal.addEventListener("abort", onAbort, { once: true });
     try {
       for (;;) {
         const request = encodeWatchCreation({ ...created, startRevision: progress.next });

@@ -224,16 +224,11 @@ function httpHandlers(
     // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
     schedule: (path: string, work: () => void) => {
       const priority = /^\/(health|livez|readyz)/.test(path) ? "liveness" : "request";
-      scheduler.add(
-        {
-          step: () => {
-            work();
-            return true;
-          },
-        },
-        priority,
-        source,
-      );
+      const step = (): true => {
+        work();
+        return true;
+      };
+      scheduler.add({ step }, priority, source);
     },
   };
   const { gateway, mounts, debugVars, startGate } = clientRoutes;

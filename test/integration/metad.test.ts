@@ -264,7 +264,10 @@ test("metad serves during an outage, and catches up after a compaction", LIMIT, 
     isCut = true;
     for (const socket of sockets) socket.destroy();
   };
-  t.after(() => void (cut(), relay.close()));
+  t.after(() => {
+    cut();
+    relay.close();
+  });
   await once(relay.listen(0, "127.0.0.1"), "listening");
   const { port } = relay.address() as net.AddressInfo;
   const server = await Server.start(t, [`127.0.0.1:${port}`], "--prefix=/m");

@@ -35,6 +35,14 @@ function untilPrints(member: EmbeddedMember, pattern: RegExp, args: readonly str
   return until(String(pattern), async () => pattern.test(await ctl(member, args)));
 }
 
+/** Waits until `count` members have all keys, and the status lists no shard. */
+function untilAllHoldAll(client: ReturnType<EmbeddedMember["client"]>, count: number) {
+  return until(`${count} full members`, async () => {
+    const { shards, members } = await client.shards.status();
+    return shards.length === 0 && members.filter(({ keys }) => keys === KEYS).length === count;
+  });
+}
+
 test("one member grows to three, one of them is damaged, and two leave", async (t) => {
   const dir = mkdtempSync(path.join(tmpdir(), "skein-shards-"));
   const peerUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
@@ -58,11 +66,6 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   const prints = (pattern: RegExp, ...args: string[]) => untilPrints(members[0]!, pattern, args);
   await start(0, { shards: 2 });
   const client = members[0]!.client();
-  const allHoldAll = (count: number) =>
-    until(`${count} full members`, async () => {
-      const { shards, members: all } = await client.shards.status();
-      return shards.length === 0 && all.filter(({ keys }) => keys === KEYS).length === count;
-    });
   await Promise.all(Array.from({ length: KEYS }, (_, at) => client.kv.put(`k${at}`, "v")));
 
   await prints(/added|already/u, "member", "add", "m1", `--peer-urls=${peerUrls[1]!}`, "--learner");
@@ -75,7 +78,7 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await prints(/added|already/u, "member", "add", "m2", `--peer-urls=${peerUrls[2]!}`);
   await until("m2 listed", async () => (await second.cluster.memberList()).members.length === 3);
   await start(2);
-  await allHoldAll(3);
+  await untilAllHoldAll(client, 3);
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
 
   await untilConfirmed(path.join(dir, "m1"));
@@ -86,13 +89,13 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await start(2);
   assert.notEqual(idOf(2), oldId);
   assert.ok(existsSync(`${shards}/damaged/groups`));
-  await allHoldAll(3);
+  await untilAllHoldAll(client, 3);
 
   await members[2]!.close();
   rmSync(path.join(dir, "m2"), { recursive: true });
   await assert.rejects(start(2), /has already been bootstrapped/u);
   await start(2, { rejoin: true });
-  await allHoldAll(3);
+  await untilAllHoldAll(client, 3);
 
   await prints(/removed|not found/u, "member", "remove", idOf(2));
   await prints(/run skeinctl shard drain first/u, "member", "remove", idOf(1));
@@ -100,9 +103,9 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await prints(/no other member could take the shards/u, "shard", "drain", "m0");
   await prints(/m1 \(east\) +│ up, drained/u, "shard", "status");
   await prints(/takes shards again/u, "shard", "drain", "--undo", idOf(1));
-  await allHoldAll(2);
+  await untilAllHoldAll(client, 2);
   await prints(/is drained/u, "shard", "drain", "m1");
   await prints(/removed|not found/u, "member", "remove", idOf(1));
   assert.equal(await client.kv.getText("k0"), "written at a learner");
-  await allHoldAll(1);
+  await untilAllHoldAll(client, 1);
 });

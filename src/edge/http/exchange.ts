@@ -209,16 +209,11 @@ export class Exchange implements HttpListener {
     return new Promise((resolve) => {
       const attempt = async (): Promise<T> => work();
       const client = this.#reservation.party.user ?? this.#host;
-      scheduler.add(
-        {
-          step: () => {
-            resolve(attempt());
-            return true;
-          },
-        },
-        "request",
-        client,
-      );
+      const step = (): true => {
+        resolve(attempt());
+        return true;
+      };
+      scheduler.add({ step }, "request", client);
     });
   }
 

@@ -268,8 +268,6 @@ export class ShardedKeySpace implements KeySpace {
     const client = this.#client;
     const sequencer = this.sequencer;
     const permissions = this.#permissions;
-    const quota = this.#quota;
-    const batches = this.#batches;
     const { placement, ledger } = sequencer;
     const kv = new KvCalls({
       host,
@@ -278,9 +276,9 @@ export class ShardedKeySpace implements KeySpace {
       sequencer,
       permissions,
       memories: this.#memories,
-      quota,
+      quota: this.#quota,
       client,
-      batches,
+      batches: this.#batches,
     });
     const history = new HistoryCalls({ host, ledger, node, flows, client });
     const rules = new RuleCalls({ host, flows, coordinator, kv, client, sequencer, permissions });

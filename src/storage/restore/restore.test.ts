@@ -156,17 +156,11 @@ test("a snapshot that is not what its digest says, or has none, is refused in et
   ];
   for (const [bytes, message] of cases) {
     writeFile(rig.disk, "/snap", bytes);
-    let work: Restore | null = null;
-    const attempt = (): void => {
-      const disk = rig.disk;
-      work = { ...({} as Restore), disk, dataDir: "/data", walDir: WAL };
-      restoreIn(disk, rig);
-    };
     assert.throws(
-      attempt,
+      () => restoreIn(rig.disk, rig),
       (error) => error instanceof SnapshotFileError && message.test(error.message),
     );
-    removeRestored(work!);
+    removeRestored({ disk: rig.disk, dataDir: "/data", walDir: WAL });
     assert.deepEqual(rig.disk.listSync("/data"), []);
   }
   writeFile(rig.disk, "/snap", good.slice(0, good.length - 32));

@@ -131,7 +131,10 @@ test("a proxy that missed compacted events says so, and catches up", LIMIT, asyn
     isCut = true;
     for (const socket of sockets) socket.destroy();
   };
-  t.after(() => void (cut(), relay.close()));
+  t.after(() => {
+    cut();
+    relay.close();
+  });
   await once(relay.listen(0, "127.0.0.1"), "listening");
   const { url } = await startProxy(t, [`127.0.0.1:${(relay.address() as net.AddressInfo).port}`]);
   const { index } = await send(url, "PUT /a?value=1");

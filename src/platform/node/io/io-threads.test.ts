@@ -47,8 +47,10 @@ test("accepted and dialled connections spread over the threads, and are forgotte
       .join();
   const network = io.network("client");
   const sockets: ByteSocket[] = [];
-  const greet = (socket: ByteSocket): void =>
-    void (sockets.push(socket), socket.write(Buffer.of(1)));
+  const greet = (socket: ByteSocket): void => {
+    sockets.push(socket);
+    socket.write(Buffer.of(1));
+  };
   const { address } = (await new Promise<Listener | Error>((resolve) =>
     network.listen({ kind: "tcp", host: "127.0.0.1", port: 0 }, greet, resolve),
   )) as Listener;
