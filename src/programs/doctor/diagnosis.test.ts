@@ -294,8 +294,18 @@ test("only working voters count towards the failures that a cluster can take", (
 });
 
 test("keys are read from a follower that is well, and else from the leader", () => {
-  const patches = [{}, FROZEN, LEADERLESS, { isLearner: true }, { state: { lagEntries: 1 } }];
-  assert.equal(patches.map((each) => memberToSurvey(factsOf([{}, each]))!.id).join(""), "baaaa");
+  const chosen = (...patches: NonNullable<Parameters<typeof factsOf>[0]>) =>
+    memberToSurvey(factsOf(patches))?.id;
+  const lagging = { state: { lagEntries: 1 } };
+  const learner = { isLearner: true };
+  assert.equal(chosen({}, {}), "b", "a healthy follower comes before the leader");
+  assert.equal(chosen({}, FROZEN), "a", "the follower does not answer");
+  assert.equal(chosen({}, LEADERLESS), "a", "the follower cannot read");
+  assert.equal(chosen({}, learner), "a", "the follower is a learner");
+  assert.equal(chosen({}, lagging), "a", "the follower lags");
+  assert.equal(chosen(lagging, lagging), "b", "no member is healthy");
+  assert.equal(chosen(lagging, learner), "a", "any voter comes before a learner");
+  assert.equal(chosen(GONE, learner), "b", "only a learner answers");
   const clusters = [
     third({ state: { inUseBytes: 5 } }),
     factsOf([{}, {}], { spareReplicas: 0 }),

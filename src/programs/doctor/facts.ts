@@ -153,13 +153,19 @@ export function alarmed({ members }: Facts, alarm: "NOSPACE" | "CORRUPT"): strin
 
 /** The member whose keys to read: one that is well, and if possible not the leader. */
 export function memberToSurvey({ members }: Facts): ExaminedMember | undefined {
-  const drawbacks = (member: ExaminedMember): string =>
-    [
-      // An etcd learner serves no watch.
-      member.isLearner,
-      member.readError !== "" || (member.state?.lagEntries ?? 0) > 0,
-      member.state?.leader === member.id,
-    ].join();
   const answering = members.filter(({ contact }) => contact === "answers");
-  return answering.sort((a, b) => drawbacks(a).localeCompare(drawbacks(b)))[0];
+  // An etcd learner serves no watch, so a learner is the last choice.
+  const voters = answering.filter(({ isLearner }) => !isLearner);
+  const candidates = voters.length > 0 ? voters : answering;
+  const healthy = candidates.filter(servesCurrentData);
+  return healthy.find(isFollower) ?? healthy[0] ?? candidates.find(isFollower) ?? candidates[0];
+}
+
+function servesCurrentData({ readError, state }: ExaminedMember): boolean {
+  const isLagging = (state?.lagEntries ?? 0) > 0;
+  return readError === "" && !isLagging;
+}
+
+function isFollower({ id, state }: ExaminedMember): boolean {
+  return state?.leader !== id;
 }

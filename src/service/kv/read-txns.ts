@@ -273,7 +273,8 @@ class ReadTxn implements Task {
     if (!(step instanceof DiskWait) && step.done === true) return this.#finish(step.value);
     // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
     if (!this.#takeMemory()) return this.#finish("tooManyRequests");
-    return step instanceof DiskWait && step;
+    if (step instanceof DiskWait) return step;
+    return false;
   }
 
   /** Stops the work of a cancelled call. */

@@ -76,7 +76,7 @@ export async function* pagesOf(
       directoryEnd = "";
     }
     if (end === prefixEnd) {
-      prefixBytes = end.length - Number(keysInPrefix < keysMax);
+      prefixBytes = keysInPrefix < keysMax ? end.length - 1 : end.length;
       keysInPrefix = 0;
     }
   }
