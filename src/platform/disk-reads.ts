@@ -4,23 +4,29 @@ import { assert } from "../base/assert.ts";
 import type { Sliced } from "../base/sliced.ts";
 import { RoundRobin } from "./sched/round-robin.ts";
 
-/** The blocks of one batch. A device needs some milliseconds for them, and then others follow. */
+/** The most blocks in one batch. A device reads this many in a few milliseconds. */
 export const BATCH_BLOCKS = 32;
 /** The batches that may run at a time. With more than one, a stalled read delays only its batch. */
 export const BATCHES_MAX = 4;
 /** Another batch starts only when all running ones have this age, since each needs a thread. */
 export const BATCH_SLOW_MS = 100;
-/** The queued blocks of one owner: more than the largest value has. */
+/** The most blocks that one owner, such as a client, may queue. The largest value needs fewer. */
 export const OWNER_BLOCKS_MAX = 1024;
-/** The queued blocks of all owners: a few megabytes of records. */
+/** The most blocks that all owners together may queue. The queue then takes a few megabytes. */
 export const QUEUED_BLOCKS_MAX = 16 * OWNER_BLOCKS_MAX;
 /** For how long a fetched block counts as cached where the device cannot confirm that it is. */
 export const ASSUMED_MS = 200;
-/** Each new fetch of such a block costs some 50 µs. Beyond this rate, the longer time applies. */
+/**
+ * Above this rate of fetches, blocks are assumed to stay cached for longer than `ASSUMED_MS`. Each
+ * repeated fetch costs some 50 µs.
+ */
 export const REFETCHES_PER_SECOND = 500;
-/** With this, a warm file of 1 GiB costs the main thread less than a tenth of its time. */
+/**
+ * The longest time for which a block is assumed to stay cached. Fetching a warm file of 1 GiB this
+ * often costs the main thread less than a tenth of its time.
+ */
 export const ASSUMED_UNDER_LOAD_MS = 10_000;
-/** Bounds the memory for such blocks to about 2 MB. */
+/** The most blocks that are assumed to be cached. Remembering them takes about 2 MB. */
 export const ASSUMED_BLOCKS_MAX = 32 * 1024;
 
 /** `ReadDevice.blockBytes` bytes of an open file. */
@@ -67,7 +73,7 @@ export class DiskWait {
     this.#listeners.delete(listener);
   }
 
-  /** For `DiskReads`. */
+  /** Ends the wait and calls its listeners. Only `DiskReads` calls this. */
   end(): void {
     this.isOver = true;
     for (const listener of this.#listeners) listener();
@@ -98,9 +104,9 @@ export class DiskReads {
   /** When the blocks that are assumed to be cached were fetched, by `#keyOf`. */
   readonly #assumed = new Map<number, number>();
   #refetches = { second: 0, count: 0 };
-  /** The waits of the generators of `step`. */
+  /** The wait for which each generator has paused in `step`. */
   readonly #paused = new WeakMap<object, DiskWait>();
-  /** For reads that found the queue full. It ends with the next batch. */
+  /** The wait of all reads that found the queue full. It ends with the next batch. */
   #overflow: DiskWait | null = null;
   /** The owner of the running attempt; null outside of one. */
   #owner: string | null = null;
@@ -119,7 +125,7 @@ export class DiskReads {
     return oldest === undefined ? 0 : this.#device!.monotonicMs() - oldest.startMs;
   }
 
-  /** Work that cannot be repeated, such as a write or a commit, asserts that this is false. */
+  /** True inside `attempt`. A write or a commit cannot be repeated, and asserts the opposite. */
   get isAttempting(): boolean {
     return this.#owner !== null;
   }

@@ -17,7 +17,7 @@ export interface DurableLogOptions {
 /** Responses that are sent when the log is durable up to a ticket. */
 export interface Acknowledgement {
   ticket: number;
-  /** The log is then durable up to here. */
+  /** The index up to which the log is durable once the ticket is reached. */
   lastIndex: number;
   readonly responses: readonly Message[];
 }
@@ -32,7 +32,7 @@ export class DurableLog {
   readonly #recent: RecentLog;
   readonly #node: RawNode;
   readonly #noted: NotedCommit;
-  /** By ticket, ascending. */
+  /** The responses that wait for the disk, in ascending order of their tickets. */
   readonly #acks: Acknowledgement[] = [];
   /** The ticket of the last save that has to reach the disk. */
   #syncTicket = 0;
@@ -55,7 +55,7 @@ export class DurableLog {
     return this.#acks[0];
   }
 
-  /** True when responses can be sent that waited for the disk. */
+  /** True if the WAL has synced entries whose responses are still queued. */
   get isDue(): boolean {
     return this.#acks.length > 0 && this.#acks[0]!.ticket <= this.#durableTicket;
   }
@@ -65,7 +65,7 @@ export class DurableLog {
     return this.#noteTicket > this.#durableTicket;
   }
 
-  /** To be called when the log reports durability. */
+  /** Records up to which ticket the WAL has synced. */
   synced(): void {
     this.#durableTicket = this.#log.durableTicket();
   }
