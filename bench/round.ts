@@ -138,7 +138,7 @@ class Lane {
   async start(): Promise<void> {
     const { baseDir, scale, seed, onStep, start } = this.#options;
     onStep(`${this.name} start`);
-    await this.#attempt(async () => {
+    await this.#recordingFaults(async () => {
       this.#server = await start({ name: this.name, baseDir });
       onStep(`${this.name} preload of ${scale.keys} keys`);
       await preload(this.#server, scale, seed);
@@ -155,7 +155,7 @@ class Lane {
     if (slice === 0) onStep(`${this.name} ${rowId(row)}`);
     const seconds = scale.seconds / row.slices;
     const warmupSeconds = slice === 0 ? scale.warmupSeconds : SLICE_WARMUP_SECONDS;
-    await this.#attempt(async () => {
+    await this.#recordingFaults(async () => {
       const own = flagsFor(row, { ...scale, seconds, warmupSeconds }, this.#inserted);
       const flags = { ...own, seed: seed * 1000 + slice * 100 + at + 1 };
       const result = await load({ ...flags, addr: server.address, pid: server.pids.join() });
@@ -175,7 +175,7 @@ class Lane {
     await server.stop();
   }
 
-  async #attempt(work: () => Promise<void>): Promise<void> {
+  async #recordingFaults(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {

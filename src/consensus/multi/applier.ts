@@ -133,7 +133,7 @@ export class GroupApplier {
   run(deadlineMs: number): void {
     const { clock, dir } = this.#options.context;
     if (!this.hasWork) return;
-    if (this.#restore !== null) return void dir.attempt(() => this.restoreBlock());
+    if (this.#restore !== null) return void dir.runOrStop(() => this.restoreBlock());
     const done: Entry[] = [];
     while (this.hasWork && this.#apply(this.#queue.peek()!)) {
       done.push(this.#queue.shift()!);

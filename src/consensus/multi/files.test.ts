@@ -36,11 +36,11 @@ test("files are listed by kind, in the order of their numbers", () => {
 test("disk errors and damage are reported, and bugs are thrown", () => {
   const { disk, dir, failures } = newDirectory();
   assert.equal(
-    dir.attempt(() => disk.openSync("log/absent", {})),
+    dir.runOrStop(() => disk.openSync("log/absent", {})),
     undefined,
   );
-  dir.attempt(() => assert.fail(damaged("file", "why")));
-  assert.throws(() => dir.attempt(() => assert.fail("bug")), /bug/);
+  dir.runOrStop(() => assert.fail(damaged("file", "why")));
+  assert.throws(() => dir.runOrStop(() => assert.fail("bug")), /bug/);
   assert.equal(failures.length, 2);
   assert.match(failures[1]!.message, /^file is damaged: why\. Start a node with a new id/);
 });

@@ -112,7 +112,7 @@ export class Directory {
   }
 
   /** Runs blocking calls. Returns undefined if they failed, which has stopped the node. */
-  attempt<T>(work: () => T): T | undefined {
+  runOrStop<T>(work: () => T): T | undefined {
     try {
       return work();
     } catch (error) {

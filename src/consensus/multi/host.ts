@@ -268,7 +268,7 @@ export class Host implements ReplicaEvents {
     if (ours !== UNKNOWN && ours !== known.of(this.context.id)) {
       this.onStateLost(`node ${node} knows it with another directory`);
     } else if (known.of(node) !== theirs && this.#currentPeers().has(node)) {
-      this.context.dir.attempt(() => known.remember(node, theirs));
+      this.context.dir.runOrStop(() => known.remember(node, theirs));
     }
     return !this.isStopped;
   }
@@ -346,7 +346,7 @@ export class Host implements ReplicaEvents {
     }
     // Only a learner may begin without state. A voter without state has forgotten its votes.
     if (!this.#isNew(route) || !base.membership.conf.learners.includes(to)) return false;
-    if (this.context.dir.attempt(() => this.#add(group, to, base)) === undefined) return false;
+    if (this.context.dir.runOrStop(() => this.#add(group, to, base)) === undefined) return false;
     this.context.logger.log("info", "added a replica", { group, index: base.index });
     return true;
   }

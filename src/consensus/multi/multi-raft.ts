@@ -89,7 +89,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
       if (group !== group >>> 0) return invalid("a group's id must be an integer below 2^32");
       const error = checkNodes(nodes);
       if (error !== undefined) return error;
-      this.#host.context.dir.attempt(() => this.#host.create(group, nodes));
+      this.#host.context.dir.runOrStop(() => this.#host.create(group, nodes));
       if (this.#host.isStopped) return new MultiRaftError("stopped");
       return this.#whenDurable(group, end);
     });

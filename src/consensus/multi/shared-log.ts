@@ -123,7 +123,7 @@ export class SharedLog {
     const batch = this.#open;
     if (batch === null || this.#isBusy || this.#isClosed) return;
     const frame = this.#out.bytes.subarray(0, this.#out.length);
-    const ops = frame.length === HEADER_BYTES ? [] : this.#dir.attempt(() => this.#write(frame));
+    const ops = frame.length === HEADER_BYTES ? [] : this.#dir.runOrStop(() => this.#write(frame));
     if (ops === undefined) return;
     for (const { number } of this.#reclaimed.splice(0)) {
       const isNeeded = [...this.#slots.values()].some(({ segment }) => segment <= number);
@@ -165,7 +165,7 @@ export class SharedLog {
 
   #synced(batch: Batch, bytes: number): void {
     // Creating the next segment is a blocking call, so it follows a sign that the disk works.
-    if (this.#isClosed || this.#dir.attempt(() => this.#lastFile()) === undefined) return;
+    if (this.#isClosed || this.#dir.runOrStop(() => this.#lastFile()) === undefined) return;
     const waiters = batch.waiters!;
     batch.waiters = null;
     this.#reclaim(Math.max(RECLAIM_BYTES, 2 * bytes));

@@ -79,7 +79,7 @@ export class SnapshotWriter {
     const dir = this.#dir;
     const path = dir.pathOf(this.number, "snap");
     const file =
-      this.#file ?? dir.attempt(() => dir.disk.openSync(path, { write: true, create: true }));
+      this.#file ?? dir.runOrStop(() => dir.disk.openSync(path, { write: true, create: true }));
     if (file === undefined) return;
     const bytes = new Uint8Array(HEADER_BYTES + block.length);
     bytes.set(block, HEADER_BYTES);

@@ -207,10 +207,10 @@ export class Exchange implements HttpListener {
     const { scheduler } = this.#world;
     if (scheduler.hasTime("request")) return work();
     return new Promise((resolve) => {
-      const attempt = async (): Promise<T> => work();
+      const runAsPromise = async (): Promise<T> => work();
       const client = this.#reservation.party.user ?? this.#host;
       const step = (): true => {
-        resolve(attempt());
+        resolve(runAsPromise());
         return true;
       };
       scheduler.add({ step }, "request", client);

@@ -12,7 +12,7 @@ import { NodeCopier } from "./disk/copier.ts";
 import { tryLock } from "./disk/lock.ts";
 import {
   allocate,
-  attempt,
+  withDiskErrors,
   makeDirectories,
   openFile,
   posixCode,
@@ -126,7 +126,7 @@ export class NodeDisk implements Disk {
       (options.write === true ? O_RDWR : O_RDONLY) |
       (options.create === true ? O_CREAT : 0) |
       (options.exclusive === true ? O_EXCL : 0);
-    const fd = attempt("open", path, () => openFile(path, flags));
+    const fd = withDiskErrors("open", path, () => openFile(path, flags));
     const file = this.#nextFile++;
     this.#files.set(file, { fd, path, closing: false });
     return file;
@@ -136,7 +136,7 @@ export class NodeDisk implements Disk {
     const { fd, path } = this.#open(file);
     this.#device.forget(file);
     this.#files.delete(file);
-    attempt("close", path, () => fs.closeSync(fd));
+    withDiskErrors("close", path, () => fs.closeSync(fd));
   }
 
   readSync(
@@ -163,27 +163,29 @@ export class NodeDisk implements Disk {
 
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void {
     const { fd, path } = this.#open(file);
-    attempt("write", path, () => writeAll(fd, bytes, { start: 0, end: bytes.length, offset }));
+    withDiskErrors("write", path, () =>
+      writeAll(fd, bytes, { start: 0, end: bytes.length, offset }),
+    );
   }
 
   syncSync(file: FileId): void {
     const { fd, path } = this.#open(file);
-    attempt("fdatasync", path, () => fs.fdatasyncSync(fd));
+    withDiskErrors("fdatasync", path, () => fs.fdatasyncSync(fd));
   }
 
   truncateSync(file: FileId, lengthBytes: number): void {
     const { fd, path } = this.#open(file);
-    attempt("truncate", path, () => fs.ftruncateSync(fd, lengthBytes));
+    withDiskErrors("truncate", path, () => fs.ftruncateSync(fd, lengthBytes));
   }
 
   allocateSync(file: FileId, lengthBytes: number): void {
     const { fd, path } = this.#open(file);
-    attempt("allocate", path, () => allocate(fd, lengthBytes));
+    withDiskErrors("allocate", path, () => allocate(fd, lengthBytes));
   }
 
   sizeSync(file: FileId): number {
     const { fd, path } = this.#open(file);
-    return attempt("stat", path, () => fs.fstatSync(fd).size);
+    return withDiskErrors("stat", path, () => fs.fstatSync(fd).size);
   }
 
   existsSync(path: string): boolean {
@@ -199,37 +201,37 @@ export class NodeDisk implements Disk {
   }
 
   listSync(path: string): string[] {
-    const names = attempt("list", path, () => fs.readdirSync(path, { encoding: "buffer" }));
+    const names = withDiskErrors("list", path, () => fs.readdirSync(path, { encoding: "buffer" }));
     return names.toSorted((a, b) => a.compare(b)).map((name) => name.toString());
   }
 
   mkdirSync(path: string): void {
-    attempt("mkdir", path, () => makeDirectories(path));
+    withDiskErrors("mkdir", path, () => makeDirectories(path));
   }
 
   renameSync(from: string, to: string): void {
-    attempt("rename", from, () => fs.renameSync(from, to));
+    withDiskErrors("rename", from, () => fs.renameSync(from, to));
   }
 
   renameExclusiveSync(from: string, to: string): void {
-    attempt("rename", from, () => renameExclusive(from, to));
+    withDiskErrors("rename", from, () => renameExclusive(from, to));
   }
 
   unlinkSync(path: string): void {
-    attempt("unlink", path, () => fs.unlinkSync(path));
+    withDiskErrors("unlink", path, () => fs.unlinkSync(path));
   }
 
   removeTreeSync(path: string): void {
-    attempt("remove", path, () => fs.rmSync(path, { recursive: true, force: true }));
+    withDiskErrors("remove", path, () => fs.rmSync(path, { recursive: true, force: true }));
   }
 
   syncDirSync(path: string): void {
-    attempt("fsync directory", path, () => syncDirectory(path));
+    withDiskErrors("fsync directory", path, () => syncDirectory(path));
   }
 
   tryLockSync(file: FileId, kind: LockKind = "flock"): boolean {
     const { fd, path } = this.#open(file);
-    return attempt("lock", path, () => tryLock(fd, kind, path));
+    return withDiskErrors("lock", path, () => tryLock(fd, kind, path));
   }
 
   /**

@@ -154,7 +154,7 @@ export class BackupService {
         if (isStored && this.#current?.recorder.backup.isWatched) this.#hashedMs = Date.now();
         else if (isStored) await this.#hash();
         if (isStored && !this.#current?.recorder.gap) this.#downloads = 0;
-        await this.#attempt("retention", () => this.#prune());
+        await this.#runOrReport("retention", () => this.#prune());
       } else if (hashInMs <= 0) await this.#hash();
       else await this.#scheduleDue.wait(Math.min(snapshotInMs, hashInMs, SLEEP_MAX_MS), signal);
     }
@@ -187,10 +187,10 @@ export class BackupService {
       const pauseMs = CHECK_FLUSHES * this.#options.flushIntervalMs * pages;
       await new Wakeup().wait(Math.min(pauseMs, SLEEP_MAX_MS), signal);
       if (signal.aborted) return;
-      this.#isTargetReadable = await this.#attempt("store", () => this.#checkFiles());
+      this.#isTargetReadable = await this.#runOrReport("store", () => this.#checkFiles());
       if (!this.#isTargetReadable || failures === this.monitor.storeFailures) continue;
       failures = this.monitor.storeFailures;
-      await this.#attempt("retention", () => this.#prune());
+      await this.#runOrReport("retention", () => this.#prune());
     }
   }
 
@@ -275,7 +275,7 @@ export class BackupService {
     this.#catalog.backups.push(backup);
     for (
       let failures = 0;
-      !(await this.#attempt("store", () => this.#catalog.save()));
+      !(await this.#runOrReport("store", () => this.#catalog.save()));
       failures++
     ) {
       if (signal.aborted) return;
@@ -384,7 +384,7 @@ export class BackupService {
   }
 
   /** Resolves with false after a failure that may pass. */
-  async #attempt(operation: Operation, work: () => Promise<unknown>): Promise<boolean> {
+  async #runOrReport(operation: Operation, work: () => Promise<unknown>): Promise<boolean> {
     try {
       await work();
       return true;

@@ -17,7 +17,7 @@ export class DirectoryTarget implements Target {
   }
 
   prepare(): Promise<void> {
-    return attempt(async () => {
+    return withTargetErrors(async () => {
       const made = await mkdir(this.location, { recursive: true, mode: FOLDER_MODE });
       for (let dir = this.location; dir.length >= (made?.length ?? Infinity);) {
         dir = path.dirname(dir);
@@ -30,14 +30,14 @@ export class DirectoryTarget implements Target {
   }
 
   get(name: string): Promise<Uint8Array | null> {
-    return attempt(() => readFile(this.#path(name)).catch(on("ENOENT", null)));
+    return withTargetErrors(() => readFile(this.#path(name)).catch(on("ENOENT", null)));
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
     const file = this.#path(name);
     const folder = path.dirname(file);
     const temporary = `${file}.${randomBytes(4).toString("hex")}.tmp`;
-    return attempt(async () => {
+    return withTargetErrors(async () => {
       if (folder !== this.location) await this.#makeFolder(folder);
       try {
         await using handle = await open(temporary, "wx", FILE_MODE);
@@ -53,21 +53,21 @@ export class DirectoryTarget implements Target {
   }
 
   folders(): Promise<string[]> {
-    return attempt(async () => {
+    return withTargetErrors(async () => {
       const entries = await readdir(this.location, { withFileTypes: true }).catch(on("ENOENT", []));
       return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
     });
   }
 
   files(folder: string): Promise<string[]> {
-    return attempt(async () => {
+    return withTargetErrors(async () => {
       const names = await readdir(this.#path(folder)).catch(on("ENOENT", []));
       return names.map((name) => `${folder}/${name}`);
     });
   }
 
   removeFolder(folder: string): Promise<void> {
-    return attempt(() => rm(this.#path(folder), { recursive: true, force: true }));
+    return withTargetErrors(() => rm(this.#path(folder), { recursive: true, force: true }));
   }
 
   /** Not recursive: a missing root means that a mount is gone, and must not be replaced. */
@@ -94,7 +94,7 @@ function on<T>(code: string, value: T): (error: NodeJS.ErrnoException) => T {
   };
 }
 
-async function attempt<T>(work: () => Promise<T>): Promise<T> {
+async function withTargetErrors<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -97,7 +97,7 @@ export class SnapDirectory {
       }
     }
     if (broken.some(({ renamedTo }) => renamedTo !== null)) {
-      attempt(() => this.#disk.syncDirSync(this.#dir));
+      bestEffort(() => this.#disk.syncDirSync(this.#dir));
     }
     return { snapshot, broken };
   }
@@ -130,8 +130,8 @@ export class SnapDirectory {
       return;
     }
     this.#disk.submit(writing.ops, (error) => {
-      attempt(() => this.#disk.closeSync(writing.file));
-      if (error !== null) attempt(() => this.#disk.unlinkSync(writing.temporaryPath));
+      bestEffort(() => this.#disk.closeSync(writing.file));
+      if (error !== null) bestEffort(() => this.#disk.unlinkSync(writing.temporaryPath));
       done(error);
     });
   }
@@ -244,7 +244,7 @@ export class SnapDirectory {
 
   #setAside(path: string): string | null {
     const to = `${path}${BROKEN_SUFFIX}`;
-    return attempt(() => this.#disk.renameSync(path, to)) ? to : null;
+    return bestEffort(() => this.#disk.renameSync(path, to)) ? to : null;
   }
 }
 
@@ -268,7 +268,7 @@ function tooLarge(file: string, size: number): SnapError {
 }
 
 /** Runs a best-effort step; returns false on a DiskError. */
-function attempt(step: () => void): boolean {
+function bestEffort(step: () => void): boolean {
   try {
     step();
     return true;

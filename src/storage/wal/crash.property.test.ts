@@ -130,7 +130,7 @@ function runSeed(seed: number): void {
   }
 }
 
-function attempt(seed: number): void {
+function checkSeed(seed: number): void {
   try {
     runSeed(seed);
   } catch (error) {
@@ -145,5 +145,5 @@ function attempt(seed: number): void {
 test("after any crash: all that was acknowledged, nothing invented, and it goes on", () => {
   const one = process.env["SEED"];
   if (one !== undefined) return runSeed(Number(one));
-  for (let seed = 1; seed <= ROUNDS; seed++) attempt(seed);
+  for (let seed = 1; seed <= ROUNDS; seed++) checkSeed(seed);
 });

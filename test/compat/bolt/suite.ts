@@ -67,7 +67,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const isWanted = (part: string): boolean => args.length === 0 || args.includes(part);
   let passed = 0;
   let failed = 0;
-  const attempt = async (name: string, work: () => Promise<string>): Promise<void> => {
+  const runCase = async (name: string, work: () => Promise<string>): Promise<void> => {
     try {
       console.log(`${name}: ${await work()}`);
       passed += 1;
@@ -77,20 +77,20 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     }
   };
   if (isWanted("requests")) {
-    await attempt("random requests", () => requestAndCheck(seed, requests, stages));
+    await runCase("random requests", () => requestAndCheck(seed, requests, stages));
   }
   for (let file = 0; isWanted("files") && file < files; file += 1) {
-    await attempt(`our file ${file}`, () => writeAndCheck(seed + file, batches));
-    await attempt(`defragmented file ${file}`, () => defragmentAndCheck(seed + file));
+    await runCase(`our file ${file}`, () => writeAndCheck(seed + file, batches));
+    await runCase(`defragmented file ${file}`, () => defragmentAndCheck(seed + file));
   }
   if (isWanted("kills")) {
-    await attempt("killed in defragmentation", () => killAndCheck(seed, kills));
+    await runCase("killed in defragmentation", () => killAndCheck(seed, kills));
   }
   for (let round = 0; isWanted("etcd") && round < rounds; round += 1) {
     for (const version of variantsFor(VERSIONS, { seed, size })) {
       for (const end of ["stop", "kill"] as const) {
         const name = `etcd ${version}, ${end}, round ${round}`;
-        await attempt(name, () => scenario({ version, end, steps, seed: seed + round }));
+        await runCase(name, () => scenario({ version, end, steps, seed: seed + round }));
       }
     }
   }

@@ -124,7 +124,7 @@ class Campaign {
   #fail({ name, seed, play }: Work, fault: Fault): number {
     const mode = ((fault.after ?? 0) + seed) % 2 === 0 ? "power" : "kill";
     const round: FaultRound = { seed, fault, lives: LIVES, mode };
-    const result = attempt(play, round);
+    const result = playCatching(play, round);
     this.#rounds += 1;
     this.#hits += result.hits;
     this.#ended += result.ended;
@@ -139,7 +139,7 @@ class Campaign {
   }
 }
 
-function attempt(play: Work["play"], round: FaultRound): FaultResult {
+function playCatching(play: Work["play"], round: FaultRound): FaultResult {
   try {
     return play(round);
   } catch (error) {

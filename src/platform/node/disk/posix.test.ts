@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { constants } from "node:os";
 import { test } from "node:test";
 import { tryLockBy } from "./lock.ts";
-import { attempt, spaceOf } from "./posix.ts";
+import { withDiskErrors, spaceOf } from "./posix.ts";
 
 const failing = (fields: object) => (): never => {
   throw Object.assign(new Error("failed"), fields);
@@ -26,7 +26,10 @@ test("an error that Node knows only by its number gets its POSIX name", () => {
   for (const code of ["ENOLCK", "EDQUOT", "ESTALE"] as const) {
     const errno = -constants.errno[code];
     for (const fields of [{ code: `Unknown system error ${errno}` }, { code: "UNKNOWN", errno }]) {
-      assert.throws(() => attempt("write", "/f", failing(fields)), { name: "DiskError", code });
+      assert.throws(() => withDiskErrors("write", "/f", failing(fields)), {
+        name: "DiskError",
+        code,
+      });
     }
   }
   const tryLock = failing({ code: `Unknown system error -${constants.errno.ENOLCK}` });

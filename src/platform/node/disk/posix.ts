@@ -27,7 +27,7 @@ export function posixCode(error: unknown): string {
 }
 
 /** Runs a blocking call. @throws DiskError in place of Node's error. */
-export function attempt<T>(operation: string, path: string, call: () => T): T {
+export function withDiskErrors<T>(operation: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {

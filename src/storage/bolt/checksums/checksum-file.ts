@@ -263,7 +263,7 @@ export class ChecksumFile {
   }
 
   /** Runs an operation whose failure does not matter. */
-  #attempt(op: DiskOp): void {
+  #submitBestEffort(op: DiskOp): void {
     this.#pending += 1;
     this.#options.disk.submit([op], () => {
       this.#pending -= 1;
@@ -277,9 +277,9 @@ export class ChecksumFile {
     this.#generation += 1;
     this.#backoffCommits = this.#tuning.retryCommits;
     for (const target of [this.#current, this.#next]) {
-      if (target !== null) this.#attempt({ op: "close", file: target.file });
+      if (target !== null) this.#submitBestEffort({ op: "close", file: target.file });
     }
-    for (const each of [path, this.#newPath]) this.#attempt({ op: "unlink", path: each });
+    for (const each of [path, this.#newPath]) this.#submitBestEffort({ op: "unlink", path: each });
     this.#current = null;
     this.#next = null;
   }

@@ -34,14 +34,14 @@ export async function play(endpoint: string, cases: readonly ClientCase[]): Prom
     const etcd = new Etcd3({ hosts: `http://${endpoint}` });
     const prefix = `interop/node/${name}/`;
     const scene = { endpoint, etcd, keys: etcd.namespace(prefix), prefix };
-    lines.push(await attempt(name, () => run(scene)));
+    lines.push(await runCase(name, () => run(scene)));
     etcd.close();
   }
   return lines;
 }
 
 /** Runs one case and returns its line. */
-export async function attempt(name: string, run: () => Promise<void>): Promise<string> {
+export async function runCase(name: string, run: () => Promise<void>): Promise<string> {
   const { promise: late, reject } = Promise.withResolvers<never>();
   const timer = setTimeout(() => reject(new Error("it hangs")), CASE_LIMIT_MS);
   try {

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { Etcd3, EtcdLockFailedError, type Namespace } from "etcd3";
-import { attempt } from "./scene.ts";
+import { runCase } from "./scene.ts";
 
 /** TTL in seconds, longer than a server takes to start on a busy machine. */
 const TTL = 60;
@@ -26,11 +26,11 @@ watcher.on("put", ({ key }) => seen.push(key.toString()));
 console.log("holding");
 const written: string[] = [];
 for await (const what of createInterface({ input: process.stdin })) {
-  console.log(await attempt(`held after ${what}`, check));
+  console.log(await runCase(`held after ${what}`, check));
   console.log("next");
 }
-console.log(await attempt("the watch missed nothing", () => brought()));
-console.log(await attempt("given back", giveBack));
+console.log(await runCase("the watch missed nothing", () => brought()));
+console.log(await runCase("given back", giveBack));
 process.exit();
 
 async function check(): Promise<void> {
