@@ -20,15 +20,12 @@ import {
   type PutRequest,
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { v2DataObstacle } from "../../base/old-etcd.ts";
 import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
-import { isLowerVersion, parseVersion } from "../../storage/schema/version.ts";
-import { writeClusterVersion, writeDowngrade } from "../../storage/schema/cluster-info.ts";
-import { writeMember } from "../../storage/schema/members.ts";
 import { applyAlarm } from "./alarm-entries.ts";
 import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
+import { ClusterEntries, type EntryRequest } from "./cluster-entries.ts";
 import type { Committer } from "./committer.ts";
 import { putCost, refusedByAlarm, requestCost } from "../kv/gate.ts";
 import type { RequestError } from "../kv/errors.ts";
@@ -46,18 +43,14 @@ import { prescanTxn } from "../kv/txn/prescan.ts";
 import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
 import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
-import { readV2Entry, type V2Entry } from "./v2-entry.ts";
+import { readV2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
-import { applySettingsChange } from "./settings-entries.ts";
 import { comparesValues, planReadsValues, ValueFetcher } from "./value-fetcher.ts";
 
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
 /** Entries whose keys are prefetched together. Without it a put takes six cache misses in a row. */
 const PREFETCH_ENTRIES = 32;
-
-/** Entries that change no state: reads, and etcd's test entry. */
-const WITHOUT_EFFECT: ReadonlySet<string> = new Set(["range", "downgradeVersionTest"]);
 
 export interface ApplierOptions {
   /** This member's id, used to recognise the requests that it proposed. */
@@ -105,6 +98,7 @@ export class Applier implements StateMachine {
   readonly #executor: Executor;
   readonly #leases: LeaseEntries;
   readonly #members: MembershipEntries;
+  readonly #cluster: ClusterEntries;
   readonly #putReader: PutEntryReader;
   readonly #putEntry = newPutEntry();
   readonly #prefetch: Prefetch;
@@ -125,6 +119,7 @@ export class Applier implements StateMachine {
     this.#executor = new Executor(options.store, new RangeReader(options.store), false);
     this.#leases = new LeaseEntries(options);
     this.#members = new MembershipEntries(options);
+    this.#cluster = new ClusterEntries(options);
     this.#putReader = new PutEntryReader(options.memberId);
     this.#prefetch = options.store.newPrefetch();
     const { clock, store, reads = new DiskReads(), results, memberId } = options;
@@ -218,7 +213,7 @@ export class Applier implements StateMachine {
       return;
     }
     const v2 = readV2Entry(entry.data);
-    if (v2 !== null) return this.#applyV2(entry.index, v2);
+    if (v2 !== null) return this.#cluster.applyV2(entry.index, v2);
     const long = readLongTxnEntry(entry.data);
     if (long !== null) this.#long = this.#applyLongTxn(entry.data, long);
     else this.#applyRequest(entry, decodeInternalRaftRequest(entry.data, 0, entry.data.length));
@@ -400,73 +395,10 @@ export class Applier implements StateMachine {
     else this.#fail(requestId, error);
   }
 
-  /**
-   * Applies entries about the cluster.
-   * @throws Error for entries that this version does not know.
-   */
-  #applyCluster(
-    entry: Entry,
-    requestId: number,
-    request: NonNullable<InternalRaftRequest["request"]>,
-  ): void {
-    if (request.case === "clusterVersionSet") {
-      const { membership } = this.#options;
-      if (isLowerVersion(request.value.ver, membership.clusterVersion)) {
-        membership.downgradeIndex = entry.index;
-      }
-      this.#setClusterVersion(request.value.ver);
-    } else if (request.case === "clusterMemberAttrSet") {
-      const { memberID, memberAttributes } = request.value;
-      const { name = "", clientUrls = [] } = memberAttributes ?? {};
-      this.#publish(memberID, name, clientUrls);
-    } else if (request.case === "downgradeInfoSet") {
-      const error = this.#setDowngrade(request.value.enabled ? request.value.ver : null);
-      if (error !== null) return this.#fail(requestId, error);
-    } else if (request.case === "settingsChange") {
-      const error = applySettingsChange(this.#options, entry.index, request.value);
-      if (error !== null) return this.#fail(requestId, error);
-      this.#options.events.onSettingsChange?.();
-    } else if (!WITHOUT_EFFECT.has(request.case)) {
-      throw new Error(
-        `entry ${entry.index} of the log is a ${request.case} request, which this version does ` +
-          "not support: skipping it would lose an acknowledged write",
-      );
-    }
-    this.#results.done(requestId);
-  }
-
-  /** @throws Error for v2 data, which an etcd member has acknowledged. etcd 3.6 stops too. */
-  #applyV2(index: number, entry: V2Entry): void {
-    if (entry.kind === "data") {
-      const { message, remedy } = v2DataObstacle(`entry ${index} of the log`, [entry.path]);
-      throw new Error(`${message}. ${remedy}`);
-    }
-    if (entry.kind === "clusterVersion") this.#setClusterVersion(entry.version);
-    else if (entry.kind === "publish") this.#publish(entry.memberId, entry.name, entry.clientUrls);
-  }
-
-  #setClusterVersion(version: string): void {
-    const { membership, backend, events } = this.#options;
-    membership.clusterVersion = version;
-    writeClusterVersion(backend, version);
-    events.onClusterChange();
-  }
-
-  #setDowngrade(target: string | null): RequestError | null {
-    const { membership, backend } = this.#options;
-    if (target !== null && parseVersion(target) === null) return "downgradeVersionFormat";
-    // With a feature enabled all members are Skein, so all of them refuse the entry.
-    if (target !== null && membership.features.length > 0) return "downgradeWithFeatures";
-    membership.downgradeTarget = target;
-    writeDowngrade(backend, { isEnabled: target !== null, targetVersion: target ?? "" });
-    return null;
-  }
-
-  #publish(id: bigint, name: string, clientUrls: readonly string[]): void {
-    const { membership, events } = this.#options;
-    membership.publish(id, name, clientUrls);
-    this.#storeMember(id);
-    events.onClusterChange();
+  #applyCluster(entry: Entry, requestId: number, request: EntryRequest): void {
+    const error = this.#cluster.apply(entry, request);
+    if (error === null) this.#results.done(requestId);
+    else this.#fail(requestId, error);
   }
 
   #applyConfChange(entry: Entry): void {
@@ -475,11 +407,6 @@ export class Applier implements StateMachine {
     this.#options.events.onClusterChange();
     if (error === null) this.#results.done(requestId);
     else this.#results.failed(requestId, error);
-  }
-
-  #storeMember(id: bigint): void {
-    const member = this.#options.membership.get(id);
-    if (member !== undefined) writeMember(this.#options.backend, member);
   }
 
   #fail(requestId: number, error: RequestError): void {
