@@ -4,7 +4,8 @@ import { isGenerated, isTest, walk } from "./project.ts";
 
 /** Size limits (CONTRIBUTING.md). */
 export const LIMITS = {
-  fileLines: 500,
+  /** Leaves room for one class whose methods share their state, such as a Raft driver. */
+  fileLines: 600,
   functionLines: 70,
   lineColumns: 100,
   folderFiles: 25,
