@@ -34,7 +34,8 @@ async function callApi(method: string, body = ""): Promise<string | undefined> {
       authorization: `Bearer ${readFileSync("api/token", "utf8")}`,
       "content-type": "application/merge-patch+json",
     };
-    const [ca, signal] = [readFileSync("api/ca.crt"), AbortSignal.timeout(TIMEOUT_MS)];
+    const ca = readFileSync("api/ca.crt");
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
     const call = request({ host, port, path, method, headers, ca, signal }).on("error", () => {});
     const [response] = (await once(call.end(body), "response")) as [IncomingMessage];
     const answer = JSON.parse(await text(response)) as {

@@ -43,7 +43,8 @@ export class Accounts {
 
   /** Creates and updates `users`, and deletes the users that the values no longer list. */
   async apply(users: readonly User[]): Promise<void> {
-    const [names, roles] = [await this.#list("user"), await this.#list("role")];
+    const names = await this.#list("user");
+    const roles = await this.#list("role");
     for (const role of roles.filter((each) => each.startsWith(ROLE_PREFIX))) {
       const name = role.slice(ROLE_PREFIX.length);
       if (users.some((user) => user.name === name)) continue;
