@@ -166,8 +166,7 @@ export class Watches {
     if (progressIntervalMs !== undefined)
       progress.requestEvery(positive(progressIntervalMs, "progressIntervalMs"));
     // Always on: progress notifications keep an idle watch's resume revision ahead of compaction.
-    const reports = { progressNotify: true };
-    const created = { ...range, prevKv, ...reports, filters };
+    const created = { ...range, prevKv, progressNotify: true, filters };
     const { maxBatchBytes = Infinity } = options;
     const maxReceiveBytes = Math.min(maxBatchBytes, METHODS.watch.maxReceiveBytes);
     const method = { ...METHODS.watch, maxReceiveBytes };
@@ -182,12 +181,12 @@ export class Watches {
       progress.close();
     };
     const forget = this.#rpc.onClose(leave);
-    // A watch that is never iterated does not reach the `finally` below.
-    const onAbort = (): void => {
+    const release = (): void => {
       forget();
       leave();
     };
-    signal.addEventListener("abort", onAbort, { once: true });
+    // A watch that is never iterated does not reach the `finally` below.
+    signal.addEventListener("abort", release, { once: true });
     try {
       for (;;) {
         const request = encodeWatchCreation({ ...created, startRevision: progress.next });
@@ -215,8 +214,7 @@ export class Watches {
       const context = { call: nameOf(METHODS.watch), key, origin };
       throw error instanceof EtcdError ? withContext(error, context) : error;
     } finally {
-      forget();
-      leave();
+      release();
     }
   }
 
