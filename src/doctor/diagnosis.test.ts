@@ -13,7 +13,8 @@ import type { Space } from "./space/tally.ts";
 import { factsOf, latency, MB, NOW_MS, type Patch, spaceOf } from "./testing/facts.ts";
 import { adviceOf, filled, FINDINGS } from "./texts.ts";
 
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000];
+const HOUR_MS = 3_600_000;
+const DAY_MS = 86_400_000;
 const GONE: Patch = { contact: "unreachable", state: null, vitals: null };
 const FROZEN: Patch = { ...GONE, contact: "silent" };
 const MISSES_C: Patch = { vitals: { peers: { b: latency() } } };
@@ -25,7 +26,9 @@ const CORRUPT_C = errors("memberID:12 alarm:CORRUPT ");
 const third = (patch: Patch): Facts => factsOf([{}, {}, patch]);
 
 function sized(fileMb: number, inUseMb = fileMb, quotaMb = 1000, alarms: string[] = []): Facts {
-  const [fileBytes, inUseBytes, quotaBytes] = [fileMb * MB, inUseMb * MB, quotaMb * MB];
+  const fileBytes = fileMb * MB;
+  const inUseBytes = inUseMb * MB;
+  const quotaBytes = quotaMb * MB;
   return factsOf([{ state: { fileBytes, inUseBytes, quotaBytes, errors: alarms } }]);
 }
 
@@ -291,8 +294,18 @@ test("only working voters count towards the failures that a cluster can take", (
 });
 
 test("keys are read from a follower that is well, and else from the leader", () => {
-  const patches = [{}, FROZEN, LEADERLESS, { isLearner: true }, { state: { lagEntries: 1 } }];
-  assert.equal(patches.map((each) => memberToSurvey(factsOf([{}, each]))!.id).join(""), "baaaa");
+  const chosen = (...patches: NonNullable<Parameters<typeof factsOf>[0]>) =>
+    memberToSurvey(factsOf(patches))?.id;
+  const lagging = { state: { lagEntries: 1 } };
+  const learner = { isLearner: true };
+  assert.equal(chosen({}, {}), "b", "a healthy follower comes before the leader");
+  assert.equal(chosen({}, FROZEN), "a", "the follower does not answer");
+  assert.equal(chosen({}, LEADERLESS), "a", "the follower cannot read");
+  assert.equal(chosen({}, learner), "a", "the follower is a learner");
+  assert.equal(chosen({}, lagging), "a", "the follower lags");
+  assert.equal(chosen(lagging, lagging), "b", "no member is healthy");
+  assert.equal(chosen(lagging, learner), "a", "any voter comes before a learner");
+  assert.equal(chosen(GONE, learner), "b", "only a learner answers");
   const clusters = [
     third({ state: { inUseBytes: 5 } }),
     factsOf([{}, {}], { spareReplicas: 0 }),

@@ -13,10 +13,10 @@ async function withLearner(t: TestContext, learnerReads: boolean) {
   const { client, endpoints } = await testCluster(t, { flags });
   const { members } = await until("list", () => client.cluster.memberList());
   const { id } = members.find(({ clientURLs }) => clientURLs[0] === endpoints[0])!;
-  await until(
-    "feature",
-    async () => (await client.settings.featureEnable("member-demotion"), true),
-  );
+  await until("feature", async () => {
+    await client.settings.featureEnable("member-demotion");
+    return true;
+  });
   const args = ["--endpoints", endpoints[1], "member", "demote", id.toString(16)];
   await until("demotion", async () => {
     const { stdout, stderr } = await runHere({ args }, args);
@@ -44,7 +44,8 @@ test("a user logs in at a learner, and reads and watches within its permissions"
   }
   await auth.enable();
   const login = { auth: { username: "app", password: "secret" } };
-  const [reader, writer] = [connect(login), connect({ ...login, endpoints })];
+  const reader = connect(login);
+  const writer = connect({ ...login, endpoints });
   await writer.kv.put("app/a", "2");
   assert.equal(await reader.kv.getText("app/a"), "2");
   const { value } = await reader.watch("app/a", { startRevision: header.revision + 1 }).next();

@@ -74,14 +74,19 @@ test("garbage is collected once after each flood of calls, and not after a usual
 });
 
 test("near the memory limit garbage is collected, but live data does not cause a loop", () => {
-  let [garbage, collections, trims] = [50 * MIB, 0, 0];
+  let garbage = 50 * MIB;
+  let collections = 0;
+  let trims = 0;
   const collect = (): void => {
     garbage = 0;
     collections += 1;
   };
   const memory = { bytes: () => 200 * MIB + garbage, collect };
   const limit = new LimitCollection(600 * MIB, memory, () => (trims += 1));
-  const check = (mib: number): number => (limit.check(mib * MIB), collections);
+  const check = (mib: number): number => {
+    limit.check(mib * MIB);
+    return collections;
+  };
   assert.deepEqual([299, 300, 590, 590].map(check), [0, 1, 1, 1]);
   assert.equal(trims, 1, "what the collection has freed goes back to the system");
   garbage = 30 * MIB;

@@ -108,7 +108,8 @@ test("what a restore wrote is there after a power loss: members, log, file, inde
     confState: { voters: [3n, 5n], ...confState },
   });
   const { snapshot } = new SnapDirectory(disk, "/data/member/snap").loadNewest(() => true);
-  assert.deepEqual([snapshot?.index, snapshot?.confState.voters], [2, [3n, 5n]]);
+  assert.equal(snapshot?.index, 2);
+  assert.deepEqual(snapshot?.confState.voters, [3n, 5n]);
 });
 
 test("the snapshot is not changed, and its old members are gone", () => {
@@ -155,17 +156,11 @@ test("a snapshot that is not what its digest says, or has none, is refused in et
   ];
   for (const [bytes, message] of cases) {
     writeFile(rig.disk, "/snap", bytes);
-    let work: Restore | null = null;
-    const attempt = (): void => {
-      const disk = rig.disk;
-      work = { ...({} as Restore), disk, dataDir: "/data", walDir: WAL };
-      restoreIn(disk, rig);
-    };
     assert.throws(
-      attempt,
+      () => restoreIn(rig.disk, rig),
       (error) => error instanceof SnapshotFileError && message.test(error.message),
     );
-    removeRestored(work!);
+    removeRestored({ disk: rig.disk, dataDir: "/data", walDir: WAL });
     assert.deepEqual(rig.disk.listSync("/data"), []);
   }
   writeFile(rig.disk, "/snap", good.slice(0, good.length - 32));
@@ -201,7 +196,8 @@ test("a restore clears each alarm, and then cannot join members that etcdutl has
       skipDigest: true,
       onAlarms: (all) => reported.push(...all),
     });
-    assert.deepEqual([readAlarms(open(DB)), reported], [[], alarms]);
+    assert.deepEqual(readAlarms(open(DB)), []);
+    assert.deepEqual(reported, alarms);
     assert.notEqual(restore({ ...work, dataDir: "/b", walDir: "/b/wal" }), CLUSTER.clusterId);
   }
 });

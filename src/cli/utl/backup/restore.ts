@@ -83,7 +83,9 @@ const ONE_MEMBER_NOTE =
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
-  const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
+  const goal = goalOf(flags);
+  const bump = bumpOf(flags);
+  const place = destinationOf(invocation);
   const sharded = await shardedRestoreOf(flags);
   const { repository, backups, revisionMax } = await openSource(invocation);
   const backup = choose(backups, goal);
@@ -98,7 +100,8 @@ async function run(invocation: Invocation): Promise<number> {
       `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpRevision}`,
     );
   const progress = newProgress(world);
-  const [skipsHashes, mayCompact] = [flags.flag("skip-hash-check"), bump !== null];
+  const skipsHashes = flags.flag("skip-hash-check");
+  const mayCompact = bump !== null;
   const work = {
     world,
     progress,

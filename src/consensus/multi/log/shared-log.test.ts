@@ -33,7 +33,10 @@ const KIB = 1024;
 function rig(segmentBytes = KIB * KIB) {
   const changes: string[] = [];
   const hooks = { onChange: (): void => {} };
-  const beforeChange = (op: string): void => (changes.push(op), hooks.onChange());
+  const beforeChange = (op: string): void => {
+    changes.push(op);
+    hooks.onChange();
+  };
   const world = newDirectory({ latencyMs: { min: 1, max: 1 }, beforeChange });
   const log = new SharedLog(world.dir, world.clock, segmentBytes);
   changes.length = 0;
@@ -44,7 +47,10 @@ function rig(segmentBytes = KIB * KIB) {
     log.put(state);
     log.whenDurable(group, () => changes.push(`done:${group}`));
   };
-  const run = (): string => (world.clock.runUntilIdle(), changes.splice(0).join(" "));
+  const run = (): string => {
+    world.clock.runUntilIdle();
+    return changes.splice(0).join(" ");
+  };
   return { ...world, log, hooks, changes, put, run };
 }
 
@@ -102,8 +108,10 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
   let current = disk;
   for (let term = 2; term < 20; term += 1) {
     const log = reopen((current = current.crash("power")), clock);
-    const [idle, busy] = [log.get(0), log.get(1)] as [GroupLog, GroupLog];
-    assert.deepEqual([idle.live, busy.term(2)], [entriesFrom(2, [1], KIB), term - 1]);
+    const idle = log.get(0) as GroupLog;
+    const busy = log.get(1) as GroupLog;
+    assert.deepEqual(idle.live, entriesFrom(2, [1], KIB));
+    assert.equal(busy.term(2), term - 1);
     assert.equal(log.liveBytes, idle.bytes + busy.bytes);
     log.append(busy, entriesFrom(2, [term], 800));
     run();
@@ -113,7 +121,11 @@ test("a restarted log continues its last segment, and keeps idle groups when it 
 
 test("segments are reclaimed only when the log is twice what it needs, and one segment", () => {
   const { dir, put, run } = rig(10 * KIB);
-  const files = [1, 2, 3, 4, 5].map(() => (put(0, 10 * KIB), run(), dir.list("log").join("")));
+  const files = [1, 2, 3, 4, 5].map(() => {
+    put(0, 10 * KIB);
+    run();
+    return dir.list("log").join("");
+  });
   // The last file is empty.
   assert.deepEqual(files, ["12", "123", "1234", "2345", "3456"]);
 });
@@ -150,7 +162,8 @@ function change(log: SharedLog, group: number, term: number, prng: Prng): void {
 }
 
 test("a power loss before any operation of the disk keeps what was acknowledged", () => {
-  const [prng, { clock, disk, dir, log, hooks, run }] = [new Prng(1), rig(2 * KIB)];
+  const prng = new Prng(1);
+  const { clock, disk, dir, log, hooks, run } = rig(2 * KIB);
   /** For each group, its last acknowledged state and all later ones. */
   const allowed: unknown[][] = [[undefined], [undefined], [undefined]];
   hooks.onChange = () => {
@@ -162,7 +175,8 @@ test("a power loss before any operation of the disk keeps what was acknowledged"
     // Group 2 is idle after its first changes.
     const group = step < 3 ? 2 : prng.below(2);
     change(log, group, step + 1, prng);
-    const [views, view] = [allowed[group]!, viewOf(log.get(group))];
+    const views = allowed[group]!;
+    const view = viewOf(log.get(group));
     views.push(view);
     log.whenDurable(group, () => views.splice(0, views.indexOf(view)));
     const logs = log.states().filter((state) => state instanceof GroupLog);

@@ -96,7 +96,9 @@ export function decodeConnect(frame: Uint8Array): Handshake {
   const input = new JuteReader(frame);
   // The protocol has only one version.
   input.int();
-  const [lastZxid, timeoutMs, session] = [input.long(), input.int(), input.long()];
+  const lastZxid = input.long();
+  const timeoutMs = input.int();
+  const session = input.long();
   const password = input.data() ?? "";
   return { lastZxid, timeoutMs, session, password, isShort: input.isAtEnd };
 }
@@ -218,7 +220,10 @@ function decodeParts<T>(
 ): T[] {
   const parts: T[] = [];
   for (;;) {
-    const [op, isDone] = [input.int(), input.bool(), input.int()];
+    const op = input.int();
+    const isDone = input.bool();
+    // The header ends with an error code, which has no meaning in a request.
+    input.int();
     if (isDone) return parts;
     if (!allowed.includes(op)) throw new JuteError(`a multi cannot have an operation ${op}`);
     parts.push(decode(op, input));

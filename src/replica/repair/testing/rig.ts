@@ -28,8 +28,10 @@ import { makeDurableDirectory } from "../../storage/directories.ts";
 import { Marks } from "../marks.ts";
 import { Routine, type Steps } from "../routine.ts";
 
-/** The cluster's history, and one that has forked from it. */
-export const [HISTORY, FORK] = ["1-1-3-1,2-4-20-7", "1-1-3-1,2-4-9-8"];
+/** The cluster's history. */
+export const HISTORY = "1-1-3-1,2-4-20-7";
+/** A history that has forked from the cluster's. */
+export const FORK = "1-1-3-1,2-4-9-8";
 const PEER_PORT = 2380;
 const RUN_MS = 60_000;
 const BODY_BYTES_MAX = 4096;
@@ -48,7 +50,8 @@ export type PeerState = Partial<typeof HEALTHY & { id: bigint; members: readonly
 
 /** Member number `n`: by default a voter with that id, which has run. */
 export function member(n: number, fields: Partial<ClusterMember> = {}): ClusterMember {
-  const [name, peerUrls] = [`m${n}`, [`http://m${n}:${PEER_PORT}`]];
+  const name = `m${n}`;
+  const peerUrls = [`http://m${n}:${PEER_PORT}`];
   return { id: BigInt(n), name, peerUrls, clientUrls: ["http://c"], isLearner: false, ...fields };
 }
 
