@@ -113,7 +113,8 @@ for (const sortOrder of [RangeRequestSortOrder.NONE, RangeRequestSortOrder.DESCE
     const fitting = executor.newRun(true, store.currentRevision, 7_000_000);
     assert.equal(typeof inOneGo(executor.runInSteps(plan, fitting)), "object");
     const tooLarge = executor.newRun(true, store.currentRevision, 1_000_000);
-    assert.equal(inOneGo(executor.runInSteps(plan, tooLarge)), "replyTooLarge");
+    inOneGo(executor.runInSteps(plan, tooLarge));
+    assert.equal(tooLarge.failure, "replyTooLarge");
   });
 }
 

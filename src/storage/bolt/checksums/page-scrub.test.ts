@@ -52,12 +52,16 @@ test("a scrub turns to the damage that a snapshot has met", () => {
   const clock = new VirtualClock();
   const disk = new VirtualDisk({ clock, seed: SEED, latencyMs: { min: 0.1, max: 1 } });
   disk.mkdirSync("d");
-  const backend = openBolt({ disk, path: "d/db", onFailure: assert.fail });
+  const writer = openBolt({ disk, path: "d/db", onFailure: assert.fail });
   for (let key = 0; key < KEYS; key += 1) {
-    backend.put("lease", Buffer.from(`${key}`), Buffer.alloc(100_000, "x"));
+    writer.put("lease", Buffer.from(`${key}`), Buffer.alloc(100_000, "x"));
   }
-  backend.commit();
+  writer.commit();
   clock.runFor(1000);
+  // The writer has its pages in memory.
+  writer.close(() => {});
+  clock.runFor(1000);
+  const backend = openBolt({ disk, path: "d/db", onFailure: assert.fail });
   const scrub = backend.newScrub();
   for (let step = 0; step < 4; step += 1) scrub.verify();
   disk.flip("d/db", 50_000, 1);
