@@ -59,7 +59,7 @@ test("a scrub turns to the damage that a snapshot has met", () => {
   writer.commit();
   clock.runFor(1000);
   // The writer has its pages in memory.
-  writer.close(() => {});
+  writer.close();
   clock.runFor(1000);
   const backend = openBolt({ disk, path: "d/db", onFailure: assert.fail });
   const scrub = backend.newScrub();
