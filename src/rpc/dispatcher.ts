@@ -21,7 +21,7 @@ import type { Refusal } from "./refusal.ts";
 const NO_BYTES = new Uint8Array(0);
 
 /**
- * Ends calls that cannot move to the next service. etcd's clients know this error: they retry a
+ * The error for calls that cannot move to the next service. etcd's clients know it: they retry a
  * read, and they assume that a write may or may not have been applied.
  */
 const INTERRUPTED = WIRE_ERRORS.timeout;
@@ -75,12 +75,12 @@ export class Dispatcher {
     return this.#service;
   }
 
-  /** The client to which a request with this token counts before it is authenticated. */
+  /** Returns the client that is charged for a request with this token before authentication. */
   partyOf({ address, tlsIdentity }: Caller, token: string | undefined): Party {
     return { user: this.#service?.userOf?.(token, tlsIdentity) ?? null, address };
   }
 
-  /** The same for a call, whose request may still be incomplete. */
+  /** Like `partyOf`, but for a call. The call's request may still be incomplete. */
   partyOfCall(callId: CallId): Party {
     const { calls } = this;
     const caller = calls.caller(callId);
@@ -156,11 +156,11 @@ export class Dispatcher {
 
   /** Ends the call if decoding its message would be slow. It runs before anything decodes it. */
   #refusesFields(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
-    // A field has at least one byte.
+    // A field has at least one byte, so a short message cannot have too many fields.
     const call = end - start > FIELDS_MAX ? this.calls.find(callId) : null;
     if (call === null) return false;
     try {
-      // The handler of a long transaction takes the further steps.
+      // Only the first step of the count runs here. A long transaction's handler counts further.
       if (hasTooManyFields(call.method.request, bytes, start, end).next().value !== true)
         return false;
       this.calls.abort(callId, WIRE_ERRORS.tooManyFields);
@@ -200,7 +200,7 @@ export class Dispatcher {
     }
   }
 
-  /** For a handler that keeps nothing of a unary call: dispatches it again after `wait`. */
+  /** Dispatches a unary call again after `wait`. Its handler must keep no state for the call. */
   repeat(call: Call, { bytes, start, end }: ByteSpan, wait: Wait): void {
     this.#delay(call, copyOf(bytes, start, end), wait);
   }
@@ -286,13 +286,14 @@ export class Dispatcher {
           (call.handler !== this.#waiting || isInProcess) &&
           (call.frontEnd!.isInProcess ?? false) === isInProcess,
       );
-    // In-process calls end last. Otherwise their errors would become those of the clients' calls.
+    // In-process calls end last, or their errors would be passed on to the clients' calls.
     for (const callId of [...dispatched(false), ...dispatched(true)]) {
       const call = calls.find(callId);
       if (call !== null && !this.#suspend(call)) this.#interrupt(callId);
     }
     for (const message of calls.pulled.values()) {
-      // The result of a write is in memory. Its client could not ask for it again.
+      // A response that still reads from the store fails. A response in memory is still sent: it
+      // may be the result of a write, which the client cannot request again.
       if (!message.isInMemory) message.fail(INTERRUPTED);
     }
   }
@@ -356,7 +357,7 @@ export class Dispatcher {
     }
   }
 
-  /** Returns false if the call cannot continue in the next service. */
+  /** Suspends a call until the next service is attached. Returns false if that is not possible. */
   #suspend(call: Call): boolean {
     const { id, handler } = call;
     if (this.#isClosed || handler?.suspend === undefined || !this.#bufferPulled(id)) return false;
@@ -384,13 +385,19 @@ export class Dispatcher {
     return this.#reserve(bytes) && message.buffer(() => this.#memory.release(bytes), INTERRUPTED);
   }
 
-  /** Unlike `tryTake`, refuses even a lone request: a watch response can be of any size. */
+  /**
+   * Reserves memory, or returns false. Unlike `tryTake`, it refuses more than the limit even if
+   * nothing else is reserved, because a watch response can be of any size.
+   */
   #reserve(bytes: number): boolean {
     const memory = this.#memory;
     return bytes <= memory.limitBytes && memory.tryTake(bytes);
   }
 
-  /** Does not cancel the handler, because a cancelled lock waiter would lose its queue position. */
+  /**
+   * Ends a call with `INTERRUPTED`. It does not cancel the handler, because a cancelled lock waiter
+   * would lose its queue position.
+   */
   #interrupt(callId: CallId): void {
     const finish = (): void => this.calls.finish(callId, INTERRUPTED.code, INTERRUPTED.message);
     const call = this.calls.find(callId);

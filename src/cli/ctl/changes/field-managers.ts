@@ -14,20 +14,23 @@ import { isDeepStrictEqual } from "node:util";
 import type { Tree } from "../../../programs/keyspace/kubernetes-decode.ts";
 import { differingNames, type ObjectVersion, treeOf } from "./object-change.ts";
 
-/** The API server ends a request after a minute. An older entry is from an earlier write. */
+/** The API server's time limit for a request. An older entry is from an earlier write. */
 const REQUEST_MS_MAX = 60_000;
 
 function timeOf(entry: Tree): number {
   return typeof entry["time"] === "string" ? Date.parse(entry["time"]) : NaN;
 }
 
-/** A manager has one entry for each operation and subresource, and for each version it updates. */
+/**
+ * Returns the identity of an entry of `managedFields`. A manager has one entry for each operation
+ * and subresource, and for each API version that it updates.
+ */
 function idOf({ manager, operation, subresource, apiVersion }: Tree): string {
   const parts = [manager, operation, subresource, operation === "Apply" ? "" : apiVersion];
   return JSON.stringify(parts.map((part) => (typeof part === "string" ? part : "")));
 }
 
-/** A scalar in JSON; undefined for other values. Protobuf's integers are decoded as bigints. */
+/** Returns a scalar as JSON text, or else undefined. Protobuf's integers arrive as bigints. */
 function scalarText(value: unknown): string | undefined {
   if (typeof value === "object") return undefined;
   return typeof value === "bigint" ? String(value) : JSON.stringify(value);
@@ -43,7 +46,7 @@ function selects(name: string, item: unknown): boolean {
 
 /**
  * True if the FieldsV1 set `owned` has every value that `after` adds to `before` or changes in it.
- * Undefined is the empty set, and `{}` is a value as a whole.
+ * If `owned` is undefined, the set is empty. If it is `{}`, the set has the whole value.
  */
 function covers(owned: unknown, before: unknown, after: unknown): boolean {
   if (after === undefined || isDeepStrictEqual(before, after)) return true;
@@ -86,17 +89,23 @@ function soleManager(entries: readonly Tree[]): string | null {
   return others.length === 0 && typeof name === "string" && name !== "" ? name : null;
 }
 
-/** Names the managers of the puts in one history, which it must see in order. */
+/**
+ * Finds the field manager that made each put. One instance serves all keys of a cluster's history,
+ * and must get the puts in the order of their revisions.
+ */
 export class FieldManagers {
   /** The latest time at which the API server is known to have updated an object. */
   #nowMs = -Infinity;
 
-  /** `before` is null for a new object. Returns null unless the evidence names a single manager. */
+  /**
+   * Returns the manager that wrote `after`, or null if the entries do not point to a single
+   * manager. `before` is the previous version, or null for a new object.
+   */
   managerOf(before: ObjectVersion | null, after: ObjectVersion): string | null {
     if (before === null) return this.#ifRecent(after.managedFields);
     const timesMs = new Map(before.managedFields.map((entry) => [idOf(entry), timeOf(entry)]));
     const laterMs = (entry: Tree): number => timeOf(entry) - (timesMs.get(idOf(entry)) ?? NaN);
-    // Someone has put an older value back.
+    // If the time of an entry went back, a client has restored an older version of the object.
     if (after.managedFields.some((entry) => laterMs(entry) < 0)) return null;
     for (const entry of after.managedFields) {
       if (laterMs(entry) > 0) this.#nowMs = Math.max(this.#nowMs, timeOf(entry));

@@ -1,4 +1,4 @@
-// What the two ways to name the keys of an undo share.
+// An undo selects its keys by range or by namespace. This file has the code that both ways share.
 
 import { registryPrefix } from "../../../programs/keyspace/kubernetes-keys.ts";
 import { isTerminating, objectOf } from "../../../programs/keyspace/objects/object.ts";
@@ -11,13 +11,13 @@ import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import type { UndoContext, UndoSource } from "./source.ts";
 
-/** A range or a namespace. It only selects; all keys then go through the same plan. */
+/** Selects the keys of a range or of a namespace. The same planner then handles both kinds. */
 export interface Selector {
   /** The API server's --etcd-prefix, with a slash at its end. */
   prefix(context: UndoContext): Bytes | Promise<Bytes>;
-  /** The keys as `source` has them. @throws ToolError, UndoError or EtcdError */
+  /** Selects the keys with their values in `source`. @throws ToolError, UndoError or EtcdError */
   select(context: UndoContext, prefix: Bytes, source: UndoSource): Promise<Selection>;
-  /** The keys that were written at `spans`, as they were before. */
+  /** Selects the keys that were written at the revisions in `spans`, with their earlier values. */
   takeBack(context: UndoContext, prefix: Bytes, spans: readonly Span[]): Promise<Selection>;
 }
 
@@ -26,7 +26,7 @@ export function refuse(text: string): never {
   throw new ToolError(Exit.badArgs, text);
 }
 
-/** The prefix that the command line names. */
+/** Returns the API server's prefix, as `--registry-prefix` gives it. */
 export function prefixOf({ flags }: UndoContext): Bytes {
   return registryPrefix(flags.text("registry-prefix"));
 }
@@ -45,7 +45,10 @@ export async function currentOf(store: Store, key: Bytes): Promise<Kv | undefine
   return firstOf(store.scan(oneKey(key), await store.revision(key)));
 }
 
-/** What follows the name of an existing key in a sentence. It names the finalizers that hold it. */
+/**
+ * Describes the state of an existing key, for a message that begins with the key's name. The text
+ * is "exists", or "is terminating and waits for" followed by the object's finalizers.
+ */
 export function stateText(current: Kv, prefix: Bytes): string {
   const object = objectOf(current, prefix);
   const isHeld = object !== null && isTerminating(object.fields);

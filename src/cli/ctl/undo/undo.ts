@@ -24,7 +24,7 @@ import { historySource, type UndoContext, type UndoSource } from "./source.ts";
 import { refuse, type Selector, spansOf } from "./selector.ts";
 import * as texts from "./texts.ts";
 
-/** Some selected keys are not as they should be. `diff` has the same exit code for differences. */
+/** The exit code if the undo leaves out or skips some keys. `diff` uses it for differences. */
 const EXIT_LEFT_OUT = 6;
 const UNCHANGED = "Nothing was changed.";
 
@@ -89,7 +89,7 @@ function checkGoal(flags: FlagSet): void {
   }
 }
 
-/** Stops waiting for `work` when `signal` aborts. Only for work that writes nothing. */
+/** Stops waiting for `work` when `signal` aborts. The work goes on, so it must write nothing. */
 function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     work.then(resolve, reject);
@@ -123,7 +123,7 @@ async function preview(context: UndoContext, selector: Selector): Promise<Previe
   const progress = new ProgressBar(io);
   const values = new ValuePrinter(flags);
   const showsObjects = flags.flag("show-objects") || flags.flag("show-secrets");
-  // A namespace has too many objects to show them unasked.
+  // A namespace has many objects, so their changes are shown only if a flag asks for them.
   const showsChanges = showsObjects || !flags.changed("namespace");
   const options = {
     ...selection,
@@ -160,12 +160,12 @@ async function show(
   const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
   const context = { args, flags, io, client, store, timeoutMs, signal, warn };
   const previewed = await preview(context, selector);
-  // Above a long preview, nobody would see them.
+  // The warnings are printed last, because nobody would see them above a long preview.
   io.err(warnings);
   return previewed;
 }
 
-/** Resolves with true if all writes of the plan were made. */
+/** Applies the plan and prints the result. Resolves with true if all its writes were made. */
 async function apply(invocation: Invocation, { plan, prefix }: Previewed): Promise<boolean> {
   const { flags, io } = invocation;
   const progress = new ProgressBar(io);
@@ -180,7 +180,8 @@ async function apply(invocation: Invocation, { plan, prefix }: Previewed): Promi
     print(`${heading}${others}, run with the same connection flags:\n  ${command}\n`);
   };
   let start = 0;
-  // A process that is killed between two transactions cannot say which revisions were its own.
+  // Prints, before the writes, a command that takes them back. If the process is killed between two
+  // transactions, it can no longer print the revisions that it has written.
   const printForKill = (): void =>
     printWayBack("If this undo is killed: to take back its writes", [
       { first: start + 1, last: Infinity },
@@ -203,7 +204,7 @@ async function apply(invocation: Invocation, { plan, prefix }: Previewed): Promi
   if (spans.length > 0) printWayBack("To take back these writes", spans);
   print(texts.resultText(result) + texts.leftOutText(plan.notes));
   if (result.error === null) return Object.values(result.skipped).every((count) => count === 0);
-  // An age means a later time in each run.
+  // An age such as `--to-time 10m` would select a later time when the command runs again.
   const how = flags.changed("to-time") ? " with the backup's revision as --to-revision" : "";
   const remedy = `To continue, run the command again${how}.`;
   throw new ToolError(Exit.error, texts.failureText(result.error, remedy));

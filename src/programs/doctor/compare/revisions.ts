@@ -1,9 +1,10 @@
 // Compares the members' revisions at equal positions of the log.
 //
-// Members that have applied the same entries have the same revision. But one answer to Status is no
-// such pair: etcd reads the revision, then the commit index, and then the applied index, while it
-// applies further entries. After a Raft snapshot, its applied index even stays old for a while.
-// So two answers in a row give a span of the log, and the revision belongs to some index in it:
+// Members that have applied the same entries have the same revision. But the revision and the
+// indexes in one answer to Status may not belong together: etcd reads the revision, then the commit
+// index, and then the applied index, while it applies further entries. After a Raft snapshot, its
+// applied index even stays old for a while. So two answers in a row give a span of the log, and the
+// revision belongs to some index in that span:
 //
 //   first answer:   applied 70
 //   second answer:  revision 52, committed 73     revision 52 is that of an index from 70 to 73
@@ -19,7 +20,10 @@ export interface Reading {
   readonly errors: readonly string[];
 }
 
-/** `behind` has at least this many `revisions` fewer than `ahead`, at the same index. */
+/**
+ * A difference between two members. At the same log index, the revision of `behind` is lower than
+ * the revision of `ahead` by at least `revisions`.
+ */
 export interface RevisionGap {
   readonly ahead: string;
   readonly behind: string;
@@ -29,25 +33,28 @@ export interface RevisionGap {
 /** The result of a comparison. Members are named by their ids. */
 export interface Revisions {
   readonly gaps: readonly RevisionGap[];
-  /** The members that were seen with the revision of another member, at exactly the same index. */
+  /** The members that agree with another member: both had the same revision at the same index. */
   readonly matched: readonly string[];
 }
 
-/** The members of a cluster. */
+/** Reads the Status of the members of a cluster. */
 export interface StatusSource {
-  /** Asks all members at once. The result has those that have answered, by the id in the answer. */
+  /** Asks all members at once. Returns the answers that arrived, by the member id in each. */
   read(): Promise<ReadonlyMap<string, Reading>>;
-  /** Monotonic. */
+  /** Returns the time of a monotonic clock. */
   nowMs(): number;
-  /** Waits before a gap is confirmed. */
+  /** Waits between the comparison that finds a gap and the comparison that confirms it. */
   pause(): Promise<void>;
 }
 
-/** Under writes, it takes some rounds to see all members at one index. */
+/**
+ * The most rounds of Status calls in one sample. While clients write, it takes several rounds to
+ * see all members at the same index.
+ */
 const ROUNDS_MAX = 20;
-/** A member that answers slowly must not delay the findings for all these rounds. */
+/** The time after which no extra round starts, so that a slow member causes little delay. */
 const ROUNDS_MS_MAX = 500;
-/** The first span needs two answers. */
+/** The fewest rounds in one sample. A member's first span needs two answers. */
 const ROUNDS_MIN = 2;
 
 /** A member has had `revision` at an index from `first` to `last`. */
@@ -61,12 +68,12 @@ interface Span {
 /** The result if no member was asked. */
 export const NO_REVISIONS: Revisions = { gaps: [], matched: [] };
 
-/** True for Skein's own reasons to refuse requests, among the errors of Status. */
+/** True if this error in a Status answer is one of Skein's own reasons to refuse requests. */
 export function isRefusal(error: string): boolean {
   return /^[A-Z_]+: /u.test(error);
 }
 
-/** Reports only gaps that it has seen twice, with a pause in between. */
+/** Compares the members' revisions. Reports a gap only if it is seen again after a pause. */
 export async function compareRevisions(source: StatusSource): Promise<Revisions> {
   const first = await sample(source);
   if (first.gaps.length === 0) return first;

@@ -6,8 +6,8 @@
 //   keys    a b c d | e f g h | i j k l
 //   read      b     |       h | i j k l      j was large, so its whole block is read
 //
-// A large value is therefore never multiplied. But one that lies alone among small ones is probably
-// missed, which the report has to say.
+// So the size of a large value is never used as the estimate for other keys. But a single large
+// value among small ones is probably missed, and the report has to say so.
 
 import { isErrorNamed } from "../../../wire/grpc/error-names.ts";
 import { parseKubernetesKey } from "../../keyspace/kubernetes-keys.ts";
@@ -15,25 +15,43 @@ import type { Bytes, KeyRange } from "../../keyspace/store.ts";
 import { pagesOf } from "./pages.ts";
 import { directoriesOf, type Source, type Version } from "./source.ts";
 
-/** A list of this many keys takes etcd about as long as a page of 250 values. */
+/** The most keys in one list request. etcd needs about as long for them as for 250 values. */
 const LIST_KEYS_MAX = 1000;
-/** One value of so many is read. Two for each block of a list still fit into one transaction. */
+/**
+ * The number of keys in a block. Sampling reads at most two values of each block, so the reads for
+ * `LIST_KEYS_MAX` keys fit into one transaction.
+ */
 const BLOCK_KEYS = 32;
-/** Pages are this short at the start of a directory and among large values, and read whole. */
+/**
+ * The most keys of a page that is read with all its values, without sampling. Pages are this short
+ * at the start of a directory and among large values.
+ */
 const SHORT_PAGE_KEYS = 64;
-/** Most Kubernetes objects are smaller. Larger ones are few, or they fill the database. */
+/**
+ * The size of a sample from which its whole block is read. Most Kubernetes objects are smaller.
+ * Larger ones are either few, or they are what fills the database.
+ */
 const LARGE_BYTES = 16 * 1024;
-/** The first keys of each resource are all read, so the sizes of a small resource are exact. */
+/**
+ * How many values of each resource are read before sampling starts. The sizes of a small resource
+ * are therefore exact.
+ */
 const FIRST_KEYS = 1000;
-/** The limit for the first keys of all resources together, which take some seconds. */
+/** The limit on `FIRST_KEYS` for all resources together. These reads take a few seconds. */
 const FIRST_KEYS_TOTAL = 100_000;
-/** The size of a key with this many versions is multiplied by them, so it is worth a read. */
+/**
+ * The number of versions from which the most changed key of a block is read too. Its size is
+ * multiplied by its versions, so a wrong estimate would matter.
+ */
 const MANY_VERSIONS = 16;
 /** Outside Kubernetes, a directory with this many levels counts as a resource. */
 const RESOURCE_LEVELS = 2;
-/** Its multiples spread evenly, so that a pattern in the names does not bias the sample. */
+/**
+ * The step between the positions of the samples in their blocks. Its multiples spread evenly, so
+ * that a pattern in the key names does not bias the samples.
+ */
 const GOLDEN_RATIO = 0.618_033_988_75;
-/** A member refuses the transaction with these errors, and serves the ranges that replace it. */
+/** The errors with which a member refuses to read the samples. Whole blocks are read instead. */
 const REFUSALS = ["MessageTooLarge", "TooManyOps", "NotSupportedForLearner"] as const;
 
 /** Neighbouring keys. Without a `sample`, all their values are read. */
@@ -42,7 +60,7 @@ interface Block {
   readonly sample: Bytes | null;
 }
 
-/** Like `pagesOf`, but most versions are estimated. */
+/** Like `pagesOf`, but the sizes of most values are estimated. */
 export function sampledPages(source: Source, keys: KeyRange, revision: number) {
   const blocks = new Blocks();
   const range: Source["range"] = async (part, at, limit) => {
@@ -125,7 +143,7 @@ function noneIfRefused(error: Error): Version[] {
   throw error;
 }
 
-/** The ranges of the other blocks, with neighbours joined. */
+/** Returns the key ranges of the blocks that are not in `sampled`. Adjacent ranges are joined. */
 function rangesBetween(blocks: readonly Block[], sampled: ReadonlySet<Block>): KeyRange[] {
   const ranges: KeyRange[] = [];
   blocks.forEach((block, at) => {

@@ -1,4 +1,5 @@
-// What the API server or a controller gives to only one object: addresses, ports and volumes.
+// Checks the addresses, ports and volumes of the objects that an undo restores. Kubernetes gives
+// each of these allocations to only one object.
 
 import { isInNetwork } from "../../../base/ip.ts";
 import type { Bytes } from "../store.ts";
@@ -30,7 +31,7 @@ function nodePortsOf({ fields }: StoredObject): number[] {
   return numbers.filter(Boolean).map(Number);
 }
 
-/** What no two objects of a resource may share, such as `address 10.96.0.7`. */
+/** Lists the allocations of a Node or Service, such as `address 10.96.0.7`. None may be shared. */
 function allocationsOf(object: StoredObject): string[] {
   if (object.resource === NODES) {
     return (object.fields?.spec?.podCIDRs ?? []).map((range) => `range of Pod addresses ${range}`);
@@ -41,7 +42,7 @@ function allocationsOf(object: StoredObject): string[] {
   ];
 }
 
-/** The keys that have each allocation now, or that the undo would give it to. */
+/** Maps each allocation to the keys of the objects that have it now, or will after the undo. */
 function holdersIn(folder: Bytes, cluster: Cluster): Promise<Map<string, Bytes[]>> {
   return cluster.once(`holders ${folder}`, async () => {
     const holders = new Map<string, Bytes[]>();
@@ -51,7 +52,7 @@ function holdersIn(folder: Bytes, cluster: Cluster): Promise<Map<string, Bytes[]
       }
     };
     for await (const object of cluster.now.list(folder)) add(object);
-    // Steps are only ever removed, so this lists too many at worst. The caller checks each key.
+    // The planner only removes steps, so at worst the map has extra keys. The caller checks each.
     for (const [key, { past }] of cluster.steps) if (past && key.startsWith(folder)) add(past);
     return holders;
   });
@@ -70,7 +71,10 @@ async function* takenFindings(object: StoredObject, cluster: Cluster): Findings 
   }
 }
 
-/** The networks that Services get their addresses from. Before Kubernetes 1.33 they are ranges. */
+/**
+ * Returns the networks that Services get their addresses from. Before Kubernetes 1.33, they are
+ * stored below `ranges/` instead of `servicecidrs/`.
+ */
 function serviceNetworks(prefix: Bytes, cluster: Cluster): Promise<string[]> {
   return cluster.once(`networks ${prefix}`, async () => {
     const networks: string[] = [];
@@ -88,7 +92,7 @@ function serviceNetworks(prefix: Bytes, cluster: Cluster): Promise<string[]> {
 async function* addressFindings(service: StoredObject, cluster: Cluster): Findings {
   const { prefix, namespace, name } = service;
   for (const ip of addressesOf(service)) {
-    // An IPAddress is stored before its Service, and it is readable if Services are encrypted.
+    // An IPAddress is stored before its Service, and it is readable even if Services are encrypted.
     const parent = (await cluster.get(`${prefix}ipaddresses/${ip}`))?.fields?.spec?.parentRef;
     const parentKey = parent && keyOf(prefix, SERVICES, parent.namespace, parent.name);
     const isOwn = parent?.namespace === namespace && parent.name === name;
@@ -172,7 +176,10 @@ async function* volumeFindings(volume: StoredObject, cluster: Cluster): Findings
   }
 }
 
-/** The evidence that `object` would take what another object has, or what does not exist. */
+/**
+ * Checks the addresses, ports and volumes that `object` would have after the undo. Yields an
+ * obstacle if one of them belongs to another object, is out of range, or no longer exists.
+ */
 export async function* allocationFindings(object: StoredObject, cluster: Cluster): Findings {
   const { resource, name, fields } = object;
   if (resource === CLAIMS) yield* claimFindings(object, cluster);

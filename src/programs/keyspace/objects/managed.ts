@@ -11,9 +11,9 @@ import {
   subjectOf,
 } from "./object.ts";
 
-/** A Deployment has the same value in this annotation as its newest ReplicaSet. */
+/** The annotation that numbers rollouts. A Deployment and its newest ReplicaSet share its value. */
 const ROLLOUT = "deployment.kubernetes.io/revision";
-/** Events, heartbeats, and the records of which addresses and ports are in use. */
+/** The resources for events, heartbeats, and the records of the addresses and ports in use. */
 const BOOKKEEPING: ReadonlySet<string> = new Set([
   "events",
   "leases",
@@ -34,7 +34,10 @@ export function isAlwaysManaged(object: StoredObject): boolean {
   );
 }
 
-/** Kubernetes makes one in each namespace, but without the pull secrets of the old one. */
+/**
+ * True for the ServiceAccount `default`. Kubernetes creates it again in each namespace, but without
+ * the image pull secrets that it had before.
+ */
 export function isDefaultAccount({ resource, name }: StoredObject): boolean {
   return resource === "serviceaccounts" && name === "default";
 }
@@ -43,10 +46,13 @@ function isHeld({ fields }: StoredObject): boolean {
   return isTerminating(fields) && Boolean(fields?.metadata?.finalizers?.length);
 }
 
-/** True if a controller brings the key to the state that the other objects ask for. */
+/**
+ * True if the undo can leave the object of `step` to a Kubernetes controller. For example, a
+ * controller derives Endpoints from their Service, and a ReplicaSet from its Deployment.
+ */
 export async function isManaged(step: Step, cluster: Cluster): Promise<boolean> {
   const object = subjectOf(step);
-  // What holds up a deletion is always named.
+  // An object whose finalizers block its deletion stays in the plan, so that the preview names it.
   if (step.past && step.current && isHeld(step.current)) return false;
   if (isAlwaysManaged(object)) return true;
   const { prefix, resource, namespace, name, fields } = object;
@@ -59,7 +65,7 @@ export async function isManaged(step: Step, cluster: Cluster): Promise<boolean> 
   if (resource !== "replicasets" || controller?.kind !== "Deployment") return false;
   const owner = await sibling("deployments", controller.name);
   if (!owner) return false;
-  // The Deployment scales the ReplicaSets that exist, in a rollout.
+  // The Deployment's controller scales the existing ReplicaSets itself during a rollout.
   if (step.current !== undefined) return true;
   // Older ReplicaSets are the history of rollouts, and a paused Deployment creates none.
   if (owner.spec?.paused === true) return false;

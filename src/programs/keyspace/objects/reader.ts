@@ -6,27 +6,34 @@ import { firstOf } from "../scan.ts";
 import { type Bytes, folderRange, type KeyRange, oneKey, type Scan } from "../store.ts";
 import { objectOf, resourceFolder, type StoredObject } from "./object.ts";
 
-/** Each key or folder of another program costs a request. Few stores have more at their top. */
+/**
+ * The most keys and folders without a Kubernetes object that one walk skips before it gives up.
+ * Each costs a request. Few stores have more top-level keys and folders than this.
+ */
 const OTHER_FOLDERS_MAX = 1000;
 
 /** The resources that have objects. */
 export interface Resources {
-  /** The first object of each. */
+  /** The first object of each resource. */
   readonly firsts: readonly StoredObject[];
-  /** The prefixes that have Namespace objects. Each is a cluster; any other extends a cluster. */
+  /**
+   * The prefixes that have Namespace objects. Each of them is a cluster. Any other prefix belongs
+   * to an API server that extends a cluster.
+   */
   readonly clusters: readonly Bytes[];
-  /** False if permissions or the limit have ended the search outside the reader's own prefix. */
+  /** False if a missing permission or `OTHER_FOLDERS_MAX` has ended the search early. */
   readonly isComplete: boolean;
-  /** The keys of all prefixes, or only those of the reader's own if the user may read no others. */
+  /** The range that the user may read: all prefixes, or else only the reader's own prefix. */
   readonly permitted: KeyRange;
 }
 
 /**
- * The objects below all prefixes. Keys and folders are absolute, and a folder ends with a slash.
+ * Reads Kubernetes objects below the --etcd-prefix of any API server in the store. Keys and folders
+ * include that prefix, and a folder ends with a slash.
  */
 export class ObjectReader {
   readonly scan: Scan;
-  /** The prefix below which a key is known to be an object's. */
+  /** The reader's own prefix. Below it, an object is recognized by its key alone. */
   readonly prefix: Bytes;
   #resources: Promise<Resources> | undefined;
 
@@ -51,7 +58,7 @@ export class ObjectReader {
     return first !== undefined && isStoredObject(first.value);
   }
 
-  /** Reads one key of each resource and skips the others, so a large cluster costs little. */
+  /** Finds the resources. It reads only one key of each, so a large cluster costs little. */
   resources(): Promise<Resources> {
     return (this.#resources ??= this.#findResources());
   }

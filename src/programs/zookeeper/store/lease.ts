@@ -1,4 +1,5 @@
-// The lease of an instance's key. The other instances end the sessions of an instance without one.
+// Manages the lease of an instance's key. If an instance loses its lease, the other instances end
+// its sessions.
 //
 // An election gives every lease its full time again, so frequent elections would keep the lease of
 // a dead instance for ever. Therefore each instance writes a batch in every new Raft term, and the
@@ -8,7 +9,7 @@ import { ignoreLeaseNotFound } from "../../../client/errors.ts";
 import type { InstanceRecord } from "./formats.ts";
 import type { StoreLink } from "./link.ts";
 
-/** The sessions of a killed instance expire this much later than their timeouts say. */
+/** The TTL of the lease. The sessions of a killed instance outlive their timeouts by this time. */
 export const LEASE_SECONDS = 5;
 
 /** An instance whose key has a lease. */
@@ -20,14 +21,20 @@ export interface LeaseHolder {
 
 /** The current lease of one instance. */
 export class ZkLease {
-  /** 0 before the first `grant`. */
+  /** The id of the lease. It is 0 before the first `grant`. */
   id = 0n;
   /** The newest Raft term that the instance has seen. */
   term = 0;
-  /** True while the last confirmation lacks the instance's key. */
+  /**
+   * True if the instance's key was missing in the latest `Confirmation` read from the store. The
+   * lease has then ended, or the key is not written yet.
+   */
   isLost = false;
   readonly #link: StoreLink;
-  /** For each instance that lags a term: its last batch, and for how long it has had no other. */
+  /**
+   * The instances that have not written in the current term, by id. Each entry has the number of
+   * the instance's last batch, and for how long the instance has been seen without a newer batch.
+   */
   #laggards = new Map<string, { batch: number; silentMs: number }>();
 
   constructor(link: StoreLink) {
@@ -42,12 +49,12 @@ export class ZkLease {
     this.term = header.raftTerm;
   }
 
-  /** Afterwards, no write with this lease can succeed. @throws EtcdError */
+  /** Revokes the lease. Afterwards, no write with this lease can succeed. @throws EtcdError */
   async revoke(): Promise<void> {
     await this.#link.store.lease.revoke(this.id, this.#link.limits()).catch(ignoreLeaseNotFound);
   }
 
-  /** Does not wait for the result. The next confirmation shows if the lease has ended. */
+  /** Sends a keep-alive and does not wait. The next confirmation shows if the lease has ended. */
   renew(): void {
     this.#link.store.lease.keepAliveOnce(this.id, this.#link.limits()).catch(() => {});
   }

@@ -14,9 +14,9 @@ import { RangeBounds } from "./range-bounds.ts";
 import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
 
 /**
- * A copy that has to wait fetches up to so many of its next entries, and so many bytes: one batch.
- * Each miss costs the event loop some 30 µs, and the copy would meet further ones again after that
- * batch.
+ * The most entries and bytes that a copy reads ahead when it has to wait for the disk. They make
+ * one batch of disk reads. Each cache miss costs the event loop about 30 µs, and entries beyond
+ * that batch would only miss again when the copy is retried.
  */
 const AHEAD_ENTRIES = BATCH_BLOCKS;
 const AHEAD_BYTES = 512 * 1024;
@@ -132,7 +132,7 @@ export class IndexCursor implements RangeCursor {
     this.next();
   }
 
-  /** A copy that gives up for a read has copied nothing. */
+  /** Copies the next entries. If it throws DiskWait, it rewinds as if it had copied nothing. */
   #copy(copy: FramedCopy, keysOnly: boolean): void {
     const { offset } = copy;
     const { skipsLeft } = this;

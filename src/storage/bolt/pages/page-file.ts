@@ -34,17 +34,17 @@ import { isRevisionKey } from "./revision-key.ts";
  */
 const CACHE_PER_FRAME_BYTE = 1 / 3;
 /**
- * A separate cache for the `key` bucket leaves that a compaction or hash visits once. It is small
- * so that the pages die in V8's young generation and do not need a full GC.
+ * The size of a separate cache for the `key` bucket leaves that a compaction or hash visits once.
+ * It is small so that the pages die in V8's young generation and do not need a full GC.
  */
 const WALKED_BYTES = 512 * 1024;
-/** A longer leaf would displace too much of that cache. */
+/** The longest leaf that the `#walked` cache takes. A longer one would evict too many others. */
 const WALKED_LEAF_BYTES_MAX = WALKED_BYTES / 4;
-/** This part of the memory for frames goes to the values of long leaves instead. */
+/** The share of `frameBytesMax` that caches the values of long leaves instead of pages. */
 const VALUES_PER_FRAME_BYTE = 1 / 4;
 /** Memory for frames in offline tools, which have no budget and read most pages only once. */
 const OFFLINE_FRAME_BYTES = 24 * 1024 * 1024;
-/** The cache of a file that is opened while other files hold the whole account. */
+/** The least memory for a file's caches, even if other files have used up the memory account. */
 const RESERVED_BYTES_MIN = 4 * 1024 * 1024;
 
 /** Reserves the rest of `account` for the caches of one file. Returns its `frameBytesMax`. */
@@ -55,8 +55,8 @@ export function reservePageCache(account: MemoryAccount): number {
 }
 
 /**
- * Most bytes of neighbouring leaves that are read with one call; they stay in the processor's
- * cache.
+ * The most bytes of neighbouring leaves that one call reads. This many bytes still fit into the
+ * processor's cache.
  */
 const RUN_BYTES_MAX = 64 * 1024;
 
@@ -182,7 +182,7 @@ export class PageFile implements PageSource {
     if (this.#checksums === null) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
-    // While there is space, the caller reads the whole page, which caches it.
+    // While the frames have space, the caller reads the whole page, so that it is cached.
     if (this.#cache.has(id) || this.#frames.canGrow) return false;
     const found = this.#parts.read(id, main, sub, out);
     if (found === "damaged") throw this.damaged(id, WRONG_CHECKSUM);
@@ -194,7 +194,7 @@ export class PageFile implements PageSource {
     admitRead(this.#disk, this.#file, id * this.pageBytes, pages * this.pageBytes);
   }
 
-  /** As in `PageSource`. `unwritten`: pages that the file does not have yet. */
+  /** See `PageSource.prefetch`. `unwritten` has the pages that are not yet in the file. */
   prefetch(leaves: readonly number[], count: number, unwritten: PageSet = NO_PAGES): void {
     let touched = 0;
     // A run of adjacent leaves to read whole, because each holds several requested values.

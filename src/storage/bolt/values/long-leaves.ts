@@ -18,7 +18,7 @@ export interface LongLeavesOptions {
   readonly file: LeafFile;
   /** Has the outline of every long leaf in the file. */
   readonly outlines: LeafOutlines;
-  /** The pages that the file does not have yet. */
+  /** The pages that are not yet written to the file, by page id. */
   readonly unwritten: ReadonlyMap<number, Uint8Array>;
   readonly buffers: BufferPool;
   readonly cacheBytesMax: number;
@@ -29,7 +29,7 @@ export class LongLeaves {
   readonly cache: ValueCache;
   /** Counts the bytes that `lend` has returned. */
   lentBytes = 0;
-  /** The leaves that are lent, by page. */
+  /** The leaves that `lend` has returned since the last `takeBack`, by page id. */
   readonly #lent = new Map<number, Uint8Array>();
   readonly #options: LongLeavesOptions;
 
@@ -41,14 +41,14 @@ export class LongLeaves {
   /** The outline of page `id`, valid until the next call; null unless the page is a long leaf. */
   outline(id: number): LeafOutline | null {
     const { outlines, unwritten } = this.#options;
-    // A new leaf would get its outline only with its commit.
+    // The commit adds the outline of a new leaf. A read before the commit has to add it here.
     const page = unwritten.size === 0 ? undefined : unwritten.get(id);
     if (page !== undefined) outlines.add(id, page);
     return outlines.get(id);
   }
 
   /**
-   * Points `out` at value `index` of a leaf. It stays valid for VALID_READS further reads.
+   * Points `out` at value `index` of a leaf. The bytes stay valid for VALID_READS further reads.
    * @throws BoltError if the value is damaged; DiskError; DiskWait.
    */
   read(outline: LeafOutline, index: number, out: ByteSpan): void {
@@ -65,7 +65,8 @@ export class LongLeaves {
   }
 
   /**
-   * For a writer: all of page `id`, valid until `takeBack`. Null unless the page is a long leaf.
+   * Returns the whole leaf `id` for a writer, or null if the page is not a long leaf. The bytes
+   * stay valid until `takeBack`.
    * @throws BoltError if the leaf is damaged; DiskError; DiskWait.
    */
   lend(id: number): Uint8Array | null {
@@ -83,7 +84,7 @@ export class LongLeaves {
     return leaf;
   }
 
-  /** Ends all loans. Call it before any page is released for reuse. */
+  /** Frees the buffers that `lend` has returned. Call it before any page is released for reuse. */
   takeBack(): void {
     if (this.#lent.size === 0) return;
     for (const leaf of this.#lent.values()) this.#options.buffers.give(leaf);
