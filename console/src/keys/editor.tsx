@@ -165,7 +165,8 @@ export function Editor({ edit, onDone }: EditorOptions) {
   // After the warning is lifted, because `onDone` may change the address.
   useEffect(() => void (saved !== null && onDone(saved)), [saved]);
   const write = async (base: Kv | null): Promise<void> => {
-    const [key, mine] = [unescaped(name), bytesOf(draft)];
+    const key = unescaped(name);
+    const mine = bytesOf(draft);
     const outcome = await compareAndSwap(key, base, mine);
     if (outcome !== null) return setConflict({ ...outcome, mine });
     showToast(t("Saved"));
@@ -182,7 +183,13 @@ export function Editor({ edit, onDone }: EditorOptions) {
     setConflict(null);
   };
   return (
-    <form class="stack" onSubmit={(event) => (event.preventDefault(), save(edit.base))}>
+    <form
+      class="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        return save(edit.base);
+      }}
+    >
       {edit.base === null && (
         <Field label={t("Key")}>
           <input

@@ -2,7 +2,7 @@
 import { diffLines } from "diff";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
@@ -27,7 +27,7 @@ const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 /** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
 async function objectYaml(value: Bytes, showsSecrets: boolean): Promise<string | null> {
   if (kubernetesObject(value) === null && !holdsSecret(value)) return null;
-  const { shownYaml } = await import("../../../src/programs/keyspace/kubernetes-yaml.ts");
+  const { shownYaml } = await import("../../../src/kubernetes/yaml.ts");
   return shownYaml(value, showsSecrets);
 }
 
@@ -124,7 +124,8 @@ function context(text: string): string {
 
 async function changes(before: Bytes, after: Bytes, isHidden: boolean) {
   const textOf = async (value: Bytes) => (await objectYaml(value, !isHidden)) ?? readable(value);
-  const [left, right] = [await textOf(before), await textOf(after)];
+  const left = await textOf(before);
+  const right = await textOf(after);
   const isBinary = (left === null || right === null) && !isHidden;
   const [from, to] = isBinary
     ? [toHex(before), toHex(after)]

@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import { holdsSecret, kubernetesObject } from "../../../src/programs/keyspace/kubernetes.ts";
+import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv } from "../api/kv.ts";
@@ -65,7 +65,8 @@ class Feed {
 
   #receive(events: readonly WatchEvent[]): void {
     this.version += 1;
-    [this.isLive, this.error] = [true, null];
+    this.isLive = true;
+    this.error = null;
     this.count += events.length;
     const fresh = events
       .slice(-EVENTS_MAX)

@@ -2,7 +2,7 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DEFAULT_CLIENT_PORT, layOut, type MemberPorts } from "./layout.ts";
 import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";
@@ -146,7 +146,8 @@ function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string
 function printBanner(members: readonly LocalMember[], { options, security }: Run): void {
   const { clientFlags, scheme } = security;
   const layout = members.map(({ ports }) => ports);
-  const [endpoints, standbys] = [endpointsOf(layout, false), endpointsOf(layout, true)];
+  const endpoints = endpointsOf(layout, false);
+  const standbys = endpointsOf(layout, true);
   const standbyFlags = [`--endpoints=${standbys.join(",")}`, ...clientFlags].join(" ");
   const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramContext } from "./run-program.ts";
@@ -14,7 +14,9 @@ export const PING_INTERVAL_MIN_MS = 10_000;
 
 /** The TLS settings in `CLIENT_FLAGS`; no `tls` if none is set. */
 export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
-  const [caFile, certFile, keyFile] = [flags.text("cacert"), flags.text("cert"), flags.text("key")];
+  const caFile = flags.text("cacert");
+  const certFile = flags.text("cert");
+  const keyFile = flags.text("key");
   const tls = {
     ...(caFile === "" ? {} : { caFile }),
     ...(certFile === "" ? {} : { certFile }),

@@ -16,7 +16,7 @@ import { Dispatcher } from "../../rpc/dispatcher.ts";
 import { memberMetrics } from "../../programs/grpc-proxy/member-metrics.ts";
 import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramCommand } from "./command.ts";
@@ -70,7 +70,8 @@ async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { logger } = platform;
   const { pool, tls, useEndpoints } = await openPool(context, flags);
   const dispatcher = new Dispatcher(platform);
-  const [name, url] = [hostname(), flags.text("advertise-client-url")];
+  const name = hostname();
+  const url = flags.text("advertise-client-url");
   const prefix = flags.text("resolver-prefix");
   const proxy = new GrpcProxy(platform, dispatcher, {
     pool,

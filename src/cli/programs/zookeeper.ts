@@ -7,7 +7,7 @@ import type { TlsEndpoint } from "../../platform/tls.ts";
 import type { ZkPort } from "../../programs/zookeeper/server/port.ts";
 import { ZooKeeperServer } from "../../programs/zookeeper/zookeeper.ts";
 import { lazy } from "../common/command-tree.ts";
-import { Exit, ToolError } from "../common/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
@@ -92,7 +92,8 @@ export async function listenForClients(
     return bound;
   };
   const tls = await listenerTls(context, flags, { clientCertAuth, reportsSubject: true });
-  const [first, second] = [flags.text("listen-addr"), flags.text("secure-listen-addr")];
+  const first = flags.text("listen-addr");
+  const second = flags.text("secure-listen-addr");
   if (second === "") return { address: await open(first, tls) };
   if (!tls) throw new UsageError("--secure-listen-addr needs --cert-file and --key-file");
   return { address: await open(first), secureAddress: await open(second, tls) };

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
+  BufferCollection,
   FloodCollection,
   LimitCollection,
   IdleCollection,
   MallocTrim,
+  YOUNG_BUFFER_BYTES,
   YoungGrowth,
 } from "./garbage-collection.ts";
 
@@ -72,14 +74,19 @@ test("garbage is collected once after each flood of calls, and not after a usual
 });
 
 test("near the memory limit garbage is collected, but live data does not cause a loop", () => {
-  let [garbage, collections, trims] = [50 * MIB, 0, 0];
+  let garbage = 50 * MIB;
+  let collections = 0;
+  let trims = 0;
   const collect = (): void => {
     garbage = 0;
     collections += 1;
   };
   const memory = { bytes: () => 200 * MIB + garbage, collect };
   const limit = new LimitCollection(600 * MIB, memory, () => (trims += 1));
-  const check = (mib: number): number => (limit.check(mib * MIB), collections);
+  const check = (mib: number): number => {
+    limit.check(mib * MIB);
+    return collections;
+  };
   assert.deepEqual([299, 300, 590, 590].map(check), [0, 1, 1, 1]);
   assert.equal(trims, 1, "what the collection has freed goes back to the system");
   garbage = 30 * MIB;
@@ -101,4 +108,18 @@ test("the young generation may grow only under load, and V8 hears only of change
   const young = new YoungGrowth((factor) => factors.push(factor));
   for (const utilization of [0.01, 0.3, 0.9, 1, 0.1]) young.check(utilization);
   assert.deepEqual(factors, [1, 2, 1]);
+});
+
+test("new buffers cause one minor collection, whether or not it frees them", () => {
+  let collections = 0;
+  const collection = new BufferCollection(() => (collections += 1));
+  collection.check(100 * MIB);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES - 1);
+  assert.equal(collections, 0);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES);
+  collection.check(100 * MIB + YOUNG_BUFFER_BYTES);
+  assert.equal(collections, 1, "buffers that stay are not collected again");
+  collection.check(50 * MIB);
+  collection.check(50 * MIB + YOUNG_BUFFER_BYTES);
+  assert.equal(collections, 2, "growth counts from the lowest level");
 });

@@ -9,6 +9,7 @@ import { type Entry, type HardState, NO_CONF_STATE } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
+import { REPLICATED_BYTES_MAX } from "./catch-ups.ts";
 import { Group } from "./group.ts";
 
 const MIB = 1024 * 1024;
@@ -232,7 +233,8 @@ test("one Raft snapshot suffices even if the writes during it exceed memory", ()
   assert.ok(tookMs < 1000, `not at every heartbeat only: ${tookMs} ms`);
   rig.write(20);
   rig.clock.runFor(1000);
-  assert.deepEqual([rig.log.openReaders, rig.log.keptFrom], [0, Number.POSITIVE_INFINITY]);
+  assert.equal(rig.log.openReaders, 0);
+  assert.equal(rig.log.keptFrom, Number.POSITIVE_INFINITY);
 });
 
 test("read-ahead for a silent follower is bounded", () => {
@@ -358,4 +360,22 @@ test("a newcomer is not left to itself while it lacks more than is kept for any 
   rig.isSilent = false;
   assert.ok(rig.catchUp());
   assert.equal(rig.snapshots.length, 1);
+});
+
+test("a leader keeps in memory what a follower or a reader lacks, and little else", () => {
+  const rig = new Rig();
+  const { recent } = rig.group;
+  rig.installSnapshot();
+  rig.write(10);
+  assert.ok(rig.catchUp());
+  rig.clock.runFor(200);
+  assert.equal(recent.payloadBytes, REPLICATED_BYTES_MAX);
+  rig.isSilent = true;
+  rig.write(8);
+  assert.equal(recent.payloadBytes, 8 * MIB);
+  recent.entriesForReaders = 5;
+  rig.isSilent = false;
+  assert.ok(rig.catchUp());
+  rig.clock.runFor(200);
+  assert.equal(recent.payloadBytes, 5 * MIB);
 });

@@ -42,6 +42,8 @@ export interface ReadTxnsOptions {
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
   readonly memory: MemoryAccount;
+  /** See `MemoryBudget.replyBytesMax`. */
+  readonly replyBytesMax?: number;
   readonly txnTimes?: ReadTimes;
 }
 
@@ -182,7 +184,7 @@ export class ReadTxns {
       txn.view.close();
       txn.view = view;
     }
-    txn.run = this.#executor.newRun(true, revision);
+    txn.run = this.#executor.newRun(true, revision, this.#options.replyBytesMax);
     return yield* this.#executor.runInSteps(plan, txn.run);
   }
 
@@ -273,7 +275,8 @@ class ReadTxn implements Task {
     if (!(step instanceof DiskWait) && step.done === true) return this.#finish(step.value);
     // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
     if (!this.#takeMemory()) return this.#finish("tooManyRequests");
-    return step instanceof DiskWait && step;
+    if (step instanceof DiskWait) return step;
+    return false;
   }
 
   /** Stops the work of a cancelled call. */

@@ -4,9 +4,9 @@ import { parentOf } from "../../base/parent-of.ts";
 import { newSpan } from "../../base/span.ts";
 import { FormatError } from "../../consensus/multi/encoding.ts";
 import { damaged, DamagedFileError, Directory } from "../../consensus/multi/files.ts";
-import { GroupLog } from "../../consensus/multi/group-log.ts";
-import { LogReplay } from "../../consensus/multi/log-records.ts";
-import { SnapshotReader } from "../../consensus/multi/snapshot-files.ts";
+import { GroupLog } from "../../consensus/multi/log/group-log.ts";
+import { LogReplay } from "../../consensus/multi/log/log-records.ts";
+import { SnapshotReader } from "../../consensus/multi/log/snapshot-files.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { type Entry, NONE } from "../../raft/types.ts";
 import { diskFault } from "../../replica/disk-fault.ts";
@@ -126,7 +126,8 @@ export class StoppedMember implements Disposable {
 
   /** The logs of the groups that it holds, without removed replicas. The caller may drop them. */
   readLogs(): GroupLog[] {
-    const [from, to] = [`${this.dataDir}/shards/log`, `${this.#scratchDir}/log`];
+    const from = `${this.dataDir}/shards/log`;
+    const to = `${this.#scratchDir}/log`;
     if (!this.#disk.existsSync(from)) return [];
     if (this.#logDir === null) {
       this.#logDir = new Directory(this.#disk, to, () => {});

@@ -55,7 +55,8 @@ class FederationSimulation {
 
   run(): Outcome {
     const { world, tally } = this.#faultTarget;
-    let [wrong, message]: [ViolationKind | null, string] = [null, ""];
+    let wrong: ViolationKind | null = null;
+    let message: string = "";
     try {
       this.#setUp();
       this.#trouble();
@@ -94,7 +95,10 @@ class FederationSimulation {
         };
         const published = service.watch.published.bind(service.watch);
         const replaceDatabase = replica.replaceDatabase.bind(replica);
-        service.watch.published = () => (note(), published());
+        service.watch.published = () => {
+          note();
+          published();
+        };
         replica.replaceDatabase = () => {
           if (stateOf(host)?.shared !== undefined) tally.count("seeded again");
           replaceDatabase();

@@ -1,13 +1,9 @@
 // Which changes the arguments of `changes` select.
 
-import {
-  isInNamespace,
-  REGISTRY_PREFIX,
-  registryPrefix,
-} from "../../../programs/keyspace/kubernetes-keys.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { isInNamespace, REGISTRY_PREFIX, registryPrefix } from "../../../kubernetes/keys.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import type { Span } from "../../utl/backup/span.ts";
+import type { Span } from "../../../offline/backup/span.ts";
 import { boundedFlag } from "../command/key-args.ts";
 import { byteText } from "../print/simple.ts";
 import { lacksDate, parsePeriod, type Period } from "./times.ts";
@@ -54,7 +50,8 @@ function periodOf(flags: FlagSet, nowMs: number): Period {
   if (at && (since || until)) refuse("give either --at, or --since and --until");
   if (at && at[0] === at[1]) refuse("--at takes a time or a day; for an age, use --since");
   if (!since || !until) return at ?? [since?.[0] ?? 0, until?.[1] ?? Infinity];
-  const [first, last] = [flags.text("since"), flags.text("until")];
+  const first = flags.text("since");
+  const last = flags.text("until");
   const byMs = lacksDate(last) ? nowMs : Math.min(nowMs, until[1]);
   const [fromMs] = parsePeriod(first, nowMs, { byMs })!;
   return [fromMs, parsePeriod(last, nowMs, { fromMs })![1]];

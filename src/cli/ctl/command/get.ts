@@ -3,7 +3,7 @@ import type { Kv } from "../../../client/index.ts";
 import type { Command, Invocation } from "../io.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
-import { ToolError, Exit } from "../../common/exit.ts";
+import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { checkRangeFlags, keyBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
@@ -135,7 +135,8 @@ async function collected(
 ): Promise<RangeResult> {
   const kvs: KeyValue[] = [];
   let header: RangeResult["header"] = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
-  let [more, count] = [false, 0];
+  let more = false;
+  let count = 0;
   for await (const chunk of kv.rangeStream(key, options)) {
     for (const each of chunk.kvs) kvs.push(each);
     header = chunk.header ?? header;

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { diagnose } from "../../../programs/doctor/diagnosis.ts";
-import { databasesOf, type Facts } from "../../../programs/doctor/facts.ts";
-import type { Space } from "../../../programs/doctor/space/tally.ts";
-import { factsOf, MB, spaceOf } from "../../../programs/doctor/testing/facts.ts";
+import { diagnose } from "../../../doctor/diagnosis.ts";
+import { databasesOf, type Facts } from "../../../doctor/facts.ts";
+import type { Space } from "../../../doctor/space/tally.ts";
+import { factsOf, MB, spaceOf } from "../../../doctor/testing/facts.ts";
 import { FlagSet } from "../../common/flags.ts";
 import { applyEnvironment } from "../command/environment.ts";
 import { GLOBAL_FLAGS } from "../command/global-flags.ts";
@@ -35,7 +35,8 @@ test("commands repeat the connection, without secrets and what the shell already
     ["--key=k", { key: "k" }, { ETCDCTL_USER: "ann:secret" }],
   ];
   for (const [line, expected, env = {}] of cases) {
-    const [flags, io] = [new FlagSet(GLOBAL_FLAGS), { env } as Io];
+    const flags = new FlagSet(GLOBAL_FLAGS);
+    const io = { env } as Io;
     flags.parse(line.split(" "));
     applyEnvironment(flags, io);
     assert.deepEqual(connectionFlags({ args: [], flags, io }, "same").flags, expected);
@@ -135,7 +136,8 @@ test("a file is measured exactly, with its deleted keys", async (t) => {
     { name: "b", keys: 0, liveBytes: 0, oldVersions: 2, historyBytes: 11 },
     { name: "a", keys: 1, liveBytes: 4, oldVersions: 1, historyBytes: 2 },
   ]);
-  assert.deepEqual([code, writes], [0, 4]);
+  assert.equal(code, 0);
+  assert.equal(writes, 4);
   assert.match(
     (await ctl(["doctor", "--snapshot", file])).out,
     /HEALTHY[^]*\nb \(deleted\)[^]*all 4 rev/,

@@ -1,17 +1,13 @@
 // `skeinctl doctor --snapshot FILE`. A file is read completely, so nothing is estimated.
 
-import {
-  diagnoseFile,
-  type Diagnosis,
-  type ExaminedFile,
-} from "../../../programs/doctor/diagnosis.ts";
-import { changeOf } from "../../../programs/doctor/node/client-source.ts";
-import { KeySums } from "../../../programs/doctor/space/key-sums.ts";
-import { SpaceTally } from "../../../programs/doctor/space/tally.ts";
-import { Writers, WRITERS_REVISIONS } from "../../../programs/doctor/space/writers.ts";
-import { critical } from "../../../programs/doctor/texts.ts";
-import { ProgressBar } from "../../common/progress.ts";
-import type { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import { diagnoseFile, type Diagnosis, type ExaminedFile } from "../../../doctor/diagnosis.ts";
+import { changeOf } from "../../../doctor/node/client-source.ts";
+import { KeySums } from "../../../doctor/space/key-sums.ts";
+import { SpaceTally } from "../../../doctor/space/tally.ts";
+import { Writers, WRITERS_REVISIONS } from "../../../doctor/space/writers.ts";
+import { critical } from "../../../doctor/texts.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
+import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { Io } from "../io.ts";
 import { ALARM_NAMES, byteText } from "../print/simple.ts";
 
@@ -26,9 +22,12 @@ function withDamage(diagnosis: Diagnosis, { damage }: SnapshotFile): Diagnosis {
 export function examineFile(file: SnapshotFile, io: Io): ExaminedFile {
   const { revision, sizeBytes: fileBytes, sizeInUseBytes: inUseBytes, changeCount } = file;
   const oldestRevision = Math.max(1, file.compactRevision);
-  const [sums, tally, writers] = [new KeySums(changeCount), new SpaceTally(), new Writers()];
+  const sums = new KeySums(changeCount);
+  const tally = new SpaceTally();
+  const writers = new Writers();
   const progress = new ProgressBar(io);
-  let [done, readHistoryBytes] = [0, 0];
+  let done = 0;
+  let readHistoryBytes = 0;
   for (const { kv } of file.changes()) {
     progress.show("measuring", ++done, 2 * changeCount);
     sums.add(kv.key, kv.key.length + kv.value.length);

@@ -1,9 +1,9 @@
 import { humanBytes } from "../../../base/units.ts";
-import { clientSource } from "../../../programs/doctor/node/client-source.ts";
-import { endOfPrefix } from "../../../programs/doctor/space/source.ts";
-import { surveyKeys } from "../../../programs/doctor/space/survey.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
-import { ProgressBar } from "../../common/progress.ts";
+import { clientSource } from "../../../doctor/node/client-source.ts";
+import { endOfPrefix } from "../../../doctor/space/source.ts";
+import { surveyKeys } from "../../../doctor/space/survey.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 import { boundedFlag, rawBytes } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
@@ -60,8 +60,10 @@ async function readKeys(
   tree: KeyTree,
   onProgress: (done: number, total: number) => void,
 ): Promise<Reading> {
-  const [prefix, revision] = [args[0] ?? "", boundedFlag(flags, "rev", 0)];
-  const [client, { timeoutMs }] = [await session.client(), session];
+  const prefix = args[0] ?? "";
+  const revision = boundedFlag(flags, "rev", 0);
+  const client = await session.client();
+  const { timeoutMs } = session;
   if (revision > 0 || flags.flag("keys-only")) {
     const keys = await pinKeys({ kv: client.kv, prefix: rawBytes(prefix), revision, timeoutMs });
     let done = 0;
@@ -97,7 +99,8 @@ async function printTree(invocation: Invocation, session: Session, shape: TreeSh
   const reading = await readKeys(invocation, session, tree, (done, total) =>
     progress.show("reading keys", done, total),
   ).finally(() => progress.end());
-  const [root, isHex] = [tree.finish(), flags.flag("hex")];
+  const root = tree.finish();
+  const isHex = flags.flag("hex");
   if (isJson) io.out(`${JSON.stringify({ ...reading, ...jsonOf(root, reading) })}\n`);
   else {
     io.out(`     KEYS     SIZE${reading.history ? "  HISTORY" : ""}  PATH\n`);

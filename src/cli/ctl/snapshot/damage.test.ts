@@ -3,9 +3,9 @@ import { appendFileSync, chmodSync, readFileSync, writeFileSync } from "node:fs"
 import { test, type TestContext } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { testMember } from "../../../embed/testing.ts";
-import { json, secret } from "../../../programs/keyspace/testing/objects.ts";
-import { SnapshotFile } from "../../utl/snapshot-reader.ts";
-import { machineWith, PATH, snapshotBytes } from "../../utl/testing/machine.ts";
+import { json, secret } from "../../../kubernetes/testing/objects.ts";
+import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
+import { machineWith, PATH, snapshotBytes } from "../../../offline/testing/machine.ts";
 import { ctl } from "../testing/ctl.ts";
 import { changeText, checkDamage, randomValue } from "../testing/damage.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";

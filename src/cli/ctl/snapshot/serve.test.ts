@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Client } from "../../../client/index.ts";
 import { serveStore } from "../../../embed/store-server.ts";
 import { realWorld } from "../../utl/program.ts";
-import { SnapshotFile } from "../../utl/snapshot-reader.ts";
+import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 
@@ -35,7 +35,8 @@ test("commands that read take a file, and all others refuse it", async (t) => {
     assert.match(out + err, expected, line);
     assert.equal(code, exitCode, line);
   }
-  assert.deepEqual([readFileSync(path), readdirSync(dirname(path))], [before, ["snap.db"]]);
+  assert.deepEqual(readFileSync(path), before);
+  assert.deepEqual(readdirSync(dirname(path)), ["snap.db"]);
 });
 
 test("the server of a file tells its revision, and refuses writes", async (t) => {

@@ -1,13 +1,14 @@
 // What `undo` prints. All texts are byte strings.
 
 import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
+import { maskControls } from "../../../base/terminal/escape.ts";
 import { EtcdError } from "../../../client/index.ts";
-import { REGISTRY_PREFIX } from "../../../programs/keyspace/kubernetes-keys.ts";
-import { isOneKey, type Kv } from "../../../programs/keyspace/store.ts";
-import { type Span, spansText } from "../../../programs/keyspace/take-back.ts";
-import type { SkipReason, UndoResult } from "../../../programs/keyspace/undo-apply.ts";
-import type { UndoPlan } from "../../../programs/keyspace/undo-plan.ts";
-import type { Change, LeftOut, UndoNotes } from "../../../programs/keyspace/undo-types.ts";
+import { REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
+import { isOneKey, type Kv } from "../../../remote-store/store.ts";
+import { type Span, spansText } from "../../../undo/take-back.ts";
+import type { SkipReason, UndoResult } from "../../../undo/undo-apply.ts";
+import type { UndoPlan } from "../../../undo/undo-plan.ts";
+import type { Change, LeftOut, UndoNotes } from "../../../undo/undo-types.ts";
 import { errorText } from "../command/session.ts";
 import { word } from "../explore/scan.ts";
 import type { ValuePrinter } from "../explore/values.ts";
@@ -56,7 +57,8 @@ function valueText({ value, lease }: Kv, other: Kv | undefined, printer: ValuePr
   while (same < value.length && value[same] === other?.value[same]) same++;
   const start = Math.max(0, same - CONTEXT_BYTES);
   const end = start + SHOWN_VALUE_BYTES;
-  const [before, after] = [start > 0 ? "..." : "", end < value.length ? "..." : ""];
+  const before = start > 0 ? "..." : "";
+  const after = end < value.length ? "..." : "";
   const excerpt = before + word(value.slice(start, end), isHex) + after;
   return `${excerpt} (${value.length} bytes)${leaseText}`;
 }
@@ -79,13 +81,13 @@ export function changeLine({ kind, key, current, past }: Change, printer: ValueP
 }
 
 /** A sentence with names from stored objects, as a byte string that is safe on a terminal. */
-export function printable(text: string): string {
-  return toByteString(text.replaceAll(/\p{C}/gu, "?"));
+export function safeSentence(text: string): string {
+  return toByteString(maskControls(text));
 }
 
 /** The line for a Kubernetes object that the undo does not put back. */
 export function leftOutLine({ kv, reason }: LeftOut, isHex: boolean): string {
-  return `! ${word(kv.key, isHex)} is left out: ${printable(reason)}.\n`;
+  return `! ${word(kv.key, isHex)} is left out: ${safeSentence(reason)}.\n`;
 }
 
 /** The lines for the Kubernetes objects that need no write. */
@@ -149,7 +151,7 @@ export function failureText(error: Error, fallback: string): string {
   if (error.cause instanceof EtcdError && error.name === "UndoError") {
     return failureText(error.cause, fallback);
   }
-  if (!(error instanceof EtcdError)) return `${printable(error.message)}. ${fallback}`;
+  if (!(error instanceof EtcdError)) return `${safeSentence(error.message)}. ${fallback}`;
   return `${errorText(error)}. ${REMEDIES[error.code] ?? fallback}`;
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { startMember } from "../../../embed/embedded-member.ts";
-import { json, secret, TERMINATING } from "../../../programs/keyspace/testing/objects.ts";
+import { json, secret, TERMINATING } from "../../../kubernetes/testing/objects.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 
@@ -54,7 +54,8 @@ test("a file is a source at any of its revisions, and a foreign one needs consen
 
 test("a namespace comes back from the history, and after a compaction from a file", async (t) => {
   const { kv, undo, save } = await cluster(t);
-  const [key, shop] = ["/k/namespaces/shop", "--namespace shop --registry-prefix /k"];
+  const key = "/k/namespaces/shop";
+  const shop = "--namespace shop --registry-prefix /k";
   const remove = async (): Promise<void> => {
     await kv.put(key, json("n", TERMINATING));
     await kv.delete("/k/secrets/", { prefix: true });

@@ -1,8 +1,9 @@
+import { timeText } from "../../../offline/backup/times.ts";
 import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
-import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { openSource, SOURCE_FLAGS } from "./source.ts";
 
 const HEADER = ["BACKUP", "FROM", "TO", "REVISIONS", "SIZE"];
 /** Missing files that are named for each backup. */
@@ -18,7 +19,8 @@ function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
 
 function gapRow(previous: Backup, next: Backup): string[] {
   const { end } = previous;
-  const [first, last] = [end.revision + 1, next.start.revision - 1];
+  const first = end.revision + 1;
+  const last = next.start.revision - 1;
   const unit = previous.isWatched || next.isWatched ? "revision" : "index";
   const isSame = previous.history === next.history && end[unit] <= next.start[unit];
   const revisions = !isSame ? "new history" : first <= last ? `${first}-${last}` : "-";

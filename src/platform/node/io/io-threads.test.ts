@@ -47,8 +47,10 @@ test("accepted and dialled connections spread over the threads, and are forgotte
       .join();
   const network = io.network("client");
   const sockets: ByteSocket[] = [];
-  const greet = (socket: ByteSocket): void =>
-    void (sockets.push(socket), socket.write(Buffer.of(1)));
+  const greet = (socket: ByteSocket): void => {
+    sockets.push(socket);
+    socket.write(Buffer.of(1));
+  };
   const { address } = (await new Promise<Listener | Error>((resolve) =>
     network.listen({ kind: "tcp", host: "127.0.0.1", port: 0 }, greet, resolve),
   )) as Listener;
@@ -109,10 +111,12 @@ test("an exception in a thread is reported once, with its stack", async (t) => {
 });
 
 test("a thread that ends is a failure, unless the threads were closed", async (t) => {
-  const [ended, closed] = [start(t, 1), start(t, 1)];
+  const ended = start(t, 1);
+  const closed = start(t, 1);
   const { worker } = ended.io.links[0]!;
   await Promise.all([once(worker, "exit"), worker.terminate(), closed.io.close()]);
-  assert.deepEqual([ended.lines, closed.lines], [["the I/O thread io-0 has ended"], []]);
+  assert.deepEqual(ended.lines, ["the I/O thread io-0 has ended"]);
+  assert.deepEqual(closed.lines, []);
 });
 
 test("the scheduler of a process waits for a single thread that takes no output", async (t) => {

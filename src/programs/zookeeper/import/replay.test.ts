@@ -8,8 +8,10 @@ import { type Field, jute, recordedFiles, snapshotOf, storedNode } from "../test
 import { openSnapshot, transactionsOf } from "./files.ts";
 import { decodeTxnHeader, FuzzyTree } from "./replay.ts";
 
-/** Sessions of the server with the id 255. As doubles, they would be equal. */
-const [ANN, BOB] = [0xff0001dd_ce460000n, 0xff0001dd_ce460001n];
+/** A session of the server with the id 255. */
+const ANN = 0xff0001dd_ce460000n;
+/** The next session of that server. As doubles, the two ids would be equal. */
+const BOB = 0xff0001dd_ce460001n;
 const ACL = [1, 31, "world", "anyone"];
 
 function treeOf(...nodes: Field[][]) {
@@ -40,7 +42,8 @@ test("the result does not depend on the moment at which a snapshot has seen each
   const states = txns.map((txn) => new Map(apply(exact, txn).map(([path, n]) => [path, { ...n }])));
   const paths = new Set(states.flatMap((state) => [...state.keys()]));
   for (let seed = 0; seed < 20; seed++) {
-    const [random, fuzzy] = [new Prng(seed), empty()];
+    const random = new Prng(seed);
+    const fuzzy = empty();
     const start = random.below(txns.length);
     for (const path of paths) {
       const node = random.pick(states.slice(start)).get(path);
