@@ -3,7 +3,7 @@ import { type Section, sectionsOf, type TableRow } from "./sections.ts";
 
 /** The chart has two bars for each topic. */
 const TOPICS = [
-  "Peak throughput",
+  "Small requests",
   "CPU time",
   "Memory",
   "Latency",
@@ -82,10 +82,11 @@ function memory(row: TableRow, { title }: Section): Figure[] {
 
 function saturated(row: TableRow): Figure[] {
   const calls = row.cells[1] === "range" ? "gets" : "puts";
-  const label = `One member: small ${calls}, 128 at a time, ${MODES[row.name] ?? row.name}`;
+  const load = `${calls}, 128 at a time, ${MODES[row.name] ?? row.name}`;
+  const cpuRatio = row.number("CPU") / row.number("CPU", 1);
   return [
-    { topic: "Peak throughput", label, ratio: 1 / row.number("ratio") },
-    { topic: "CPU time", label, ratio: row.number("CPU") / row.number("CPU", 1) },
+    { topic: "Small requests", label: `One member: rate of ${load}`, ratio: 1 / row.number("ratio") },
+    { topic: "CPU time", label: `One member: small ${load}`, ratio: cpuRatio },
   ];
 }
 

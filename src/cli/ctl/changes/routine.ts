@@ -124,7 +124,7 @@ function actsLikeProgram(
   return Boolean(treeOf(content["source"])["component"] || content["reportingComponent"]);
 }
 
-/** Finds the origins of the changes in one history, which it must see in order. */
+/** Finds the origin of each change. It must get the changes of all keys in revision order. */
 export class Origins {
   readonly #managers = new FieldManagers();
   readonly #controllers: ReadonlySet<string>;
