@@ -85,7 +85,11 @@ function saturated(row: TableRow): Figure[] {
   const load = `${calls}, 128 at a time, ${MODES[row.name] ?? row.name}`;
   const cpuRatio = row.number("CPU") / row.number("CPU", 1);
   return [
-    { topic: "Small requests", label: `One member: rate of ${load}`, ratio: 1 / row.number("ratio") },
+    {
+      topic: "Small requests",
+      label: `One member: rate of ${load}`,
+      ratio: 1 / row.number("ratio"),
+    },
     { topic: "CPU time", label: `One member: small ${load}`, ratio: cpuRatio },
   ];
 }

@@ -76,12 +76,12 @@ export const WIRE_ERRORS = {
   ),
   shardReplyTooLarge: failure(
     Code.resourceExhausted,
-    "skein: the reply would be above this member's memory budget, so nothing was written; " +
-      "ask for fewer keys",
+    "skein: the reply or the rewritten values would be above this member's memory budget, " +
+      "so nothing was written; ask for fewer keys",
   ),
   tooMuchWork: failure(
     Code.invalidArgument,
-    "skein: the transaction reads the same keys so often that it would hold up all writes; " +
+    "skein: the transaction reads or rewrites so much that it would hold up all writes; " +
       "split it, or raise --max-txn-repeated-keys",
   ),
   // Specific to Skein: etcd builds such a reply regardless of the memory it needs.

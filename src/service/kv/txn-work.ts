@@ -3,6 +3,7 @@
  * key, about half a microsecond. Only the index is read.
  */
 import type { Sliced } from "../../base/sliced.ts";
+import { newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { EMPTY_BYTES } from "../../proto/wire.ts";
@@ -12,9 +13,12 @@ import { keyRangeOf } from "../../state/kv/range/range-reader.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { StepCounter } from "../../state/kv/txn/step-counter.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
 
 /** Reading this many bytes of values counts as one more key. */
 const BYTES_PER_KEY = 1024;
+/** The stored bytes that puts may rewrite, for each key of the bound: 64 MB by default. */
+const REWRITTEN_BYTES_PER_KEY = 32;
 /** A key of a range that is sorted or filtered counts this many times. */
 const SORT_FACTOR = 8;
 /** Index entries in one step of a measure. They count too, because deleted keys must be skipped. */
@@ -42,7 +46,10 @@ export class TxnWork {
   readonly #store: KvStore;
   readonly #txn: pb.TxnRequest;
   readonly #counter = new StepCounter();
+  readonly #state = newKeyState();
   #puts = 0;
+  /** The stored bytes of the keys that are put with `ignore_value`, in all branches. */
+  #rewrittenBytes = 0;
   /** The smallest range that contains all scans. */
   #hull: KeyRange | null = null;
   /** The work of the costliest scan so far. */
@@ -63,7 +70,7 @@ export class TxnWork {
     for (const { request } of txn.success.concat(txn.failure)) {
       this.hasWrites ||= request?.case === "requestPut" || request?.case === "requestDeleteRange";
       if (request?.case === "requestTxn") yield* this.survey(request.value);
-      else if (request?.case === "requestPut") this.#puts += 1;
+      else if (request?.case === "requestPut") this.#countPut(request.value);
       else this.#widen(request!.value);
     }
     if (txn instanceof LongTxn) txn.close();
@@ -71,9 +78,11 @@ export class TxnWork {
 
   /**
    * True if the costliest path through the branches visits more than `keysMax` keys, not counting
-   * its costliest scan and one pass over all keys that it spans. Call `survey` first.
+   * its costliest scan and one pass over all keys that it spans. Also true if it rewrites too many
+   * stored values, which every member would hold in memory. Call `survey` first.
    */
   *repeatsMoreThan(keysMax: number): Sliced<boolean> {
+    if (this.#rewrittenBytes > keysMax * REWRITTEN_BYTES_PER_KEY) return true;
     const range = this.#hull;
     if (range === null || (yield* this.#ofTxn(this.#txn, keysMax)) < Infinity) return false;
     const all = { range, keysMax: Infinity, readsValues: true, factor: 1, revision: 0 };
@@ -133,6 +142,14 @@ export class TxnWork {
     if (this.#counter.isDue()) yield;
     const values = (readsValues ? measure.framedBytes : measure.leasedBytes) / BYTES_PER_KEY;
     return Math.max(entries, factor * (measure.kvs + values));
+  }
+
+  #countPut({ key, ignoreValue }: pb.PutRequest): void {
+    const store = this.#store;
+    this.#puts += 1;
+    if (ignoreValue && store.find(newSpan(key), store.currentRevision, this.#state)) {
+      this.#rewrittenBytes += this.#state.sizeBytes;
+    }
   }
 
   #widen({ key, rangeEnd }: KeyRange): void {

@@ -5,7 +5,7 @@ import { decodeTxnResponse, encodeRequestOpToBytes } from "../../proto/gen/etcds
 import type { RequestOp, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import type * as pb from "../../proto/gen/shardpb.ts";
 import type { TxnPlan } from "../../state/kv/txn/plan.ts";
-import { type Footprint, keysOf, operationsOf, returnsKeys } from "../protocol/footprint.ts";
+import { type Footprint, keysOf, operationsOf, copiesStoredKeys } from "../protocol/footprint.ts";
 import type { CallMemory } from "./call-memory.ts";
 import { byGroup, CutReader, type CutReaderOptions, Overtaken } from "./cut-reader.ts";
 import { Failure, type Flow } from "./flows.ts";
@@ -204,7 +204,7 @@ export class Coordinator {
     const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
     if (!takesRevision) return yield* unchanged(cut, plan, memory);
     const operations = operationsOf(plan);
-    yield* cut.checkLimits([], operations.filter(returnsKeys));
+    yield* cut.checkLimits([], operations.filter(copiesStoredKeys));
     const responses = new Responses();
     // A replica may compact before it executes the commit, so history is read now.
     yield* cut.readRanges(operations.filter(readsHistory), responses, memory);

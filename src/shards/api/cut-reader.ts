@@ -16,7 +16,7 @@ import { EMPTY_BYTES } from "../../proto/wire.ts";
 import { planRange } from "../../state/kv/range/range-plan.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import { type Footprint, keysOf, returnsKeys, takesRevision } from "../protocol/footprint.ts";
+import { type Footprint, keysOf, copiesStoredKeys, takesRevision } from "../protocol/footprint.ts";
 import { DECODED_KV_BYTES, READ_PAGE_BYTES } from "../protocol/group-reader.ts";
 import { isOneKey, type Keys, type Routing } from "../protocol/routing.ts";
 import type { CallMemory } from "./call-memory.ts";
@@ -119,7 +119,7 @@ export class CutReader {
   *checkLimits(compares: readonly Compare[], operations: readonly RequestOp[]): Flow<void> {
     const { flows, resultBytesMax, repeatedKeysMax } = this.#options;
     const scans = compares.filter((compare) => !isOneKey(compare));
-    const costly = operations.filter((op) => returnsKeys(op) || !isOneKey(keysOf(op)));
+    const costly = operations.filter((op) => copiesStoredKeys(op) || !isOneKey(keysOf(op)));
     const comparesOf = byGroup(this.routing, scans, (compare) => compare);
     const operationsIn = byGroup(this.routing, costly, keysOf);
     const reads = [...new Set([...comparesOf.keys(), ...operationsIn.keys()])].map((group) => {

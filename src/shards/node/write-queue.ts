@@ -15,7 +15,7 @@ import {
   Latches,
   type PlannedWrite,
 } from "../protocol/direct-write.ts";
-import { operationsOf, returnsKeys, txnOf } from "../protocol/footprint.ts";
+import { operationsOf, copiesStoredKeys, txnOf } from "../protocol/footprint.ts";
 import { answerOf } from "../protocol/group-reader.ts";
 import type { GroupState, Ticket } from "../protocol/group-state.ts";
 import type { OnAnswer } from "./link.ts";
@@ -174,7 +174,7 @@ export class WriteQueue implements Task {
     const plan = keys.evaluate(txnOf(request), ANY_LEASE).next().value;
     if (plan === undefined || plan === null) return false;
     const operations = operationsOf(plan);
-    if (!operations.some(returnsKeys)) return true;
+    if (!operations.some(copiesStoredKeys)) return true;
     return (keys.reader.resultBytes(operations).next().value ?? Infinity) <= RESULT_BYTES_MAX;
   }
 

@@ -107,8 +107,9 @@ export function takesRevision(plan: TxnPlan, exists: (keys: Keys) => boolean): b
   );
 }
 
-/** True if the response to a range, a put or a deletion can have keys. */
-export function returnsKeys({ request }: RequestOp): boolean {
+/** True if the response to an operation can have keys, or if it writes a stored value again. */
+export function copiesStoredKeys({ request }: RequestOp): boolean {
   if (request?.case === "requestRange") return !request.value.countOnly;
+  if (request?.case === "requestPut" && request.value.ignoreValue) return true;
   return request?.case !== "requestTxn" && request?.value.prevKv === true;
 }

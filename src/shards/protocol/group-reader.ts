@@ -27,7 +27,7 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import { NO_END } from "../../state/mvcc/watch/watcher.ts";
 import { ByteSlab } from "./byte-slab.ts";
-import { keysOf, returnsKeys } from "./footprint.ts";
+import { keysOf, copiesStoredKeys } from "./footprint.ts";
 import type { LeaseKeys } from "./group-index.ts";
 import type { Keys } from "./routing.ts";
 
@@ -110,11 +110,11 @@ export class GroupReader {
     return answer;
   }
 
-  /** About the bytes of the keys and values in the responses to `operations`, now. */
+  /** About the bytes of the stored keys and values that `operations` would copy now. */
   *resultBytes(operations: readonly RequestOp[]): Sliced<number> {
     let bytes = 0;
     for (const op of operations) {
-      if (!returnsKeys(op)) continue;
+      if (!copiesStoredKeys(op)) continue;
       const { key, rangeEnd = EMPTY_BYTES } = keysOf(op);
       const range = op.request?.case === "requestRange" ? op.request.value : null;
       const keysMax = range === null ? Infinity : planRange(range).limit;

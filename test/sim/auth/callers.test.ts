@@ -176,6 +176,20 @@ test("only repeated work of a transaction with writes is bounded", () => {
   for (const txn of [COMPARE, disjoint, eitherBranch, deletion]) root.must("Txn", withPut(txn));
 });
 
+test("a short transaction cannot make the members rewrite any amount of stored values", () => {
+  const world = new AuthWorld(5, 1, { maxTxnRepeatedKeys: 1000 });
+  const { root } = world;
+  const ignoreValue = Buffer.of(0x28, 1);
+  const keys = "abcdefgh".split("");
+  for (const key of keys) root.put(key, 0n, "v".repeat(5000));
+  const rewrites = keys.map((key) => field(2, field(2, putBytes(key, ""), ignoreValue)));
+  const before = indexOf(world);
+  assert.match(root.call("Txn", Buffer.concat(rewrites)), /rewrites so much/u);
+  assert.equal(indexOf(world), before);
+  root.must("Txn", Buffer.concat(rewrites.slice(0, 6)));
+  root.must("Txn", Buffer.concat(keys.map((key) => field(2, field(2, putBytes(key, "new"))))));
+});
+
 test("refused calls of any method cannot fill the audit log, and their number is recorded", () => {
   const world = new AuthWorld(6, 1);
   const reader = readerOf(world);
