@@ -155,6 +155,8 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   drained(): void {
     this.#blocked = false;
     this.#recycle();
+    // The flush may wait for a hundred others, and their sent output would fill the account.
+    this.#socketBytes = this.#socket.queuedBytes();
     this.scheduleFlush();
   }
 

@@ -5,6 +5,7 @@ import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { PATHS } from "../testing/stub-service.ts";
+import type { GrpcConnection } from "./connection.ts";
 
 const MEMORY_BYTES = 1_000_000;
 const CLIENTS = 20;
@@ -186,4 +187,20 @@ test("in one iteration a watch sends what its socket takes, and little more", ()
     bytes += message.length;
   }
   assert.ok(bytes > KERNEL_BYTES && bytes < 1.5 * KERNEL_BYTES, `${bytes} bytes`);
+});
+
+test("output that a socket has sent leaves the account before the next flush", () => {
+  const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
+  const client = rig.client();
+  client.send(headers(1, grpcBlock(PATHS.watch), false), data(1, grpcMessage("q"), false));
+  rig.settle();
+  const callId = rig.service.callIds[0]!;
+  const { core } = rig.server;
+  client.server.queuedBytes = () => REPLY_BYTES;
+  rig.service.send(callId, "x");
+  rig.settle();
+  assert.equal(core.unreadBytes, REPLY_BYTES);
+  client.server.queuedBytes = () => 0;
+  (core.findCall(callId)!.connection as GrpcConnection).drained();
+  assert.equal(core.unreadBytes, 0);
 });
