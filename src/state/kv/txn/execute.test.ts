@@ -103,6 +103,21 @@ test("a deletion whose reply does not fit in memory stops collecting it, and del
   assert.ok(prevKvs.bytes < 2_000_000, `${prevKvs.bytes} bytes were collected`);
 });
 
+test("puts stop collecting earlier values that do not fit in memory, and all are written", () => {
+  const store = storeWith([600, 600, 600, 600]);
+  const executor = new Executor(store, new RangeReader(store), false);
+  const steps = [0, 1, 2, 3].map((at) => {
+    const value = { ...createPutRequest(), key: Uint8Array.of(97, at), prevKv: true };
+    return { op: { request: { case: "requestPut", value } }, nested: null } as const;
+  });
+  const run = executor.newRun(true, store.currentRevision, 1000);
+  store.begin();
+  inOneGo(executor.runInSteps({ succeeded: true, steps }, run));
+  assert.equal(run.failure, "replyTooLarge");
+  assert.ok(run.replyBytes < 1800, `${run.replyBytes} bytes were collected`);
+  assert.equal(store.pendingChanges, 4);
+});
+
 for (const sortOrder of [RangeRequestSortOrder.NONE, RangeRequestSortOrder.DESCEND]) {
   test(`one range of a transaction must fit in memory, in sort order ${sortOrder}`, () => {
     const store = storeWith(Array.from({ length: 20 }, () => 300_000));

@@ -126,12 +126,14 @@ export class Executor {
     return newTxnResult(plan.succeeded, responses);
   }
 
-  /**
-   * False once earlier operations have exceeded the limit, or once the reply does not fit in memory
-   * together with the `opBytes` that the present operation has produced.
-   */
-  #hasCapacity(run: TxnRun, opBytes = 0): boolean {
+  /** False once earlier operations have exceeded the limit, or have used up the memory. */
+  #hasCapacity(run: TxnRun): boolean {
     if (run.replyBytes > this.#replyBytesMax) run.failure = "replyTooLarge";
+    return this.#fitsInMemory(run);
+  }
+
+  /** False once the reply, with `opBytes` of the present operation, needs too much memory. */
+  #fitsInMemory(run: TxnRun, opBytes = 0): boolean {
     if (run.replyBytes + opBytes > run.memoryBytesMax) run.failure = "replyTooLarge";
     return run.failure === null;
   }
@@ -199,7 +201,8 @@ export class Executor {
   #runQuick({ request }: RequestOp, run: TxnRun): OpResult | undefined {
     switch (request?.case) {
       case "requestPut": {
-        const prevKv = this.put(request.value, run.wanted);
+        const isWanted = run.wanted && request.value.prevKv && this.#fitsInMemory(run);
+        const prevKv = this.put(request.value, isWanted);
         run.replyBytes += prevKv?.length ?? 0;
         return { op: "put", revision: this.#store.readRevision, prevKv };
       }
@@ -244,7 +247,7 @@ export class Executor {
     const steps = reader.writeInSteps(request, at, out);
     let step = steps.next();
     for (; step.done !== true; step = steps.next()) {
-      if (!this.#hasCapacity(run, out.totalBytes)) {
+      if (!this.#fitsInMemory(run, out.totalBytes)) {
         steps.return(false);
         return { op: "range", revision: 0, body: NO_CHUNKS };
       }
@@ -266,7 +269,7 @@ export class Executor {
   *delete(request: DeleteRangeRequest, run: TxnRun): Sliced<DeleteResult> {
     const prevKvs =
       run.wanted && request.prevKv && this.#hasCapacity(run) ? new ChunkWriter() : null;
-    const hasCapacity = (): boolean => this.#hasCapacity(run, prevKvs?.totalBytes);
+    const hasCapacity = (): boolean => this.#fitsInMemory(run, prevKvs?.totalBytes);
     const deleted = yield* this.deleteInSteps(request, prevKvs, hasCapacity);
     const chunks = prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs);
     run.replyBytes += chunks.bytes;
