@@ -87,7 +87,7 @@ export const WIRE_ERRORS = {
   // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
   replyTooLarge: failure(
     Code.resourceExhausted,
-    "skein: the reply of this request is too large, ask for fewer keys; its writes are done",
+    "skein: the reply of this request is too large, ask for fewer keys; any writes are done",
   ),
   // Unavailable makes clients resume their watches, and assume that a write may have been applied.
   evicted: failure(

@@ -114,7 +114,7 @@ test("unread replies share one memory limit", () => {
   assert.ok(memory.usedBytes <= 500_000, `${memory.usedBytes} bytes`);
   assert.equal(pulled.length, 5);
   assert.equal(refused.length, 15);
-  for (const message of refused) assert.match(message, /too large.*its writes are done/);
+  for (const message of refused) assert.match(message, /too large.*any writes are done/);
   read(pulled[0]!);
   results.txn(20, 7, large());
   assert.equal(pulled.length, 6, "there is capacity again");

@@ -179,6 +179,10 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#control(0, own, { canceled: true, compactRevision });
   }
 
+  abort(watcher: Watcher, reason: string): void {
+    if (!this.#isClosed) this.#cancel((watcher as StreamWatcher).id, reason);
+  }
+
   /** The client has caught up, so sending can continue. */
   writable(): void {
     if (this.#isClosed || this.#refusal !== null) return;
@@ -315,7 +319,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     return id;
   }
 
-  #cancel(id: bigint): void {
+  #cancel(id: bigint, cancelReason = ""): void {
     const { store, hub, memory } = this.#context;
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
@@ -325,7 +329,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     memory.releaseFor(this.callId, watcherBytes(watcher.spec));
     hub.remove(watcher);
     if (this.#large?.watcher === watcher) this.#large.cut();
-    this.#control(store.currentRevision, watcher, { canceled: true });
+    this.#control(store.currentRevision, watcher, { canceled: true, cancelReason });
   }
 
   #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {

@@ -99,6 +99,16 @@ export class GroupFeed {
     return this.#events.at(-1)?.revision ?? 0;
   }
 
+  /** The events that are not taken yet, in order. */
+  get events(): readonly ShardEvent[] {
+    return this.#events;
+  }
+
+  /** The memory of `events`. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** A replica's compaction point, if it has overtaken the feed; otherwise 0. */
   get lostBelow(): number {
     return this.#compactRevision > this.#complete + 1 ? this.#compactRevision : 0;

@@ -61,6 +61,11 @@ export class ShardEvent implements ByteSpan {
     return EVENT_BYTES + this.#eventEnd - this.#eventStart;
   }
 
+  /** The part of `memoryBytes` that its prev_kv takes. */
+  get prevBytes(): number {
+    return this.#eventEnd - this.#kvEnd;
+  }
+
   /** Appends the event as an element of WatchResponse.events. */
   write(withPrev: boolean, out: ByteWriter): void {
     const end = withPrev ? this.#eventEnd : this.#kvEnd;

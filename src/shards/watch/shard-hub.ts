@@ -77,6 +77,8 @@ export class ShardHub implements WatcherHub {
       store,
       hashSeed,
       rangeMemory: memory.account("watchers"),
+      // A delivery copies the events, and they then wait in their connection.
+      revisionBytesMax: Math.min(memory.replyBytesMax / 2, 2 * memory.capBytes("connections")),
       onRefused: (watcher) => this.#detach(watcher, "parked"),
       onCompacted: (watcher) => this.#cancel(watcher),
     };

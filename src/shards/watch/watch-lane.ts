@@ -15,6 +15,7 @@ import {
 } from "../../state/mvcc/watch/watcher.ts";
 import { EventDelivery } from "./event-delivery.ts";
 import { type FeedReader, GroupFeed, type GroupFeedOptions, memoryOf } from "./group-feed.ts";
+import { findLargeRevision, shedding } from "./large-revision.ts";
 
 /** The memory of a range in its lane, and in each feed that has yet to register it. */
 const RANGE_BYTES = 120;
@@ -26,6 +27,8 @@ export interface WatchLaneOptions {
   readonly store: KvStore;
   readonly hashSeed: number;
   readonly rangeMemory: MemoryAccount;
+  /** The most memory for the received events of one revision. */
+  readonly revisionBytesMax: number;
   /** Both must make the watcher leave. */
   readonly onRefused: (watcher: Watcher) => void;
   readonly onCompacted: (watcher: Watcher) => void;
@@ -193,6 +196,8 @@ export class WatchLane implements GroupHandle, FeedReader {
   #nextWork(nowMs: number): Sliced<void> | null {
     const { revision } = this.#options.feeds.ledger;
     const { compactRevision } = this.#options.store;
+    const large = findLargeRevision(this.#feeds, this.#options.revisionBytesMax);
+    if (large !== null) return shedding(this.#feeds, this.#subscriptions, large);
     let last = revision;
     let lostBelow = 0;
     for (const hold of this.#holds) last = Math.min(last, hold.revision);

@@ -75,6 +75,8 @@ export interface WatchOwner {
    * The history that the watcher needs was compacted at `compactRevision`: it gets nothing more.
    */
   compacted(watcher: Watcher, compactRevision: number): void;
+  /** Only on shards: the hub cannot serve the watcher, and the owner must remove it. */
+  abort?(watcher: Watcher, reason: string): void;
 }
 
 /** The part of a WatcherGroup that a watcher refers to. */

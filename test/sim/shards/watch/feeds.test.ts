@@ -273,3 +273,27 @@ test("a new watcher gets the events that a replica passed before it knew the ran
   world.clock.runFor(4 * PROMPT_MS);
   assert.deepEqual(stream.events, [22, 23, 24]);
 });
+
+test("a revision that does not fit in memory cancels only the watch that needs all of it", () => {
+  const [world, machine] = started(SMALL_MEMORY);
+  const member = machine.member!;
+  const keys = 40;
+  for (let at = 0; at < keys; at += 1) assert.ok(world.put(machine, `x${at}`, "v".repeat(1e6)).ok);
+  const range = { key: utf8("x"), rangeEnd: utf8("y") };
+  const light = openStream(machine);
+  light.watch("x", "y");
+  let reason = "";
+  const heavy = member.open("Watch/Watch", (bytes) => {
+    reason = pb.decodeWatchResponse(bytes, 0, bytes.length).cancelReason;
+  });
+  const value = { ...pb.createWatchCreateRequest(), ...range, prevKv: true };
+  member.send(heavy, encoded({ case: "createRequest", value }));
+  world.clock.runFor(PROMPT_MS);
+  const deletion = pb.encodeDeleteRangeRequestToBytes({ ...range, prevKv: false });
+  member.call("DeleteRange", deletion, ({ ok }) => assert.ok(ok));
+  assert.ok(world.clock.runUntil(() => light.events.length > 0, LIMIT_MS));
+  world.clock.runFor(PROMPT_MS);
+  assert.match(reason, /do not fit in this member's memory/u);
+  assert.equal(light.events.length, keys);
+  assert.equal(usedBytes(machine, "replicaAnswers"), 0);
+});
