@@ -29,13 +29,15 @@ test("a topic shows its best and its worst measurement, and a cold delay with th
   ]);
 });
 
-test("large values take the medians of every large size that was recorded", () => {
+test("every size gives its medians, and large values have a topic of their own", () => {
   const page = `## Sizes of values
 | skein ÷ etcd-3.7 | row | 9,000 × 256 B | 5,000 × 20 KB | 100 × 1 MB |
 | --- | --- | --- | --- | --- |
 | CPU of all threads, ms | create | 0.10 | 0.99 (0.20 to 9) | NaN |
 |  | list | 0.10 | 1.50 | 3 |`;
   assert.deepEqual(barsOf(page), [
+    "Values of 256 B: CPU, create = 10× better",
+    "Values of 256 B: CPU, list = 10× better",
     "Values of 20 KB: CPU, create = the same",
     "Values of 1 MB: CPU, list = 3.0× worse",
   ]);

@@ -120,10 +120,12 @@ function sizes(row: TableRow, { title }: Section): Figure[] {
   if (what === undefined || !row.headings[0]!.startsWith("skein ÷ etcd")) return [];
   const members = title.replace("Sizes of values", "");
   return row.headings.flatMap((heading): Figure[] => {
-    const size = LARGE_VALUES.exec(heading)?.[1];
+    const size = heading.split(" × ")[1];
     if (size === undefined) return [];
     const label = `Values of ${size}${members}: ${what}, ${row.cells[1]}`;
-    return [{ topic: "Large values", label, ratio: row.number(heading) }];
+    const ofUnit = what === "CPU" ? "CPU time" : TOPIC_OF_UNIT[row.name.split(", ").at(-1)!]!;
+    const topic = LARGE_VALUES.test(heading) ? "Large values" : ofUnit;
+    return [{ topic, label, ratio: row.number(heading) }];
   });
 }
 
