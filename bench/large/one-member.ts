@@ -1,24 +1,14 @@
 /** `npm run bench -- large`: a database that is many times larger than the memory limit. */
-import { execFileSync } from "node:child_process";
-import { readdirSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isHealthy } from "../disk/restart.ts";
 import { cpuSeconds } from "../proc.ts";
 import { type Server, spawnAlone, STOP_MS } from "../servers.ts";
 import type { Step, StepResult } from "../sizes/driver.ts";
+import { evict } from "./evict.ts";
 import type { LargeBenchmark, LargeRun } from "./run.ts";
 
 const POLL_MS = 50;
-
-/** Drops the files below `dir` from the system's cache, except for mapped pages. */
-function evict(dir: string): void {
-  execFileSync("sync", ["--file-system", dir]);
-  for (const entry of readdirSync(dir, { recursive: true, withFileTypes: true })) {
-    const args = [`if=${path.join(entry.parentPath, entry.name)}`, "iflag=nocache", "count=0"];
-    if (entry.isFile()) execFileSync("dd", args, { stdio: "ignore" });
-  }
-}
 
 class LargeMember {
   readonly #run: LargeRun;
@@ -39,7 +29,7 @@ class LargeMember {
     await this.#time("snapshot save", "snapshot");
     await this.#restart("restart after a stop", "SIGTERM");
     await run.step("cold list", async () => {
-      evict(path.join(this.#dataDir, "member", "snap"));
+      await evict(path.join(this.#dataDir, "member", "snap"));
       const { seconds, before, during } = await this.#drive("list-beside-puts");
       run.record("cold list, s", seconds);
       run.record("put p99 before the list, ms", before);
@@ -89,7 +79,7 @@ class LargeMember {
           tookMs < STOP_MS ? tookMs / 1000 : `killed after ${STOP_MS / 1000}`,
         );
       }
-      evict(this.#dataDir);
+      await evict(this.#dataDir);
       const startMs = performance.now();
       await this.#healthyServer();
       this.#run.record(`${title}, s`, (performance.now() - startMs) / 1000);
