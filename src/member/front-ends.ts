@@ -25,6 +25,7 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
+import type { StepOutcome } from "../platform/sched/scheduler.ts";
 import { StartGate } from "../edge/http/start-gate.ts";
 import { NO_CALL } from "../rpc/rpc.ts";
 
@@ -224,9 +225,9 @@ function httpHandlers(
     // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
     schedule: (path: string, work: () => void) => {
       const priority = /^\/(health|livez|readyz)/.test(path) ? "liveness" : "request";
-      const step = (): true => {
+      const step = (): StepOutcome => {
         work();
-        return true;
+        return "done";
       };
       scheduler.add({ step }, priority, source);
     },

@@ -1,7 +1,7 @@
 import { type DiskReads, DiskWait } from "../platform/disk-reads.ts";
 import { Queue } from "../base/queue.ts";
 import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../platform/sched/scheduler.ts";
 import type { ByteSource } from "../rpc/rpc.ts";
 import type { ReadView } from "../state/mvcc/store/store.ts";
 
@@ -88,14 +88,14 @@ class BufferedSource implements ByteSource, Task {
     return true;
   }
 
-  step(): boolean | DiskWait {
+  step(): StepOutcome {
     const piece = new Uint8Array(Math.min(PIECE_BYTES, this.#sourceBytes));
     const count = this.#buffers.reads.attempt(() => this.#readSource(piece, 0, piece.length));
     if (count instanceof DiskWait) return count;
     if (count > 0) this.#pieces!.push(count === piece.length ? piece : piece.slice(0, count));
-    if (this.#sourceBytes > 0) return false;
+    if (this.#sourceBytes > 0) return "again";
     this.#view.close();
-    return true;
+    return "done";
   }
 
   /** Returns -1 once the source has ended, failed or been released. */

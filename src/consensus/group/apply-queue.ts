@@ -1,7 +1,12 @@
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
-import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
+import {
+  type Scheduler,
+  SLICE_MS,
+  type StepOutcome,
+  type Task,
+} from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
 import type { StateMachine } from "../state-machine.ts";
 import type { TermHistory } from "./term-history.ts";
@@ -95,10 +100,10 @@ export class ApplyQueue implements Task {
     return nowMs;
   }
 
-  step(): boolean {
+  step(): StepOutcome {
     this.#isWaiting = false;
     if (!this.#isStopped) this.#options.onMore();
-    return true;
+    return "done";
   }
 
   /** True when all of `work` is applied, and it is off the queue. */

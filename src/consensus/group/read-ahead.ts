@@ -3,7 +3,7 @@ import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RecentLog } from "./recent-log.ts";
 
 /**
@@ -116,16 +116,16 @@ export class EntryReadAhead implements Task {
 
   readonly #resume = (): void => this.#scheduler.add(this);
 
-  step(): boolean {
+  step(): StepOutcome {
     for (const [id, window] of this.#windows) {
       if (!this.#hasCapacity(window) || window.reader?.wait?.isOver === false) continue;
       // Next time the other members come first.
       this.#windows.delete(id);
       this.#windows.set(id, window);
       this.#read(id, window);
-      return false;
+      return "again";
     }
-    return true;
+    return "asleep";
   }
 
   #read(id: bigint, window: Window): void {

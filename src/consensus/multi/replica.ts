@@ -5,7 +5,7 @@
 // returns or loses a frame.
 
 import { assert } from "../../base/assert.ts";
-import type { Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import { RawNode } from "../../raft/raw-node.ts";
@@ -160,7 +160,7 @@ export class GroupReplica implements Task {
     if (!this.isClosed) this.#context.scheduler.add(this, "apply");
   }
 
-  step(deadlineMs: number): boolean {
+  step(deadlineMs: number): StepOutcome {
     const { node, applier, requests } = this;
     this.#sendRequests();
     if (node.hasReady()) this.#handle(node.ready());
@@ -170,10 +170,10 @@ export class GroupReplica implements Task {
       this.#hasChanged = false;
       this.#events.onChange(this);
     }
-    if (this.isClosed) return true;
+    if (this.isClosed) return "done";
     // Applying may have taken proposals back, or made room for more.
     this.#sendRequests();
-    return !node.hasReady() && !applier.hasWork;
+    return node.hasReady() || applier.hasWork ? "again" : "done";
   }
 
   tick(): void {

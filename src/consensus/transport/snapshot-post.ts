@@ -13,7 +13,7 @@ import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 import { BODY_BYTES_FIELD, CHECKSUM_FIELD } from "./snapshot-receiver.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 
 /** Bytes sent in one step of the task, which takes about half a millisecond. */
 const CHUNK_BYTES = 256 * 1024;
@@ -130,18 +130,19 @@ export class SnapshotPost {
 
   readonly #resume = (): void => this.#scheduler.add(this.#task);
 
-  readonly #task = { step: (): boolean => !this.#write() };
+  readonly #task = { step: () => this.#write() };
 
-  /** Sends one chunk. False if the next must wait for the disk or the socket, or there is none. */
-  #write(): boolean {
+  /** Sends one chunk. The task sleeps while it waits for the disk or the socket. */
+  #write(): StepOutcome {
     const socket = this.#socket;
-    if (socket === null || this.#isOver || this.#isSent) return false;
+    if (this.#isOver || this.#isSent) return "done";
+    if (socket === null) return "asleep";
     const { clock, database } = this.#options;
     this.#movedMs = clock.monotonicMs();
-    if (!database.prepare(CHUNK_BYTES, this.#resume)) return false;
+    if (!database.prepare(CHUNK_BYTES, this.#resume)) return "asleep";
     const piece = this.#nextBuffer(socket);
     const bytes = this.#read(database, piece);
-    if (bytes < 0) return false;
+    if (bytes < 0) return this.#isOver ? "done" : "asleep";
     this.#checksum = crc32cUpdate(this.#checksum, piece, 0, bytes);
     this.#isSent = bytes < piece.length;
     const hasCapacity = bytes > 0 && socket.write(piece.subarray(0, bytes));
@@ -149,9 +150,10 @@ export class SnapshotPost {
       const trailer = `${CHECKSUM_FIELD}: ${this.#checksum.toString(16)}`;
       socket.write(new TextEncoder().encode(`\r\n0\r\n${trailer}\r\n\r\n`));
     }
-    if (!hasCapacity || this.#isSent) return false;
+    if (this.#isSent) return "done";
+    if (!hasCapacity) return "asleep";
     // Prefetch now, so that the disk works while the task is throttled.
-    return database.prepare(CHUNK_BYTES, this.#resume);
+    return database.prepare(CHUNK_BYTES, this.#resume) ? "again" : "asleep";
   }
 
   /** A buffer for the next chunk. Buffers are reused, since allocating costs as much as sending. */

@@ -1,7 +1,7 @@
 /** One gateway call, from its HTTP request to the end of its response. */
 import type { HttpHeaders, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
 import type { Holding, Party } from "../../platform/sched/fair-share.ts";
-import type { Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { messageDescriptors } from "../../proto/gen/descriptors.ts";
 import { JsonEncoder, toJson } from "../../proto/json/to-json.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -264,23 +264,24 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
   }
 
   /** Converts the next piece of a large message. */
-  step(): boolean {
+  step(): StepOutcome {
     const pull = this.#pull;
-    if (pull === null || !this.#isWritable) return true;
+    if (pull === null) return "done";
+    if (!this.#isWritable) return "asleep";
     const { scratch } = this.#context;
     const wanted = Math.min(scratch.length, pull.remainingBytes);
     const count = wanted === 0 ? 0 : pull.source.read(scratch, 0, wanted);
     if (count < 0) {
       this.#fail(pull.source.failure ?? BROKEN_SOURCE);
-      return true;
+      return "done";
     }
-    if (count === 0 && wanted > 0) return pull.source.isWaiting === true;
+    if (count === 0 && wanted > 0) return pull.source.isWaiting === true ? "asleep" : "again";
     pull.remainingBytes -= count;
     const piece = pull.encoder.push(scratch, 0, count);
     pull.json += piece;
     if (pull.remainingBytes === 0) {
       this.#finishPull(pull);
-      return true;
+      return "done";
     }
     const staysWhole =
       this.#method.kind !== "unary" &&
@@ -294,7 +295,7 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
       this.#write(pull.json);
       pull.json = "";
     }
-    return false;
+    return "again";
   }
 
   #finishPull(pull: Pull): void {

@@ -10,6 +10,7 @@ import type {
 import type { ClientTable } from "../../platform/sched/client-table.ts";
 import { FairShare } from "../../platform/sched/fair-share.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import type { RpcMethod } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
@@ -125,12 +126,13 @@ export class Gateway {
   }
 
   readonly #admitTask = {
-    step: (): boolean => {
+    step: (): StepOutcome => {
       const [next] = this.#waiting;
-      if (next === undefined || this.#active.size >= this.#streamsMax) return true;
+      if (next === undefined) return "done";
+      if (this.#active.size >= this.#streamsMax) return "asleep";
       this.#waiting.delete(next);
       this.#dispatch(next);
-      return false;
+      return "again";
     },
   };
 }

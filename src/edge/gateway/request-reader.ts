@@ -4,7 +4,7 @@ import type { Sliced } from "../../base/sliced.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { FairShare, Party } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { MessageDescriptor } from "../../proto/json/descriptor.ts";
 import { fromJson } from "../../proto/json/from-json.ts";
 import { JsonError } from "../../proto/json/parse.ts";
@@ -125,27 +125,28 @@ export class RequestReader implements Task {
     this.#freeBuffer();
   }
 
-  step(): boolean {
-    if (this.#isStopped || this.#isHeld) return true;
+  step(): StepOutcome {
+    if (this.#isStopped) return "done";
+    if (this.#isHeld) return "asleep";
     try {
       if (this.#conversion !== null) this.#convert(this.#conversion);
       else if (this.#scanned < this.#end) this.#scan();
       else if (!this.#hasEnded) {
         if (this.#start === this.#end) this.#freeBuffer();
         this.#setBacklogged(false);
-        return true;
+        return "asleep";
       } else if (this.#scanner.end()) this.#beginConversion();
       else this.#finish(null);
     } catch (error) {
       if (!(error instanceof JsonError)) throw error;
       this.#finish({ code: Code.invalidArgument, message: error.message });
     }
-    return this.#isStopped;
+    return this.#isStopped ? "done" : "again";
   }
 
   #run(): void {
     if (this.#isBacklogged) return;
-    for (let i = 0; i < INLINE_STEPS; i++) if (this.step()) return;
+    for (let i = 0; i < INLINE_STEPS; i++) if (this.step() !== "again") return;
     this.#schedule();
   }
 

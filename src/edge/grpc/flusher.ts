@@ -57,7 +57,7 @@ export class Flusher {
         this.#flush(this.#small.shift()!, 0);
         if (count % CLOCK_EVERY === 0 && this.#clock.monotonicMs() >= deadlineMs) break;
       }
-      return this.#small.size === 0;
+      return this.#small.size === 0 ? "done" : "again";
     },
   };
 
@@ -67,7 +67,7 @@ export class Flusher {
       this.#flushSmall.step(deadlineMs, nowMs);
       const connection = this.#backlogged.shift();
       if (connection !== undefined) this.#flush(connection, deadlineMs);
-      return this.#backlogged.size === 0;
+      return this.#backlogged.size === 0 ? "done" : "again";
     },
   };
 

@@ -1,6 +1,6 @@
 import type { BufferPool } from "../../base/buffer-pool.ts";
 import { Queue } from "../../base/queue.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { INTAKE_SLICE_BYTES, THROTTLED_SLICE_BYTES, THROTTLED_ITERATIONS } from "./limits.ts";
 
 /** Input up to this size is short: a health check with its headers, or some 20 renewals. */
@@ -140,7 +140,7 @@ export class Intake implements Task {
     return this.#waiting.size === 0 && this.#short.size === 0;
   }
 
-  step(): boolean {
+  step(): StepOutcome {
     const sliceBytes = this.#sliceBytes;
     const isShort =
       this.#short.size > 0 && (this.#shortBytes < sliceBytes || this.#waiting.size === 0);
@@ -148,7 +148,7 @@ export class Intake implements Task {
     const { held } = connection;
     const first = held[0];
     // The connection was closed meanwhile.
-    if (first === undefined) return this.#isIdle;
+    if (first === undefined) return this.#isIdle ? "done" : "again";
     this.#shortBytes = isShort ? this.#shortBytes + first.length : 0;
     const isWhole = first.length <= sliceBytes;
     this.#heldBytes -= Math.min(first.length, sliceBytes);
@@ -158,6 +158,6 @@ export class Intake implements Task {
     if (isWhole) this.#buffers.give(first);
     if (held.length > 0) this.#waiting.push(connection);
     connection.heldChanged();
-    return this.#isIdle;
+    return this.#isIdle ? "done" : "again";
   }
 }

@@ -14,6 +14,7 @@ import type {
 import { logRequestFault } from "../../platform/logger.ts";
 import { type Reservation, Reservations } from "../../platform/sched/reservations.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 
@@ -209,9 +210,9 @@ export class Exchange implements HttpListener {
     return new Promise((resolve) => {
       const runAsPromise = async (): Promise<T> => work();
       const client = this.#reservation.party.user ?? this.#host;
-      const step = (): true => {
+      const step = (): StepOutcome => {
         resolve(runAsPromise());
-        return true;
+        return "done";
       };
       scheduler.add({ step }, "request", client);
     });

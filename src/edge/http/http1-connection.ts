@@ -13,7 +13,7 @@ import type {
 import { type ByteSocket, closeWhenSent, type SocketHandler } from "../../platform/network.ts";
 import type { ClientTable } from "../../platform/sched/client-table.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import {
   type Head,
   headersBytes,
@@ -72,15 +72,15 @@ export class Http1Connection implements SocketHandler {
   /** `closing`: the last response is queued, and input is discarded. */
   #state: "open" | "upgraded" | "closing" | "closed" = "open";
   readonly #inputTask = {
-    step: (): true => {
+    step: (): StepOutcome => {
       this.#parse();
-      return true;
+      return "done";
     },
   };
   readonly #outputTask = {
-    step: (): true => {
+    step: (): StepOutcome => {
       this.#finishOutput();
-      return true;
+      return "done";
     },
   };
 

@@ -6,7 +6,7 @@ import type { ClientTable } from "../../platform/sched/client-table.ts";
 import { heaviestFirst } from "../../platform/sched/fair-share.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import { HttpDate } from "../../wire/http1/head.ts";
 import { Http1Connection, type Http1Owner } from "./http1-connection.ts";
 
@@ -88,11 +88,11 @@ export class Http1Server implements Http1Owner {
 
   /** Closes the connections of the clients that hold the most memory. */
   readonly #shedTask = {
-    step: (): true => {
+    step: (): StepOutcome => {
       const { memory } = this;
       const connections = [...this.#allConnections];
       for (const connection of connections) connection.charge();
-      if (memory.usedBytes <= memory.capBytes) return true;
+      if (memory.usedBytes <= memory.capBytes) return "done";
       const holdings = connections.map((connection) => ({
         ...this.clients.partyOf(connection.remoteAddress),
         amount: connection.chargedBytes,
@@ -102,7 +102,7 @@ export class Http1Server implements Http1Owner {
         if (memory.usedBytes <= memory.capBytes * SHED_TO_FRACTION) break;
         holding.evict();
       }
-      return true;
+      return "done";
     },
   };
 

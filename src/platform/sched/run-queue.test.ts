@@ -18,7 +18,7 @@ for (const [name, act, expected] of CASES) {
       const wait = new DiskWait();
       const scheduler = new Scheduler(clock);
       let steps = 0;
-      const task = { step: () => ++steps > 1 || wait };
+      const task: Task = { step: () => (++steps > 1 ? "done" : wait) };
       scheduler.add(task, "bulk", owner);
       clock.runFor(1);
       act(scheduler, task, owner);

@@ -1,15 +1,22 @@
 import type { DiskWait } from "../disk-reads.ts";
 import { Queue } from "../../base/queue.ts";
 
+/**
+ * What a task needs after a step. Every outcome is truthy, so compare it with a name.
+ *
+ * - `"again"`: the task can continue at once, and stays in the queue.
+ * - `"done"`: the task has no work left, and leaves the queue. New work may add it again.
+ * - `"asleep"`: the task waits for an event, such as a timer, and leaves the queue. The handler of
+ *   that event must add it again. A task must not wait by returning `"again"`, because the
+ *   simulator's time stands still while a task is queued.
+ * - A DiskWait: the task gets its next step when the wait is over, or when it is added again.
+ */
+export type StepOutcome = "again" | "done" | "asleep" | DiskWait;
+
 /** Work that is done in short steps, so that it does not block the event loop. */
 export interface Task {
-  /**
-   * Works for well below a millisecond, or until `deadlineMs`. Returns true when the task is done.
-   * A task that has to wait returns true, and is added again when it can continue: the simulator's
-   * time stands still while a task is queued. Both times are monotonic. A task that returns a
-   * DiskWait gets its next step when that is over, or when it is added again.
-   */
-  step(deadlineMs: number, nowMs: number): boolean | DiskWait;
+  /** Works for well below a millisecond, or until `deadlineMs`. Both times are monotonic. */
+  step(deadlineMs: number, nowMs: number): StepOutcome;
   /** Receives what `step` has thrown. Without it, the error goes to the event loop. */
   onError?(error: unknown): void;
 }
@@ -73,14 +80,17 @@ export class RunQueue implements Task {
     }
   }
 
-  /** Runs one step of the first task. A task that throws is dropped; the others stay runnable. */
-  step(deadlineMs: number, nowMs: number): true {
+  /**
+   * Runs one step of the first task. A task that throws is dropped; the others stay runnable.
+   * The outcome is always "done", because the queue asks for each step through `onRunnable`.
+   */
+  step(deadlineMs: number, nowMs: number): "done" {
     const task = this.#shift();
     this.#running = task;
     try {
-      const outcome = task === null || task.step(deadlineMs, nowMs);
-      if (outcome === true || this.#running === null) return true;
-      if (outcome === false || outcome.isOver) this.add(this.#running);
+      const outcome = task === null ? "done" : task.step(deadlineMs, nowMs);
+      if (outcome === "done" || outcome === "asleep" || this.#running === null) return "done";
+      if (outcome === "again" || outcome.isOver) this.add(this.#running);
       else this.#park(this.#running, outcome);
     } catch (error) {
       if (task?.onError === undefined) throw error;
@@ -90,7 +100,7 @@ export class RunQueue implements Task {
       if (this.size > 0) this.#onRunnable(this);
       else if (this.#parked.size === 0) this.#onEmpty?.();
     }
-    return true;
+    return "done";
   }
 
   /** Drops all tasks. */

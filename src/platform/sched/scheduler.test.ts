@@ -21,7 +21,7 @@ function newRig() {
       step: () => {
         order.push(name);
         clock.spentMs += costMs;
-        return (left -= 1) <= 0;
+        return (left -= 1) <= 0 ? "done" : "again";
       },
     };
   };
@@ -103,7 +103,7 @@ test("a step may add or drop its own task", () => {
       steps += 1;
       if (steps === 1) scheduler.add(task, "background", "owner");
       else scheduler.drop(task);
-      return steps !== 2;
+      return steps === 2 ? "again" : "done";
     },
   };
   scheduler.add(task, "background", "owner");
@@ -171,7 +171,7 @@ for (const behindMs of [0, 7, Infinity]) {
         {
           step: () => {
             ranMs[priority] = elapsedMs();
-            return true;
+            return "done";
           },
         },
         priority,

@@ -3,10 +3,10 @@
 
 import type { Sliced } from "../../base/sliced.ts";
 import type { Clock } from "../clock.ts";
-import { RunQueue, type Task } from "./run-queue.ts";
+import { RunQueue, type StepOutcome, type Task } from "./run-queue.ts";
 import { TransferThrottle, type Writes } from "./transfer-throttle.ts";
 
-export type { Task } from "./run-queue.ts";
+export type { StepOutcome, Task } from "./run-queue.ts";
 
 /**
  * The time budget of one event-loop iteration, in ms by priority. A higher priority has a longer
@@ -177,17 +177,18 @@ export class Scheduler {
    * Neither callback is called after `stop`.
    */
   run<T>(work: Sliced<T>, done: (result: T) => void, failed?: (error: unknown) => void): void {
-    const step = (): boolean => {
+    const step = (): StepOutcome => {
       let next: IteratorResult<undefined, T>;
       try {
         next = work.next();
       } catch (error) {
         if (failed === undefined) throw error;
         failed(error);
-        return true;
+        return "done";
       }
-      if (next.done === true) done(next.value);
-      return next.done === true;
+      if (next.done !== true) return "again";
+      done(next.value);
+      return "done";
     };
     this.add({ step });
   }

@@ -4,7 +4,7 @@ import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 
 /** Retry interval while a read view still needs the revisions to remove, in ms. */
@@ -84,28 +84,31 @@ export class CompactionDriver implements Task {
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 
-  step(deadlineMs: number): boolean | DiskWait {
-    if (this.#stopped) return true;
+  step(deadlineMs: number): StepOutcome {
+    if (this.#stopped) return "done";
     const { clock, store, committer, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
     if (store.pendingChanges > 0 || this.#waitsForCommit()) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
-      return true;
+      return "asleep";
     }
     const state = this.#slice(deadlineMs);
     if (state instanceof DiskWait) return state;
     if (state === "idle") {
-      if (committer.isSealed) return true;
-      if (committer.tryCommit()) this.#awaitDisk();
-      else clock.startTimer(POLL_MS.disk, this.#schedule);
+      if (committer.isSealed) return "done";
+      if (committer.tryCommit()) {
+        this.#awaitDisk();
+        return "done";
+      }
+      clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "waiting") {
       clock.startTimer(WAIT_FOR_VIEWS_MS, this.#schedule);
     } else if (this.#left > 0 || this.#isBehind()) {
-      return false;
+      return "again";
     } else {
       clock.startTimer(sleepMs, this.#schedule);
     }
-    return true;
+    return "asleep";
   }
 
   /** Keeps the compaction from making new pages faster than the disk takes them. */

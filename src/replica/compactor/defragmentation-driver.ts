@@ -2,7 +2,7 @@ import { DiskWait } from "../../platform/disk-reads.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
 import type { Committer } from "../../state/apply/committer.ts";
@@ -138,8 +138,8 @@ export class DefragmentationDriver implements Task {
 
   readonly #schedule = (): void => this.#options.scheduler.add(this);
 
-  step(deadlineMs: number, nowMs: number): boolean | DiskWait {
-    if (this.#work === null) return true;
+  step(deadlineMs: number, nowMs: number): StepOutcome {
+    if (this.#work === null) return "done";
     const { clock, store, committer, backend } = this.#options;
     const isHurried = nowMs < this.#hurryEndMs;
     this.#work.isHurried = isHurried;
@@ -148,15 +148,15 @@ export class DefragmentationDriver implements Task {
     // While a long entry is being applied, nothing may be committed.
     if (backend.durableBatch < this.#batch || store.pendingChanges > 0) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
-      return true;
+      return "asleep";
     }
     if (this.#commitMs >= 0) {
       const entries = committer.consistentIndex - this.#batchStartIndex;
       const pauseMs = Math.min(entries, DISK_PAUSE_FACTOR_MAX) * (nowMs - this.#commitMs);
       this.#commitMs = this.#batchStartIndex = -1;
-      if (pauseMs === 0 || isHurried) return false;
+      if (pauseMs === 0 || isHurried) return "again";
       clock.startTimer(pauseMs, this.#schedule);
-      return true;
+      return "asleep";
     }
     if (this.#batchStartIndex < 0) this.#batchStartIndex = committer.consistentIndex;
     const isOver = (): boolean => clock.monotonicMs() >= deadlineMs;
@@ -167,7 +167,9 @@ export class DefragmentationDriver implements Task {
     this.#heldPauses = state === "held" ? this.#heldPauses + 1 : 0;
     if (state === "done" || this.#heldPauses > HELD_PAUSES_MAX) {
       this.#end();
-    } else if (state === "commit") {
+      return "done";
+    }
+    if (state === "commit") {
       this.#owesCommit = !committer.tryCommit();
       if (!this.#owesCommit) {
         this.#commitMs = nowMs;
@@ -176,8 +178,8 @@ export class DefragmentationDriver implements Task {
       clock.startTimer(POLL_MS.disk, this.#schedule);
     } else if (state === "held" || (!isHurried && this.#hasNewRequests())) {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);
-    } else return false;
-    return true;
+    } else return "again";
+    return "asleep";
   }
 
   /** True if the member has handled a read or a write since the previous call. */

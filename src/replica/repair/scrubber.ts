@@ -3,6 +3,7 @@ import { DiskError } from "../../platform/disk.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { PageScrub } from "../../storage/bolt/checksums/page-scrub.ts";
 import { listSegments } from "../../storage/wal/segments.ts";
 import { checkingSegment } from "../../storage/wal/wal.ts";
@@ -72,7 +73,7 @@ export class Scrubber {
       yield* this.#throttled(routine, () =>
         this.#options.platform.disk.reads.attempt(() => {
           bytes += pages.verify();
-          return pages.isAtStart || bytes >= ROUND_BYTES;
+          return pages.isAtStart || bytes >= ROUND_BYTES ? "done" : "again";
         }),
       );
     } finally {
@@ -95,7 +96,8 @@ export class Scrubber {
     try {
       yield* this.#throttled(routine, () => {
         const next = platform.disk.reads.step(work);
-        return next instanceof DiskWait ? next : next.done === true;
+        if (next instanceof DiskWait) return next;
+        return next.done === true ? "done" : "again";
       });
     } finally {
       work.return();
@@ -103,22 +105,22 @@ export class Scrubber {
   }
 
   /** Calls `step` in background time slices until it is done. Rethrows what it throws. */
-  *#throttled(routine: Routine, step: () => boolean | DiskWait): Steps<void> {
+  *#throttled(routine: Routine, step: () => StepOutcome): Steps<void> {
     const scheduler = this.#options.platform.scheduler.throttled(this.#options.writes);
     try {
       const failure = yield* routine.request<unknown>((_platform, done) => {
         const task = {
-          step: (): boolean | DiskWait => {
+          step: (): StepOutcome => {
             let outcome: unknown = null;
             try {
               const state = step();
-              if (state !== true) return state;
+              if (state !== "done") return state;
             } catch (error) {
               outcome = error;
             }
             // Deferred, so that the scheduler is not stopped inside its own task.
             this.#options.platform.clock.defer(() => done(outcome));
-            return true;
+            return "done";
           },
         };
         scheduler.add(task);

@@ -19,6 +19,7 @@ import type { MemberConfig } from "../config.ts";
 import { maintenanceMetrics, type MaintenanceTimes } from "../metrics/maintenance-metrics.ts";
 import { DiskReserve } from "../../platform/disk-reserve.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
 import { impliedCommitOf, type StartState, termAt } from "./open-log.ts";
@@ -223,20 +224,24 @@ export class ReplicaStorage {
     this.committer.tick(clock.monotonicMs());
     this.#defragmentation.tick(() => this.quota);
     this.#cleaningStepsLeft = MAINTAIN_STEPS_PER_TICK;
-    if (!this.#cleaning.step()) this.#platform.scheduler.add(this.#cleaning);
+    if (this.#cleaning.step() === "again") this.#platform.scheduler.add(this.#cleaning);
   }
 
   /** Reclaims memory of the backend and the index, and verifies old WAL segments. */
   readonly #cleaning = {
-    step: (): boolean => {
-      if (this.#isCleaningOver || this.store.pendingChanges > 0) return true;
+    step: (): StepOutcome => {
+      if (this.#isCleaningOver) return "done";
+      if (this.store.pendingChanges > 0) return "asleep";
       this.#cleaningStepsLeft -= 1;
       const isBackendClean = !this.committer.maintain();
       const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
       const checked = this.backend.reads.step(this.#oldSegments);
-      // After a wait for the disk, the next tick continues.
-      const isLogChecked = checked instanceof DiskWait || checked.done === true;
-      return this.#cleaningStepsLeft <= 0 || (isBackendClean && isIndexClean && isLogChecked);
+      if (isBackendClean && isIndexClean) {
+        // After a wait for the disk, the next tick continues.
+        if (checked instanceof DiskWait) return "asleep";
+        if (checked.done === true) return "done";
+      }
+      return this.#cleaningStepsLeft <= 0 ? "asleep" : "again";
     },
   };
 

@@ -1,5 +1,5 @@
 import { FairQueue } from "../../platform/sched/fair-queue.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 
 /** Enough for a thousand clients that reconnect at once: half a minute of bcrypt's work. */
 export const QUEUED_JOBS_MAX = 1024;
@@ -44,11 +44,11 @@ export class CryptoQueue<Key> {
     if (job === undefined) return;
     this.#idleThreads -= 1;
     job.run((result) => {
-      const step = (): boolean => {
+      const step = (): StepOutcome => {
         this.#idleThreads += 1;
         this.#startNext();
         job.done(result);
-        return true;
+        return "done";
       };
       this.#scheduler.add({ step }, "request");
     });

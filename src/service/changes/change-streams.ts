@@ -1,5 +1,4 @@
 /** skeinpb.Changes: the stream of committed entries (ADR 0034). */
-import type { DiskWait } from "../../platform/disk-reads.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import {
@@ -9,7 +8,7 @@ import {
   LogGoneError,
 } from "../../consensus/group/committed-log.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   decodeInternalRaftRequest,
   encodeInternalRaftRequestToBytes,
@@ -199,9 +198,10 @@ class ChangeStream implements Task {
     this.#cursor.close();
   }
 
-  /** Sends at most one message. Returns true when the stream has to wait. */
-  step(): boolean | DiskWait {
-    if (this.#isClosed || this.#isBlocked) return true;
+  /** Sends at most one message. */
+  step(): StepOutcome {
+    if (this.#isClosed) return "done";
+    if (this.#isBlocked) return "asleep";
     if (this.#cursor.wait !== null) return this.#cursor.wait;
     const { log } = this.#options;
     const { index } = this.#position;
@@ -209,19 +209,19 @@ class ChangeStream implements Task {
       // This member may merely be behind the one that sent the position.
       if (this.#confirmation === null) log.onceApplied(this.#onApplied);
       else this.#fail(otherHistory(`it is entry ${index}, and the last is ${log.appliedIndex}`));
-      return true;
+      return this.#isClosed ? "done" : "asleep";
     }
     try {
       if (this.#opening === null) return this.#sendNext();
       if (this.#opening.next().done === true) this.#opening = null;
-      return false;
+      return "again";
     } catch (error) {
       if (!(error instanceof LogGoneError)) throw error;
       const message =
         `skein: this member's log no longer reaches back to entry ${index} (${error.message}); ` +
         "try another member, or start again from a snapshot";
       this.#fail({ code: Code.outOfRange, message });
-      return true;
+      return "done";
     }
   }
 
@@ -236,16 +236,16 @@ class ChangeStream implements Task {
     } else this.#send(NO_ENTRIES, []);
   }
 
-  #sendNext(): boolean {
+  #sendNext(): StepOutcome {
     const batch = this.#source.read();
-    if (batch === null) return true;
+    if (batch === null) return "asleep";
     if ("code" in batch) this.#fail(batch);
     else if (batch.entries.length + batch.effects.length > 0 || this.#isConfirmed) {
       this.#send(batch.entries.map(withoutToken), batch.effects);
     }
-    if (this.#isClosed || !this.#source.isAtEnd) return false;
+    if (this.#isClosed || !this.#source.isAtEnd) return "again";
     this.#options.log.onceApplied(this.#onApplied);
-    return true;
+    return "asleep";
   }
 
   get #isConfirmed(): boolean {

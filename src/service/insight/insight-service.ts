@@ -2,7 +2,7 @@ import type { Sliced } from "../../base/sliced.ts";
 import { copyOf } from "../../base/span.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
@@ -94,17 +94,17 @@ export class InsightService {
     release = (): void => {},
   ): void {
     const { scheduler, dispatcher, sink } = this.#options;
-    const step = (): boolean => {
+    const step = (): StepOutcome => {
       if (dispatcher.calls.find(callId) !== null) {
         const next = work.next();
-        if (next.done !== true) return false;
+        if (next.done !== true) return "again";
         const reply = encode(next.value);
         const { code, message } = WIRE_ERRORS.compacted;
         if (reply === null) sink.finish(callId, code, message);
         else sink.reply(callId, reply, 0, reply.length);
       }
       release();
-      return true;
+      return "done";
     };
     scheduler.add({ step }, "background", this);
   }

@@ -10,7 +10,7 @@ import { PartsSource, PartsWriter, sendError, SMALL_REPLY_BYTES } from "../../rp
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 
 export interface LargeRepliesOptions {
@@ -44,8 +44,8 @@ export class LargeReplies {
     const out = new PartsWriter();
     out.raw(head, 0, head.length);
     const steps = writeTxnResultInSteps(result, out);
-    const step = (): boolean => this.#proceed(callId, steps, out, bytes);
-    if (!step()) this.#options.scheduler.add({ step });
+    const step = (): StepOutcome => this.#proceed(callId, steps, out, bytes);
+    if (step() === "again") this.#options.scheduler.add({ step });
   }
 
   /**
@@ -57,11 +57,11 @@ export class LargeReplies {
     if (!this.#isRefused(callId, bytes, refusal)) this.#send(callId, [head, ...tail.parts], bytes);
   }
 
-  #proceed(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): boolean {
-    if (steps.next().done !== true) return false;
+  #proceed(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): StepOutcome {
+    if (steps.next().done !== true) return "again";
     out.flush();
     this.#send(callId, out.parts, bytes);
-    return true;
+    return "done";
   }
 
   /** Reserves memory for the reply. If that fails, ends the call and returns true. */

@@ -1,6 +1,6 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { FairQueue } from "../../platform/sched/fair-queue.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { prescanTxn } from "../../state/kv/txn/prescan.ts";
@@ -56,20 +56,20 @@ export class LongTxns {
     this.#waiting.delete(callId);
   }
 
-  #step(): boolean {
+  #step(): StepOutcome {
     if (this.#current === null) {
       const next = this.#waiting.takeLightest();
-      if (next === undefined) return true;
+      if (next === undefined) return "done";
       this.#current = { callId: next.callId, steps: this.#check(next) };
     }
     const { callId, steps } = this.#current;
     try {
-      if (steps.next().done !== true) return false;
+      if (steps.next().done !== true) return "again";
     } catch (error) {
       this.#options.onError(callId, error);
     }
     this.#current = null;
-    return false;
+    return "again";
   }
 
   *#check({ callId, bytes }: Waiting): Sliced<void> {

@@ -12,7 +12,7 @@ import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
@@ -134,8 +134,8 @@ export class ReadTxns {
     });
     this.#waiting.set(callId, txn);
     let outcome = txn.step();
-    while (outcome === false && (!isLong || scheduler.hasTime("request"))) outcome = txn.step();
-    if (outcome === true) return true;
+    while (outcome === "again" && (!isLong || scheduler.hasTime("request"))) outcome = txn.step();
+    if (outcome === "done") return true;
     if (isLong) scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
     else this.cancel(callId);
     return isLong;
@@ -264,8 +264,8 @@ class ReadTxn implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean | DiskWait {
-    if (this.#isOver) return true;
+  step(): StepOutcome {
+    if (this.#isOver) return "done";
     // The view can expire during a long wait for the disk.
     if (this.view?.isCancelled === true) return this.#finish("timeout");
     this.view?.touch(this.#options.clock.monotonicMs());
@@ -276,7 +276,7 @@ class ReadTxn implements Task {
     // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
     if (!this.#takeMemory()) return this.#finish("tooManyRequests");
     if (step instanceof DiskWait) return step;
-    return false;
+    return "again";
   }
 
   /** Stops the work of a cancelled call. */
@@ -287,10 +287,10 @@ class ReadTxn implements Task {
     this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes);
   }
 
-  #finish(result: TxnResult | RequestError): true {
+  #finish(result: TxnResult | RequestError): "done" {
     this.cancel();
     this.#options.finished(result);
-    return true;
+    return "done";
   }
 
   /** Reserves memory for the reply. Returns false if the account is full. */

@@ -76,3 +76,21 @@ test("without a leader a range does not time out with those that came seconds be
   timeouts[0]!();
   assert.deepEqual(failed, [1]);
 });
+
+test("a batch that needs several steps is answered completely", () => {
+  const clock = new VirtualClock();
+  const answered: CallId[] = [];
+  const rounds: (() => void)[] = [];
+  const waiting = newRanges({
+    clock,
+    readIndex: () => 1,
+    onRead: (run) => void rounds.push(run),
+    answer: (callId) => void answered.push(callId),
+    fail: () => assert.fail("no read timed out"),
+  });
+  const callIds = Array.from({ length: 100 }, (_, at) => at + 1);
+  for (const callId of callIds) waiting.add(callId, new Uint8Array(10), 0, 10);
+  rounds[0]!();
+  while (clock.step());
+  assert.deepEqual(answered, callIds);
+});

@@ -1,6 +1,6 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { KeyConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
@@ -92,12 +92,14 @@ export class WaitingRanges {
   #work(batch: Batch, answer: WaitingRangesOptions["answer"]): void {
     // Close the batch. After a timeout, new ranges could otherwise still join its round.
     if (this.#last === batch) this.#last = null;
-    while (this.#options.scheduler.hasTime("request")) if (this.#step(batch, answer)) return;
+    while (this.#options.scheduler.hasTime("request")) {
+      if (this.#step(batch, answer) === "done") return;
+    }
     this.#options.scheduler.add({ step: () => this.#step(batch, answer) }, "request");
   }
 
-  /** True when all are answered. */
-  #step(batch: Batch, answer: WaitingRangesOptions["answer"]): boolean {
+  /** Answers some calls of the batch. */
+  #step(batch: Batch, answer: WaitingRangesOptions["answer"]): StepOutcome {
     const { callIds, requests, ends } = batch;
     const end = Math.min(callIds.length, batch.done + STEP_ANSWERS);
     while (batch.done < end) {
@@ -108,9 +110,9 @@ export class WaitingRanges {
       answer(callId, requests.bytes, at === 0 ? 0 : ends[at - 1]!, ends[at]!);
     }
     this.#options.afterAnswers();
-    if (end < callIds.length) return false;
+    if (end < callIds.length) return "again";
     this.#options.memory.release(RANGE_BYTES * callIds.length + requests.length);
     this.#batches.delete(batch);
-    return true;
+    return "done";
   }
 }

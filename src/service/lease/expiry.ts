@@ -101,7 +101,7 @@ export class Expiry {
   readonly #more: Task = {
     step: () => {
       this.tick();
-      return true;
+      return "done";
     },
   };
 }

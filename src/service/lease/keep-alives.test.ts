@@ -298,7 +298,7 @@ test("calls that waited for a revocation are answered in steps", () => {
   let most = 0;
   for (let isOver = false; !isOver;) {
     const before = rig.said.length;
-    isOver = steps[0]!.step(0, 0) === true;
+    isOver = steps[0]!.step(0, 0) === "done";
     most = Math.max(most, rig.said.length - before);
   }
   assert.equal(rig.said.length, calls.length * ids.length);

@@ -1,7 +1,7 @@
 import { IdMap } from "../../base/id-map.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { joinLeaseId, type LeaseId, newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import { Cursor, readPair, readTag, skipField } from "../../proto/wire.ts";
@@ -348,15 +348,15 @@ export class KeepAlives implements Handler {
     this.#options.scheduler.add(this.#task, "liveness");
   }
 
-  /** Works on one call; true when there is none. */
-  #step(): boolean {
-    if (this.#notifyNext()) return false;
+  /** Works on one call. */
+  #step(): StepOutcome {
+    if (this.#notifyNext()) return "again";
     for (const call of this.#resumed) {
       this.#resumed.delete(call);
       this.#proceed(call);
-      return false;
+      return "again";
     }
-    return true;
+    return "done";
   }
 
   /** Tells one call what happened to its lease; false when there is none. */

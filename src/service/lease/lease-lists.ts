@@ -1,7 +1,7 @@
 import type { Sliced } from "../../base/sliced.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { NO_SLOT } from "../../state/lease/lease-table.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { RangeContext } from "../range/range-service.ts";
@@ -106,14 +106,14 @@ export class LeaseLists {
   /** A task that makes one list after the other. */
   #newMaker(): Task {
     let list: SharedList | undefined;
-    const step = (): boolean => {
+    const step = (): StepOutcome => {
       list ??= this.#takeOldest();
       if (list === undefined) {
         this.#makers -= 1;
-        return true;
+        return "done";
       }
-      if (list.step()) list = undefined;
-      return false;
+      if (list.step() === "done") list = undefined;
+      return "again";
     };
     return { step };
   }

@@ -1,4 +1,5 @@
 import { RequestField } from "../../proto/log-request.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import { LEASE_GRANT_BYTES, refusedByAlarm } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
@@ -138,17 +139,17 @@ export class LeaseService {
     decodeLeaseLeasesRequest(bytes, start, end);
     const { access, lists, scheduler, sink } = this.#options;
     const check = access.checkAllLeases(callId);
-    const step = (): boolean => {
-      if (!this.#authorizing.has(callId)) return true;
+    const step = (): StepOutcome => {
+      if (!this.#authorizing.has(callId)) return "done";
       const next = check.next();
-      if (next.done !== true) return false;
+      if (next.done !== true) return "again";
       this.#authorizing.delete(callId);
       if (next.value === null) lists.leases(callId, this.#begin());
       else sink.finish(callId, next.value.code, next.value.message);
-      return true;
+      return "done";
     };
     this.#authorizing.add(callId);
-    if (!step()) scheduler.add({ step }, "background", ownerOf(sink.caller(callId)));
+    if (step() === "again") scheduler.add({ step }, "background", ownerOf(sink.caller(callId)));
   }
 
   /** Ends the work for a cancelled LeaseLeases call. */

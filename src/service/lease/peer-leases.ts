@@ -92,9 +92,9 @@ export class PeerLeases {
       const steps = writeKeys(this.#options, lease, { out, workBytes: 0 });
       scheduler.add({
         step: () => {
-          if (steps.next().done !== true) return false;
+          if (steps.next().done !== true) return "again";
           done(out.bytes.slice(0, out.length));
-          return true;
+          return "done";
         },
       });
     });

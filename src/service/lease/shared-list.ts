@@ -52,7 +52,7 @@ export class SharedList implements Task {
     this.#waiting.delete(callId);
   }
 
-  step(): boolean {
+  step(): "done" | "again" {
     if (this.#waiting.size === 0) return this.#end();
     if (this.#parts !== null) return this.#send(this.#parts);
     this.#body ??= { out: new ChunkWriter(), workBytes: 0 };
@@ -63,14 +63,14 @@ export class SharedList implements Task {
       this.#body = null;
       this.#parts = [];
     } else if (isWritten) this.#parts = this.#body.out.chunks();
-    return false;
+    return "again";
   }
 
   /** Sends some of the replies. */
-  #send(parts: readonly Uint8Array[]): boolean {
+  #send(parts: readonly Uint8Array[]): "done" | "again" {
     let sent = 0;
     for (const [callId, head] of this.#waiting) {
-      if (sent === STEP_REPLIES) return false;
+      if (sent === STEP_REPLIES) return "again";
       sent += 1;
       const bytes = head.length + this.#heldBytes;
       const error = this.#refusal ?? sendError(bytes);
@@ -97,12 +97,12 @@ export class SharedList implements Task {
     this.#options.onAnswered(callId);
   }
 
-  #end(): boolean {
+  #end(): "done" {
     this.#body = null;
     this.#steps = null;
     this.#parts = null;
     this.#giveUnread();
-    return true;
+    return "done";
   }
 
   /** Takes memory for the first call that still needs the list; false when others hold too much. */

@@ -1,5 +1,5 @@
 import { bytesToKeyText } from "../../base/text.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   type OldestKeyQuery,
   WaitQueue,
@@ -75,7 +75,7 @@ export class WaitQueues implements Task {
     this.#busy.clear();
   }
 
-  step(): boolean {
+  step(): StepOutcome {
     for (const queue of this.#busy) {
       this.#busy.delete(queue);
       this.#running = queue;
@@ -84,9 +84,9 @@ export class WaitQueues implements Task {
       if (queue.isEmpty) this.#drop(queue);
       // Round robin: move it to the back.
       else if (!isIdle) this.#busy.add(queue);
-      return false;
+      return "again";
     }
-    return true;
+    return "done";
   }
 
   #queueFor(prefix: Uint8Array): WaitQueue {

@@ -1,5 +1,5 @@
 import { Queue } from "../../base/queue.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { Caller } from "../../rpc/rpc.ts";
 import type { KeyConsensus } from "../consensus.ts";
 import { keyOf } from "./key-names.ts";
@@ -176,12 +176,13 @@ export class WaiterKeys implements Task {
   }
 
   /** Starts the next queued deletion. */
-  step(): boolean {
-    const isReady = !this.#isStopped && !this.#isPaused && this.#inFlight < IN_FLIGHT_MAX;
-    const next = isReady ? this.#waiting.shift() : undefined;
-    if (next === undefined) return true;
+  step(): StepOutcome {
+    if (this.#isStopped) return "done";
+    if (this.#isPaused || this.#inFlight >= IN_FLIGHT_MAX) return "asleep";
+    const next = this.#waiting.shift();
+    if (next === undefined) return "done";
     if (next.deletion?.isInFlight === false) this.#begin(next, next.deletion);
-    return false;
+    return "again";
   }
 
   #delete(one: WaiterKey, end: () => void): void {

@@ -1,8 +1,8 @@
-import type { DiskReads, DiskWait } from "../../platform/disk-reads.ts";
+import type { DiskReads } from "../../platform/disk-reads.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   createHashResponse,
   decodeHashRequest,
@@ -101,24 +101,24 @@ class BackendHash implements Task {
     this.#onDone = onDone;
   }
 
-  step(): boolean | DiskWait {
-    if (this.#isClosed) return true;
+  step(): StepOutcome {
+    if (this.#isClosed) return "done";
     const outcome = this.#options.reads.attempt(() => this.#hashSome());
-    if (outcome !== true) return outcome;
+    if (outcome !== "done") return outcome;
     this.close();
     this.#onDone(this.#sum);
-    return true;
+    return "done";
   }
 
-  /** Returns true at the end. */
-  #hashSome(): boolean {
+  /** Hashes the next pairs. */
+  #hashSome(): StepOutcome {
     this.#root ??= this.#options.openRoot();
-    if (this.#root === null) return false;
+    if (this.#root === null) return "again";
     this.#bytesLeft = STEP_BYTES;
     for (let i = 0; i < STEP_PAIRS && this.#bytesLeft > 0; i += 1) {
-      if (!this.#next(this.#root)) return true;
+      if (!this.#next(this.#root)) return "done";
     }
-    return false;
+    return "again";
   }
 
   /** Idempotent. */

@@ -1,10 +1,10 @@
-import type { DiskWait } from "../../platform/disk-reads.ts";
+import { DiskWait } from "../../platform/disk-reads.ts";
 import type { CompactedHash } from "../../state/mvcc/store/compaction-hash.ts";
 import type { HashTask, KvStore } from "../../state/mvcc/store/store.ts";
 import type { RevisionError } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 
 /** Changes that one step of a hash reads: a fraction of a millisecond. */
 const STEP_CHANGES = 1000;
@@ -85,16 +85,17 @@ export class KvHashes {
   #compute(task: HashTask, done: (result: KvHash | RevisionError) => void): () => void {
     const { clock, scheduler, store } = this.#options;
     const startedMs = clock.monotonicMs();
-    const step = (): boolean | DiskWait => {
-      if (!this.#running.has(task)) return true;
-      const outcome = store.reads.attempt(() => task.step(STEP_CHANGES, clock.monotonicMs()));
-      if (outcome !== true) return outcome;
+    const step = (): StepOutcome => {
+      if (!this.#running.has(task)) return "done";
+      const hashed = store.reads.attempt(() => task.step(STEP_CHANGES, clock.monotonicMs()));
+      if (hashed instanceof DiskWait) return hashed;
+      if (!hashed) return "again";
       this.#running.delete(task);
       task.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);
       const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = task;
       done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
-      return true;
+      return "done";
     };
     this.#running.add(task);
     scheduler.add({ step });

@@ -6,7 +6,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   createSnapshotResponse,
   decodeSnapshotRequest,
@@ -186,15 +186,15 @@ class SnapshotStream implements Task {
     this.usedAtMs = options.clock.monotonicMs();
   }
 
-  /** Sends one chunk. Returns true at the end, or when the client has to catch up. */
-  step(): boolean | DiskWait {
-    if (this.#hasEnded) return true;
+  /** Sends one chunk. */
+  step(): StepOutcome {
+    if (this.#hasEnded) return "done";
     this.hasBegun ||= this.#options.slots.take(this);
-    if (!this.hasBegun) return true;
+    if (!this.hasBegun) return "asleep";
     try {
       if (this.#snapshot === null && !this.#open()) {
         this.#options.clock.startTimer(POLL_MS.disk, () => this.resume());
-        return true;
+        return "asleep";
       }
       return this.#leftBytes > 0 ? this.#sendPiece() : this.#sendDigest();
     } catch (error) {
@@ -203,7 +203,7 @@ class SnapshotStream implements Task {
       const text = "cannot read the database for a snapshot";
       this.#options.logger?.log("error", text, { error: error.message });
       this.fail(Code.dataLoss, `skein: ${error.message}`);
-      return true;
+      return "done";
     }
   }
 
@@ -244,8 +244,8 @@ class SnapshotStream implements Task {
     return true;
   }
 
-  /** True when the reader has to take something first. */
-  #sendPiece(): boolean | DiskWait {
+  /** The task sleeps if the client has to catch up. */
+  #sendPiece(): StepOutcome {
     const { blob } = this.#piece;
     const bytes = this.#options.reads.attempt(() => this.#snapshot!.read(blob));
     if (bytes instanceof DiskWait) return bytes;
@@ -257,14 +257,14 @@ class SnapshotStream implements Task {
     const piece = blob.subarray(0, bytes);
     this.#digest.update(piece);
     this.#leftBytes -= bytes;
-    return !this.#send(piece);
+    return this.#send(piece) ? "again" : "asleep";
   }
 
-  #sendDigest(): boolean {
+  #sendDigest(): "done" {
     this.#send(this.#digest.finish());
     this.#options.sink.finish(this.#callId, Code.ok, "");
     this.end();
-    return true;
+    return "done";
   }
 
   #send(blob: Uint8Array): boolean {

@@ -1,5 +1,4 @@
 import { ownerOf } from "../../rpc/rpc.ts";
-import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
@@ -13,7 +12,7 @@ import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/m
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
@@ -106,8 +105,8 @@ export class LargeRange implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean | DiskWait {
-    if (this.#isOver) return true;
+  step(): StepOutcome {
+    if (this.#isOver) return "done";
     const { view, clock } = this.#options;
     // The view can expire during a long wait for the disk.
     if (view.isCancelled) return this.#fail(WIRE_ERRORS.timeout);
@@ -120,26 +119,28 @@ export class LargeRange implements Task {
       case "sort":
         return this.#attempt(() => {
           if (this.#table!.stepSort(this.#options.store, STEP_KEYS)) this.#phase = "size";
-          return false;
+          return "again";
         });
       case "size":
         return this.#stepSize();
     }
   }
 
-  #attempt(read: () => boolean): boolean | DiskWait {
+  #attempt(read: () => StepOutcome): StepOutcome {
     const { store, sink, callId } = this.#options;
     return store.reads.attempt(read, ownerOf(sink.caller(callId)));
   }
 
-  #stepMeasure(): boolean | DiskWait {
+  #stepMeasure(): StepOutcome {
     const { request, store, view } = this.#options;
     const measure = this.#measure;
-    const measured = this.#attempt(() => measure.step(STEP_KEYS));
-    if (measured !== true) return measured;
+    const measured = this.#attempt(() => (measure.step(STEP_KEYS) ? "done" : "again"));
+    if (measured !== "done") return measured;
     if (measure.isCompacted) return this.#failCompacted();
     if (request.countOnly) return this.#send(null, 0, 0, false);
-    if (!this.#plan.isPlain && this.#growTable(this.#expectedTableBytes())) return true;
+    if (!this.#plan.isPlain && this.#growTable(this.#expectedTableBytes()) === "done") {
+      return "done";
+    }
     this.#cursor = store.newCursor();
     this.#cursor.open(keyRangeOf(request), view.revision);
     if (this.#plan.isPlain) {
@@ -150,7 +151,7 @@ export class LargeRange implements Task {
     }
     this.#table = new StateTable(request, this.#plan);
     this.#phase = "collect";
-    return false;
+    return "again";
   }
 
   /**
@@ -163,7 +164,7 @@ export class LargeRange implements Task {
     return (isFiltered ? Math.min(rows, STEP_KEYS) : rows) * EXPECTED_ROW_BYTES;
   }
 
-  #stepCollect(): boolean {
+  #stepCollect(): StepOutcome {
     const cursor = this.#cursor!;
     const table = this.#table!;
     cursor.skipsLeft = STEP_KEYS;
@@ -181,24 +182,25 @@ export class LargeRange implements Task {
   }
 
   /**
-   * Grows the reservation to fit `rowsBytes`. If memory is short, fails the call and returns true.
+   * Grows the reservation to fit `rowsBytes`. If memory is short, fails the call, and returns
+   * "done".
    */
-  #growTable(rowsBytes: number): boolean {
+  #growTable(rowsBytes: number): "done" | "again" {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
-    if (more <= 0) return false;
+    if (more <= 0) return "again";
     if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;
-    return false;
+    return "again";
   }
 
   /** As `#growTable` for the complete table; gives back what was taken beyond it. */
-  #settleTable(rowsBytes: number): boolean {
-    if (this.#growTable(rowsBytes)) return true;
+  #settleTable(rowsBytes: number): "done" | "again" {
+    if (this.#growTable(rowsBytes) === "done") return "done";
     const bytes = this.#bytesWith(rowsBytes);
     this.#options.memory.releaseFor(this.#options.callId, this.#takenBytes - bytes);
     this.#takenBytes = bytes;
-    return false;
+    return "again";
   }
 
   #bytesWith(rowsBytes: number): number {
@@ -210,30 +212,30 @@ export class LargeRange implements Task {
     this.#takenBytes = 0;
   }
 
-  /** Adds up the sizes of some rows. Returns true after the last. */
-  #sizeRows(): boolean {
+  /** Adds up the sizes of some rows. Returns "done" after the last. */
+  #sizeRows(): StepOutcome {
     const table = this.#table!;
     const end = Math.min(table.length, this.#sizedRows + STEP_KEYS);
     let leftOutBytes = 0;
     for (; this.#sizedRows < end; this.#sizedRows += 1) {
-      if (leftOutBytes >= LEFT_OUT_BYTES_MAX) return false;
+      if (leftOutBytes >= LEFT_OUT_BYTES_MAX) return "again";
       table.read(this.#sizedRows, this.#state);
       if (this.#keysOnly) leftOutBytes += this.#state.sizeBytes;
       const size = this.#options.reader.entryBytes(this.#state, this.#keysOnly);
       this.#sizeBytes += 1 + varintSize(size) + size;
     }
-    return end === table.length;
+    return end === table.length ? "done" : "again";
   }
 
-  #stepSize(): boolean | DiskWait {
+  #stepSize(): StepOutcome {
     const table = this.#table!;
     const sized = this.#attempt(() => this.#sizeRows());
-    if (sized !== true) return sized;
+    if (sized !== "done") return sized;
     const feed = new WrittenFeed(new TableWalk(table), this.#options.reader, this.#keysOnly);
     return this.#send(feed, table.length, this.#sizeBytes, table.hasMore);
   }
 
-  #send(feed: EntryFeed | null, kvs: number, kvsBytes: number, more: boolean): boolean {
+  #send(feed: EntryFeed | null, kvs: number, kvsBytes: number, more: boolean): "done" {
     const { store, view, head, sink, callId, clock, keptEntries } = this.#options;
     const tail = rangeTail(more, this.#measure.count);
     const error = sendError(head.length + kvsBytes + tail.length);
@@ -246,7 +248,7 @@ export class LargeRange implements Task {
       message.set(head);
       message.set(tail, head.length);
       sink.reply(callId, message, 0, message.length);
-      return true;
+      return "done";
     }
     const source = new RangeSource({
       store,
@@ -262,20 +264,20 @@ export class LargeRange implements Task {
     const bytes = head.length + kvsBytes + tail.length;
     const { unread, buffers } = this.#options;
     sink.replyFrom(callId, bytes, unread.track(buffers.wrap(source, bytes, view)));
-    return true;
+    return "done";
   }
 
-  #failCompacted(): boolean {
+  #failCompacted(): "done" {
     return this.#fail(WIRE_ERRORS.compacted);
   }
 
-  #fail(error: WireError): boolean {
+  #fail(error: WireError): "done" {
     const { view, sink, callId } = this.#options;
     view.close();
     this.#giveMemory();
     this.#end();
     sink.finish(callId, error.code, error.message);
-    return true;
+    return "done";
   }
 
   #end(): void {

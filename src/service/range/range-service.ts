@@ -19,7 +19,7 @@ import type {
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
@@ -118,7 +118,10 @@ export class RangeService {
       return;
     }
     if (request.rangeEnd.length === 0) {
-      if (this.#mustWait(request, revision) || this.#replyOne(callId, request, revision) !== true) {
+      if (
+        this.#mustWait(request, revision) ||
+        this.#replyOne(callId, request, revision) !== "done"
+      ) {
         this.#replyOneLater(callId, request);
       }
       return;
@@ -253,11 +256,11 @@ export class RangeService {
       const revision = this.#revisionOf(callId, request);
       if (typeof revision === "number") return this.#replyOne(callId, request, revision);
       this.#fail(callId, revision);
-      return true;
+      return "done";
     });
   }
 
-  #replyOne(callId: CallId, request: RangeRequest, revision: number): true | DiskWait {
+  #replyOne(callId: CallId, request: RangeRequest, revision: number): "done" | DiskWait {
     const out = this.#begin();
     const wait = this.#attempt(callId, () => this.#reader.write(request, revision, out));
     if (wait instanceof DiskWait) return wait;
@@ -265,7 +268,7 @@ export class RangeService {
     const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
     if (isPulled) this.#pullOne(callId, request, revision);
     else sink.reply(callId, out.bytes, 0, out.length);
-    return true;
+    return "done";
   }
 
   /** Replies with the one entry, which there is at `revision`, as the reader takes it. */
@@ -324,16 +327,16 @@ export class RangeService {
     this.#later(callId, () => {
       if (wait?.isOver === false) return wait;
       this.rangeStream(callId, request, maxRequestBytes);
-      return true;
+      return "done";
     });
   }
 
   /** Does `work` as a task, and again after each wait, unless the call is cancelled before. */
-  #later(callId: CallId, work: () => true | DiskWait): void {
-    const step = (): true | DiskWait => {
+  #later(callId: CallId, work: () => "done" | DiskWait): void {
+    const step = (): StepOutcome => {
       this.#late.delete(callId);
       const outcome = work();
-      if (outcome !== true) this.#late.set(callId, task);
+      if (outcome !== "done") this.#late.set(callId, task);
       return outcome;
     };
     const task: Task = { step, onError: (error) => this.#context.sink.fault(callId, error) };

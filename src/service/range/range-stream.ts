@@ -1,4 +1,3 @@
-import type { DiskWait } from "../../platform/disk-reads.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
@@ -6,7 +5,7 @@ import { keyRangeOf, type RangeReader, writeRangeEnd } from "../../state/kv/rang
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
@@ -132,22 +131,22 @@ export class RangeStream implements Task {
     this.#options.sink.fault(this.#options.callId, error);
   }
 
-  step(): boolean | DiskWait {
-    if (this.#ended) return true;
+  step(): StepOutcome {
+    if (this.#ended) return "done";
     // As in etcd, a compaction ends the stream between two chunks.
     const { store, view } = this.#options;
     const isUnprotected = this.#hasSent || view.isCancelled;
     if (isUnprotected && view.revision < store.compactRevision) return this.#fail();
     if (!this.#isCounted) {
       this.#touch();
-      if (!this.#measure.step(STEP_KEYS)) return false;
+      if (!this.#measure.step(STEP_KEYS)) return "again";
       this.#isCounted = true;
       if (this.#measure.isCompacted) return this.#fail();
       this.#left = Math.min(this.#left, this.#measure.count);
       if (this.#options.request.countOnly) this.#left = 0;
     }
     const sized = this.#attempt(() => this.#sizeChunk());
-    if (sized !== true) {
+    if (sized !== "done") {
       // Measuring takes time that is not the reader's fault, so it counts as use of the view.
       // Sending a small chunk does not: readers that take one now and then must not hold up
       // compaction.
@@ -156,10 +155,10 @@ export class RangeStream implements Task {
     }
     if (this.#lookahead.isCompacted) return this.#fail();
     this.#sendChunk();
-    return true;
+    return "asleep";
   }
 
-  #attempt(read: () => boolean): boolean | DiskWait {
+  #attempt(read: () => StepOutcome): StepOutcome {
     const { store, sink, callId } = this.#options;
     return store.reads.attempt(read, ownerOf(sink.caller(callId)));
   }
@@ -169,8 +168,8 @@ export class RangeStream implements Task {
     view.touch(clock.monotonicMs());
   }
 
-  /** Measures a part of the next chunk; true when it is complete. */
-  #sizeChunk(): boolean {
+  /** Measures a part of the next chunk. Returns "done" when the chunk is complete. */
+  #sizeChunk(): StepOutcome {
     const chunk = this.#chunk;
     if (!this.#isSizing) {
       chunk.keys = 0;
@@ -183,9 +182,9 @@ export class RangeStream implements Task {
     const isGoingOn = this.#keysOnly
       ? this.#passKeys(stepKeys)
       : this.#lookahead.pass(stepKeys, chunk);
-    if (isGoingOn ? chunk.keys < keysMax : this.#lookahead.isPaused) return false;
+    if (isGoingOn ? chunk.keys < keysMax : this.#lookahead.isPaused) return "again";
     chunk.isLast = !isGoingOn || chunk.keys === this.#left;
-    return true;
+    return "done";
   }
 
   /** As `RangeCursor.pass`, for entries without values; stops early where it has to read those. */
@@ -270,11 +269,11 @@ export class RangeStream implements Task {
     }
   }
 
-  #fail(): boolean {
+  #fail(): "done" {
     const { sink, callId } = this.#options;
     sink.finish(callId, WIRE_ERRORS.compacted.code, WIRE_ERRORS.compacted.message);
     this.#end();
-    return true;
+    return "done";
   }
 
   #end(): void {

@@ -4,7 +4,7 @@ import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { drainSource } from "../../rpc/pulled-message.ts";
 import type { ByteSource } from "../../rpc/rpc.ts";
 import { EventSource } from "./event-source.ts";
@@ -137,19 +137,19 @@ export class LargeDelivery implements Task {
     this.#lookahead?.release();
   }
 
-  step(): boolean | DiskWait {
+  step(): StepOutcome {
     return this.#step(() => this.#options.store.reads.attempt(() => this.#lookahead!.next()));
   }
 
-  #step(next: NextEvent): boolean | DiskWait {
-    if (this.#isStopped) return true;
+  #step(next: NextEvent): StepOutcome {
+    if (this.#isStopped) return "done";
     const outcome = this.#isHeld() ? this.#scanAhead(next) : this.#lost();
-    if (outcome === true) this.#isRunning = false;
+    if (outcome === "done" || outcome === "asleep") this.#isRunning = false;
     return outcome;
   }
 
-  /** Finds where a fragment ends, and sends it; false when it needs another step. */
-  #scanAhead(next: NextEvent): boolean | DiskWait {
+  /** Finds where a fragment ends, and sends it. The task sleeps until the client has read it. */
+  #scanAhead(next: NextEvent): StepOutcome {
     const lookahead = this.#lookahead!;
     // This scan does not depend on the client, so it may keep the view alive.
     this.#view.touch(this.#options.clock.monotonicMs());
@@ -160,13 +160,13 @@ export class LargeDelivery implements Task {
       }
       const state = next();
       if (state instanceof DiskWait) return state;
-      if (state === "paused") return false;
+      if (state === "paused") return "again";
       if (state === "end") return this.#lost();
       this.#take();
       this.#nextBytes = lookahead.size();
       if (this.#pieceEvents > 0 && this.#isFull()) return this.#sendPiece();
     }
-    return false;
+    return "again";
   }
 
   /** Adds the lookahead's event to the current fragment. */
@@ -182,14 +182,14 @@ export class LargeDelivery implements Task {
     return bytes >= this.#options.fragmentBytes!;
   }
 
-  #sendPiece(): true {
+  #sendPiece(): StepOutcome {
     const events = this.#pieceEvents;
     const bytes = this.#pieceBytes;
     this.#eventsLeft -= events;
     this.#pieceEvents = this.#pieceBytes = 0;
     const head = this.#eventsLeft > 0 ? this.#fragmentHead : this.#options.head(false);
     this.#send(head, events, bytes);
-    return true;
+    return this.#eventsLeft > 0 ? "asleep" : "done";
   }
 
   #run(): void {
@@ -232,9 +232,9 @@ export class LargeDelivery implements Task {
     this.#options.onEnd();
   }
 
-  #lost(): true {
+  #lost(): "done" {
     this.stop();
     this.#options.onLost();
-    return true;
+    return "done";
   }
 }

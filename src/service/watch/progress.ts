@@ -1,7 +1,7 @@
 import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { StreamWatcher } from "./stream-watcher.ts";
 import type { WatchStream } from "./watch-stream.ts";
 
@@ -93,14 +93,14 @@ export class ProgressTimer implements Task {
     });
   };
 
-  step(): boolean {
+  step(): StepOutcome {
     const stream = this.#stream;
     const { hub } = this.#options;
     for (let left = WATCHERS_PER_STEP; left > 0; left -= 1) {
       const next = stream.isClosed ? null : this.#watchers!.next();
       if (next === null || next.done === true) {
         this.#watchers = null;
-        return true;
+        return "done";
       }
       const watcher = next.value;
       if (!watcher.progressNotify) continue;
@@ -110,6 +110,6 @@ export class ProgressTimer implements Task {
       const position = hub.positionOf(watcher);
       if (watcher.startRevision <= position) stream.sendProgress(position, watcher);
     }
-    return false;
+    return "again";
   }
 }

@@ -4,7 +4,7 @@ import type { WatcherHub, WatchHubOptions } from "../../state/mvcc/watch/hub.ts"
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { Handler } from "../../rpc/call.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
@@ -165,7 +165,7 @@ export class WatchService implements Handler {
 
   /** Returns a task that repeats `work` until it returns false, and flushes after each slice. */
   #hubTask(work: (nowMs: number) => boolean, afterWork: () => void): Task {
-    const step = (deadlineMs: number, startMs: number): boolean => {
+    const step = (deadlineMs: number, startMs: number): StepOutcome => {
       let isBusy = work(startMs);
       if (isBusy) afterWork();
       while (isBusy) {
@@ -174,7 +174,7 @@ export class WatchService implements Handler {
         isBusy = work(nowMs);
       }
       this.#context.batch.flush();
-      return !isBusy;
+      return isBusy ? "again" : "done";
     };
     return { step };
   }

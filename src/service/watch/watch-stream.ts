@@ -5,7 +5,7 @@ import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
@@ -393,9 +393,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
 
   #refuse({ code, message }: WireError): void {
     if (this.#refusal !== null) return;
-    const step = (): true => {
+    const step = (): StepOutcome => {
       this.fail(code, message);
-      return true;
+      return "done";
     };
     this.#refusal = { step };
     this.#context.scheduler.add(this.#refusal);

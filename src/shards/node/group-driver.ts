@@ -125,7 +125,7 @@ export class GroupDriver {
     step: () => {
       const [group] = this.#due;
       if (group !== undefined) this.#advance(group);
-      return this.#due.size === 0;
+      return this.#due.size === 0 ? "done" : "again";
     },
   };
 
@@ -216,9 +216,10 @@ export class GroupDriver {
   readonly #removing: Task = {
     step: () => {
       const [group] = this.#compacting;
-      if (group === undefined) return true;
-      // The next tick continues.
-      return !this.#hasLeft(group) && !this.#remove(group, COMPACTION_STEP);
+      if (group === undefined) return "done";
+      if (this.#hasLeft(group)) return "again";
+      // If the compaction must wait, the next tick continues.
+      return this.#remove(group, COMPACTION_STEP) ? "again" : "asleep";
     },
   };
 

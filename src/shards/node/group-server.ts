@@ -135,7 +135,7 @@ export class GroupServer {
   readonly #answering: Task = {
     step: () => {
       if (this.#inbox.size > 0) this.#answer(this.#inbox.take());
-      return this.#inbox.size === 0;
+      return this.#inbox.size === 0 ? "done" : "again";
     },
   };
 

@@ -5,7 +5,7 @@ import { Queue } from "../../base/queue.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { answerOf, READ_PAGE_BYTES, type ReadSize } from "../protocol/group-reader.ts";
 import type { OnAnswer } from "./link.ts";
@@ -102,9 +102,9 @@ export class LongReads implements Task {
   };
 
   /** A turn is measured in time, because the steps of one read can cost far more than another's. */
-  step(deadlineMs: number, nowMs: number): boolean {
+  step(deadlineMs: number, nowMs: number): StepOutcome {
     const run = this.#running.shift();
-    if (run === undefined) return true;
+    if (run === undefined) return "done";
     const { reading, size } = run;
     const turnMs = Math.min(TURN_MS_MAX, (nowMs - this.#pausedAtMs) * TURN_FRACTION);
     const isWanted = reading.isCurrent() && nowMs < reading.untilMs;
@@ -116,7 +116,7 @@ export class LongReads implements Task {
     else this.#finish(reading, answer);
     this.#options.memory.set(this.#running.size * READ_PAGE_BYTES);
     if (this.#running.size === 0) this.#pausedAtMs = Infinity;
-    return this.#idleTurns > this.#running.size;
+    return this.#idleTurns > this.#running.size ? "asleep" : "again";
   }
 
   #advance(run: Run, untilMs: number): pb.Answer | undefined {

@@ -2,7 +2,7 @@
 import { Queue } from "../../base/queue.ts";
 import type { Done } from "../../consensus/multi/types.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Task } from "../../platform/sched/run-queue.ts";
+import type { StepOutcome, Task } from "../../platform/sched/run-queue.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../proto/read.ts";
@@ -137,7 +137,7 @@ export class WriteQueue implements Task {
     this.#options.scheduler.add(this, "apply");
   }
 
-  step(): boolean {
+  step(): StepOutcome {
     if (this.#mayRelease) this.#arrived = this.#takeHeld().concat(this.#arrived);
     for (const queued of this.#arrived.splice(0, STEP_KEYS)) this.#admit(queued);
     while (this.#readyBytes >= (this.#proposedBytes === 0 ? 1 : ENTRY_BYTES)) {
@@ -149,7 +149,7 @@ export class WriteQueue implements Task {
       source.results = [];
       source.onAnswer(answerOf({ results }));
     }
-    return this.#arrived.length === 0;
+    return this.#arrived.length === 0 ? "done" : "again";
   }
 
   #admit(queued: Queued): void {

@@ -5,6 +5,7 @@ import { DiskWait, retrying } from "../../platform/disk-reads.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import { DiskError } from "../../platform/disk.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import { WHOLE_CLUSTER } from "../../replica/corruption/verdicts.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
@@ -214,11 +215,11 @@ export class ReplicaCheck {
     done: (result: T | null) => void,
   ): void {
     const { scheduler, logger, disk } = this.#context.platform;
-    const step = (): boolean | DiskWait => {
+    const step = (): StepOutcome => {
       try {
         const next = this.isCurrent && isWanted() ? disk.reads.step(work) : work.return(null);
         if (next instanceof DiskWait) return next;
-        if (next.done !== true) return false;
+        if (next.done !== true) return "again";
         done(next.value);
       } catch (error) {
         if (damagedPart(error) !== null) this.#found(reasonOf(error as Error));
@@ -226,7 +227,7 @@ export class ReplicaCheck {
           logger.log("warn", "cannot verify a file of this member", { error: error.message });
         } else throw error;
       }
-      return true;
+      return "done";
     };
     scheduler.add({ step });
   }

@@ -3,6 +3,7 @@
 import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
 import { joinBytes, newSpan } from "../../base/span.ts";
 import type { Digest } from "../../platform/crypto.ts";
+import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { AnswerStatus } from "../../proto/gen/shardpb.ts";
 import * as skein from "../../proto/gen/skeinpb.ts";
@@ -84,9 +85,9 @@ class HistoryCall {
   *pause(): Flow<void> {
     const { host, flows } = this.#options;
     yield* flows.wait(Infinity, (done) => {
-      const step = (): boolean => {
+      const step = (): StepOutcome => {
         done(null);
-        return true;
+        return "done";
       };
       host.service.scheduler.add({ step });
     });

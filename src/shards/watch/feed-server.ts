@@ -5,7 +5,7 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOf } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import * as pb from "../../proto/gen/shardpb.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { EventEncoder } from "../../state/mvcc/watch/event-encoder.ts";
@@ -133,9 +133,9 @@ export class FeedServer implements Task {
     }
   }
 
-  step(): boolean {
+  step(): StepOutcome {
     const [feed] = this.#due;
-    if (feed === undefined) return true;
+    if (feed === undefined) return "done";
     this.#due.delete(feed);
     const poll = feed.poll!;
     const answer = this.#advance(feed, poll);
@@ -143,7 +143,7 @@ export class FeedServer implements Task {
       feed.poll = null;
       poll.onAnswer(answer);
     }
-    return this.#due.size === 0;
+    return this.#due.size === 0 ? "done" : "again";
   }
 
   readonly #wakeCold = (): void => {

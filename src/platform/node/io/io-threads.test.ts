@@ -3,6 +3,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { test, type TestContext } from "node:test";
 import { MetricsRegistry } from "../../../base/metrics/registry.ts";
+import type { StepOutcome } from "../../sched/scheduler.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { Disk } from "../../disk.ts";
 import type { Logger } from "../../logger.ts";
@@ -125,7 +126,11 @@ test("the scheduler of a process waits for a single thread that takes no output"
   const { scheduler } = withResources({ ...nodePlatform(logger, {} as Disk, io), clock });
   const runsAtOnce = (): boolean => {
     let hasRun = false;
-    scheduler.add({ step: () => (hasRun = true) }, "watch");
+    const step = (): StepOutcome => {
+      hasRun = true;
+      return "done";
+    };
+    scheduler.add({ step }, "watch");
     clock.runFor(0);
     return hasRun;
   };

@@ -8,6 +8,7 @@ import { hostOf } from "../../../base/address.ts";
 import type { ByteSocket, SocketHandler } from "../../../platform/network.ts";
 import { type ClientConnection, ClientTable } from "../../../platform/sched/client-table.ts";
 import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
+import type { StepOutcome } from "../../../platform/sched/scheduler.ts";
 import { QUERY_BYTES_MAX } from "./message.ts";
 
 /** Each holds at most one read of input and two large responses, so all hold about 48 MiB. */
@@ -111,10 +112,10 @@ function udpReceiver({ scheduler }: World, respond: Respond) {
     if (waitingCount >= DATAGRAMS_MAX || waiting.get(from.address) === DATAGRAMS_PER_HOST_MAX)
       return;
     count(from.address, 1);
-    const step = (): true => {
+    const step = (): StepOutcome => {
       count(from.address, -1);
       answer(socket, query, from);
-      return true;
+      return "done";
     };
     scheduler.add({ step }, "request", from.address);
   };
@@ -182,26 +183,27 @@ class DnsConnection implements SocketHandler, ClientConnection {
     this.#socket.destroy();
   }
 
-  /** Answers one query. Returns true if the connection has to wait for its socket. */
-  step(): boolean {
+  /** Answers one query. The task sleeps while it waits for its socket. */
+  step(): StepOutcome {
     const input = this.#input;
     const end = LENGTH_BYTES + (input.length < LENGTH_BYTES ? 0 : input.readUInt16BE(0));
     if (input.length < end && end <= QUERY_BYTES_MAX) {
       if (this.#hasEnded) this.#socket.end();
       else this.#socket.resume();
-      return true;
+      return this.#hasEnded ? "done" : "asleep";
     }
     const response =
       end > QUERY_BYTES_MAX ? null : this.#respond(input.subarray(LENGTH_BYTES, end), true);
     if (response === null) {
       this.evict();
-      return true;
+      return "done";
     }
     this.#input = input.subarray(end);
     this.#restartTimer();
-    return !this.#socket.write(
+    const hasCapacity = this.#socket.write(
       Buffer.concat([Buffer.of(response.length >> 8, response.length & 0xff), response]),
     );
+    return hasCapacity ? "again" : "asleep";
   }
 
   #restartTimer(): void {

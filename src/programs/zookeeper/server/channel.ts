@@ -5,7 +5,7 @@ import { logRequestFault } from "../../../platform/logger.ts";
 import type { ByteSocket, SocketHandler } from "../../../platform/network.ts";
 import type { ClientConnection } from "../../../platform/sched/client-table.ts";
 import type { Reservation, Reservations } from "../../../platform/sched/reservations.ts";
-import { SLICE_MS, type Task } from "../../../platform/sched/scheduler.ts";
+import { SLICE_MS, type StepOutcome, type Task } from "../../../platform/sched/scheduler.ts";
 import { JuteError, JuteWriter } from "../protocol/jute.ts";
 import type { ZkPlatform } from "./settings.ts";
 
@@ -174,7 +174,7 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
     this.#input.set(chunk, this.#end);
     this.#end += chunk.length;
     const runsNow = !this.#isScheduled && scheduler.hasTime("input");
-    if (runsNow && this.step(clock.monotonicMs() + SLICE_MS.request)) return;
+    if (runsNow && this.step(clock.monotonicMs() + SLICE_MS.request) !== "again") return;
     this.#setPaused(true);
     this.#count(0);
     this.#isScheduled = false;
@@ -196,7 +196,7 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
   }
 
   /** Handles frames until the deadline, and sends the output. */
-  step(deadlineMs: number): boolean {
+  step(deadlineMs: number): StepOutcome {
     const { clock } = this.#context.platform;
     this.#isScheduled = true;
     try {
@@ -211,7 +211,8 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
     } catch (error) {
       this.onError(error);
     }
-    return !this.#isScheduled || this.isClosed;
+    if (this.isClosed) return "done";
+    return this.#isScheduled ? "again" : "asleep";
   }
 
   /** Closes the connection because of malformed input or a bug. */

@@ -3,7 +3,7 @@ import { assert } from "../../../base/assert.ts";
 import { type ByteSpan, copyOf } from "../../../base/span.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { DiskError } from "../../../platform/disk.ts";
-import type { Scheduler } from "../../../platform/sched/scheduler.ts";
+import type { Scheduler, StepOutcome } from "../../../platform/sched/scheduler.ts";
 import { PageScrub } from "../checksums/page-scrub.ts";
 import { PageScan } from "../cache/page-scan.ts";
 import {
@@ -380,8 +380,8 @@ export class PageStore implements TreePages, PageSource {
   #runSliced(work: Sliced<void>): void {
     const { scheduler } = this.#options;
     if (scheduler === undefined) return inOneGo(work);
-    const step = (): boolean => work.next().done === true;
-    if (!step()) scheduler.add({ step }, "apply");
+    const step = (): StepOutcome => (work.next().done === true ? "done" : "again");
+    if (step() === "again") scheduler.add({ step }, "apply");
   }
 
   #nowMs(): number {
