@@ -94,7 +94,7 @@ none before you have compared the copies.`,
   ],
   "fast-history": [
     "About {size} of history has built up in {revisions} revisions",
-    "Slow down the busiest writer, or compact more often. These commands discard the history.",
+    "Slow down the busiest writer, or compact more often. To free space now, discard the history.",
   ],
   fragmentation: [
     "{percent}% of the database of {name} is free space: {size}",
@@ -125,8 +125,8 @@ A compaction cannot free enough. Delete keys or raise --quota-backend-bytes, and
 again.`,
   free: "Free space fills the file. Shrink the files.",
   past: "The database is below its quota again. Disarm the alarm.",
-  unknown: `It is not known what fills the file; skeinctl doctor --exact finds out. These commands \
-discard the history and shrink the files, which does not help if live keys fill it.`,
+  unknown: `It is not known what fills the file; skeinctl doctor --exact finds out. You can \
+discard the history and shrink the files, but that does not help if live keys fill it.`,
 } as const;
 
 /** What the doctor could not check. */
@@ -140,8 +140,7 @@ export const UNCHECKED = {
   hashes: "the hashes of the members' data: {error}",
   "hashes-untried": "the hashes of the members' data (see skeinctl doctor)",
   "learner-hashes": "the hash of {names}, because a learner gives none",
-  compaction: `whether compactions are set up: there was none yet, but the cluster is not \
-known to have run for two hours`,
+  compaction: `whether compactions are set up, because the cluster may be too new to have had one`,
   values: `the values of {keys} keys, whose sizes are estimated from samples. A few large \
 values among them can be missing from the tables, and be part of the {size} of other space \
 (see skeinctl doctor --exact)`,

@@ -76,7 +76,8 @@ CRITICAL  The database of a has 92% of its quota: 920 MB of 1.0 GB
           skeinctl defrag --cluster --command-timeout=10m
 WARNING   No recent compaction: 899 revisions keep about 600 MB of history
           Discard the history. Unless Kubernetes compacts, set
-          --auto-compaction-retention=1h. Use the commands above.
+          --auto-compaction-retention=1h.
+          Use the commands above.
 
 SPACE     920 MB on a, 92% of the quota of 1.0 GB
           ████████▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▒▒▒▒▒▒▒▒░░░░░░░░░

@@ -166,12 +166,9 @@ function adviceLines({ advice, commands }: Shown, earlier: readonly Shown[], lay
   const width = layout.columns - INDENT.length;
   const shown = earlier.map((each) => each.commands);
   const lines = isRepeated(commands, shown)
-    ? wrapped(`${advice} Use the commands above.`, width)
-    : [
-        ...wrapped(advice, width),
-        ...commands.flatMap(displayed).map((line) => paint(layout, "command", line)),
-      ];
-  return lines.map((line) => INDENT + line);
+    ? ["Use the commands above."]
+    : commands.flatMap(displayed).map((line) => paint(layout, "command", line));
+  return [...wrapped(advice, width), ...lines].map((line) => INDENT + line);
 }
 
 function size(bytes: number, isEstimate: boolean | undefined): string {
