@@ -31,7 +31,8 @@ test("Kubernetes objects add up by resource and by namespace", () => {
     "/registry/minions/n": 8,
     "/other/pods/a/p": 16,
   });
-  assert.deepEqual([resources, namespaces].map(text), ["minions8 x.io/things4 pods3", "a5 b2"]);
+  assert.equal(text(resources), "minions8 x.io/things4 pods3");
+  assert.equal(text(namespaces), "a5 b2");
 });
 
 test("the largest keys survive any number of small ones", () => {

@@ -74,11 +74,12 @@ test("live writes cover two watches from the present, which end early under a fl
     const { windowMs, writes } = live.report({ watch, nowMs: () => nowMs }, ALL_KEYS);
     return [windowMs, writes, watches.length];
   };
-  assert.deepEqual([at(0), at(9999), at(10_000)].join(" "), "500,0,1 9999,1,1 10000,2,2");
-  assert.deepEqual(
-    [at(10_100, 2 ** 25), at(15_000), at(20_000)].join(" "),
-    "10100,3,2 10100,3,2 100,1,3",
-  );
+  assert.equal(String(at(0)), "500,0,1");
+  assert.equal(String(at(9999)), "9999,1,1");
+  assert.equal(String(at(10_000)), "10000,2,2");
+  assert.equal(String(at(10_100, 2 ** 25)), "10100,3,2");
+  assert.equal(String(at(15_000)), "10100,3,2");
+  assert.equal(String(at(20_000)), "100,1,3");
   assert.equal(
     watches.map(([, from, { aborted }]) => `${from} ${aborted}`).join(),
     "0 true,0 true,0 false",

@@ -186,9 +186,13 @@ test("nobody is evicted if the holdings are less than half of the use", () => {
 
 test("a ranking is kept for 100 ms, or ten times as long as it took", () => {
   const { use, rankingsAfter } = fullLimit(["ann a:1 10"]);
-  assert.deepEqual([0, 99, 1].map(rankingsAfter), [1, 1, 2]);
+  assert.equal(rankingsAfter(0), 1);
+  assert.equal(rankingsAfter(99), 1);
+  assert.equal(rankingsAfter(1), 2);
   use.rankingMs = 30;
-  assert.deepEqual([100, 299, 1].map(rankingsAfter), [3, 3, 4]);
+  assert.equal(rankingsAfter(100), 3);
+  assert.equal(rankingsAfter(299), 3);
+  assert.equal(rankingsAfter(1), 4);
 });
 
 test("a ranking is renewed when over a quarter of the use has come after it", () => {
@@ -197,7 +201,8 @@ test("a ranking is renewed when over a quarter of the use has come after it", ()
   use.other += 10;
   assert.equal(rankingsAfter(0), 1);
   use.other += 1;
-  assert.deepEqual([50, 99].map(rankingsAfter), [2, 2]);
+  assert.equal(rankingsAfter(50), 2);
+  assert.equal(rankingsAfter(99), 2);
 });
 
 test("a ranking is renewed when over a quarter of its holdings are evicted", () => {

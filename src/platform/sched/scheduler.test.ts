@@ -52,7 +52,10 @@ for (const priority of ["bulk", "background"] as const) {
     const work = task("w", 100, stepMs);
     scheduler.add(work, priority);
     const base = SLICE_MS[priority];
-    assert.deepEqual([0, 6, 1, 500].map(sliceAfter), [base, 2, base, GROWN_SLICE_MS_MAX]);
+    assert.equal(sliceAfter(0), base);
+    assert.equal(sliceAfter(6), 2);
+    assert.equal(sliceAfter(1), base);
+    assert.equal(sliceAfter(500), GROWN_SLICE_MS_MAX);
     scheduler.drop(work);
     iterate();
     clock.spentMs += 500;

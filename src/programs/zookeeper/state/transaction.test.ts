@@ -191,7 +191,8 @@ test("the ephemeral nodes of a session, and the expanded ACLs of a multi, are li
   const caller = callerOf(`sasl:${"a".repeat(1024 - 15)}`);
   const part = create("/", 2, "", [{ perms: 1, scheme: "auth", id: "" }]);
   const codeOf = (parts: number) => rig.code(multi(Op.multi, Array(parts).fill(part)), caller);
-  assert.deepEqual([4096, 4097].map(codeOf), [Code.ok, Code.quotaExceeded]);
+  assert.equal(codeOf(4096), Code.ok);
+  assert.equal(codeOf(4097), Code.quotaExceeded);
 });
 
 test("within a multi, the mode of a create decides the kind of its node", () => {

@@ -102,7 +102,9 @@ test("batches and deltas are split at their limits, and a large item goes alone"
     const entry = request(["x".repeat(bytes)]);
     for (let count = 0; ; count++) if (!encoder.add(entry)) return count;
   };
-  assert.deepEqual([0, 500_000, 1_100_000].map(fitting), [4096, 2, 1]);
+  assert.equal(fitting(0), 4096);
+  assert.equal(fitting(500_000), 2);
+  assert.equal(fitting(1_100_000), 1);
   const writes = [11, 5, 5, 1, 0].map((size): [string, string] => ["k", "x".repeat(size * 1e5)]);
   assert.deepEqual(
     [...encodeDelta(writes)].map((chunk) => decodeDelta(chunk).length),
