@@ -72,3 +72,6 @@ test("no hash follows one that has timed out", async () => {
     calls: "a9 b9",
   });
 });
+
+test("a bug is not reported as the failure of a member", () =>
+  assert.rejects(compare([new TypeError("bug")]), TypeError));

@@ -7,6 +7,7 @@
 // Invariant: hashes are compared only if both their revisions and their last compactions are equal.
 
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
+import { throwIfBug } from "../bugs.ts";
 
 /** The result of HashKV. */
 export interface Hash {
@@ -122,6 +123,7 @@ function nullIfCompacted(error: Error): null {
 
 function ask<T>({ name }: HashSource, call: Promise<T>): Promise<T> {
   return call.catch((error: Error) => {
+    throwIfBug(error);
     throw new MemberFailure(`${name}: ${error.message}`);
   });
 }

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import type { TlsOptions } from "../../client/platform.ts";
 import { connectVerified, loadCertificates } from "../../client/tls.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
+import { throwIfBug } from "../bugs.ts";
 import type { CertificateFacts, Facts } from "../facts.ts";
 
 /** A TLS listener of a member. */
@@ -27,10 +28,12 @@ async function sentChain({ target }: Endpoint, tls: TlsOptions, timeoutMs: numbe
     }
     // The member would log a warning if it did not get the end of the handshake.
     await once(socket.end(), "finish", { signal: AbortSignal.timeout(timeoutMs) });
-  } catch {
+  } catch (error) {
     // The caller reports an empty chain as not checked.
+    throwIfBug(error);
+  } finally {
+    socket.destroy();
   }
-  socket.destroy();
   return chain;
 }
 

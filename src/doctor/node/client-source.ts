@@ -89,7 +89,10 @@ export async function readableRanges(
   // A member checks the permission before the revision, so it counts no keys for this request.
   const revision = Number.MAX_SAFE_INTEGER;
   const probe = { prefix: true, countOnly: true, serializable: true, revision, timeoutMs };
-  const refusal: unknown = await kv.range("", probe).catch((error: unknown) => error);
+  const refusal = await kv.range("", probe).catch((error: unknown) => {
+    if (error instanceof EtcdError) return error;
+    throw error;
+  });
   if (!(refusal instanceof EtcdError) || refusal.code !== "PermissionDenied") return [ALL_KEYS];
   const ranges: KeyRange[] = [];
   for (const role of user === undefined ? [] : (await auth.userGet(user, { timeoutMs })).roles) {

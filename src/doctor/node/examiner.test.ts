@@ -11,6 +11,7 @@ import { dialable, Examiner } from "./examiner.ts";
 const TIMEOUT = new EtcdError(GrpcCode.deadlineExceeded, "late");
 const DENIED = new EtcdError(GrpcCode.permissionDenied, "etcdserver: permission denied");
 const NO_USER = new EtcdError(GrpcCode.invalidArgument, "etcdserver: user name is empty");
+const BUG = new TypeError("bug");
 /** Nothing listens on these ports. Member 1 advertises port 1, and member 2 port 2. */
 const url = (port: number): string => `http://127.0.0.1:${port}`;
 const MEMBERS = [2, 1].map((id) => ({
@@ -141,4 +142,28 @@ test("a user who may not read everything gets the ranges with a right to read", 
   ]);
   assert.deepEqual(await ranges(TIMEOUT, "u"), [{ start: "", end: "" }]);
   await assert.rejects(ranges(DENIED), DENIED);
+});
+
+for (const service of ["shards", "federation"]) {
+  test(`a bug is not taken for a cluster without ${service}`, async () => {
+    const client = { endpoints: [url(1)] };
+    const examiner = new Examiner({
+      client,
+      timeoutMs: 60_000,
+      metricsUrls: [url(9)],
+      sampleMs: 0,
+    });
+    const broken = { [service]: { status: () => Promise.reject(BUG) } };
+    examiner.client = () => Object.assign(clientOf({ id: 1 }), broken);
+    await assert.rejects(examiner.examine(), BUG);
+  });
+}
+
+test("a bug is not taken for the right to read all keys", async () => {
+  const client = Object.assign(clientOf({ id: 1 }), { kv: { range: () => Promise.reject(BUG) } });
+  await assert.rejects(readableRanges(client, "u", 1), BUG);
+});
+
+test("a bug is not taken for a malformed URL", () => {
+  assert.throws(() => dialable(["http://a"], [null!]), TypeError);
 });

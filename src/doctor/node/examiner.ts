@@ -6,6 +6,7 @@ import { Client, type ClientOptions, EtcdError, GrpcCode } from "../../client/in
 import type { Member, StatusResult } from "../../client/index.ts";
 import { type Endpoint, parseEndpoint } from "../../client/transport/endpoint.ts";
 import { sendHttp } from "../../programs/common/http-client.ts";
+import { throwIfBug } from "../bugs.ts";
 import { compareRevisions, NO_REVISIONS, type Revisions } from "../compare/revisions.ts";
 import { type ExaminedMember, type Facts, type MemberState, spareOf } from "../facts.ts";
 import { memberIdOf, vitalsOf } from "../vitals.ts";
@@ -56,6 +57,10 @@ function asValue(error: unknown): EtcdError {
   throw error;
 }
 
+function ignoreEtcdError(error: unknown): undefined {
+  if (!(error instanceof EtcdError)) throw error;
+}
+
 function statusOf(look: Look | null): StatusResult | null {
   return look === null || look.status instanceof EtcdError ? null : look.status;
 }
@@ -73,7 +78,8 @@ export function dialable(urls: readonly string[], given: readonly Endpoint[]): E
     try {
       const endpoint = parseEndpoint(url, false);
       return endpoint.tls || given.some(({ tls }) => !tls) ? endpoint : [];
-    } catch {
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
       return [];
     }
   });
@@ -227,7 +233,7 @@ export class Examiner implements Disposable {
       tls: this.#options.client.tls,
       signal: AbortSignal.timeout(this.#options.timeoutMs),
       responseBytesMax: METRICS_BYTES_MAX,
-    }).catch(() => null);
+    }).catch(throwIfBug);
     const metrics = parseMetrics(answer?.body.toString() ?? "");
     return memberIdOf(metrics) === undefined ? null : metrics;
   }
@@ -276,7 +282,7 @@ export class Examiner implements Disposable {
     const signal = AbortSignal.timeout(SAMPLE_MS);
     const request = { path: "/version", signal, responseBytesMax: METRICS_BYTES_MAX };
     const plain = { ...this.#parse(endpoint), tls: false };
-    await sendHttp(plain, { ...request, onConnect: () => (isConnected = true) }).catch(() => {});
+    await sendHttp(plain, { ...request, onConnect: () => (isConnected = true) }).catch(throwIfBug);
     return isConnected && signal.aborted;
   }
 
@@ -321,8 +327,8 @@ export class Examiner implements Disposable {
     const { timeoutMs } = this.#options;
     const client = look && this.client(look.endpoint);
     const [shards, federation] = await Promise.all([
-      client?.shards.status({ all: true, timeoutMs }).catch(() => undefined),
-      client?.federation.status({ timeoutMs }).catch(() => undefined),
+      client?.shards.status({ all: true, timeoutMs }).catch(ignoreEtcdError),
+      client?.federation.status({ timeoutMs }).catch(ignoreEtcdError),
     ]);
     const spares = shards?.shards.map((each) =>
       spareOf(each.available.length, each.members.length),

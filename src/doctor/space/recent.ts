@@ -6,6 +6,7 @@
 // watch starts a few revisions before the previous watch, whose cost is known by then.
 
 import type { KeyRange } from "../../remote-store/store.ts";
+import { throwIfBug } from "../bugs.ts";
 import { bytesOf, type Change, type Source, type Version } from "./source.ts";
 import { Writers, WRITERS_REVISIONS } from "./writers.ts";
 
@@ -60,7 +61,10 @@ export async function readRecent(source: Source, extent: Extent): Promise<Recent
   const floor = Math.max(extent.oldestRevision, revision - Math.min(REVISIONS_MAX, step * steps));
   const recent = { afterRevision: revision, versions: [] as Version[], writers: new Writers() };
   if (floor === revision) return recent;
-  const keysBefore = await countKeys(source, ranges, floor).catch(() => Infinity);
+  const keysBefore = await countKeys(source, ranges, floor).catch((error: unknown) => {
+    throwIfBug(error);
+    return Infinity;
+  });
   if (keysBefore - extent.keys > DELETIONS_MAX) return recent;
   for (let bytes = 0; recent.afterRevision > floor && bytes < WATCH_BYTES_MAX;) {
     const after = Math.max(floor, recent.afterRevision - step);
@@ -94,8 +98,7 @@ async function watchSpan(source: Source, range: KeyRange, after: number, last: n
     span.isComplete ||= reached >= last;
     if (span.isComplete) stop.abort();
   });
-  // The report says how many revisions were read, whatever has ended the watch.
-  await watching.catch(() => {});
-  clearTimeout(timer);
+  // The report says how many revisions were read, whatever failure has ended the watch.
+  await watching.catch(throwIfBug).finally(() => clearTimeout(timer));
   return span;
 }

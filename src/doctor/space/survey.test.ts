@@ -47,8 +47,10 @@ test("a small store is measured exactly, whatever its history", async () => {
     }
     const { keys, isExact, oldestRevision, writes } = await survey(store, WATCH_BYTES_MAX);
     const oldest = Math.max(1, store.compacted);
-    const expected = [store.truth(), true, oldest, Math.min(1000, store.revision - oldest)];
-    assert.deepEqual([keys, isExact, oldestRevision, writes], expected, `seed ${seed}`);
+    assert.deepEqual(keys, store.truth(), `seed ${seed}`);
+    assert.equal(isExact, true, `seed ${seed}`);
+    assert.equal(oldestRevision, oldest, `seed ${seed}`);
+    assert.equal(writes, Math.min(1000, store.revision - oldest), `seed ${seed}`);
     assert.ok(store.cost.watches <= 1);
   }
 });
@@ -209,4 +211,10 @@ test("permissions that overlap or touch count no key twice", () => {
       .join(),
     "ae,fg,t",
   );
+});
+
+test("a bug in a watch fails the survey, and makes no estimate", async () => {
+  const { source } = new ModelStore().put("a", 5, 9);
+  const watch = () => Promise.reject(new TypeError("bug"));
+  await assert.rejects(survey({ source: { ...source, watch } }, 0), TypeError);
 });

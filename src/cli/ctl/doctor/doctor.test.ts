@@ -146,3 +146,12 @@ test("a file is measured exactly, with its deleted keys", async (t) => {
   assert.match((await ctl(["tree", "--snapshot", file])).out, / 1 +4 B +2 B .* a\n/);
   assert.equal((await ctl(["doctor", "--snapshot", `${file}.missing`])).code, 3);
 });
+
+test("a bug does not get the exit code of a warning", async (t) => {
+  t.mock.method(Screen.prototype, "end", () => {
+    throw new TypeError("planted");
+  });
+  const { code, err } = await ctl(["--snapshot", snapshotFile(t, ["a", "1"]), "doctor"]);
+  assert.equal(code, EXIT_CODES.unknown);
+  assert.match(err, /the doctor itself has failed.*TypeError: planted\n +at /);
+});

@@ -114,6 +114,14 @@ async function print(
   return EXIT_CODES[report.status];
 }
 
+/** An uncaught error would end the process with the exit code of a warning. */
+function failAsUnknown(error: unknown): never {
+  if (error instanceof ToolError) throw error;
+  const cause = error instanceof Error ? error.stack : String(error);
+  const message = `the doctor itself has failed; please report this: ${cause}`;
+  throw new ToolError(EXIT_CODES.unknown, toByteString(message));
+}
+
 function runDoctor(invocation: Invocation): Promise<number> {
   if (invocation.flags.changed("snapshot")) {
     applyEnvironment(invocation.flags, invocation.io);
@@ -121,11 +129,14 @@ function runDoctor(invocation: Invocation): Promise<number> {
       const { openSnapshotFile } = await import("../snapshot/open.ts");
       using file = await openSnapshotFile(invocation, invocation.flags.text("snapshot"));
       return (await import("./file.ts")).examineFile(file, invocation.io);
-    });
+    }).catch(failAsUnknown);
   }
   return withSession(
     invocation,
-    (session) => print(invocation, (onStage) => examineCluster(invocation, session, onStage)),
+    (session) =>
+      print(invocation, (onStage) => examineCluster(invocation, session, onStage)).catch(
+        failAsUnknown,
+      ),
     { maxReceiveBytes: RESPONSE_BYTES_MAX },
   );
 }
