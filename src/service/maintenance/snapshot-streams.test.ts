@@ -255,6 +255,8 @@ test("a damaged page fails the snapshot with an error that gives its location", 
     reader.ended!.message,
     /page does not match its checksum \(\/db, page \d+ at byte \d+/,
   );
+  assert.match(reader.ended!.message, /\)\. In a cluster, save the snapshot from another member/);
+  assert.match(reader.ended!.message, /only member, restore/);
 });
 
 test("opening the snapshot is retried until it is possible", () => {

@@ -30,6 +30,12 @@ export const SNAPSHOT_IDLE_MAX_MS = 30_000;
  */
 export const SNAPSHOTS_MAX = 64;
 
+/** Replaces the remedy of a storage error, which is meant for a member that has stopped. */
+const DAMAGE_REMEDY =
+  "In a cluster, save the snapshot from another member. This member repairs itself if " +
+  "self-repair is on and the others are a healthy majority; otherwise replace it. " +
+  "If it is the only member, restore an earlier snapshot.";
+
 /** The database as the bytes of a file, at one moment. */
 export interface DatabaseSnapshot {
   readonly totalBytes: number;
@@ -201,8 +207,12 @@ class SnapshotStream implements Task {
       // Damage of the database is reported to the client; any other error is a bug.
       if (!(error instanceof BoltError || error instanceof DiskError)) throw error;
       const text = "cannot read the database for a snapshot";
-      this.#options.logger?.log("error", text, { error: error.message });
-      this.fail(Code.dataLoss, `skein: ${error.message}`);
+      const message =
+        error instanceof BoltError
+          ? error.message.replace(error.remedy, DAMAGE_REMEDY)
+          : error.message;
+      this.#options.logger?.log("error", text, { error: message });
+      this.fail(Code.dataLoss, `skein: ${message}`);
       return "done";
     }
   }
