@@ -37,7 +37,7 @@ export function healthSource(host: ReplicaHost, dispatcher: Dispatcher): HealthS
 
 /** Registers `skein_server_refusing`. A reason that has cleared stays, with the value 0. */
 export function registerRefusals(metrics: MetricsRegistry, dispatcher: Dispatcher): void {
-  const help = "1 while this member refuses writes, and possibly reads, for this reason.";
+  const help = "1 while this member refuses writes or reads for this reason.";
   const seen = new Set(["STARTING"]);
   metrics.collected(
     { name: "skein_server_refusing", help, type: "gauge", labels: ["reason"] },

@@ -3,7 +3,8 @@
 // list, because they keep etcd's answers.
 
 /**
- * A state in which a member refuses ordinary writes, whichever client sends them.
+ * A state in which a member refuses ordinary writes, whichever client sends them, or cannot read a
+ * part of its data.
  *
  * Invariant: the component that refuses computes the reason from the condition by which it refuses.
  * So a reason appears and clears without any client request.
@@ -15,6 +16,8 @@ export interface Refusal {
   readonly message: string;
   /** True if linearizable reads are refused too. */
   readonly refusesReads: boolean;
+  /** True if only the requests that need a certain part of the data fail. */
+  readonly servesWrites?: boolean;
   /** True if even serializable reads are refused. */
   readonly refusesSerializableReads?: boolean;
   /** True if it is why the member has no leader. `/health` then names it instead. */

@@ -36,6 +36,7 @@ export class Scrubber {
   readonly #scrubbedBytes: Counter;
   /** The segment that was verified last. */
   #segment = "";
+  #hasDamagedPage = false;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
@@ -44,6 +45,11 @@ export class Scrubber {
       name: "skein_scrubbed_bytes_total",
       help: "Bytes of the database that were read in the background against their checksums.",
     });
+  }
+
+  /** True if the last round ended at a damaged page. The next round verifies that page again. */
+  get hasDamagedPage(): boolean {
+    return this.#hasDamagedPage;
   }
 
   /** Verifies the next part of the database and one WAL segment. Returns the damage, or null. */
@@ -76,6 +82,10 @@ export class Scrubber {
           return pages.isAtStart || bytes >= ROUND_BYTES ? "done" : "again";
         }),
       );
+      this.#hasDamagedPage = false;
+    } catch (error) {
+      if (damagedPart(error) !== null) this.#hasDamagedPage = true;
+      throw error;
     } finally {
       this.#scrubbedBytes.add(bytes);
     }

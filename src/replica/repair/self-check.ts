@@ -7,6 +7,7 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Message, MessageType } from "../../raft/message.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { RepairHelper, Reporter } from "../../service/maintenance/hash-messages.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
@@ -44,6 +45,16 @@ export const COPY_CHECK_MS = 2000;
 export const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 export const ATTEMPTS = 3;
+
+const DAMAGED_PAGE: Refusal = {
+  name: "DAMAGED_PAGE",
+  message:
+    "a page of the database is damaged, so snapshots fail, and a request that reads the page " +
+    "can stop this member. It repairs itself when all other voters are connected and are a " +
+    "majority. With two voters, replace it. If it is the only member, restore a snapshot",
+  refusesReads: false,
+  servesWrites: true,
+};
 
 export interface SelfCheckOptions {
   readonly start: StartState;
@@ -108,6 +119,11 @@ export class SelfCheck implements RepairHelper {
   /** Idempotent. */
   stop(): void {
     this.#checks.stop();
+  }
+
+  /** For `Dispatcher.refusals`. */
+  refusals(): readonly Refusal[] {
+    return this.#scrubber.hasDamagedPage ? [DAMAGED_PAGE] : NO_REFUSALS;
   }
 
   reporter(): Reporter {

@@ -129,10 +129,11 @@ export class HealthService implements Handler {
 
   #logChanges(refusals: readonly Refusal[]): void {
     const { logger } = this.#options;
-    for (const { name, message, refusesReads } of refusals) {
+    for (const { name, message, refusesReads, servesWrites } of refusals) {
       const logged = this.#logged.find((each) => each.name === name);
       if (logged?.refusesReads === refusesReads) continue;
-      const refused = refusesReads ? "reads and writes" : "writes";
+      let refused = refusesReads ? "reads and writes" : "writes";
+      if (servesWrites === true) refused = "some reads";
       logger.log("warn", "member refuses requests", { reason: name, refused, error: message });
     }
     for (const { name } of this.#logged) {

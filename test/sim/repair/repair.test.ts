@@ -2,13 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
 import { MEMBER_DEMOTION } from "../../../src/proto/features.ts";
-import { encodeMemberPromoteRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import {
+  decodeStatusResponse,
+  encodeMemberPromoteRequestToBytes,
+} from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeFeatureRequestToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
+import { probe } from "../probe.ts";
 import { Tally } from "../seeds/tally.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, deleteDatabase, deleteLog, diverge } from "./damage.ts";
+import { contentOf, DATABASE } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
@@ -207,4 +212,46 @@ test(`a sample of repair-sim, with and without encryption (SEED=${SEED})`, () =>
     tally.add(counts);
   }
   assert.ok(tally.counts.has("database replaced"), String(tally));
+});
+
+test("a lone member reports a damaged page for as long as it has one, and goes on serving", () => {
+  const { world, wait, hosts } = started({}, 1);
+  const { machine } = hosts[0];
+  const get = (target: string): string => {
+    let answer = "";
+    probe(machine.member!, target, (text) => (answer = text));
+    assert.ok(wait(() => answer !== ""));
+    return answer;
+  };
+  // Later writes do not copy the page of the first value, because other pages follow it.
+  const value = "x".repeat(5000);
+  assert.ok(world.put(machine, "first", `marker${value}`).ok);
+  for (let at = 0; at < 10; at += 1) assert.ok(world.put(machine, `k${at}`, value).ok);
+  world.clock.runFor(LONG_MS);
+  const bytes = contentOf(machine.disk, DATABASE);
+  const flip = (): void => {
+    for (let at = bytes.indexOf("marker"); at >= 0; at = bytes.indexOf("marker", at + 1)) {
+      machine.disk.flip(DATABASE, at, 1);
+    }
+    world.clock.runFor(LONG_MS);
+  };
+
+  flip();
+  assert.match(get("/health"), /^503.*DAMAGED_PAGE/u);
+  const status = world.call(machine, "Maintenance/Status", new Uint8Array(0));
+  assert.ok(status.ok);
+  const { errors } = decodeStatusResponse(status.message, 0, status.message.length);
+  assert.match(errors.join(), /^DAMAGED_PAGE: /u);
+  for (const target of [
+    "/livez",
+    "/readyz",
+    "/health?serializable=true",
+    "/health?exclude=DAMAGED_PAGE",
+  ]) {
+    assert.match(get(target), /^200/u, target);
+  }
+  assert.ok(world.put(machine, "k", "v").ok);
+
+  flip();
+  assert.match(get("/health"), /^200/u);
 });
