@@ -21,7 +21,7 @@ function newRig() {
       step: () => {
         order.push(name);
         clock.spentMs += costMs;
-        return (left -= 1) <= 0;
+        return (left -= 1) <= 0 ? "done" : "again";
       },
     };
   };
@@ -52,7 +52,10 @@ for (const priority of ["bulk", "background"] as const) {
     const work = task("w", 100, stepMs);
     scheduler.add(work, priority);
     const base = SLICE_MS[priority];
-    assert.deepEqual([0, 6, 1, 500].map(sliceAfter), [base, 2, base, GROWN_SLICE_MS_MAX]);
+    assert.equal(sliceAfter(0), base);
+    assert.equal(sliceAfter(6), 2);
+    assert.equal(sliceAfter(1), base);
+    assert.equal(sliceAfter(500), GROWN_SLICE_MS_MAX);
     scheduler.drop(work);
     iterate();
     clock.spentMs += 500;
@@ -103,7 +106,7 @@ test("a step may add or drop its own task", () => {
       steps += 1;
       if (steps === 1) scheduler.add(task, "background", "owner");
       else scheduler.drop(task);
-      return steps !== 2;
+      return steps === 2 ? "again" : "done";
     },
   };
   scheduler.add(task, "background", "owner");
@@ -171,7 +174,7 @@ for (const behindMs of [0, 7, Infinity]) {
         {
           step: () => {
             ranMs[priority] = elapsedMs();
-            return true;
+            return "done";
           },
         },
         priority,

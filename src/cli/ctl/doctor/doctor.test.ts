@@ -76,7 +76,8 @@ CRITICAL  The database of a has 92% of its quota: 920 MB of 1.0 GB
           skeinctl defrag --cluster --command-timeout=10m
 WARNING   No recent compaction: 899 revisions keep about 600 MB of history
           Discard the history. Unless Kubernetes compacts, set
-          --auto-compaction-retention=1h. Use the commands above.
+          --auto-compaction-retention=1h.
+          Use the commands above.
 
 SPACE     920 MB on a, 92% of the quota of 1.0 GB
           ████████▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▒▒▒▒▒▒▒▒░░░░░░░░░
@@ -144,4 +145,13 @@ test("a file is measured exactly, with its deleted keys", async (t) => {
   );
   assert.match((await ctl(["tree", "--snapshot", file])).out, / 1 +4 B +2 B .* a\n/);
   assert.equal((await ctl(["doctor", "--snapshot", `${file}.missing`])).code, 3);
+});
+
+test("a bug does not get the exit code of a warning", async (t) => {
+  t.mock.method(Screen.prototype, "end", () => {
+    throw new TypeError("planted");
+  });
+  const { code, err } = await ctl(["--snapshot", snapshotFile(t, ["a", "1"]), "doctor"]);
+  assert.equal(code, EXIT_CODES.unknown);
+  assert.match(err, /the doctor itself has failed.*TypeError: planted\n +at /);
 });
