@@ -126,6 +126,7 @@ table("a certificate is a warning for a month, and critical for a week", [
     "!certificate-expired two-voters",
     factsOf([{}, {}], { certificates: expiring(-1).certificates }),
   ],
+  ["?extensions", factsOf([{}], { extensionsError: "late" })],
   ["?certificates", factsOf([{}], { unreadCertificates: ["a:2"] })],
 ]);
 

@@ -87,6 +87,7 @@ function uncheckedOfMembers(facts: Facts): Unchecked[] {
   note("metrics", unmeasured);
   note("quota", unlimited);
   note("certificates", unread);
+  if (facts.extensionsError !== "") note("extensions", members, facts.extensionsError);
   return unchecked;
 }
 

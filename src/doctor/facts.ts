@@ -70,6 +70,8 @@ export interface Facts {
   /** The replicas that the weakest shard can still lose; null without shards. */
   readonly spareReplicas: number | null;
   readonly federation: { readonly isServing: boolean; readonly problem: string } | null;
+  /** Why it is unknown whether the cluster has shards or a federation; empty if that is known. */
+  readonly extensionsError: string;
   readonly revisions: Revisions;
   /** A string says why there are none. Null if they were not tried, as in the console. */
   readonly hashes: Hashes | string | null;

@@ -136,6 +136,7 @@ export const UNCHECKED = {
   metrics: "disk and peer latency of {names}: no metrics (see skeinctl doctor --metrics-urls)",
   quota: "the quota of {names}, which this etcd has only in its metrics",
   certificates: "the certificates of {names}",
+  extensions: "shards and standby clusters: {error}",
   revisions: "the exact revision of {names}, which was not seen at the log index of another member",
   hashes: "the hashes of the members' data: {error}",
   "hashes-untried": "the hashes of the members' data (see skeinctl doctor)",

@@ -134,6 +134,7 @@ async function gatewayFacts(): Promise<Facts> {
     spareReplicas: spares === undefined ? null : Math.min(...spares),
     // The overview has its own notice for this.
     federation: null,
+    extensionsError: "",
     revisions,
     hashes: null,
   };

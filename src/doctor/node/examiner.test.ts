@@ -144,18 +144,23 @@ test("a user who may not read everything gets the ranges with a right to read", 
   await assert.rejects(ranges(DENIED), DENIED);
 });
 
+function examineFailing(service: string, error: Error) {
+  const client = { endpoints: [url(1)] };
+  const examiner = new Examiner({ client, timeoutMs: 60_000, metricsUrls: [url(9)], sampleMs: 0 });
+  const broken = { [service]: { status: () => Promise.reject(error) } };
+  examiner.client = () => Object.assign(clientOf({ id: 1 }), broken);
+  return examiner.examine();
+}
+
 for (const service of ["shards", "federation"]) {
   test(`a bug is not taken for a cluster without ${service}`, async () => {
-    const client = { endpoints: [url(1)] };
-    const examiner = new Examiner({
-      client,
-      timeoutMs: 60_000,
-      metricsUrls: [url(9)],
-      sampleMs: 0,
-    });
-    const broken = { [service]: { status: () => Promise.reject(BUG) } };
-    examiner.client = () => Object.assign(clientOf({ id: 1 }), broken);
-    await assert.rejects(examiner.examine(), BUG);
+    await assert.rejects(examineFailing(service, BUG), BUG);
+  });
+
+  test(`a time-out is not taken for a cluster without ${service}`, async () => {
+    const unknownCall = new EtcdError(GrpcCode.unimplemented, "unknown service");
+    assert.equal((await examineFailing(service, unknownCall)).extensionsError, "");
+    assert.equal((await examineFailing(service, TIMEOUT)).extensionsError, "late");
   });
 }
 

@@ -57,9 +57,7 @@ function asValue(error: unknown): EtcdError {
   throw error;
 }
 
-function ignoreEtcdError(error: unknown): undefined {
-  if (!(error instanceof EtcdError)) throw error;
-}
+type Extensions = Pick<Facts, "spareReplicas" | "federation" | "extensionsError">;
 
 function statusOf(look: Look | null): StatusResult | null {
   return look === null || look.status instanceof EtcdError ? null : look.status;
@@ -322,19 +320,25 @@ export class Examiner implements Disposable {
     return this.#lastCertificates.read;
   }
 
-  /** etcd knows neither call. */
-  async #extensions(look: Look | undefined): Promise<Pick<Facts, "spareReplicas" | "federation">> {
+  /** etcd refuses both calls. A call that gets no answer does not show that a feature is off. */
+  async #extensions(look: Look | undefined): Promise<Extensions> {
     const { timeoutMs } = this.#options;
     const client = look && this.client(look.endpoint);
+    let extensionsError = "";
+    const noteFailure = (error: unknown): undefined => {
+      const { code, grpcMessage } = asValue(error);
+      if (code === "DeadlineExceeded" || code === "Unavailable") extensionsError = grpcMessage;
+    };
     const [shards, federation] = await Promise.all([
-      client?.shards.status({ all: true, timeoutMs }).catch(ignoreEtcdError),
-      client?.federation.status({ timeoutMs }).catch(ignoreEtcdError),
+      client?.shards.status({ all: true, timeoutMs }).catch(noteFailure),
+      client?.federation.status({ timeoutMs }).catch(noteFailure),
     ]);
     const spares = shards?.shards.map((each) =>
       spareOf(each.available.length, each.members.length),
     );
     const isFederated = federation !== undefined && federation.role !== "none";
     return {
+      extensionsError,
       spareReplicas: spares?.length ? Math.min(...spares) : null,
       federation: isFederated
         ? { isServing: federation.serving, problem: federation.problem }

@@ -68,6 +68,7 @@ export function factsOf(members: Patch[] = [{}, {}, {}], more: Partial<Facts> = 
     unreadCertificates: [],
     spareReplicas: null,
     federation: null,
+    extensionsError: "",
     revisions: { gaps: [], matched: ids },
     hashes: { revision: 900, byMember: Object.fromEntries(ids.map((id) => [id, 7])) },
     ...more,
