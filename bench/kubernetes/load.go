@@ -221,10 +221,18 @@ func main() {
 
 	r.start = time.Now()
 	r.startSteadyLoad(allPods, leases)
-	r.at(0.3, func() { first.compact((loaded + lastRevision.Load()) / 2) })
+	cachesChecked := make(chan any)
+	r.at(0.3, func() {
+		// A slow server may still be listing the revision that this compaction removes.
+		<-cachesChecked
+		first.compact((loaded + lastRevision.Load()) / 2)
+	})
 	pagedList := r.at(0.5, func() { list(first.clients[pods], pods, kubectlPage, 0) })
 	// Each API server does this every five to eight minutes, so two of them do it during a run.
-	olderList := r.at(0.1, first.checkCaches)
+	olderList := r.at(0.1, func() {
+		first.checkCaches()
+		close(cachesChecked)
+	})
 	r.at(0.85, second.checkCaches)
 	restart := r.at(0.7, r.restartLastServer)
 	r.Wait()
