@@ -65,6 +65,8 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
   },
   // The longest come first.
   shared: {
+    "undo-kubernetes": "full",
+    "snapshot-files": "full",
     docs: "full",
     "zookeeper-space": "full",
     "zookeeper-programs": "full",
@@ -82,7 +84,6 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     package: "full",
     clients: "full",
     "etcd-tools": "full",
-    "undo-kubernetes": "full",
     doctor: "ci",
     migration: "full",
     "old-etcd": "full",

@@ -23,6 +23,17 @@ async function refused(plane: ControlPlane, script: string): Promise<string> {
   return output;
 }
 
+/**
+ * The kubelet restarts an API server that has had no etcd for about 80 s, and that server still
+ * answers while it shuts down. A restart of our own keeps this from surprising a later step.
+ */
+async function restartApiServer({ first }: ControlPlane): Promise<void> {
+  await first.run("mv /etc/kubernetes/manifests/kube-apiserver.yaml .");
+  await first.until("! pgrep -x kube-apiserver");
+  await first.run("mv kube-apiserver.yaml /etc/kubernetes/manifests/");
+  await first.until("kubectl --kubeconfig /etc/kubernetes/admin.conf get --raw /readyz");
+}
+
 /** A cluster whose creator has changed the image and nothing else, so that it has version 3.7. */
 export const ONLY_THE_IMAGE: Steps = {
   async "init with kubeadm's unchanged manifest"(plane) {
@@ -88,6 +99,7 @@ export const FROM_OLD_ETCD: Steps = {
     await plane.first.write("/root/upgrade.yaml", JSON.stringify(IMPATIENT_UPGRADE));
     const output = await refused(plane, "kubeadm upgrade node --config upgrade.yaml");
     assert.match(output, /Etcd was rolled back and is now available/);
+    await restartApiServer(plane);
     await plane.check(plane.first, "etcd 3.5");
     await plane.run(plane.first, "configure_etcd 'extraEnvs: null'");
   },
