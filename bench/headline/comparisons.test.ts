@@ -47,3 +47,15 @@ test("a table that has lost a column is an error", () => {
   const page = "## Memory, 9 keys\n| when | factor |\n| --- | --- |\n| filled | 2 |";
   assert.throws(() => comparisonsOf(page), /no column "ratio"/);
 });
+
+test("a tiny ratio is not rounded, and a delay says if etcd's requests failed", () => {
+  const page = (failures: number) => `## A large Kubernetes cluster
+| figure | Skein | etcd 3.7.4 | ratio |
+| --- | --- | --- | --- |
+| Write, ms | 10 | 3,000 | 0.00 |
+| Failed and repeated, requests | 0 | ${failures} | |`;
+  assert.deepEqual(barsOf(page(0)), ["Simulated Kubernetes: write = 300× better"]);
+  assert.deepEqual(barsOf(page(5)), [
+    "Simulated Kubernetes: write (etcd was overloaded) = 300× better",
+  ]);
+});

@@ -63,8 +63,14 @@ function everyday(row: TableRow, { rows }: Section): Figure[] {
   return byUnit(load, row, row.number("ratio"), note);
 }
 
-function kubernetes(row: TableRow): Figure[] {
-  return byUnit("Simulated Kubernetes", row, row.number("ratio"));
+/** The delays of an overloaded server grow without bound, so their label names the overload. */
+function kubernetes(row: TableRow, { rows }: Section): Figure[] {
+  const isOverloaded = rows.some(
+    (each) => each.name.startsWith("Failed") && each.number("etcd") > 0,
+  );
+  const note = isOverloaded && row.name.endsWith(", ms") ? " (etcd was overloaded)" : "";
+  // The column of ratios has only two decimals.
+  return byUnit("Simulated Kubernetes", row, row.number("Skein") / row.number("etcd"), note);
 }
 
 function restart(row: TableRow, { title }: Section): Figure[] {
