@@ -56,6 +56,6 @@ test("a tiny ratio is not rounded, and a delay says if etcd's requests failed", 
 | Failed and repeated, requests | 0 | ${failures} | |`;
   assert.deepEqual(barsOf(page(0)), ["Simulated Kubernetes: write = 300× better"]);
   assert.deepEqual(barsOf(page(5)), [
-    "Simulated Kubernetes: write (etcd was overloaded) = 300× better",
+    "Simulated Kubernetes: write (etcd overloaded) = 300× better",
   ]);
 });

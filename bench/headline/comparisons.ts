@@ -68,7 +68,7 @@ function kubernetes(row: TableRow, { rows }: Section): Figure[] {
   const isOverloaded = rows.some(
     (each) => each.name.startsWith("Failed") && each.number("etcd") > 0,
   );
-  const note = isOverloaded && row.name.endsWith(", ms") ? " (etcd was overloaded)" : "";
+  const note = isOverloaded && row.name.endsWith(", ms") ? " (etcd overloaded)" : "";
   // The column of ratios has only two decimals.
   return byUnit("Simulated Kubernetes", row, row.number("Skein") / row.number("etcd"), note);
 }
