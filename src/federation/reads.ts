@@ -70,6 +70,9 @@ export class FederatedReads {
     const { timeoutMs, now, wake } = this.#context;
     const remote = this.#links.current;
     if (remote === undefined) return;
+    // A displaced standby gets no entries, and its probes say that it refuses reads. It must not
+    // answer them just because the primary has applied nothing since.
+    if (this.#links.isDisplaced) return;
     const round = (this.#asked = this.#confirmed);
     this.#inFlight += 1;
     callPeer(this.#context, { remote, timeoutMs }, { case: "read", value: true }, (result) => {
