@@ -126,7 +126,7 @@ export class FederatedKeySpace implements KeySpace {
     this.#refusals = refusals;
     const outbox = (this.#outbox = new RequestOutbox(context, links, clusterConsensus, refusals));
     this.#enrolment = new Enrolment(context);
-    this.#reads = new FederatedReads(context, links, keyReads);
+    this.#reads = new FederatedReads(context, links, keyReads, refusals);
     this.#follower = new Follower(context, links);
     this.#installer = new Installer(context, host.onFatal);
     this.#lessor = new LessorDuty(context);

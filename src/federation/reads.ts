@@ -2,6 +2,7 @@ import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { PendingReads } from "../service/reads.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
+import type { Refusals } from "./refusals.ts";
 import { CallError } from "./remote.ts";
 
 /** Requests to the primary that overlap, so that a read need not wait for an earlier round trip. */
@@ -23,6 +24,7 @@ interface Answer {
 export class FederatedReads {
   readonly #context: Context;
   readonly #links: Links;
+  readonly #refusals: Refusals;
   readonly #pending: PendingReads<"keys">;
   /** The last round that this cluster has confirmed, and the last that went to the primary. */
   #confirmed = 0;
@@ -32,10 +34,11 @@ export class FederatedReads {
   #inFlight = 0;
   #retryMs = 0;
 
-  constructor(context: Context, links: Links, pending: PendingReads<"keys">) {
+  constructor(context: Context, links: Links, pending: PendingReads<"keys">, refusals: Refusals) {
     this.#context = context;
     this.#links = links;
     this.#pending = pending;
+    this.#refusals = refusals;
   }
 
   /** See `KeySpace.readable`. */
@@ -70,9 +73,9 @@ export class FederatedReads {
     const { timeoutMs, now, wake } = this.#context;
     const remote = this.#links.current;
     if (remote === undefined) return;
-    // A displaced standby gets no entries, and its probes say that it refuses reads. It must not
-    // answer them just because the primary has applied nothing since.
-    if (this.#links.isDisplaced) return;
+    // A standby that gets no entries could still answer for as long as the primary applies none.
+    // Its reads wait instead, as its health signals say.
+    if (this.#refusals.reported?.refusesReads === true) return;
     const round = (this.#asked = this.#confirmed);
     this.#inFlight += 1;
     callPeer(this.#context, { remote, timeoutMs }, { case: "read", value: true }, (result) => {
