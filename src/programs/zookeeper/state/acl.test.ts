@@ -68,12 +68,20 @@ test("an ACL needs at least one entry, and only valid ones", () => {
 });
 
 test("auth stands for the caller's logins, and repeated entries are dropped", () => {
-  const logins = ["digest:a:h", "sasl:b", "x509:CN=c"];
+  const logins = ["x509:CN=c", "digest:a:h", "sasl:b"];
   const acl = resolve([entry("auth:", 3), entry("auth:", 3)], "ip:1.1.1.1", "super:", ...logins);
   assert.deepEqual(
     entriesOf(acl!),
     logins.map((name) => entry(name, 3)),
   );
+});
+
+test("auth lists several logins in ZooKeeper's order, not in the order of the logins", () => {
+  const ann = "digest:ann:1ltHajLHR9hXAbt3n15FtKsvSvI=";
+  const curator = "digest:curator-test:zghsj3JfJqK7DbWf0RQ1BgbJH9w=";
+  const expected = [entry(ann), entry(curator)];
+  assert.deepEqual(entriesOf(resolve([entry("auth:")], ann, curator)!), expected);
+  assert.deepEqual(entriesOf(resolve([entry("auth:")], curator, ann)!), expected);
 });
 
 test("the stored form of an ACL is ASCII, and has a limit", () => {

@@ -13,6 +13,8 @@ const EXPANDED_CHARACTERS_MAX = 2048;
 const SHARED = { countMax: 1024, charactersMax: 1024 } as const;
 /** The schemes for which an `auth` entry stands. */
 const LOGIN_SCHEMES: ReadonlySet<string> = new Set(["digest", "sasl", "x509"]);
+/** The size of a Java hash table with fewer than twelve entries. */
+const JAVA_BUCKETS = 16;
 
 /** An immutable ACL, which many nodes may share. */
 export interface Acl {
@@ -70,7 +72,7 @@ export class AclTable {
 /** The identities of a connection at one time. The scheme `super` passes every check. */
 export class ZkCaller {
   readonly identities: readonly Identity[];
-  /** The identities that come from a password or a certificate. */
+  /** The identities that come from a password or a certificate, in ZooKeeper's order. */
   readonly logins: readonly Identity[];
   /** The identities as JSON, for the log. */
   readonly text: string;
@@ -82,7 +84,9 @@ export class ZkCaller {
 
   constructor(identities: readonly Identity[]) {
     this.identities = identities;
-    this.logins = identities.filter(({ scheme }) => LOGIN_SCHEMES.has(scheme));
+    this.logins = identities
+      .filter(({ scheme }) => LOGIN_SCHEMES.has(scheme))
+      .sort((a, b) => javaBucketOf(a) - javaBucketOf(b));
     this.text = JSON.stringify(identities);
     this.#isSuper = identities.some(({ scheme }) => scheme === "super");
     this.#keys = ["world:anyone", ...this.logins.map(keyOf)];
@@ -122,6 +126,22 @@ export function isValidIdentity({ scheme, id }: Identity): boolean {
     default:
       return scheme === "sasl";
   }
+}
+
+/**
+ * ZooKeeper keeps the identities of a connection in a hash table, so an `auth` entry expands in the
+ * order of their buckets. The hash is the one that Jute generates for a record of two strings.
+ */
+function javaBucketOf({ scheme, id }: Identity): number {
+  const hash = (37 * (37 * 17 + javaHashOf(scheme)) + javaHashOf(id)) | 0;
+  return (hash ^ (hash >>> 16)) & (JAVA_BUCKETS - 1);
+}
+
+/** Java's `String.hashCode`. */
+function javaHashOf(text: string): number {
+  let hash = 0;
+  for (let at = 0; at < text.length; at++) hash = (31 * hash + text.charCodeAt(at)) | 0;
+  return hash;
 }
 
 function toAscii(json: string): string {
