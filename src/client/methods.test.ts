@@ -267,7 +267,9 @@ test("bytes convert to their text, and do not print as a string", () => {
     version: 1,
     lease: 0n,
   });
-  assert.deepEqual([kv.key, kv.value, kv].map(String), ["hé", "hé", "hé"]);
+  assert.equal(String(kv.key), "hé");
+  assert.equal(String(kv.value), "hé");
+  assert.equal(String(kv), "hé");
   assert.deepEqual(kv.value, bytes());
   assert.match(inspect(kv), /value: Uint8Array 'hé'/);
 });

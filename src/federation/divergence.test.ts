@@ -18,7 +18,10 @@ test("a report is read without blocking, and its file is closed even after an er
     clock.runUntilIdle();
     return text;
   };
-  assert.deepEqual([-1, 0, 2, 4].map(read), ["", "1,2,3", "3", ""]);
+  assert.equal(read(-1), "");
+  assert.equal(read(0), "1,2,3");
+  assert.equal(read(2), "3");
+  assert.equal(read(4), "");
   disk.faults.add({ op: "read", code: "EIO" });
   assert.match(read(0), /EIO/u);
   assert.equal(closed.mock.callCount(), 5);

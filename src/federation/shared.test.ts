@@ -110,10 +110,9 @@ test("a removal frees the name, keeps writes waiting, and hits only the intended
   east.put("a");
   assert.deepEqual(east.applied, []);
   assert.equal(rules.wantedStandby(east.shared), rules.VACANT);
-  assert.deepEqual(
-    [rules.VACANT, WEST, EAST].map((id) => rules.nameOf(east.shared, id)),
-    ["west", "a removed cluster", "east"],
-  );
+  assert.equal(rules.nameOf(east.shared, rules.VACANT), "west");
+  assert.equal(rules.nameOf(east.shared, WEST), "a removed cluster");
+  assert.equal(rules.nameOf(east.shared, EAST), "east");
   assert.match(rules.removalProblem(east.shared, "west")!, /"west"; there are east, north$/u);
   assert.match(rules.removalProblem(east.shared, "east")!, /is the primary/u);
   assert.ok(joins(east, siteOf(9, "west")));

@@ -247,10 +247,8 @@ test("only a cluster without a federation's data can begin a new one, under its 
   assert.equal(site.state.isPrimary, true);
   assert.equal(site.stored.fence, undefined);
   assert.deepEqual(chunksOf(site), []);
-  assert.deepEqual(
-    [5, 8].map((each) => hasLeftLineage(site.backend, each)),
-    [true, false],
-  );
+  assert.equal(hasLeftLineage(site.backend, 5), true);
+  assert.equal(hasLeftLineage(site.backend, 8), false);
 });
 
 test("a seed is complete only with all its chunks in order, and never at a primary", () => {

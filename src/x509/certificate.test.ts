@@ -20,10 +20,8 @@ test("only version 3 has extensions, also behind unique identifiers", () => {
 });
 
 test("a serial number is not negative, and both signature algorithms are the same", () => {
-  assert.deepEqual(
-    [0, 7].map((each) => read({ serial: integer(each) }).serial),
-    [0n, 7n],
-  );
+  assert.equal(read({ serial: integer(0) }).serial, 0n);
+  assert.equal(read({ serial: integer(7) }).serial, 7n);
   assert.throws(() => read({ serial: integer(-1) }), /negative serial/u);
   assert.throws(() => read({ outerAlgorithm: sequence(oid("1.3.101.113")) }), /don't match/u);
 });

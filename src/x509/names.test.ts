@@ -101,10 +101,11 @@ test("a permitted subtree allows the names inside it, and an excluded one those 
 test("every name must be allowed, but only by the subtrees of its own kind", () => {
   const names = "dns:a dns:b uri:x://a uri:x://c email:x@a email:x@d ip:01000000 ip:02000000";
   assert.equal(countNames(readAltNames(entries(names))), 8);
-  assert.deepEqual(
-    ["", "dns:a", "uri:a", "email:a", "ip:01000000ff000000"].map((each) => forbidden(names, each)),
-    [undefined, "b", "c", "x@d", "2.0.0.0"],
-  );
+  assert.equal(forbidden(names, ""), undefined);
+  assert.equal(forbidden(names, "dns:a"), "b");
+  assert.equal(forbidden(names, "uri:a"), "c");
+  assert.equal(forbidden(names, "email:a"), "x@d");
+  assert.equal(forbidden(names, "ip:01000000ff000000"), "2.0.0.0");
 });
 
 test("an exclusion beats a permission, and also hits a wildcard that could match it", () => {

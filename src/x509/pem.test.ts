@@ -65,7 +65,8 @@ test("a block that is commented out, indented or damaged is ignored, but not the
 test("as in Go, an END line that looks like a header ends the file", () => {
   for (const middle of ["\n", " \t\r\nName: ab\nOther: cd\n"]) {
     const fatal = `-----BEGIN AB-----${middle}-----END AB-----:\n`;
-    assert.deepEqual([BLOCK + fatal + NEXT, fatal + NEXT].map(blocksOf), ["A B:a", ""]);
+    assert.equal(blocksOf(BLOCK + fatal + NEXT), "A B:a");
+    assert.equal(blocksOf(fatal + NEXT), "");
   }
 });
 

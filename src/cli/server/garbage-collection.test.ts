@@ -87,7 +87,10 @@ test("near the memory limit garbage is collected, but live data does not cause a
     limit.check(mib * MIB);
     return collections;
   };
-  assert.deepEqual([299, 300, 590, 590].map(check), [0, 1, 1, 1]);
+  assert.equal(check(299), 0);
+  assert.equal(check(300), 1);
+  assert.equal(check(590), 1);
+  assert.equal(check(590), 1);
   assert.equal(trims, 1, "what the collection has freed goes back to the system");
   garbage = 30 * MIB;
   assert.deepEqual([300, 350].map(check), [1, 2], "less garbage may stay nearer to the limit");

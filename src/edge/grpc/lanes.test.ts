@@ -33,7 +33,9 @@ function connect(rig: ServerRig) {
 for (const limit of ["memoryBytes", "connectionMemoryBytes"]) {
   test(`${limit}: bulk calls are refused first, and renewals last`, () => {
     const { fill } = connect(new ServerRig({ [limit]: 256 * KIB }));
-    assert.deepEqual([PATHS.snapshot, PATHS.range, PATHS.keepAlive].map(fill), [225, 32, 32]);
+    assert.equal(fill(PATHS.snapshot), 225);
+    assert.equal(fill(PATHS.range), 32);
+    assert.equal(fill(PATHS.keepAlive), 32);
   });
 }
 

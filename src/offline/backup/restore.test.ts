@@ -13,14 +13,18 @@ test("a restore uses the newest backup that reaches its goal, unless two histori
     backupOf(70, 70, { history: "other", hasChanges: false }),
   ];
   const chosen = (goal: object): number => backups.indexOf(choose(backups, { ...END, ...goal }));
-  assert.deepEqual(
-    [10, 19, 20, 30, 49, 51].map((revision) => chosen({ revision })),
-    [0, 0, 1, 1, 2, 3],
-  );
-  assert.deepEqual(
-    [10, 19, 20, 39, 50, Infinity].map((timeMs) => chosen({ timeMs })),
-    [0, 0, 1, 1, 3, 4],
-  );
+  assert.equal(chosen({ revision: 10 }), 0);
+  assert.equal(chosen({ revision: 19 }), 0);
+  assert.equal(chosen({ revision: 20 }), 1);
+  assert.equal(chosen({ revision: 30 }), 1);
+  assert.equal(chosen({ revision: 49 }), 2);
+  assert.equal(chosen({ revision: 51 }), 3);
+  assert.equal(chosen({ timeMs: 10 }), 0);
+  assert.equal(chosen({ timeMs: 19 }), 0);
+  assert.equal(chosen({ timeMs: 20 }), 1);
+  assert.equal(chosen({ timeMs: 39 }), 1);
+  assert.equal(chosen({ timeMs: 50 }), 3);
+  assert.equal(chosen({ timeMs: Infinity }), 4);
   for (const revision of [9, 31, 70]) assert.throws(() => chosen({ revision }), /no backup has/);
   assert.throws(() => chosen({ revision: 50 }), /both have a revision 50/);
   assert.throws(() => chosen({ timeMs: 9 }), /that old/);

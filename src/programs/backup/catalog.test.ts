@@ -16,7 +16,10 @@ import { backupOf } from "./testing/backups.ts";
 test("retention keeps the backup that covers its oldest time, and always the newest", () => {
   const backups = [10, 20, 30].map((completeMs) => ({ start: { completeMs } }) as Backup);
   const kept = (sinceMs: number) => retained(backups, sinceMs).map(({ start }) => start.completeMs);
-  assert.deepEqual([0, 19, 20, 99].map(kept), [[10, 20, 30], [10, 20, 30], [20, 30], [30]]);
+  assert.deepEqual(kept(0), [10, 20, 30]);
+  assert.deepEqual(kept(19), [10, 20, 30]);
+  assert.deepEqual(kept(20), [20, 30]);
+  assert.deepEqual(kept(99), [30]);
 });
 
 test("retention keeps the last backup of each history", () => {

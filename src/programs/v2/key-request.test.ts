@@ -98,9 +98,7 @@ test("a malformed form, or one with over 10,000 parameters, is refused", () => {
 
 test("parsing pauses after 32 KiB or 16 parameters, also within an escape", () => {
   const long = `a=${"%41".repeat(30_000)}`;
-  assert.deepEqual(
-    [long, "a&".repeat(50)].map((form) => [...parsing(form)].length),
-    [2, 3],
-  );
+  assert.equal([...parsing(long)].length, 2);
+  assert.equal([...parsing("a&".repeat(50))].length, 3);
   assert.ok(parse(long)["a"] === "A".repeat(30_000));
 });

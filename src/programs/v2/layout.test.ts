@@ -23,7 +23,8 @@ test("a node has a fixed format, which keeps every byte of its path and value", 
     expiresMs: 1767225600000,
     action: "compareAndSwap",
   });
-  assert.deepEqual([keyOf(node.path), encodeNode(node)].map(textOf), [key, value]);
+  assert.deepEqual(textOf(keyOf(node.path)), key);
+  assert.deepEqual(textOf(encodeNode(node)), value);
 });
 
 test("a directory keeps its first index, and the root never expires", () => {

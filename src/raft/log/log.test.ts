@@ -54,10 +54,12 @@ test("a limit lets one entry through, and no further one beyond it", () => {
 
 test("terms are known from the compacted index to the last", () => {
   const log = logOf(5, [2, 2], [3]);
-  assert.deepEqual(
-    [4, 5, 6, 7, 8, 9].map((index) => log.term(index)),
-    [TERM_UNKNOWN, 1, 2, 2, 3, TERM_UNKNOWN],
-  );
+  assert.deepEqual(log.term(4), TERM_UNKNOWN);
+  assert.equal(log.term(5), 1);
+  assert.equal(log.term(6), 2);
+  assert.equal(log.term(7), 2);
+  assert.equal(log.term(8), 3);
+  assert.deepEqual(log.term(9), TERM_UNKNOWN);
   assert.equal(log.firstIndex(), 6);
   assert.equal(log.lastIndex(), 8);
   assert.equal(log.lastTerm(), 3);
@@ -66,10 +68,11 @@ test("terms are known from the compacted index to the last", () => {
 test("a slice spans storage and what is unstable, within the limit", () => {
   const log = logOf(5, [2, 2], [3, 3]);
   assert.equal(log.slice(5, 7, UNLIMITED), null, "compacted");
-  assert.deepEqual(
-    [0, 4, 8, 12, UNLIMITED].map((max) => log.slice(6, 10, max)!.length),
-    [1, 1, 2, 3, 4],
-  );
+  assert.equal(log.slice(6, 10, 0)!.length, 1);
+  assert.equal(log.slice(6, 10, 4)!.length, 1);
+  assert.equal(log.slice(6, 10, 8)!.length, 2);
+  assert.equal(log.slice(6, 10, 12)!.length, 3);
+  assert.equal(log.slice(6, 10, UNLIMITED)!.length, 4);
   assert.throws(() => log.slice(6, 11, UNLIMITED), /out of bounds/);
 });
 
@@ -127,10 +130,11 @@ test("a snapshot replaces the log, and nothing is applied before it is stable", 
 
 test("the largest index with a term up to another one; unknown terms count", () => {
   const log = logOf(2, [3, 3, 5, 5], [6]);
-  assert.deepEqual(
-    [6, 5, 4, 3, 2].map((term) => log.lastIndexWithTermUpTo(7, term)),
-    [7, 6, 4, 4, 2],
-  );
+  assert.equal(log.lastIndexWithTermUpTo(7, 6), 7);
+  assert.equal(log.lastIndexWithTermUpTo(7, 5), 6);
+  assert.equal(log.lastIndexWithTermUpTo(7, 4), 4);
+  assert.equal(log.lastIndexWithTermUpTo(7, 3), 4);
+  assert.equal(log.lastIndexWithTermUpTo(7, 2), 2);
   assert.equal(log.lastIndexWithTermUpTo(1, 1), 1);
   assert.equal(logOf(0, [3], []).lastIndexWithTermUpTo(1, 2), 0);
 });

@@ -174,7 +174,9 @@ test("the alarm needs a leader, and is proposed once per election timeout until 
   group.leader = 0n;
   assert.ok(!raisesAfter(5000));
   group.leader = 3n;
-  assert.deepEqual([0, 999, 1].map(raisesAfter), [true, false, true]);
+  assert.equal(raisesAfter(0), true);
+  assert.equal(raisesAfter(999), false);
+  assert.equal(raisesAfter(1), true);
   alarms.activate(2n, AlarmType.corrupt);
   assert.ok(raisesAfter(1000), "a member's alarm does not stop reads");
   alarms.activate(0xc1n, AlarmType.corrupt);
@@ -195,7 +197,9 @@ test("reads stop at the first sign of a loss, and while the cluster has its alar
   hear(2n, FORK, [2n]);
   assert.ok(!stopsAfter(10));
   hear(2n, FORK);
-  assert.deepEqual([0, 999, 1].map(stopsAfter), [true, true, false]);
+  assert.equal(stopsAfter(0), true);
+  assert.equal(stopsAfter(999), true);
+  assert.equal(stopsAfter(1), false);
   alarms.activate(0xc1n, AlarmType.corrupt);
   assert.ok(stopsAfter(5000));
 });

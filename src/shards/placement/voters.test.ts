@@ -27,7 +27,10 @@ function steps(cluster: string): string {
 }
 
 test("three or five members vote, and the leader stays one of them", () => {
-  assert.deepEqual(["v*", "v* v", "v* v v", "v* v v v v s"].map(steps), ["", "", "", ""]);
+  assert.equal(steps("v*"), "");
+  assert.equal(steps("v* v"), "");
+  assert.equal(steps("v* v v"), "");
+  assert.equal(steps("v* v v v v s"), "");
   assert.equal(steps("v* v v v"), "-2");
   assert.equal(steps("v* v v v?"), "-4");
   assert.equal(steps("v* v v v v v v"), "-2 -3");

@@ -23,10 +23,12 @@ test("similar keys spread evenly", () => {
 test("only a range of one key needs one shard", () => {
   const count = (end: string): number =>
     routing.groupsOf({ key: utf8("ab"), rangeEnd: utf8(end) }).length;
-  assert.deepEqual(
-    ["", "ab\0", "ac\0", "ab\x01", "ac", "\0"].map(count),
-    [1, 1, 128, 128, 128, 128],
-  );
+  assert.equal(count(""), 1);
+  assert.equal(count("ab\0"), 1);
+  assert.equal(count("ac\0"), 128);
+  assert.equal(count("ab\x01"), 128);
+  assert.equal(count("ac"), 128);
+  assert.equal(count("\0"), 128);
 });
 
 const rule = (prefix: string, segments: number) => ({ prefix: utf8(prefix), segments });
@@ -54,10 +56,11 @@ test("a rule hashes the first segments of its keys", () => {
 
 test("a rule is refused if its prefix is empty or overlaps another", () => {
   const ruled = routing.with(rule("ab", 1), 0);
-  assert.deepEqual(
-    ["", "a", "abc", "ab", "b"].map((prefix) => ruled.problemOf(rule(prefix, 2))),
-    ["shardRulePrefix", "shardRuleOverlap", "shardRuleOverlap", null, null],
-  );
+  assert.equal(ruled.problemOf(rule("", 2)), "shardRulePrefix");
+  assert.equal(ruled.problemOf(rule("a", 2)), "shardRuleOverlap");
+  assert.equal(ruled.problemOf(rule("abc", 2)), "shardRuleOverlap");
+  assert.equal(ruled.problemOf(rule("ab", 2)), null);
+  assert.equal(ruled.problemOf(rule("b", 2)), null);
   assert.deepEqual(ruled.with(rule("ab", 0), 0).table.rules, []);
 });
 

@@ -42,16 +42,17 @@ test("any other v2 write is data, and malformed attributes have no effect", () =
 });
 
 test("the v3 forms of a version and of attributes also change a v2 store", () => {
-  assert.deepEqual(
-    ["a20600 a25107 0a05332e362e30", "aa510a 0807 1206 0a016d 120175", "2203 0a016b"].map((text) =>
-      readV2Effect(hex(text)),
-    ),
-    [
-      { kind: "clusterVersion", version: "3.6.0" },
-      { kind: "publish", memberId: 7n, name: "m", clientUrls: ["u"] },
-      { kind: "nothing" },
-    ],
-  );
+  assert.deepEqual(readV2Effect(hex("a20600 a25107 0a05332e362e30")), {
+    kind: "clusterVersion",
+    version: "3.6.0",
+  });
+  assert.deepEqual(readV2Effect(hex("aa510a 0807 1206 0a016d 120175")), {
+    kind: "publish",
+    memberId: 7n,
+    name: "m",
+    clientUrls: ["u"],
+  });
+  assert.deepEqual(readV2Effect(hex("2203 0a016b")), { kind: "nothing" });
 });
 
 test("applied entries with v2 data or a plain-text password are not sent to followers", () => {

@@ -114,5 +114,8 @@ test("no two handshakes are examined in one event-loop iteration", async () => {
 });
 
 test("long work is followed by a pause as long, up to half a second", () => {
-  assert.deepEqual([19, 20, 300, 9000].map(pauseAfterMs), [0, 20, 300, 500]);
+  assert.equal(pauseAfterMs(19), 0);
+  assert.equal(pauseAfterMs(20), 20);
+  assert.equal(pauseAfterMs(300), 300);
+  assert.equal(pauseAfterMs(9000), 500);
 });

@@ -64,7 +64,9 @@ test("a read-only user has few entries in flight, and a writer has no such limit
       (call) => world.settle(call) !== "ok",
     ).length;
   const reader = readerOf(world);
-  assert.deepEqual([reader, reader, world.newUser("ann")].map(refusals), [7, 7, 0]);
+  assert.equal(refusals(reader), 7);
+  assert.equal(refusals(reader), 7);
+  assert.equal(refusals(world.newUser("ann")), 0);
 });
 
 test("a read-only user cannot fill the queue of proposals with cancelled or padded calls", () => {

@@ -71,10 +71,9 @@ test("a restore can stop between two revocations of one entry", () => {
   world.clock.runFor(1000);
   follow(world, recording, machine);
   assert.ok(recording.batches.every(({ effects }) => effects.every((it) => it.revision !== 5)));
-  assert.deepEqual(
-    [4, 5, 6].map((revision) => controlStateOf(recording.restore(revision))),
-    ["4 compacted -1 leases 1,2", "5 compacted -1 leases 2", "6 compacted -1 leases "],
-  );
+  assert.equal(controlStateOf(recording.restore(4)), "4 compacted -1 leases 1,2");
+  assert.equal(controlStateOf(recording.restore(5)), "5 compacted -1 leases 2");
+  assert.equal(controlStateOf(recording.restore(6)), "6 compacted -1 leases ");
 });
 
 test("compaction waits for a client that is away for 20 s, but not for one that is gone", () => {

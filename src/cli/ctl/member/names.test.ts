@@ -4,9 +4,10 @@ import { findMember } from "./names.ts";
 
 test("a name that fits several members, or is another member's id, is refused", () => {
   const members = ["c", "twin", "twin", "1", ""].map((name, at) => ({ id: BigInt(at + 1), name }));
-  assert.deepEqual(
-    ["c", "2", "01", "", "d"].map((given) => findMember(members, given)),
-    [1n, 2n, 1n, undefined, undefined],
-  );
+  assert.equal(findMember(members, "c"), 1n);
+  assert.equal(findMember(members, "2"), 2n);
+  assert.equal(findMember(members, "01"), 1n);
+  assert.equal(findMember(members, ""), undefined);
+  assert.equal(findMember(members, "d"), undefined);
   for (const given of ["twin", "1"]) assert.throws(() => findMember(members, given), /several/);
 });

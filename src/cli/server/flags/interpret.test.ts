@@ -386,10 +386,9 @@ test("auth flags are read, and bad token options stop the start", () => {
     ttlMs: 120_000,
   });
   assert.match(warnings([`${jwt},x=1`]).join(), /unknown JWT options/);
-  assert.deepEqual(
-    [3, 4, 32].map((cost) => configOf([`--bcrypt-cost=${cost}`]).bcryptCost),
-    [10, 4, 10],
-  );
+  assert.equal(configOf(["--bcrypt-cost=3"]).bcryptCost, 10);
+  assert.equal(configOf(["--bcrypt-cost=4"]).bcryptCost, 4);
+  assert.equal(configOf(["--bcrypt-cost=32"]).bcryptCost, 10);
   const around = { env: {}, readFile: () => "", hasMember: () => false };
   for (const flag of [
     "--auth-token=foo",

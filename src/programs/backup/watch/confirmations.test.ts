@@ -5,10 +5,12 @@ import { Confirmations } from "./confirmations.ts";
 test("a read confirms a watch once, when the watch has reached the read's revision", () => {
   const reads = new Confirmations();
   for (const revision of [5, 7, 8, 9]) reads.add(revision, revision * 100);
-  assert.deepEqual(
-    [4, 5, 6, 8, 8, 20].map((at) => reads.reach(at)),
-    [0, 500, 0, 800, 0, 900],
-  );
+  assert.equal(reads.reach(4), 0);
+  assert.equal(reads.reach(5), 500);
+  assert.equal(reads.reach(6), 0);
+  assert.equal(reads.reach(8), 800);
+  assert.equal(reads.reach(8), 0);
+  assert.equal(reads.reach(20), 900);
 });
 
 test("an event is live only within a second after a read that did not have it", () => {

@@ -63,10 +63,8 @@ test("reads return data, names, counts and identities", () => {
   assert.deepEqual(list([Op.getChildren, "/d", false]), ["", true]);
   assert.deepEqual(list([Op.getEphemerals, "/a"]), ["/a/c", true]);
   assert.deepEqual(list([Op.getEphemerals, " "]), ["/a/c /d", true]);
-  assert.deepEqual(
-    ["/", "/d"].map((path) => body([Op.getAllChildrenNumber, path]).int()),
-    [7, 0],
-  );
+  assert.equal(body([Op.getAllChildrenNumber, "/"]).int(), 7);
+  assert.equal(body([Op.getAllChildrenNumber, "/d"]).int(), 0);
   const who = body([Op.whoAmI]);
   assert.deepEqual(who.vector(() => who.string() + who.string()).sort(), ["digestu", "ip10.0.0.1"]);
   const both = body(

@@ -184,10 +184,10 @@ test("the ephemeral nodes of a session, and the expanded ACLs of a multi, are li
   const rig = new MachineRig();
   const count = rig.tree.countOwnedBy.bind(rig.tree);
   rig.tree.countOwnedBy = (session) => count(session) * (EPHEMERALS_MAX / 2);
-  assert.deepEqual(
-    [3, 3, 3, 2].map((mode) => rig.code(create("/", mode))),
-    [0, 0, -125, 0],
-  );
+  assert.equal(rig.code(create("/", 3)), 0);
+  assert.equal(rig.code(create("/", 3)), 0);
+  assert.equal(rig.code(create("/", 3)), -125);
+  assert.equal(rig.code(create("/", 2)), 0);
   const caller = callerOf(`sasl:${"a".repeat(1024 - 15)}`);
   const part = create("/", 2, "", [{ perms: 1, scheme: "auth", id: "" }]);
   const codeOf = (parts: number) => rig.code(multi(Op.multi, Array(parts).fill(part)), caller);

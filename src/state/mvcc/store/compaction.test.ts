@@ -80,10 +80,10 @@ test("CMP7: the same of a key that the compacted revision puts and deletes", () 
   write(store, "t");
   assert.deepEqual(stored(backend, 2), ["2.1t"]);
   for (const store_ of [store, open(backend)]) {
-    assert.deepEqual(
-      [3, 4, 5, 6].map((revision) => hash(store_, revision)),
-      [1612748125, 3050145362, 2690922234, 3505647353],
-    );
+    assert.equal(hash(store_, 3), 1612748125);
+    assert.equal(hash(store_, 4), 3050145362);
+    assert.equal(hash(store_, 5), 2690922234);
+    assert.equal(hash(store_, 6), 3505647353);
   }
 });
 
