@@ -9,7 +9,7 @@ import { Keys } from "./keys/keys.tsx";
 import { language, t, theme } from "./lib/i18n.ts";
 import { hasUnfinishedWork, link, view } from "./lib/route.ts";
 import { Overlays } from "./ui/dialog.tsx";
-import { useAction } from "./ui/hooks.ts";
+import { focusOnMount, useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
 import { Badge, Empty, Failure, Field, Loading, Notice, Unavailable } from "./ui/parts.tsx";
 import { Access } from "./views/access.tsx";
@@ -112,7 +112,7 @@ function Login() {
           </Notice>
         )}
         <Field label={t("User name")}>
-          <input name="user" required autofocus autocomplete="username" />
+          <input name="user" required ref={focusOnMount} autocomplete="username" />
         </Field>
         <Field label={t("Password")}>
           <input name="password" type="password" required autocomplete="current-password" />

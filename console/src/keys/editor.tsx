@@ -13,7 +13,7 @@ import {
 import { t } from "../lib/i18n.ts";
 import { mayLeave, useLeaveWarning } from "../lib/route.ts";
 import { openDialog, showToast } from "../ui/dialog.tsx";
-import { useAction } from "../ui/hooks.ts";
+import { focusOnMount, useAction } from "../ui/hooks.ts";
 import { Choice, Failure, Field, Notice } from "../ui/parts.tsx";
 import { CodeInput } from "./code-input.tsx";
 import { formatted, problemOf, type Syntax, syntaxOf } from "./syntax.ts";
@@ -195,7 +195,7 @@ export function Editor({ edit, onDone }: EditorOptions) {
           <input
             class="mono"
             required
-            autofocus
+            ref={focusOnMount}
             value={name}
             onInput={(e) => rename(e.currentTarget.value)}
           />

@@ -124,3 +124,11 @@ export function useAction(): Action {
   };
   return { isBusy: isBusy.current, error: state.error, run };
 }
+
+/**
+ * As the `ref` of an input, focuses it when it appears. Browsers ignore the attribute `autofocus`
+ * once anything on the page has had the focus.
+ */
+export function focusOnMount(input: HTMLInputElement | null): void {
+  input?.focus();
+}
