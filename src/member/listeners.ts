@@ -12,6 +12,16 @@ const ADVERTISE_FLAGS: Partial<Record<ListenerKind, string>> = {
   peer: "--initial-advertise-peer-urls",
 };
 
+const DEFAULT_CLIENT_URL = "http://localhost:2379";
+/**
+ * A server that has the default client port usually has the default peer port too. The new name
+ * also selects another data directory, and an initial cluster with the new peer URL.
+ */
+const SECOND_SERVER =
+  "These flags start a separate, empty server beside it: --name=second " +
+  "--listen-client-urls=http://localhost:12379 --advertise-client-urls=http://localhost:12379 " +
+  "--listen-peer-urls=http://localhost:12380 --initial-advertise-peer-urls=http://localhost:12380";
+
 /** Listening sockets that are closed together. Every listener of a member is opened here. */
 export class Listeners {
   readonly #network: Network;
@@ -88,7 +98,8 @@ function listenError(kind: ListenerKind, url: string, error: Error): StartError 
   }
   const flags = kind in ADVERTISE_FLAGS ? `${flag} and ${ADVERTISE_FLAGS[kind]}` : flag;
   const remedy = `Stop that process, or choose other ports with ${flags}.`;
-  return new StartError(`${url} is taken by another process`, remedy, error);
+  const example = url === DEFAULT_CLIENT_URL ? ` ${SECOND_SERVER}` : "";
+  return new StartError(`${url} is taken by another process`, remedy + example, error);
 }
 
 /** Logs etcd's line for each client listener. `clientUrls` are --listen-client-urls as bound. */
