@@ -3,7 +3,7 @@ import { type Comparison, verdictOf } from "./comparisons.ts";
 
 const WIDTH = 830;
 const MARGIN = 14;
-const LABEL_X = 130;
+const LABEL_X = 136;
 /** The bars and their verdicts are to the right of this x. */
 const PLOT_X = 500;
 /** The room for a verdict at each end of the scale. */
@@ -61,7 +61,7 @@ export function chart(bars: readonly Comparison[]): string {
   }
   const height = y + TOPIC_GAP_PX;
   const size = `width="${WIDTH}" height="${height}"`;
-  const title = "Skein against etcd 3.7: the best and the worst measurement of each kind";
+  const title = "Skein against etcd 3.7: the best and the worst result in each group";
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${height}"`,
     ' font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">',

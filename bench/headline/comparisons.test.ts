@@ -36,10 +36,10 @@ test("every size gives its medians, and large values have a topic of their own",
 | CPU of all threads, ms | create | 0.10 | 0.99 (0.20 to 9) | NaN |
 |  | list | 0.10 | 1.50 | 3 |`;
   assert.deepEqual(barsOf(page), [
-    "Values of 256 B: CPU, create = 10× better",
-    "Values of 256 B: CPU, list = 10× better",
-    "Values of 20 KB: CPU, create = the same",
-    "Values of 1 MB: CPU, list = 3.0× worse",
+    "Values of 256 B: CPU to create keys = 10× better",
+    "Values of 256 B: CPU to list keys = 10× better",
+    "Values of 20 KB: CPU to create keys = the same",
+    "Values of 1 MB: CPU to list keys = 3.0× worse",
   ]);
 });
 

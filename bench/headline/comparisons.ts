@@ -39,6 +39,16 @@ const MODES: Readonly<Record<string, string>> = {
   token: "with a token",
   gateway: "through the JSON gateway",
 };
+/** The steps of the benchmark of sizes, for readers who have not seen its table. */
+const STEPS: Readonly<Record<string, string>> = {
+  create: "to create keys",
+  update: "to update keys",
+  list: "to list keys",
+  "catch-up": "for a watcher to catch up",
+  compact: "to compact the history",
+  "update again": "to update after a compaction",
+  defragment: "to defragment",
+};
 /** Smaller values are in the other topics. Such a heading is "5,000 × 20 KB". */
 const LARGE_VALUES = /× (\d{2,} Ki?B|[\d.]+ MB)$/;
 
@@ -125,10 +135,11 @@ function sizes(row: TableRow, { title }: Section): Figure[] {
   const what = /^(CPU(?= of all)|wall time|memory)/.exec(row.name)?.[0];
   if (what === undefined || !row.headings[0]!.startsWith("skein ÷ etcd")) return [];
   const members = title.replace("Sizes of values", "");
+  const step = row.cells[1]!;
   return row.headings.flatMap((heading): Figure[] => {
     const size = heading.split(" × ")[1];
     if (size === undefined) return [];
-    const label = `Values of ${size}${members}: ${what}, ${row.cells[1]}`;
+    const label = `Values of ${size}${members}: ${what} ${STEPS[step] ?? step}`;
     const ofUnit = what === "CPU" ? "CPU time" : TOPIC_OF_UNIT[row.name.split(", ").at(-1)!]!;
     const topic = LARGE_VALUES.test(heading) ? "Large values" : ofUnit;
     return [{ topic, label, ratio: row.number(heading) }];

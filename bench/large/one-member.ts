@@ -32,7 +32,7 @@ class LargeMember {
       await evict(path.join(this.#dataDir, "member", "snap"));
       const { seconds, before, during } = await this.#drive("list-beside-puts");
       run.record("cold list, s", seconds);
-      run.record("put p99 before the list, ms", before);
+      run.record("put p99 just after a restart, ms", before);
       run.record("put p99 during the list, ms", during);
     });
     await run.step("updates", async () => {
