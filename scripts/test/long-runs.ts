@@ -68,7 +68,6 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     "undo-kubernetes": "full",
     "snapshot-files": "full",
     docs: "full",
-    "zookeeper-space": "full",
     "zookeeper-programs": "full",
     programs: "full",
     "consul-programs": "full",
@@ -92,7 +91,6 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     "consul-faults": "full",
     "consul-differential": "ci",
     "zookeeper-differential": "full --programs 10 --imports 2",
-    differential: "full --programs 100",
     "differential-cluster": "ci",
     "differential-proxy": "ci",
     "differential-shards": "ci",
@@ -139,6 +137,9 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     arm64: "full",
     console: "full",
     h2spec: "full",
+    "zookeeper-space": "full",
+    // Pauses do not count against leases, so a starved member reports longer TTLs than etcd.
+    differential: "full --programs 100",
   },
 };
 
