@@ -272,7 +272,9 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     const wanted = Math.min(scratch.length, pull.remainingBytes);
     const count = wanted === 0 ? 0 : pull.source.read(scratch, 0, wanted);
     if (count < 0) {
-      this.#fail(pull.source.failure ?? BROKEN_SOURCE);
+      // The end of a call also stops its source, which does not know the reason.
+      const reason = pull.status?.code === Code.ok ? null : pull.status;
+      this.#fail(reason ?? pull.source.failure ?? BROKEN_SOURCE);
       return "done";
     }
     if (count === 0 && wanted > 0) return pull.source.isWaiting === true ? "asleep" : "again";

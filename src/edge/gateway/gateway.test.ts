@@ -259,6 +259,22 @@ test("a reply that waits for the disk is not polled, and continues afterwards", 
   assertFreed();
 });
 
+for (const [what, status, expected] of [
+  ["the error that has ended its call", { code: 14, message: "server stopped" }, /server stopped/u],
+  ["its own error, if its call has ended well", { code: 0, message: "" }, /leader changed/u],
+] as const) {
+  test(`a message whose source fails reports ${what}`, () => {
+    const { service, connect, clock, assertFreed } = setUp();
+    const client = connect(post("watch", "{}"));
+    const callId = service.callIds[0]!;
+    service.sink.sendFrom(callId, 9, Object.assign(new LetterSource(9), { failAtBytes: 0 }));
+    service.sink.finish(callId, status.code, status.message);
+    clock.runFor(100);
+    assert.match(client.text, expected);
+    assertFreed();
+  });
+}
+
 test("a valid token gives a connection its user's share before the body has arrived", (t) => {
   const { dispatcher, memory, connect } = setUp();
   dispatcher.partyOf = ({ address }, token) => ({
