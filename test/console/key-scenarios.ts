@@ -97,8 +97,7 @@ async function createAndDelete(world: World): Promise<void> {
   await page.getByText("shop/web-0", { exact: true }).waitFor();
   await world.look(page, "kubernetes");
   await press(page, "New key");
-  await page.getByLabel("Key", { exact: true }).and(page.locator(":focus")).waitFor();
-  await page.keyboard.type("made/a\\xff");
+  await page.getByLabel("Key", { exact: true }).and(page.locator(":focus")).fill("made/a\\xff");
   await press(page, "Hex");
   await page.getByLabel("Value", { exact: true }).fill("00 fe");
   await press(page, "Save");

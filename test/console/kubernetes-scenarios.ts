@@ -121,27 +121,28 @@ async function objects(world: World): Promise<void> {
   await assertHidden("00 ff");
 }
 
+/** Its namespace has a name of its own, because objects under other prefixes can belong to it. */
 async function undoOfObjects(world: World): Promise<void> {
   const object = (kind: string, name: string, metadata = {}, spec = {}) =>
     json(
       name,
-      { name, namespace: kind === "Namespace" ? undefined : "shop", ...metadata },
+      { name, namespace: kind === "Namespace" ? undefined : "depot", ...metadata },
       { kind, spec },
     );
-  const namespace = "/undone/namespaces/shop";
-  const claim = "/undone/persistentvolumeclaims/shop/data";
-  const oldSecret = "/undone/secrets/shop/db";
+  const namespace = "/undone/namespaces/depot";
+  const claim = "/undone/persistentvolumeclaims/depot/data";
+  const oldSecret = "/undone/secrets/depot/db";
   const objects = {
-    [namespace]: object("Namespace", "shop"),
+    [namespace]: object("Namespace", "depot"),
     [claim]: object("PersistentVolumeClaim", "data"),
     [oldSecret]: "k8s:enc:aescbc:v1:old:data",
-    "/undone/jobs/shop/import": object("Job", "import"),
-    "/undone/events/shop/started": object("Event", "started"),
+    "/undone/jobs/depot/import": object("Job", "import"),
+    "/undone/events/depot/started": object("Event", "started"),
   };
   await world.put("/undone/namespaces/default", object("Namespace", "default"));
   await world.put("/undone/secrets/default/token", "k8s:enc:aescbc:v1:new:data");
   for (const [key, value] of Object.entries(objects)) await world.put(key, value);
-  await world.put(namespace, object("Namespace", "shop", TERMINATING));
+  await world.put(namespace, object("Namespace", "depot", TERMINATING));
   await world.put(claim, object("PersistentVolumeClaim", "data", TERMINATING));
   using client = world.connect();
   for (const key of Object.keys(objects).toReversed()) await client.kv.delete(key);
