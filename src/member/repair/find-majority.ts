@@ -157,14 +157,26 @@ function* compare(
   const others = members.filter((member) => member !== own);
   // etcd refuses a revision that it has not applied yet.
   yield* routine.sleep(config.heartbeatIntervalMs);
-  const majority = yield* routine.request<readonly MemberHash[] | null>((platform, done) => {
+  const majority = yield* routine.request<readonly MemberHash[] | string>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
       // A member without data has nothing that copies could outvote. And without this member, the
       // others may be too few ever to confirm a copy.
       const found = healthyMajority(members, hashes, { countsCopies: isRequested });
       const hasDonor = found?.some((hash) => hash.reporter !== null) === true;
-      if (hasDonor || isComplete) done(hasDonor ? found : null);
+      if (hasDonor || isComplete) done(hasDonor ? found : whyNoMajority(members, hashes));
     });
   });
-  return majority === null ? "no healthy majority has one hash" : { ...view, own, majority };
+  return typeof majority === "string" ? majority : { ...view, own, majority };
+}
+
+/** The confirmation of a copy can need this member's hash, so waiting may never help. */
+function whyNoMajority(members: readonly ClusterMember[], hashes: readonly MemberHash[]): string {
+  const agreeing = healthyMajority(members, hashes, { countsCopies: true });
+  const copy = agreeing?.find(({ reporter }) => reporter?.isCopy === true);
+  if (copy === undefined) return "no healthy majority has one hash";
+  return (
+    `no healthy majority: the data of member ${copy.member.name} is a copy that no comparison ` +
+    "has confirmed yet. To accept the data of the other members, move this member's data " +
+    "directory aside, and start it with --rejoin"
+  );
 }

@@ -144,7 +144,7 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
   ["two members", /too few/u, { members: [member(1), member(2)] }],
   ["only etcd", /supports self-repair/u, { peers: { 2: { isEtcd: true }, 3: { isEtcd: true } } }],
   ["no leader", /has a leader/u, { peers: { 2: { isDown: true }, 3: { isDown: true } } }],
-  ["a voter down", /no healthy majority/u, { peers: { 2: { isDown: true } } }],
+  ["a voter down", /no healthy majority has one hash/u, { peers: { 2: { isDown: true } } }],
   ["two hashes", /no healthy majority/u, { peers: { 2: { hash: 2 } }, cause: MISSING }],
   [
     "members that only the flags name",
@@ -156,7 +156,11 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
     /has a leader/u,
     { prepare: (rig) => store(rig, [member(2, { id: 7n })]) },
   ],
-  ["a copy", /no healthy majority/u, { peers: { 2: { isCopy: true } } }],
+  [
+    "a copy",
+    /no healthy majority: .* m2 is a copy .* --rejoin/u,
+    { peers: { 2: { isCopy: true } } },
+  ],
   ["a removed member", /does not list this member/u, { members: OTHERS }],
   [
     "a wrong URL",
