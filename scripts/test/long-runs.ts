@@ -59,7 +59,6 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     "shard-policy-sim --mutants": "ci",
     "zookeeper-sim --mutants": "ci",
     model: "ci",
-    raft: "full --scenarios 5000",
     golden: "full",
     "kubernetes-objects": "full",
   },
@@ -68,7 +67,6 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     "undo-kubernetes": "full",
     "snapshot-files": "full",
     docs: "full",
-    "zookeeper-programs": "full",
     programs: "full",
     "consul-programs": "full",
     federation: "full",
@@ -87,6 +85,8 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     migration: "full",
     "old-etcd": "full",
     "mutation-differential": "full",
+    // etcd's library has a time limit for each batch, which it misses at low priority.
+    raft: "full --scenarios 5000",
     "consul-go": "full",
     "consul-faults": "full",
     "consul-differential": "ci",
@@ -138,6 +138,8 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     console: "full",
     h2spec: "full",
     "zookeeper-space": "full",
+    // Curator's tests assume that the server answers well within their short session timeouts.
+    "zookeeper-programs": "full",
     // Pauses do not count against leases, so a starved member reports longer TTLs than etcd.
     differential: "full --programs 100",
   },
