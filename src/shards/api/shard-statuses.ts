@@ -90,8 +90,7 @@ export class ShardStatuses implements Handler {
       for (const replica of inventory?.replicas ?? []) held.get(replica.group)?.set(id, replica);
     }
     const shards = routing.table.ranges.flatMap(({ group, first, end }) => {
-      const members = placement.moves.get(group)?.to ?? placement.replicasOf(group);
-      const info = groupInfo(group, members, held.get(group)!);
+      const info = groupInfo(group, placement, held.get(group)!);
       return Array.from({ length: end - first }, (_, at) => ({ ...info, shard: first + at }));
     });
     return {
@@ -106,9 +105,10 @@ export class ShardStatuses implements Handler {
 
 function groupInfo(
   group: number,
-  members: readonly bigint[],
+  placement: Placement,
   held: ReadonlyMap<bigint, HeldReplica>,
 ): Omit<pb.ShardInfo, "shard"> {
+  const move = placement.moves.get(group);
   const replicas = [...held];
   const term = Math.max(...replicas.map(([, replica]) => replica.term));
   // A leader of an earlier term has not heard of its successor yet.
@@ -117,9 +117,10 @@ function groupInfo(
   return {
     group,
     leader: leader?.[0] ?? 0n,
-    members: [...members],
+    members: [...(move?.to ?? placement.replicasOf(group))],
     available: replicas.filter(([, { isVoter }]) => isVoter).map(([id]) => id),
-    moving: best?.isMoving ?? false,
+    // The group learns of a move after the control group, and never while it has no leader.
+    moving: move !== undefined || best?.isMoving === true,
     groupKeys: best?.keys ?? 0,
   };
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { AnswerStatus } from "../../../src/proto/gen/shardpb.ts";
+import * as skein from "../../../src/proto/gen/skeinpb.ts";
 import { answerOf } from "../../../src/shards/protocol/group-reader.ts";
 import { type ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
 import { placementProblem } from "./placement-check.ts";
@@ -25,6 +26,13 @@ function ledBy({ member }: Machine): number[] {
   return raft.groups().filter((shard) => raft.status(shard)!.leader === raft.id);
 }
 
+function statusAt(world: ClusterWorld, machine: Machine): skein.ShardStatus {
+  const request = skein.encodeShardStatusRequestToBytes({ all: true });
+  const outcome = world.call(machine, "skeinpb.Shards/Status", request);
+  assert.ok(outcome.ok, JSON.stringify(outcome));
+  return skein.decodeShardStatus(outcome.message, 0, outcome.message.length);
+}
+
 test("replicas and votes spread over the zones, and leave a member that stays down", () => {
   const config = { shards: 2, shardReplaceAfterMs: 3000, strictReconfigCheck: false };
   const world = shardedWorld(1, { members: 4, config });
@@ -44,6 +52,26 @@ test("replicas and votes spread over the zones, and leave a member that stays do
   settle(world, () => !membership.get(idOf(learner))!.isLearner);
   assert.deepEqual(held(), [2, 0, 2, 2]);
   assert.equal(world.get(learner, "k"), "v");
+});
+
+test("the status calls a shard moving until its replicas are on the members that it names", () => {
+  const world = shardedWorld(1, { members: 4, config: { shards: 4 } });
+  world.start();
+  settle(world);
+  const asked = world.newLeader();
+  const drained = world.machines.find((machine) => machine !== asked)!;
+  const action = skein.ShardDrainRequestAction.DRAIN;
+  const request = skein.encodeShardDrainRequestToBytes({ id: idOf(drained), action });
+  assert.ok(world.call(asked, "skeinpb.Shards/Drain", request).ok);
+  const endMs = world.clock.monotonicMs() + LIMIT_MS;
+  for (let isDone = false; !isDone; world.clock.runFor(1)) {
+    assert.ok(world.clock.monotonicMs() < endMs, "the drain ends");
+    const { shards } = statusAt(world, asked);
+    for (const { shard, members, available, moving } of shards) {
+      if (!moving) assert.deepEqual(new Set(available), new Set(members), `shard ${shard}`);
+    }
+    isDone = shards.every(({ members, moving }) => !moving && !members.includes(idOf(drained)));
+  }
 });
 
 test("leaderships leave before a graceful shutdown, and return to the member's new URL", () => {
