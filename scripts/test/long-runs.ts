@@ -138,7 +138,7 @@ const LANES: Readonly<Record<Lane, Sizes>> = {
     console: "full",
     h2spec: "full",
     "zookeeper-space": "full",
-    // Curator's tests assume that the server answers well within their short session timeouts.
+    // Some of Curator's tests have races, which they lose on a busy machine.
     "zookeeper-programs": "full",
     // Pauses do not count against leases, so a starved member reports longer TTLs than etcd.
     differential: "full --programs 100",

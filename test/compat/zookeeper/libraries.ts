@@ -21,17 +21,23 @@ const KAZOO_LEFT_OUT = ["TestReconfig", "TestReadOnlyMode", "GSSAPI", "gevent", 
 const CURATOR_CLASSES = [
   ["imps.TestFramework", "imps.TestTransactionsNew", "imps.TestCreate"],
   ["imps.TestWatchesBuilder"],
-  ["recipes.cache.TestCuratorCache", "recipes.cache.TestTreeCache"],
+  ["recipes.cache.TestCuratorCache"],
   ["recipes.locks.TestInterProcessMutex", "recipes.locks.TestInterProcessReadWriteLock"],
   ["recipes.leader.TestLeaderSelector", "recipes.barriers.TestDistributedBarrier"],
   ["recipes.nodes.TestPersistentEphemeralNode", "recipes.atomic.TestDistributedAtomicLong"],
 ];
-/** This class waits only milliseconds for a node to expire, so nothing runs beside it. */
-const CURATOR_TTL_CLASS = "imps.TestTtlNodes";
+/** Nothing runs beside these classes, because they can fail on a busy machine with any server. */
+const CURATOR_CLASSES_ALONE = [
+  // It waits only milliseconds for a node to expire.
+  "imps.TestTtlNodes",
+  // `testKilledSession` needs its old session to stay open. If the thread that injects the expiry
+  // is preempted, the client closes that session, and the ephemeral node is deleted too early.
+  "recipes.cache.TestTreeCache",
+];
 /** These classes set how often their own server removes containers and TTL nodes. */
 const CHECK_INTERVALS: Readonly<Record<string, string>> = {
   "imps.TestFramework": "1s",
-  [CURATOR_TTL_CLASS]: "1ms",
+  "imps.TestTtlNodes": "1ms",
   "recipes.locks.TestInterProcessMutex": "1s",
 };
 
@@ -96,6 +102,8 @@ export async function curator(scene: Scene, tests: readonly string[]): Promise<v
   };
   const lists = tests.length > 0 ? tests.map((name) => [name]) : CURATOR_CLASSES;
   const results = await Promise.all(lists.map(run));
-  if (tests.length === 0) results.push(await run([CURATOR_TTL_CLASS], lists.length));
+  if (tests.length === 0) {
+    for (const name of CURATOR_CLASSES_ALONE) results.push(await run([name], results.length));
+  }
   assert.ok(results.every(Boolean));
 }
