@@ -122,6 +122,18 @@ export class LeafBuilder extends PageBuilder {
     this.sizeBytes += ELEMENT_BYTES + pair.end - pair.keyStart;
   }
 
+  /** Adds the pairs that `other` has collected. */
+  addAll(other: LeafBuilder): void {
+    for (let i = 0; i < other.count; i++) {
+      this.add(other.sources[i]!, {
+        keyStart: other.keyStarts[i]!,
+        keyEnd: other.keyEnds[i]!,
+        end: other.#ends[i]!,
+        flags: other.#flags[i]!,
+      });
+    }
+  }
+
   /** Makes the page, returns its number, and starts the next page. */
   finish(pages: PageAllocator): number {
     const { id, page } = pages.newPage(this.sizeBytes);
@@ -175,6 +187,11 @@ export interface BranchChild {
  */
 export class BranchBuilder extends PageBuilder {
   readonly #children: number[] = [];
+
+  /** The page of the last child; null if there is none. */
+  get lastChild(): number | null {
+    return this.count === 0 ? null : this.#children[this.count - 1]!;
+  }
 
   add({ bytes, start, end, child }: BranchChild): void {
     const { count } = this;

@@ -64,8 +64,9 @@ class CountedTree implements TreePages {
     return this.#write(pairs, false);
   }
 
-  delete(key: number): this {
-    return this.#write([Uint8Array.of(key)], true);
+  delete(...keys: number[]): this {
+    const pairs = keys.map((key) => Uint8Array.of(key));
+    return this.#write(pairs, true);
   }
 
   #write(pairs: Uint8Array[], isDelete: boolean): this {
@@ -121,4 +122,34 @@ test("a value above 64 KiB is not read or rewritten, for itself or for a neighbo
 test("what a deletion leaves joins the next leaf if that saves a page, and no further leaf", () => {
   assert.equal(new CountedTree().append(6, 1400).delete(2).delete(0).usedPages, 2);
   assert.equal(leafPages(new CountedTree().append(20, 8200).delete(0).written), 7);
+});
+
+test("what a deletion leaves joins the previous leaf if it does not fit into the next one", () => {
+  // Three values fill a page. The deletions leave two, one and three values in the three leaves.
+  const tree = new CountedTree().append(9, 1100).delete(0).delete(3).delete(4);
+  assert.equal(tree.usedPages, 2);
+  assert.equal(leafPages(tree.written), 1, "only the merged leaf is written");
+});
+
+test("the previous leaf is not rewritten unless that saves a page", () => {
+  const tree = new CountedTree().append(9, 1100).delete(0).delete(3);
+  assert.equal(tree.usedPages, 3);
+  assert.equal(leafPages(tree.written), 1);
+});
+
+test("an append does not read the leaf before the last one", () => {
+  const tree = new CountedTree().append(4, 1100).append(1, 1100);
+  assert.equal(leafPages([...new Set(tree.read)]), 1);
+});
+
+test("a deletion that leaves its leaf nearly full reads no sibling", () => {
+  const tree = new CountedTree().append(120, 100).delete(50);
+  // It reads its own leaf, and the last leaf to learn the height of the tree.
+  assert.equal(leafPages([...new Set(tree.read)]), 2);
+});
+
+test("a change does not read back a leaf that it has just filled", () => {
+  const tree = new CountedTree().append(9, 1100).delete(0, 3);
+  const readBack = tree.read.filter((page) => tree.written.includes(page));
+  assert.equal(leafPages(readBack), 0);
 });

@@ -53,7 +53,7 @@ const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
 /** As in bbolt, a page under a quarter full is merged with its right sibling if both fit. */
 const SPARSE_PART = 4;
 /**
- * A rewritten leaf with a quarter page of padding takes in its right sibling, if that saves a page.
+ * A rewritten leaf with a quarter page of padding is merged with a sibling, if that saves a page.
  * Otherwise many small compactions would leave each surviving value in a leaf of its own.
  */
 const ROOM_PART = 4;
@@ -68,8 +68,8 @@ const APPENDED_ELEMENTS_MAX = 3;
 /**
  * Applies `changes` to the tree at `root` by copy-on-write, and returns the new root page. Pages on
  * the path to a change are copied and the old ones freed. Underfull pages are merged with their
- * right siblings. No branch is left with a single child. `isAppendOnly` promises that each new key
- * is above all keys of the tree.
+ * siblings. No branch is left with a single child. `isAppendOnly` promises that each new key is
+ * above all keys of the tree.
  */
 export function writeTree(
   pages: TreePages,
@@ -107,7 +107,9 @@ class TreeWriter {
   readonly #rework: Rework;
   readonly #isAppendOnly: boolean;
   readonly #sparseBytes: number;
-  readonly #leaf = new LeafBuilder();
+  #leaf = new LeafBuilder();
+  /** The page of the leaf that this writer made last; 0 before the first. */
+  #lastWrittenLeaf = 0;
   /** By height, from 1 on. Branches of height h have children of height h - 1. */
   readonly #branches: BranchBuilder[] = [];
   readonly #pair: LeafPair = { keyStart: 0, keyEnd: 0, end: 0, flags: ElementFlag.pair };
@@ -318,6 +320,7 @@ class TreeWriter {
       this.#open(kept, true);
       return;
     }
+    if (kept.height === 0 && mayJoin) this.#joinLeftSibling();
     this.#flush(kept.height);
     this.#addChild(kept.height + 1, {
       bytes: page,
@@ -325,6 +328,21 @@ class TreeWriter {
       end: kept.end,
       child: kept.child,
     });
+  }
+
+  /** Puts the elements of the previous leaf before the pending ones, if that saves a page. */
+  #joinLeftSibling(): void {
+    const parent = this.#branch(1);
+    const left = parent.lastChild;
+    // A leaf of this writer has already taken all the elements that fit.
+    if (left === null || left === this.#lastWrittenLeaf) return;
+    const pending = this.#leaf;
+    const addedBytes = pending.sizeBytes - PAGE_HEADER_BYTES;
+    if (!joinsLeaf(this.#sizeOf(left), addedBytes, this.#pages.pageBytes)) return;
+    parent.pop();
+    this.#leaf = new LeafBuilder();
+    this.#open({ child: left, height: 0 }, true);
+    this.#leaf.addAll(pending);
   }
 
   /** True if the pending leaf wastes so much that its sibling is worth reading. */
@@ -382,6 +400,7 @@ class TreeWriter {
     if (builder.count === 0) return;
     const { bytes, start, end } = builder.firstKey();
     const child = builder.finish(this.#pages);
+    if (height === 0) this.#lastWrittenLeaf = child;
     this.#addChild(height + 1, { bytes, start, end, child });
   }
 
