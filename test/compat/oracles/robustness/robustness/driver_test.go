@@ -133,6 +133,9 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 
 	if isSharded(cluster) {
 		traffic.RequestTimeout = shardedRequestTimeout
+		if len(cluster.Procs) == 1 {
+			scenario.Traffic = watchedCompactions{scenario.Traffic, t}
+		}
 	}
 	history := recordHistory(t, log, cluster, scenario)
 	if err := client.CheckEndOfTestHashKV(t.Context(), cluster); err != nil {

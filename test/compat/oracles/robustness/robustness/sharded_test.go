@@ -5,6 +5,7 @@ package robustness
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -15,8 +16,11 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
+	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
+	"go.etcd.io/etcd/tests/v3/robustness/random"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
+	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 )
 
 // A range asks every shard. With etcd's 200 ms, a busy machine would answer almost no request.
@@ -25,6 +29,45 @@ const shardedRequestTimeout = 2 * time.Second
 func isSharded(cluster *e2e.EtcdProcessCluster) bool {
 	_, err := os.Stat(filepath.Join(cluster.Procs[0].Config().DataDirPath, "shards"))
 	return err == nil
+}
+
+// watchedCompactions compacts only revisions that its own watch has received. A kill of the only
+// member cuts off every watch. etcd's loop could then compact a write that got no response before
+// any watch is back, and the history could not be rebuilt. Other watches can still fall behind.
+type watchedCompactions struct {
+	traffic.Traffic
+	t *testing.T
+}
+
+func (w watchedCompactions) RunCompactLoop(
+	ctx context.Context, c *client.RecordingClient, param traffic.RunCompactLoopParam,
+) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ticker := time.NewTicker(param.Period)
+	defer ticker.Stop()
+	compacted, received := int64(1), int64(1)
+	watch := c.Watch(ctx, "", received+1, true, false, false)
+	for {
+		select {
+		case <-param.Finish:
+			w.t.Logf("compacted up to revision %d of %d", compacted, received)
+			return
+		case response, isOpen := <-watch:
+			if !isOpen || response.Err() != nil {
+				w.t.Errorf("VIOLATION: a watch ended after revision %d: %v", received, response.Err())
+				return
+			}
+			for _, event := range response.Events {
+				received = event.Kv.ModRevision
+			}
+		case <-ticker.C:
+			revision := random.RandRange(compacted, received+1)
+			if _, err := c.Compact(ctx, revision); err == nil {
+				compacted = revision
+			}
+		}
+	}
 }
 
 // checkWithoutLog requires that one history, with one write at each revision, explains all
