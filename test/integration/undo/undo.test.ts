@@ -57,6 +57,12 @@ test("nothing is written without consent, or with a wrong goal", async (t) => {
   assert.deepEqual(await keys(), []);
 });
 
+test("the question names the endpoint that would get the writes", async (t) => {
+  const { expect, endpoints } = await afterMistake(t);
+  const text = await expect(UNDO, 1, /not confirmed/);
+  assert.ok(text.includes(`Apply these changes to ${endpoints[0]}? [y/N]`), text);
+});
+
 test("the preview warns of keys with a live lease, and of a forgotten --prefix", async (t) => {
   const { client, expect } = await afterMistake(t);
   for (const key of ["p/b", "p/lock/7"]) await client.kv.put(key, "", { lease: 7n });

@@ -98,9 +98,14 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   });
 }
 
-async function confirm({ flags, io }: Invocation, signal: AbortSignal): Promise<boolean> {
+/** Names the endpoints, because a forgotten `ETCDCTL_ENDPOINTS` may point at another cluster. */
+async function confirm(
+  { flags, io }: Invocation,
+  { endpoints }: Session,
+  signal: AbortSignal,
+): Promise<boolean> {
   if (flags.flag("yes")) return true;
-  io.err("Apply these changes? [y/N] ");
+  io.err(`Apply these changes to ${endpoints.join(", ")}? [y/N] `);
   const answer = (await unlessAborted(io.readLine(), signal)) ?? (await io.readAll());
   if (!io.isTerminal || !answer.endsWith("\n")) io.err("\n");
   return /^y(es)?$/i.test(answer.trim());
@@ -166,7 +171,11 @@ async function show(
 }
 
 /** Applies the plan and prints the result. Resolves with true if all its writes were made. */
-async function apply(invocation: Invocation, { plan, prefix }: Previewed): Promise<boolean> {
+async function apply(
+  invocation: Invocation,
+  session: Session,
+  { plan, prefix }: Previewed,
+): Promise<boolean> {
   const { flags, io } = invocation;
   const progress = new ProgressBar(io);
   const print = (text: string): void => {
@@ -195,7 +204,7 @@ async function apply(invocation: Invocation, { plan, prefix }: Previewed): Promi
     onSkip: (key, reason) => print(texts.skipLine(key, reason, flags.flag("hex"))),
     async confirmSplit() {
       print(texts.NOT_ATOMIC);
-      if (!(await confirm(invocation, plan.signal))) return false;
+      if (!(await confirm(invocation, session, plan.signal))) return false;
       printForKill();
       return true;
     },
@@ -225,10 +234,10 @@ async function undo(invocation: Invocation, session: Session, selector: Selector
       io.out(texts.leftOutText(plan.notes));
       return exitCode;
     }
-    if (!(await confirm(invocation, signal))) {
+    if (!(await confirm(invocation, session, signal))) {
       throw new ToolError(Exit.error, `not confirmed. ${UNCHANGED} Answer y, or add --yes.`);
     }
-    return (await apply(invocation, previewed)) ? exitCode : EXIT_LEFT_OUT;
+    return (await apply(invocation, session, previewed)) ? exitCode : EXIT_LEFT_OUT;
   } catch (error) {
     const isExpected = error instanceof EtcdError || error instanceof UndoError;
     if (!isExpected && error !== signal.reason) throw error;
