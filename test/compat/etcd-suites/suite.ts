@@ -35,6 +35,11 @@ const CI_TEST_SECONDS_MAX = 30;
 /** Tests that assert a latency, or race against a sleep, a TTL or an election. Never in CI. */
 const TIMING_SENSITIVE =
   /Delay|Timeout|Expire|Lease|MaxStreams|Graceful|Failover|Corrupt|Recover|Leader|Concurrent|Consisten|NoQuorum|NoErrorLogs|Issue|Reproduce|V3Elect|V3Lock|Campaign|Reconfig|MemberRe|MemberDown|Upgrade|common\/Test(Watch|MemberAdd)/;
+/**
+ * Tests that allow a watch 150 ms, or a proxy about 2.5 s for its start. A test of a cluster can
+ * occupy all cores, so these run after the others, one at a time.
+ */
+const RUNS_ALONE = /TestWatchDelay|TestGrpcProxyAutoSync/;
 /** Lines from the end of a failed test's log that CI prints, as its files are not kept. */
 const CI_LOG_LINES = 60;
 
@@ -75,7 +80,10 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   try {
     const runOne = (test: string): Promise<Result> =>
       runTest(sandbox, test, timeoutMs, races.get(test));
-    const results = await mapConcurrently(tests, jobs, runOne);
+    const shared = tests.filter((test) => !RUNS_ALONE.test(test));
+    const alone = tests.filter((test) => RUNS_ALONE.test(test));
+    const results = await mapConcurrently(shared, jobs, runOne);
+    results.push(...(await mapConcurrently(alone, 1, runOne)));
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
     let repeats = 0;
