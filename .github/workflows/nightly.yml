@@ -19,10 +19,9 @@ jobs:
       - uses: actions/checkout@v5
       # This fills the cache of oracles for the suites.
       - uses: ./.github/actions/setup
+      # A warning on the page of the run names the suites that this machine cannot run.
       - id: list
-        run: |
-          suites=$(node -p 'JSON.stringify(Object.keys(require("./scripts/test/long-suites.ts").LONG_SUITES))')
-          echo "suites=$suites" >>"$GITHUB_OUTPUT"
+        run: node scripts/test/nightly.ts >>"$GITHUB_OUTPUT"
 
   suite:
     needs: list

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { runSteps, stepsOf } from "./ci.ts";
-import { LONG_SUITES } from "./long-suites.ts";
+import { RUNS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
 
 test("only a listed suite that has timed out is repeated, once, and counted", async () => {
@@ -23,7 +23,7 @@ test("only a listed suite that has timed out is repeated, once, and counted", as
 
 test("only simulations run beside the tests, and nothing runs beside abuse", async () => {
   const log: string[] = [];
-  const names = ["test", "kill", "crash", "abuse", "power"];
+  const names = ["test", "kill", "crash", "abuse", "raft-sim"];
   const results = await runSteps(names, 2, async (name, isLowPriority) => {
     log.push(isLowPriority ? `+low ${name}` : `+${name}`);
     await setImmediate();
@@ -31,15 +31,18 @@ test("only simulations run beside the tests, and nothing runs beside abuse", asy
     const times = { wallSeconds: 0, cpuSeconds: 0 };
     return { name, passed: 1, failed: 0, ...times, hasTimedOut: false, repeats: 0 };
   });
-  assert.equal(log.join(), "+test,+low crash,-test,-crash,+abuse,-abuse,+kill,+power,-kill,-power");
+  assert.equal(
+    log.join(),
+    "+test,+low crash,-test,-crash,+abuse,-abuse,+kill,+raft-sim,-kill,-raft-sim",
+  );
   assert.deepEqual(results.map(({ name }) => name).sort(), names.toSorted());
 });
 
 test("of two consecutive seeds, exactly one runs a suite that alternates", () => {
   const steps = [...stepsOf(7), ...stepsOf(8)];
-  for (const [name, { inCi }] of Object.entries(LONG_SUITES)) {
+  for (const { name, ci } of RUNS) {
     const runs = steps.filter((step) => step === name).length;
-    assert.equal(runs, inCi === "alternate" ? 1 : 2 * Number(inCi), name);
+    assert.equal(runs, { always: 2, "even seeds": 1, "odd seeds": 1, never: 0 }[ci], name);
   }
 });
 

@@ -9,7 +9,6 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, mapConcurrently, runJob } from "./job.ts";
 import { RUNS } from "./long-runs.ts";
-import { LONG_SUITES } from "./long-suites.ts";
 import { EXIT_TIMED_OUT } from "./long.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
@@ -54,16 +53,21 @@ function seedOfSource(): number {
 
 /** The steps of a run that names none: all, but only half of the suites that alternate. */
 export function stepsOf(seed: number): string[] {
-  let turn = seed;
-  const suites = Object.keys(LONG_SUITES).filter((name) => {
-    const { inCi } = LONG_SUITES[name]!;
-    return inCi === "alternate" ? turn++ % 2 === 0 : inCi;
-  });
-  return ["test", ...suites];
+  const turn = seed % 2 === 0 ? "even seeds" : "odd seeds";
+  const runs = RUNS.filter(({ ci }) => ci === "always" || ci === turn);
+  return ["test", ...runs.map(({ name }) => name)];
 }
 
 async function runStep(name: string, seed: string, isLowPriority: boolean): Promise<StepResult> {
-  const suite = [process.execPath, "scripts/test/long.ts", name, "--seed", seed, "--size", "ci"];
+  const suite = [
+    process.execPath,
+    "scripts/test/long.ts",
+    ...name.split(" "),
+    "--seed",
+    seed,
+    "--size",
+    "ci",
+  ];
   const result = await runJob({
     command: name === "test" ? ["npm", "test", "--", "--all", "--sample", seed] : suite,
     cwd: ROOT,
@@ -114,7 +118,7 @@ export async function runSteps(
 
 function printRow(name: string, cells: readonly (string | number)[]): void {
   const texts = cells.map((cell) => (typeof cell === "number" ? cell.toFixed(0) : cell));
-  console.log(name.padEnd(22) + texts.map((text) => text.padStart(8)).join(""));
+  console.log(name.padEnd(26) + texts.map((text) => text.padStart(8)).join(""));
 }
 
 async function main(): Promise<number> {
@@ -131,7 +135,7 @@ async function main(): Promise<number> {
   const jobs = Number(values.jobs ?? JOBS);
   if (!(jobs >= 1) || names.some((name) => !all.includes(name))) {
     console.error(
-      `usage: .ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]\nsteps: ${all.join(" ")}`,
+      `usage: .ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]\nsteps: ${all.join(", ")}`,
     );
     return 2;
   }

@@ -5,8 +5,8 @@
 import { randomInt } from "node:crypto";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
-import { LONG_SUITES } from "./long-suites.ts";
-import { SUITE_GROUPS } from "./suite-groups.ts";
+import { invocationOf } from "./long-runs.ts";
+import { GROUPS, type LongSize, SUITES, type Variant } from "./suites.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // Suites start many processes: those after the first find the modules compiled.
@@ -15,8 +15,7 @@ process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", 
 export const EXIT_TIMED_OUT = 75;
 const SEED_MAX = 2 ** 32;
 
-/** How much a suite does: `ci` fits into the check of every submission, `full` is all of it. */
-export type LongSize = "ci" | "full";
+export type { LongSize };
 
 /** What a suite is given. All randomness comes from `seed`, an integer in [0, 2^32). */
 export interface LongOptions {
@@ -74,30 +73,46 @@ export function parseLongArgs(
   return { suite, options: { seed, size, args } };
 }
 
+/** The lines that list a suite or a variant. */
+function linesOf(name: string, { proves, options }: Variant, needs?: readonly string[]): string[] {
+  const details = [options && `options: ${options}`, needs && `needs: ${needs.join(", ")}`];
+  const texts = [proves, details.filter(Boolean).join("; ")].filter(Boolean);
+  return texts.map((text, at) => `  ${(at === 0 ? name : "").padEnd(22)} ${text}`);
+}
+
 function usage(): string {
   const lines = ["npm run long -- SUITE [--seed N] [--size ci|full]"];
-  for (const { title, proves, suites } of SUITE_GROUPS) {
+  for (const [title, proves] of Object.entries(GROUPS)) {
     lines.push("", `${title}. ${proves}`);
-    for (const name of suites) lines.push(`  ${name.padEnd(22)} ${LONG_SUITES[name]!.what}`);
+    for (const [name, suite] of Object.entries(SUITES)) {
+      if (suite.group !== title) continue;
+      lines.push(...linesOf(name, suite, suite.needs));
+      for (const [option, variant] of Object.entries(suite.variants ?? {})) {
+        lines.push(...linesOf(`  ${option}`, variant));
+      }
+    }
   }
   lines.push("", "test/README.md says which suites to run after which change.");
   return lines.join("\n");
 }
 
 async function runSuite(name: string, options: LongOptions): Promise<LongResult> {
-  const entry = LONG_SUITES[name]!;
-  if (entry.hasIoThreads) process.env["ETCD_IO_THREADS"] ??= "2";
   const extra = options.args
     .map((arg) => (/^[\w./=,-]+$/.test(arg) ? ` ${arg}` : ` '${arg}'`))
     .join("");
   const replay = `npm run long -- ${name} --seed ${options.seed} --size ${options.size}${extra}`;
   console.log(`suite ${name}, seed ${options.seed}; run again with: ${replay}`);
   try {
-    const url = pathToFileURL(path.join(ROOT, entry.module)).href;
+    const { module, args, hasIoThreads } = invocationOf(name, options.args);
+    if (hasIoThreads) process.env["ETCD_IO_THREADS"] ??= "2";
+    const url = pathToFileURL(path.join(ROOT, module)).href;
     const suite = (await import(url)) as LongSuite;
-    const result = await suite.run(options);
-    if (result.passed + result.failed + (result.uncounted ?? 0) === 0)
-      throw new Error("the suite did nothing");
+    const result = await suite.run({ ...options, args });
+    if (result.passed + result.failed === 0) {
+      const needs = SUITES[name]!.needs?.join(", ") ?? "only Node";
+      console.log(`FAILED: no scenario ran. Check the options, and what the suite needs: ${needs}`);
+      return { ...result, failed: 1 };
+    }
     if (result.failed > 0) console.log(`FAILED; run again with: ${replay}`);
     return result;
   } catch (error) {
@@ -109,7 +124,7 @@ async function runSuite(name: string, options: LongOptions): Promise<LongResult>
 
 async function main(argv: readonly string[]): Promise<number> {
   const parsed = parseLongArgs(argv);
-  if ("error" in parsed || !(parsed.suite in LONG_SUITES)) {
+  if ("error" in parsed || !(parsed.suite in SUITES)) {
     const message = "error" in parsed ? parsed.error : `no suite ${parsed.suite}`;
     console.error(`${message}\n${usage()}`);
     return 2;

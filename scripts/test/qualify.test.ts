@@ -4,15 +4,15 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { withTempDir } from "../../test/integration/program.ts";
 import { type Run, RUNS } from "./long-runs.ts";
-import { LONG_SUITES } from "./long-suites.ts";
+import { SUITES } from "./suites.ts";
 import { assertUnchanged, cleanCommit, runLanes, selectRuns } from "./qualify.ts";
 
 const namesOf = (runs: readonly Run[]): string[] => runs.map(({ name }) => name).sort();
 
 test("each suite has one run, and each variant belongs to a suite", () => {
-  const plain = RUNS.filter(({ name, suite }) => name === suite);
-  assert.deepEqual(namesOf(plain), Object.keys(LONG_SUITES).sort());
-  for (const { suite } of RUNS) assert.ok(suite in LONG_SUITES, suite);
+  const plain = RUNS.filter(({ name }) => !name.includes(" "));
+  assert.deepEqual(namesOf(plain), Object.keys(SUITES).sort());
+  for (const { name } of RUNS) assert.ok(name.split(" ")[0]! in SUITES, name);
 });
 
 test("a suite with a row runs again only if it is named", () => {

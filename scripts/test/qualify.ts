@@ -8,8 +8,9 @@ import path from "node:path";
 import { ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
 import { install, PACKAGES } from "../../test/compat/programs/install.ts";
 import { mapConcurrently, runJob } from "./job.ts";
-import { type Lane, type Run, RUNS, SEED } from "./long-runs.ts";
+import { type Run, RUNS, SEED } from "./long-runs.ts";
 import { objections, readResults, RESULTS_FILE, rowsOf, withRow } from "./results.ts";
+import type { Lane } from "./suites.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const LOG_DIR = ".cache/qualify";
@@ -44,7 +45,8 @@ export async function runLanes(
   runs: readonly Run[],
   start: (run: Run) => Promise<void>,
 ): Promise<void> {
-  const lanes = Map.groupBy(runs, ({ lane }) => lane);
+  const longestFirst = runs.toSorted((a, b) => b.minutes - a.minutes);
+  const lanes = Map.groupBy(longestFirst, ({ lane }) => lane);
   const work = (lane: Lane, jobs = 1) => mapConcurrently(lanes.get(lane) ?? [], jobs, start);
   const soak = work("soak");
   const simulations = work("simulation");

@@ -3,7 +3,15 @@ import { test } from "node:test";
 import type { Run } from "./long-runs.ts";
 import { objections, rowsOf, withRow } from "./results.ts";
 
-const A: Run = { name: "a", suite: "a", size: "ci", amount: "", lane: "shared" };
+const A: Run = {
+  name: "a",
+  needs: [],
+  ci: "never",
+  minutes: 1,
+  size: "ci",
+  amount: "",
+  lane: "shared",
+};
 const B: Run = { ...A, name: "a --shards 4", size: "full", amount: "--to 9" };
 const GREEN = "2 passed, 0 failed";
 const RED = "2 passed, 1 failed";
@@ -30,7 +38,7 @@ test("a row is green only if the suite ended well, and some scenario passed", ()
 });
 
 test("the row of a simulation names the seeds that really ran", () => {
-  const table = add("", B, `a-sim: 12 seeds from 10, 5 s: kill 3\n${GREEN}`);
+  const table = add("", B, `a-sim --learners: 12 seeds from 10, 5 s: kill 3\n${GREEN}`);
   assert.match(table, /\| `full --to 9`, seeds 10 to 21 \|/);
 });
 

@@ -44,7 +44,7 @@ function cellOf(row: string | undefined, column: "result" | "repeats"): string {
 
 function sizeCell({ size, amount }: Run, { output }: JobResult): string {
   // A simulation stops early after failures, and adds seeds while a rare event is missing.
-  const [, count, from] = /^[\w-]+: (\d+) seeds from (\d+),/m.exec(output)?.map(Number) ?? [];
+  const [, count, from] = /^[\w -]+: (\d+) seeds from (\d+),/m.exec(output)?.map(Number) ?? [];
   const seeds = from === undefined ? `seed ${SEED}` : `seeds ${from} to ${from + count! - 1}`;
   return `\`${`${size} ${amount}`.trim()}\`, ${seeds}`;
 }

@@ -24,6 +24,9 @@ const COMPOSITION_FILES = [
   "src/shards/api/sharded-key-space.ts",
 ];
 
+/** A table that is searched and never read in order, so it has no limit of lines. */
+const SUITE_REGISTRY = "scripts/test/suites.ts";
+
 /** Lines of files and functions, columns, files in a folder, depth. */
 export function checkSizes(project: Project): readonly Finding[] {
   const findings: Finding[] = [];
@@ -37,7 +40,9 @@ export function checkSizes(project: Project): readonly Finding[] {
     const count = lines.at(-1) === "" ? lines.length - 1 : lines.length;
     const isComposition = COMPOSITION_FILES.includes(source.path);
     const linesMax = isComposition ? LIMITS.compositionLines : LIMITS.fileLines;
-    if (count > linesMax) report(1, `${count} lines, the limit is ${linesMax}`);
+    if (count > linesMax && source.path !== SUITE_REGISTRY) {
+      report(1, `${count} lines, the limit is ${linesMax}`);
+    }
     lines.forEach((line, index) => {
       if (line.length > LIMITS.lineColumns && !isUnbreakable(line)) {
         report(index + 1, `${line.length} columns, the limit is ${LIMITS.lineColumns}`);

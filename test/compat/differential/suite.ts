@@ -16,6 +16,8 @@ const CLUSTER_PROGRAMS = { ci: 12, full: 5000 } as const;
  */
 const LANES = 4;
 const CLUSTER_LANES = 2;
+/** A member with shards needs more time for each program, so CI runs fewer. */
+const SHARDED_CI_PROGRAMS = 10;
 /** The run stops after this many failures. */
 const FAILURES_MAX = 5;
 
@@ -58,11 +60,12 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const isProxied = args.includes("--proxy");
   if (isProxied && members !== 1) throw new Error("--proxy needs --members 1");
   const counts = members === 1 && !isProxied ? PROGRAMS : CLUSTER_PROGRAMS;
-  const count = Number(argument(args, "--programs") ?? counts[size]);
+  const shards = Number(argument(args, "--shards") ?? 0);
+  const defaultCount = shards > 0 && size === "ci" ? SHARDED_CI_PROGRAMS : counts[size];
+  const count = Number(argument(args, "--programs") ?? defaultCount);
   const from = Number(argument(args, "--from") ?? 0);
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
-  const shards = Number(argument(args, "--shards") ?? 0);
   const series = argument(args, "--etcd") ?? "3.7";
   const programs = programsOf(seed, to + 1, members);
   const option = isProxied ? " --proxy" : members === 1 ? "" : ` --members ${members}`;

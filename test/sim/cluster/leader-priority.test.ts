@@ -1,4 +1,4 @@
-/** --leader-priority. The suite `priority-sim` adds random priorities and faults. */
+/** --leader-priority. The suite `cluster-sim --priorities` adds random priorities and faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFields, Logger } from "../../../src/platform/logger.ts";

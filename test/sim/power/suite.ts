@@ -55,7 +55,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const isFound = mutated.problems.length > 0;
   const found = isFound ? `found at crash ${mutated.crashes}` : "NOT found";
   process.stdout.write(
-    `power: ${passed} crashes, ${acknowledged} acknowledged writes verified; ` +
+    `${passed} crashes, ${acknowledged} acknowledged writes verified; ` +
       `without fdatasync the loss was ${found}\n`,
   );
   return { passed: passed + (isFound ? 1 : 0), failed: failed + (isFound ? 0 : 1) };

@@ -7,7 +7,7 @@ import { runPlan, TROUBLE_MS_MAX } from "./run.ts";
 /** Runs a Raft group with all kinds of faults for each seed; see docs/internals/simulator.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
-    name: "sim",
+    name: "raft-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
     seeds: { ci: 120, full: 100_000 },

@@ -8,7 +8,7 @@ import { listSegments } from "../../../src/storage/wal/segments.ts";
 import { contentOf, DATABASE, DIRECTORIES, WAL } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 
-/** The two meta pages. Their damage is the subject of the suite `flip`. */
+/** The two meta pages. Their damage is the subject of the suite `bit-flip-sim`. */
 const META_BYTES = 2 * 4096;
 
 /** A key that no client reads, so that its value can be made wrong on one member. */

@@ -30,7 +30,7 @@ export async function run({ seed, args }: LongOptions): Promise<LongResult> {
       const found = await seek(dir, seed, { programs: PROGRAMS_MAX, members: mutant.members });
       if (found !== null) passed += 1;
       const where = `seed ${seed}, ${found ?? "NOT FOUND"}`;
-      console.log(`| ${mutant.name} | \`npm run long -- mutation-differential\` | ${where} |`);
+      console.log(`| ${mutant.name} | \`npm run long -- differential --mutants\` | ${where} |`);
     } finally {
       rmSync(dir, { recursive: true, force: true });
     }

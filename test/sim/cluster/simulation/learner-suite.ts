@@ -7,7 +7,7 @@ import { runLearnerPlan, TROUBLE_MS } from "./run.ts";
 /** The cluster simulation for the options of docs/guides/learners.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
-    name: "learner-sim",
+    name: "cluster-sim --learners",
     worker: path.join(import.meta.dirname, "learner-worker.ts"),
     runPlan: runLearnerPlan,
     seeds: { ci: 8, full: 1000 },

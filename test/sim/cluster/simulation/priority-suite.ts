@@ -7,7 +7,7 @@ import { PRIORITY_TROUBLE_MS, runPriorityPlan } from "./run.ts";
 /** The cluster simulation with a random --leader-priority for each member. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
-    name: "priority-sim",
+    name: "cluster-sim --priorities",
     worker: path.join(import.meta.dirname, "priority-worker.ts"),
     runPlan: runPriorityPlan,
     seeds: { ci: 8, full: 500 },

@@ -1,7 +1,0 @@
-import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { run as runDifferential } from "./suite.ts";
-
-/** Runs `differential --members 3`. It has a suite of its own so that CI can name it. */
-export function run({ args, ...options }: LongOptions): Promise<LongResult> {
-  return runDifferential({ ...options, args: ["--members", "3", ...args] });
-}
