@@ -7,8 +7,8 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
-import { until } from "../../test/compat/cluster/raft-snapshots.ts";
 import { Relay } from "../../test/integration/federation/relay.ts";
+import { waitFor } from "../../test/until.ts";
 import { chooseDir } from "../compare.ts";
 import { pinTo } from "../pinning.ts";
 import { load } from "../loader.ts";
@@ -82,7 +82,7 @@ async function measure(settings: Settings, hasStandby: boolean): Promise<Run> {
   link.route(primary.address);
   const standby = hasStandby ? await start(OTHER_CORE, { ETCD_STANDBY_OF: url }) : null;
   if (standby !== null)
-    await until("the seed", async () => (await standby.client.federation.status()).serving);
+    await waitFor("the seed", async () => (await standby.client.federation.status()).serving);
   const seenMs = standby && watchProbes(standby.client);
   const puts = { ...PUTS, addr: primary.address, pid: primary.pid, rate };
   await load({ ...puts, seconds: WARM_SECONDS, warmup: 0 });
@@ -95,7 +95,7 @@ async function measure(settings: Settings, hasStandby: boolean): Promise<Run> {
   const figures = { throughput: result.throughput, cpuUs: result.cpu_us_per_op };
   if (seenMs === null) return { ...figures, lagsMs: [] };
   const last = Math.max(...acknowledgedMs.keys());
-  await until("the last probe at the standby", async () => seenMs.has(last));
+  await waitFor("the last probe at the standby", async () => seenMs.has(last));
   const lagsMs = [...acknowledgedMs].map(([revision, atMs]) => seenMs.get(revision)! - atMs);
   return { ...figures, lagsMs };
 }

@@ -5,7 +5,7 @@ import path from "node:path";
 import { text } from "node:stream/consumers";
 import { Client } from "../../src/client/index.ts";
 import { shardOf } from "../../src/proto/shard-hash.ts";
-import { until } from "../../test/compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../test/until.ts";
 import { type ClusterTarget, startCluster } from "../cluster/members.ts";
 import { load, type LoadFlags, type LoadResult } from "../loader.ts";
 import { exactCpuMs } from "../proc.ts";
@@ -136,11 +136,11 @@ export class Subject implements AsyncDisposable {
 
   async #settle(): Promise<void> {
     const client = this.#clients[0]!;
-    await until("healthy group led by each member", async () => {
+    await waitFor("healthy group led by each member", async () => {
       const { shards, members } = await client.shards.status();
       return shards.length === 0 && members.every(({ leaders }) => leaders > 0);
     });
-    await until("final set of voters", async () => {
+    await waitFor("final set of voters", async () => {
       const { members } = await client.cluster.memberList();
       return members.filter(({ isLearner }) => !isLearner).length <= VOTERS_MAX;
     });

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
+import { until } from "../../test/until.ts";
 import { LetterSource, PATHS } from "./testing/stub-service.ts";
 import { serve } from "./testing/test-server.ts";
 
@@ -227,8 +228,3 @@ test("a port that is taken is named", async (t) => {
     message: /^EADDRINUSE .*127\.0\.0\.1:\d+/,
   });
 });
-
-/** Polls a condition in each event-loop iteration, until it holds or the test times out. */
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setImmediate(resolve));
-}

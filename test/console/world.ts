@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import axe from "axe-core";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
 import { Client, type ClientOptions } from "../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../compat/cluster/processes.ts";
+import { eventually as repeat } from "../until.ts";
 import { startConsole } from "./skeinctl.ts";
 
 /** Only a failing test waits this long. */
@@ -30,15 +30,9 @@ export function base64(bytes: string | Buffer): string {
   return Buffer.from(bytes).toString("base64");
 }
 
-/** Repeats `attempt` until it does not throw. */
-export async function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
-  for (const endMs = performance.now() + WAIT_MS; ; await sleep(100)) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (performance.now() > endMs) throw error;
-    }
-  }
+/** Repeats `attempt` until it does not throw, with a pace and a limit for a browser. */
+export function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
+  return repeat(attempt, { timeoutMs: WAIT_MS, intervalMs: 100 });
 }
 
 /** Starts Chromium, in which every name below `.example` leads to this machine. */

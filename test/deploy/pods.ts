@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { until } from "../until.ts";
 
 /** The domain of a release named `skein` in the namespace `default`. */
 export const DOMAIN = "skein-peers.default.svc.cluster.local";
@@ -191,13 +191,11 @@ export class Pods {
 
   /** Polls `condition`. @throws Error with the pods' logs when it never holds. */
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-    const deadline = AbortSignal.timeout(WAIT_MS);
-    while (!(await condition())) {
-      if (deadline.aborted) {
-        const tails = [...this.#logs].map(([at, log]) => `--- pod ${at}\n${log.slice(-3000)}`);
-        throw new Error(`timed out waiting for ${what}\n${tails.join("\n")}`);
-      }
-      await sleep(POLL_MS);
+    try {
+      await until(condition, { what, timeoutMs: WAIT_MS, intervalMs: POLL_MS });
+    } catch (cause) {
+      const tails = [...this.#logs].map(([at, log]) => `--- pod ${at}\n${log.slice(-3000)}`);
+      throw new Error(`${String(cause)}\n${tails.join("\n")}`, { cause });
     }
   }
 }

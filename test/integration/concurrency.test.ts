@@ -16,6 +16,7 @@ import {
 } from "../../src/client/index.ts";
 import { type RunningServer, skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { needOracle, oraclePath } from "../compat/oracles/oracles.ts";
+import { until } from "../until.ts";
 import { cleanEnv, Program, ROOT } from "./program.ts";
 
 /** TTL of leases in seconds; longer than any test, so that none expires on a slow machine. */
@@ -156,11 +157,6 @@ async function electWithGo(t: TestContext, server: RunningServer): Promise<void>
   await listener.saw(/^from node$/m);
   await leadership.proclaim("news");
   await listener.saw(/^news$/m);
-}
-
-/** Repeats `holds` until it returns true. */
-async function until(holds: () => Promise<boolean>): Promise<void> {
-  while (!(await holds())) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
 for (const label of ["skein", "etcd"]) {

@@ -8,8 +8,8 @@ import { realWorld } from "../../src/cli/utl/program.ts";
 import { runUtl } from "../../src/cli/utl/run.ts";
 import { Client } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
+import { waitFor } from "../until.ts";
 import { withTempDir } from "./program.ts";
 import { freePorts, ServerProcess } from "./server-process.ts";
 
@@ -74,7 +74,7 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
       assert.match(server.log, /applied snapshot/);
-      await until("promotion", async () => {
+      await waitFor("promotion", async () => {
         const { members } = await leader.cluster.memberList();
         return leader.cluster.memberPromote(members.find(({ isLearner }) => isLearner)!.id);
       });
@@ -84,14 +84,14 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
       fs.writeFileSync(keyFile, second + first);
       process.kill(server.pid, "SIGHUP");
       await load();
-      await until("rotation", async () => server.log.includes("rotated the encryption key"));
+      await waitFor("rotation", async () => server.log.includes("rotated the encryption key"));
       await load();
       await server.end("SIGKILL");
       assert.deepEqual(markedIn(`${dir}/own`), []);
       assert.notDeepEqual(markedIn(`${dir}/plain/member/wal`), []);
       fs.writeFileSync(keyFile, second);
       server = await start();
-      const all = await until("read", () => client.kv.getAllText(MARKER));
+      const all = await waitFor("read", () => client.kv.getAllText(MARKER));
       assert.equal(Object.keys(all).length, count);
       assert.deepEqual(all, await leader.kv.getAllText(MARKER));
     } finally {
@@ -188,8 +188,8 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
       });
     const members = await Promise.all([0, 1, 2].map((at) => start(at)));
     const isRepaired = async (count: number): Promise<void> => {
-      await until("repair", async () => repairs >= count);
-      assert.equal(await until("read", () => members[0].client().kv.getText("k")), MARKER);
+      await waitFor("repair", async () => repairs >= count);
+      assert.equal(await waitFor("read", () => members[0].client().kv.getText("k")), MARKER);
       await members[0].close();
       assert.ok(fs.existsSync(`${dataDir}/member/damaged/db`));
       assert.deepEqual(markedIn(dataDir), []);
@@ -201,7 +201,7 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
       assert.deepEqual(filesIn(dataDir), before);
     };
     try {
-      await until("write", () => members[0].client().kv.put("k", MARKER));
+      await waitFor("write", () => members[0].client().kv.put("k", MARKER));
       await members[0].close();
       // One bit in each page behind the header and the two meta pages.
       const bytes = fs.readFileSync(db);

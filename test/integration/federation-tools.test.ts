@@ -8,9 +8,9 @@ import { type TestContext, test } from "node:test";
 import { Client, type ClientOptions, WatchCompactedError } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
 import type { FlagValue } from "../../src/embed/options.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
+import { waitFor } from "../until.ts";
 
 const ALERTS = new URL("../../deploy/monitoring/alerts.yaml", import.meta.url);
 
@@ -49,7 +49,7 @@ async function ctl(endpoints: string, line: string, stdin = "") {
 }
 
 function shows(url: string, pattern: RegExp): Promise<unknown> {
-  return until(String(pattern), async () => pattern.test((await ctl(url, "status")).out));
+  return waitFor(String(pattern), async () => pattern.test((await ctl(url, "status")).out));
 }
 
 test("skeinctl configures a federation, and switches over", async (t) => {
@@ -162,7 +162,7 @@ test("a client moves to another cluster with its login, its watch and its lease"
   await direct.auth.enable();
   const west = await start("west", { ...flags, "standby-of": east.url });
   const standby = connect({ endpoints: west.url, auth });
-  await until("the seed", async () => (await standby.federation.status()).serving);
+  await waitFor("the seed", async () => (await standby.federation.status()).serving);
 
   const proxy = await freezableProxy(t, east.url);
   const client = connect({ clusters: [[proxy.endpoint], [west.url]], auth });
@@ -204,7 +204,7 @@ test("a user's client refuses a primary that was rolled back or wiped", async (t
   const standbyFlags = { ...flags, "standby-of": east.url };
   const west = await start("west", standbyFlags);
   const standby = connect({ endpoints: west.url, auth: root });
-  await until("the seed", async () => (await standby.federation.status()).serving);
+  await waitFor("the seed", async () => (await standby.federation.status()).serving);
   // The standby is down, so only the client can notice the loss.
   await west.close();
   const restart = async (change: () => void): Promise<void> => {
@@ -229,8 +229,8 @@ test("a user's client refuses a primary that was rolled back or wiped", async (t
   assert.equal(await direct.kv.exists("key"), false);
 
   await start("west", standbyFlags, west.url);
-  await until("the promotion", () => standby.federation.promote());
-  await until("the move", () => client.lease.grant(600).catch(() => null));
+  await waitFor("the promotion", () => standby.federation.promote());
+  await waitFor("the move", () => client.lease.grant(600).catch(() => null));
   assert.equal((await client.federation.status()).name, "west");
 });
 

@@ -7,7 +7,7 @@ import { Client } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { decodeFederationStatus, FederationRole } from "../../src/proto/gen/skeinpb.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../until.ts";
 
 const NOTHING = new Uint8Array(0);
 
@@ -56,7 +56,7 @@ test("a standby follows over TLS with a password, and becomes the primary", asyn
   // A seed of several chunks.
   await east.client.kv.put("large", "x".repeat(1_000_000));
   const west = await start("west", { "standby-of": east.urls });
-  await until("the seed", async () => (await call(west.client, "Status")).serving);
+  await waitFor("the seed", async () => (await call(west.client, "Status")).serving);
   assert.equal((await west.client.kv.get("large"))!.value.length, 1_000_000);
   assert.equal((await west.client.kv.put("a", "y".repeat(1_500_000))).header.revision, 3);
 

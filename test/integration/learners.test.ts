@@ -4,21 +4,21 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { Client } from "../../src/client/index.ts";
 import { testCluster } from "../../src/embed/testing.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
+import { waitFor } from "../until.ts";
 
 /** Three members, of which the first has been demoted with skeinctl. */
 async function withLearner(t: TestContext, learnerReads: boolean) {
   const flags = { "learner-reads": learnerReads, "strict-reconfig-check": false };
   const { client, endpoints } = await testCluster(t, { flags });
-  const { members } = await until("list", () => client.cluster.memberList());
+  const { members } = await waitFor("list", () => client.cluster.memberList());
   const { id } = members.find(({ clientURLs }) => clientURLs[0] === endpoints[0])!;
-  await until("feature", async () => {
+  await waitFor("feature", async () => {
     await client.settings.featureEnable("member-demotion");
     return true;
   });
   const args = ["--endpoints", endpoints[1], "member", "demote", id.toString(16)];
-  await until("demotion", async () => {
+  await waitFor("demotion", async () => {
     const { stdout, stderr } = await runHere({ args }, args);
     return /^Member +\w+ demoted in cluster|learner already/u.test(`${stdout}${stderr}`);
   });
@@ -28,7 +28,7 @@ async function withLearner(t: TestContext, learnerReads: boolean) {
     return own;
   };
   const learner = connect();
-  await until("learner", async () => (await learner.maintenance.status()).isLearner);
+  await waitFor("learner", async () => (await learner.maintenance.status()).isLearner);
   return { client, endpoints, id, connect };
 }
 

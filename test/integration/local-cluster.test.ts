@@ -5,7 +5,7 @@ import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
 import { Client } from "../../src/client/index.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../until.ts";
 import { accepts, cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
 
@@ -33,7 +33,7 @@ async function prepare(dir: string, size: number): Promise<readonly string[]> {
 
 /** The endpoints that the program prints. */
 async function endpointsOf(program: Program): Promise<readonly string[]> {
-  const told = await until("cluster", async () => /--endpoints=(\S+) /.exec(program.stdout));
+  const told = await waitFor("cluster", async () => /--endpoints=(\S+) /.exec(program.stdout));
   return told[1]!.split(",");
 }
 
@@ -55,7 +55,7 @@ test("a cluster ends with its program, also when that is killed, and goes on wit
     await client.kv.put("greeting", "hello");
     client.close();
     first.child.kill("SIGKILL");
-    await until("end of all members", () => allGone(endpoints));
+    await waitFor("end of all members", () => allGone(endpoints));
     const second = run(command);
     client = new Client({ endpoints: await endpointsOf(second), timeoutMs: CALL_MS });
     assert.equal(new TextDecoder().decode((await client.kv.get("greeting"))?.value), "hello");
@@ -74,7 +74,7 @@ test("--standby adds a second cluster that follows the first", () =>
     const program = run([process.execPath, MAIN, "1", "--standby", "1", "--data-dir", dir]);
     await program.saw(new RegExp(`--endpoints=127.0.0.1:${more[0]} federation status`));
     using client = new Client({ endpoints: `127.0.0.1:${more[0]}`, timeoutMs: CALL_MS });
-    await until("the seed", async () => (await client.federation.status()).serving);
+    await waitFor("the seed", async () => (await client.federation.status()).serving);
     const { clusters } = await client.federation.status();
     program.child.kill("SIGTERM");
     await program.exited;
@@ -126,16 +126,19 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     const others = [endpoints[0]!, endpoints[2]!];
     const client = new Client({ endpoints: others, timeoutMs: CALL_MS });
     const alone = new Client({ endpoints: [endpoints[1]!], timeoutMs: 1000 });
-    await until("loss of its leader", async () => (await alone.maintenance.status()).leader === 0n);
-    await until(
+    await waitFor(
+      "loss of its leader",
+      async () => (await alone.maintenance.status()).leader === 0n,
+    );
+    await waitFor(
       "write without it",
       async () => (await client.kv.put("a", "1")).header.revision > 0,
     );
-    const stale = await until("stale read", () => alone.kv.range("a", { serializable: true }));
+    const stale = await waitFor("stale read", () => alone.kv.range("a", { serializable: true }));
     assert.deepEqual(stale.kvs, []);
     await assert.rejects(alone.kv.get("a"));
     press("b");
-    await until("read from it", async () => (await alone.kv.get("a")) !== null);
+    await waitFor("read from it", async () => (await alone.kv.get("a")) !== null);
     client.close();
     alone.close();
     press("q");

@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import { parse } from "yaml";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
-import { until } from "../compat/v2/servers.ts";
+import { until } from "../until.ts";
 import { type Program, spawnServer } from "./program.ts";
 
 const LIMIT = {

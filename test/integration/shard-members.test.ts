@@ -6,9 +6,9 @@ import path from "node:path";
 import { test } from "node:test";
 import { type EmbeddedMember, startMember } from "../../src/embed/embedded-member.ts";
 import type { MemberOptions } from "../../src/embed/options.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
+import { waitFor } from "../until.ts";
 import { freePorts } from "./server-process.ts";
 
 const FLAGS = {
@@ -22,7 +22,7 @@ const KEYS = 20;
 /** A member that has received a copy counts for a repair only once a comparison confirms it. */
 async function untilConfirmed(dataDir: string): Promise<void> {
   const marks = path.join(dataDir, "shards/control/member");
-  await until("confirmation", async () => !readdirSync(marks).includes("copied"));
+  await waitFor("confirmation", async () => !readdirSync(marks).includes("copied"));
 }
 
 async function ctl({ clientUrls }: EmbeddedMember, args: readonly string[]): Promise<string> {
@@ -32,12 +32,12 @@ async function ctl({ clientUrls }: EmbeddedMember, args: readonly string[]): Pro
 }
 
 function untilPrints(member: EmbeddedMember, pattern: RegExp, args: readonly string[]) {
-  return until(String(pattern), async () => pattern.test(await ctl(member, args)));
+  return waitFor(String(pattern), async () => pattern.test(await ctl(member, args)));
 }
 
 /** Waits until `count` members have all keys, and the status lists no shard. */
 function untilAllHoldAll(client: ReturnType<EmbeddedMember["client"]>, count: number) {
-  return until(`${count} full members`, async () => {
+  return waitFor(`${count} full members`, async () => {
     const { shards, members } = await client.shards.status();
     return shards.length === 0 && members.filter(({ keys }) => keys === KEYS).length === count;
   });
@@ -72,11 +72,11 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await assert.rejects(start(1, { shards: 3 }), /other values of --shards/u);
   await start(1, { "shard-zone": "east" });
   const second = members[1]!.client();
-  await until("write", () => second.kv.put("k0", "written at a learner"));
+  await waitFor("write", () => second.kv.put("k0", "written at a learner"));
   const idOf = (at: number): string => members[at]!.status().memberId.toString(16);
   await prints(/promoted|only promote a learner member\n/u, "member", "promote", idOf(1));
   await prints(/added|already/u, "member", "add", "m2", `--peer-urls=${peerUrls[2]!}`);
-  await until("m2 listed", async () => (await second.cluster.memberList()).members.length === 3);
+  await waitFor("m2 listed", async () => (await second.cluster.memberList()).members.length === 3);
   await start(2);
   await untilAllHoldAll(client, 3);
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");

@@ -8,10 +8,10 @@ import { Prng } from "../../src/base/prng.ts";
 import { Client, EtcdError, ops } from "../../src/client/index.ts";
 import { type EmbeddedMember, startMember } from "../../src/embed/embedded-member.ts";
 import type { MemberOptions } from "../../src/embed/options.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { startServer } from "../compat/ctl/servers.ts";
 import { needOracle } from "../compat/oracles/oracles.ts";
 import { bboltCheck, etcdutl, saveSnapshot, skeinutl } from "../compat/utl/tools.ts";
+import { waitFor } from "../until.ts";
 import { randomWrite, stateOf } from "./backup/checks.ts";
 import { withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
@@ -168,7 +168,7 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
       assert.deepEqual(await describe(client), expected);
       assert.equal((await client.shards.rules()).rules.length, 1);
       // The first writes wait for elections. A repeated revocation would take no revision.
-      await until("revocation", () =>
+      await waitFor("revocation", () =>
         client.lease
           .revoke(LEASE)
           .catch((error: Error) => assert.match(error.message, /not found/u))

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
+import { waitFor } from "../until.ts";
 
 const ALERTS = new URL("../../deploy/monitoring/alerts.yaml", import.meta.url);
 
@@ -17,12 +17,12 @@ async function status(endpoint: string, ...flags: string[]): Promise<string> {
 }
 
 function shows(endpoint: string, pattern: RegExp): Promise<unknown> {
-  return until(String(pattern), async () => pattern.test(await status(endpoint)));
+  return waitFor(String(pattern), async () => pattern.test(await status(endpoint)));
 }
 
 /** Waits until the metrics match these values or patterns. */
 function measures(endpoint: string, expected: Record<string, number | string>): Promise<unknown> {
-  return until(JSON.stringify(expected), async () => {
+  return waitFor(JSON.stringify(expected), async () => {
     const text = await (await fetch(`${endpoint}/metrics`)).text();
     return Object.entries(expected).every(([name, value]) =>
       RegExp(`^${name} ${value}$`, "mu").test(text),
@@ -34,7 +34,7 @@ test("the status follows the loss of members, also without a quorum", async (t) 
   const { client, members } = await testCluster(t, { flags: { shards: 6 } });
   const { endpoint } = members[0]!;
   // On a busy machine a put can time out.
-  const put = (key: string) => until(key, () => client.kv.put(key, "v").catch(() => null));
+  const put = (key: string) => waitFor(key, () => client.kv.put(key, "v").catch(() => null));
   await Promise.all(Array.from({ length: 20 }, (_, at) => put(`k${at}`)));
   await shows(endpoint, /^Shards: +6 \(all healthy\)(?:[^]*? up │ +6 │ +\d │ +20 │){3}/u);
   await shows(endpoint, /^(?![^]*MISSING)/u);
@@ -65,7 +65,7 @@ test("the status follows the loss of members, also without a quorum", async (t) 
   await members[2]!.stop();
   await shows(endpoint, /\(6 with too few replicas\)[^]* m3 │ unreachable │ +6 │[^]* m3 │/u);
   await measures(endpoint, { skein_shards_under_replicated: 6, skein_shards_without_leader: 0 });
-  await until("health", async () => (await fetch(`${endpoint}/readyz/shards`)).ok);
+  await waitFor("health", async () => (await fetch(`${endpoint}/readyz/shards`)).ok);
   await members[1]!.stop();
   await shows(endpoint, /\(6 without a leader, 6 with too few replicas\)/u);
   await measures(endpoint, { skein_shards_without_leader: 6 });

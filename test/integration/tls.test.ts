@@ -13,8 +13,8 @@ import type { Member } from "../../src/member/member.ts";
 import { StartError } from "../../src/replica/start-error.ts";
 import { runMember } from "../../src/embed/run-member.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
-import { until } from "../compat/cluster/raft-snapshots.ts";
 import { needOracle } from "../compat/oracles/oracles.ts";
+import { waitFor } from "../until.ts";
 import { cleanEnv, Program, ROOT } from "./program.ts";
 import { freePort, freePorts } from "./server-process.ts";
 
@@ -136,7 +136,7 @@ test("shards replicate over peer TLS, and their path needs a client certificate"
     shards: 2,
   }));
   const [member] = await Promise.all(configs.map((config) => start(t, config)));
-  await until("a put", () =>
+  await waitFor("a put", () =>
     put(member!.clientUrls, USER).then(
       () => true,
       () => false,
@@ -223,7 +223,7 @@ test("the first example of docs/reference/tls.md works", async (t) => {
   const main = [process.execPath, "src/cli/cluster/main.ts"];
   const cluster = new Program([...main, ...argsOf("npm run cluster --")], cleanEnv(), ROOT);
   try {
-    await until("cluster", async () => cluster.stdout.includes("--cacert="));
+    await waitFor("cluster", async () => cluster.stdout.includes("--cacert="));
     assert.equal(await run(etcdctl, ...argsOf("etcdctl")), "OK\n");
     assert.match(await run("curl", ...argsOf("curl")), /"health":"true"/);
   } finally {

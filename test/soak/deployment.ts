@@ -9,11 +9,12 @@ import { Client, type TlsOptions } from "../../src/client/index.ts";
 import { LISTENER_COPIES } from "../../src/platform/node/network.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { type Process, ProcessCluster, type StartOptions } from "../compat/cluster/processes.ts";
-import { ask, CALL_MS, leaderOf, until } from "../compat/cluster/raft-snapshots.ts";
+import { ask, CALL_MS, leaderOf } from "../compat/cluster/raft-snapshots.ts";
 import { Place } from "../integration/backup/checks.ts";
 import { Program } from "../integration/program.ts";
 import { envOfProject } from "../linked-clone.ts";
 import { output } from "../package/programs.ts";
+import { waitFor } from "../until.ts";
 
 /** The user of the load may read and write only these keys. */
 export const PREFIX = "/registry/";
@@ -113,12 +114,12 @@ export class Deployment {
 
   /** The primary's newest revision. */
   async revision(): Promise<number> {
-    return (await until("read", () => this.root.kv.range(PREFIX))).header.revision;
+    return (await waitFor("read", () => this.root.kv.range(PREFIX))).header.revision;
   }
 
   /** Makes `member` the leader of the primary. */
   async elect(member: Process): Promise<void> {
-    await until(`${member.id} as leader`, async () => {
+    await waitFor(`${member.id} as leader`, async () => {
       const leader = await leaderOf(this.members);
       if (leader === member || leader === null) return leader;
       const { header } = await ask(member, CALL_MS, ({ maintenance }) => maintenance.status());
@@ -183,7 +184,7 @@ export class Deployment {
     this.#stops.push(() => cluster.stop());
     const serves = async (member: Process): Promise<void> => {
       const what = `read at ${name} ${member.id}`;
-      await ask(member, CALL_MS, ({ kv }) => until(what, () => kv.range("a")));
+      await ask(member, CALL_MS, ({ kv }) => waitFor(what, () => kv.range("a")));
       await warmUpListeners(member);
     };
     for (const member of cluster.members) {

@@ -4,8 +4,9 @@ import type { Prng } from "../../src/base/prng.ts";
 import { utf8Text } from "../../src/base/testing/bytes.ts";
 import { Client, compare, EtcdError, type KeyValue, ops } from "../../src/client/index.ts";
 import type { Process } from "../compat/cluster/processes.ts";
-import { ask, CALL_MS, until } from "../compat/cluster/raft-snapshots.ts";
+import { ask, CALL_MS } from "../compat/cluster/raft-snapshots.ts";
 import { History, type Write } from "../sim/history.ts";
+import { waitFor } from "../until.ts";
 import { largeSize } from "../value-sizes.ts";
 import { type Deployment, PREFIX } from "./deployment.ts";
 import { digestOf, type Entry, type Listing } from "./verdicts.ts";
@@ -115,7 +116,7 @@ export class Load {
 
   /** Waits until every watcher has `revision`. */
   async watchersReach(revision: number): Promise<void> {
-    await until(`event of revision ${revision}`, async () => this.#watchedRevision() >= revision);
+    await waitFor(`event of revision ${revision}`, async () => this.#watchedRevision() >= revision);
   }
 
   [Symbol.dispose](): void {

@@ -8,10 +8,11 @@ import { parseArgs } from "node:util";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { Prng } from "../../src/base/prng.ts";
-import { agree, until } from "../compat/cluster/raft-snapshots.ts";
+import { agree } from "../compat/cluster/raft-snapshots.ts";
 import { withTempDir } from "../integration/program.ts";
 import { output } from "../package/programs.ts";
 import { copyClone, NPM_INSTALL } from "../package/suite.ts";
+import { waitFor } from "../until.ts";
 import { Deployment, type Part } from "./deployment.ts";
 import { list, Load, type Loop, WRITES_PER_SECOND } from "./load.ts";
 import { growth, levelsOf, lostEvents, lostWrites, wrongListings } from "./verdicts.ts";
@@ -120,7 +121,7 @@ class Soak {
     );
     await this.#verdict(`all members and ${listings.length} lists are right`, async () => {
       for (const member of [...members, standby]) {
-        listings.push(await until("list", () => list(member, member.dataDir, last)));
+        listings.push(await waitFor("list", () => list(member, member.dataDir, last)));
       }
       await agree([...members, standby], last);
       assert.deepEqual((await root.maintenance.alarmList()).alarms, []);
@@ -183,7 +184,7 @@ class Soak {
     const listings: Listing[] = [];
     for (const revision of [last, this.#prng.between(oldest, last)]) {
       const member = await this.#deployment.restore(revision);
-      listings.push(await until("restored member", () => list(member, "a restore", revision)));
+      listings.push(await waitFor("restored member", () => list(member, "a restore", revision)));
     }
     return listings;
   }

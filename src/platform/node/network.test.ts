@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
+import { until } from "../../../test/until.ts";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../../base/testing/tcp-probes.ts";
 import type { Address, ByteSocket, Listener } from "../network.ts";
 import { NodeNetwork, NodeSocket } from "./network.ts";
@@ -34,10 +35,6 @@ class Recorder {
   get text(): string {
     return Buffer.concat(this.chunks).toString();
   }
-}
-
-async function until(isReached: () => boolean): Promise<void> {
-  while (!isReached()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
 /** Listens with our network; returns the port, and the accepted sockets with their events. */

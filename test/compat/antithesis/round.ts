@@ -4,8 +4,9 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../../src/base/prng.ts";
 import { freePorts } from "../../integration/server-process.ts";
+import { waitFor } from "../../until.ts";
 import { type Maker, ProcessCluster } from "../cluster/processes.ts";
-import { ask, CALL_MS, until } from "../cluster/raft-snapshots.ts";
+import { ask, CALL_MS } from "../cluster/raft-snapshots.ts";
 import type { ServerProgram } from "../ctl/servers.ts";
 import { ELECTION_TIMEOUT_MS, hasEnded, Nemesis } from "./nemesis.ts";
 import { PeerNetwork } from "./peer-network.ts";
@@ -150,7 +151,7 @@ class Round {
       this.#assertAllRun();
       return look();
     };
-    await until(what, lookAtRunning, PATIENCE_MS);
+    await waitFor(what, lookAtRunning, PATIENCE_MS);
   }
 
   #assertAllRun(): void {

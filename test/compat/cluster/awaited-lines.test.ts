@@ -5,8 +5,8 @@ import path from "node:path";
 import { test } from "node:test";
 import { Client } from "../../../src/client/index.ts";
 import { ROOT } from "../../integration/program.ts";
+import { until } from "../../until.ts";
 import { needOracle } from "../oracles/oracles.ts";
-import { until } from "../v2/servers.ts";
 import { type Maker, type Process, ProcessCluster } from "./processes.ts";
 
 const READY = "ready to serve client requests";

@@ -1,8 +1,9 @@
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { Client } from "../../../src/client/index.ts";
+import { waitFor } from "../../until.ts";
 import type { Maker, Process, ProcessCluster } from "./processes.ts";
-import { ask as askWithin, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
+import { ask as askWithin, CALL_MS, leaderOf } from "./raft-snapshots.ts";
 
 /** The cluster of this test: one Skein and two etcds. */
 export const DAMAGE_MAKERS: readonly Maker[] = ["skein", "etcd", "etcd"];
@@ -25,7 +26,7 @@ const DAMAGED = "as it is not now!";
  */
 export async function findDamaged(cluster: ProcessCluster): Promise<string> {
   const [skein, etcd, other] = cluster.members as [Process, Process, Process];
-  await until("a leader", () => leaderOf(cluster.members));
+  await waitFor("a leader", () => leaderOf(cluster.members));
   await ask(etcd, (client) => client.kv.put("precious", VALUE));
   await findOne(cluster, { damaged: etcd, leader: skein });
   await findOne(cluster, { damaged: skein, leader: other });
@@ -36,15 +37,15 @@ async function findOne(
   cluster: ProcessCluster,
   { damaged, leader }: { readonly damaged: Process; readonly leader: Process },
 ): Promise<void> {
-  await until(`${leader.name} as the leader`, () => lead(cluster, leader));
+  await waitFor(`${leader.name} as the leader`, () => lead(cluster, leader));
   const { memberId } = (await ask(damaged, (client) => client.maintenance.status())).header;
   await cluster.end(damaged, "SIGTERM");
   rewrite(damaged, VALUE, DAMAGED);
   cluster.launch(damaged);
-  await until(`${damaged.name} again`, async () => (await valueAt(damaged)) === DAMAGED);
+  await waitFor(`${damaged.name} again`, async () => (await valueAt(damaged)) === DAMAGED);
   const { revision } = (await ask(leader, (client) => client.kv.put("next", "1"))).header;
   await ask(leader, (client) => client.kv.compact(revision));
-  const named = await until(`an alarm for ${damaged.name}`, async () => {
+  const named = await waitFor(`an alarm for ${damaged.name}`, async () => {
     const { alarms } = await ask(leader, (client) => client.maintenance.alarmList());
     const ids = alarms.map(({ memberID }) => memberID);
     return ids.includes(memberId) && ids;
@@ -61,7 +62,7 @@ async function findOne(
   await cluster.end(damaged, "SIGTERM");
   rewrite(damaged, DAMAGED, VALUE);
   cluster.launch(damaged);
-  await until("writes again", async () => {
+  await waitFor("writes again", async () => {
     await ask(leader, (client) => client.maintenance.alarmDisarm({ memberID: 0n, alarm: 0 }));
     return ask(damaged, (client) => client.kv.put("a", "b")).then(() => true);
   });

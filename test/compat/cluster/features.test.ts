@@ -4,11 +4,11 @@ import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
 import path from "node:path";
 import { test, type TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Client } from "../../../src/client/index.ts";
 import { DELETE_DENIAL } from "../../../src/proto/features.ts";
 import { ROOT } from "../../integration/program.ts";
+import { eventually } from "../../until.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type Maker, type Process, ProcessCluster } from "./processes.ts";
 
@@ -24,7 +24,7 @@ async function start(t: TestContext) {
   const [first, second] = cluster.members as [Process, Process];
   const client = new Client({ endpoints: [first.endpoint] });
   t.after(() => client.close());
-  await until(t, () => client.kv.put("key", "1"));
+  await eventually(() => client.kv.put("key", "1"));
   const restart = async (member: Process, maker: Maker, prepare = () => {}): Promise<void> => {
     await cluster.end(member, "SIGTERM");
     prepare();
@@ -33,28 +33,15 @@ async function start(t: TestContext) {
     else cluster.join(member, [first]);
   };
   const assertRefused = async (member: Process, reason: RegExp): Promise<void> => {
-    await until(t, () => assert.match(member.log, reason));
+    await eventually(() => assert.match(member.log, reason));
     await cluster.exited(member);
   };
   return { cluster, first, second, client, restart, assertRefused };
 }
 
-/** Repeats `attempt` until it does not throw. */
-async function until(t: TestContext, attempt: () => unknown): Promise<void> {
-  for (;;) {
-    try {
-      await attempt();
-      return;
-    } catch (error) {
-      if (t.signal.aborted) throw error;
-      await sleep(100);
-    }
-  }
-}
-
-function untilValue(t: TestContext, { endpoint }: Process, value: string): Promise<void> {
+function untilValue({ endpoint }: Process, value: string): Promise<void> {
   const client = new Client({ endpoints: [endpoint] });
-  return until(t, async () => {
+  return eventually(async () => {
     const kv = await client.kv.get("key", { serializable: true, timeoutMs: 1000 });
     assert.equal(Buffer.from(kv!.value).toString(), value);
   }).finally(() => client.close());
@@ -66,27 +53,27 @@ test("etcd blocks a feature, is then kept out, and can return", OPTIONS, async (
   const wipe = (): void => rmSync(second.dataDir, { recursive: true, force: true });
   const { member } = await client.cluster.memberAdd([second.peerUrl], { isLearner: true });
   await restart(second, "skein");
-  await untilValue(t, second, "1");
+  await untilValue(second, "1");
 
   // The learner has run Skein, but runs etcd now.
   await restart(second, "etcd");
-  await untilValue(t, second, "1");
+  await untilValue(second, "1");
   await assert.rejects(settings.featureEnable(DELETE_DENIAL), /\(m1\) runs etcd/u);
   await client.kv.put("key", "2");
-  await untilValue(t, second, "2");
+  await untilValue(second, "2");
 
   await restart(second, "skein");
-  await until(t, () => settings.featureEnable(DELETE_DENIAL));
+  await eventually(() => settings.featureEnable(DELETE_DENIAL));
   await client.kv.put("key", "3");
-  await untilValue(t, second, "3");
+  await untilValue(second, "3");
   await restart(second, "etcd");
   await assertRefused(second, CANNOT_OPEN);
   await restart(second, "skein");
-  await untilValue(t, second, "3");
+  await untilValue(second, "3");
 
   // A new etcd member cannot join, and a caller like it cannot send Raft messages.
   await client.cluster.memberRemove(member!.id);
-  await until(t, () => client.cluster.memberAdd([second.peerUrl], { isLearner: true }));
+  await eventually(() => client.cluster.memberAdd([second.peerUrl], { isLearner: true }));
   await restart(second, "etcd", wipe);
   await assertRefused(second, /cannot fetch cluster info/u);
   const response = await fetch(`${first.peerUrl}/raft`, { method: "POST" });
@@ -94,10 +81,10 @@ test("etcd blocks a feature, is then kept out, and can return", OPTIONS, async (
 
   await settings.featureDisable(DELETE_DENIAL);
   await restart(second, "etcd", wipe);
-  await untilValue(t, second, "3");
+  await untilValue(second, "3");
   await restart(first, "etcd");
-  await until(t, () => client.kv.put("key", "4"));
-  await untilValue(t, second, "4");
+  await eventually(() => client.kv.put("key", "4"));
+  await untilValue(second, "4");
 });
 
 test("etcd runs on etcdutl's restore, and skeinutl's keeps the denials", OPTIONS, async (t) => {
@@ -110,7 +97,7 @@ test("etcd runs on etcdutl's restore, and skeinutl's keeps the denials", OPTIONS
     run(process.execPath, [path.join(ROOT, `src/cli/${name}/main.ts`), ...args]);
   const saved = await tool("ctl", ["--endpoints", first.endpoint, "snapshot", "save", file]);
   assert.match(saved.stderr, /drop their rules.*"delete-denials":1/u);
-  await until(t, () => assert.match(first.log, /drop their rules/u));
+  await eventually(() => assert.match(first.log, /drop their rules/u));
 
   const etcdutl = oraclePath("etcdutl", "3.7")!;
   await run(etcdutl, ["snapshot", "status", file]);
@@ -122,8 +109,8 @@ test("etcd runs on etcdutl's restore, and skeinutl's keeps the denials", OPTIONS
     if (maker === "etcd") await run(etcdutl, args);
     else assert.match((await tool("utl", args)).stderr, /Delete denials kept: 1/u);
     await restart(first, maker);
-    await untilValue(t, first, "1");
-    await until(t, async () => clusterIds.add((await client.kv.range("key")).header.clusterId));
+    await untilValue(first, "1");
+    await eventually(async () => clusterIds.add((await client.kv.range("key")).header.clusterId));
   }
   assert.equal((await client.settings.get()).deleteDenials.length, 1);
   assert.equal(clusterIds.size, 2, "members of both tools cannot form a cluster");

@@ -1,10 +1,7 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { Client, EtcdError } from "../../../src/client/index.ts";
+import { waitFor } from "../../until.ts";
 import type { Process } from "./processes.ts";
 
-const POLL_MS = 20;
-/** Longest wait for any state. Long enough for a busy machine. */
-const PATIENCE_MS = 60_000;
 /** Time limit of a call; longer than a member itself lets a request wait. */
 export const CALL_MS = 10_000;
 const STATUS_MS = 1000;
@@ -29,7 +26,7 @@ export async function leaderOf(members: readonly Process[]): Promise<Process | n
 export async function agree(members: readonly Process[], revision: number): Promise<void> {
   const hashes = await Promise.all(
     members.map((member) =>
-      until(`revision ${revision} at ${member.name}`, () =>
+      waitFor(`revision ${revision} at ${member.name}`, () =>
         ask(member, CALL_MS, async (client) => {
           if ((await client.maintenance.status()).header.revision < revision) return null;
           return (await client.maintenance.hashKv({ revision })).hash;
@@ -51,24 +48,6 @@ export async function ask<T>(
     return await what(client);
   } finally {
     client.close();
-  }
-}
-
-/**
- * Repeats `look` until it returns something other than null and false, and returns that. @throws
- * Error after `patienceMs`.
- */
-export async function until<T>(
-  what: string,
-  look: () => Promise<T | null | false>,
-  patienceMs = PATIENCE_MS,
-): Promise<Exclude<T, null | false>> {
-  const endMs = performance.now() + patienceMs;
-  for (;;) {
-    const found = await look().catch(notNow);
-    if (found !== null && found !== false) return found as Exclude<T, null | false>;
-    if (performance.now() > endMs) throw new Error(`no ${what} within ${patienceMs / 1000} s`);
-    await sleep(POLL_MS);
   }
 }
 

@@ -8,8 +8,8 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../../src/client/index.ts";
 import { withTempDir } from "../../integration/program.ts";
+import { waitFor } from "../../until.ts";
 import { ProcessCluster } from "./processes.ts";
-import { until } from "./raft-snapshots.ts";
 
 type Files = Record<"ca" | "cert" | "key", string>;
 
@@ -57,7 +57,7 @@ async function rotate(
   using writer = new Client({ endpoints, tls, timeoutMs: 2000 });
   const load = { acknowledged: 0, isOn: true };
   const write = async (): Promise<void> => {
-    await until("a write", () => writer.kv.put(`k${load.acknowledged}`, "v"));
+    await waitFor("a write", () => writer.kv.put(`k${load.acknowledged}`, "v"));
     load.acknowledged += 1;
   };
   const keepWriting = async (): Promise<void> => {
@@ -70,7 +70,7 @@ async function rotate(
       cluster.launch(member);
       using reader = new Client({ endpoints: [member.endpoint], tls, timeoutMs: 2000 });
       const { acknowledged } = load;
-      const { count } = await until("a read", () => reader.kv.range("k", { prefix: true }));
+      const { count } = await waitFor("a read", () => reader.kv.range("k", { prefix: true }));
       assert.ok(count >= acknowledged);
     }
   };

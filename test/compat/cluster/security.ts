@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { Client, type ClientOptions, type TlsOptions } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
+import { waitFor } from "../../until.ts";
 import type { Maker, Process, ProcessCluster, StartOptions } from "./processes.ts";
-import { agree, leaderOf, until } from "./raft-snapshots.ts";
+import { agree, leaderOf } from "./raft-snapshots.ts";
 
 /** Long enough for a TLS handshake and a write on a busy machine. */
 const TIMEOUT_MS = 60_000;
@@ -58,12 +59,12 @@ async function serveWithEitherLeader(cluster: ProcessCluster, annTls: TlsOptions
   };
   try {
     const roots = members.map((member) => connect(member));
-    for (const { kv } of roots) await until("a read", async () => (await kv.get("k")) === null);
+    for (const { kv } of roots) await waitFor("a read", async () => (await kv.get("k")) === null);
     await createUsers(roots[0]!, roots[1]!);
     for (const [at, leader] of members.slice(0, 2).entries()) {
       const root = roots[at]!;
       const { memberId } = (await root.maintenance.status()).header;
-      await until(`${leader.name} as leader`, async () => {
+      await waitFor(`${leader.name} as leader`, async () => {
         const current = await leaderOf(members);
         if (current === leader || current === null) return current;
         await roots[members.indexOf(current)]!.maintenance.moveLeader(memberId);
@@ -134,9 +135,9 @@ async function checkLeases(root: Client, anns: readonly Client[]): Promise<void>
     await assert.rejects(lease.revoke(foreign.id), DENIED);
   }
   assert.notEqual(await root.kv.get("foreign"), null);
-  await until("a put with a short lease", async () =>
+  await waitFor("a put with a short lease", async () =>
     root.kv.put("app/short", "v", { lease: (await root.lease.grant(1)).id }),
   );
   for (const { kv } of anns)
-    await until("lease expiry", async () => (await kv.get("app/short")) === null);
+    await waitFor("lease expiry", async () => (await kv.get("app/short")) === null);
 }

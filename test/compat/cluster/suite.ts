@@ -9,9 +9,10 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { variantsFor } from "../../sample.ts";
+import { waitFor } from "../../until.ts";
 import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";
 import { type Maker, ProcessCluster } from "./processes.ts";
-import { agree, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
+import { agree, CALL_MS, leaderOf } from "./raft-snapshots.ts";
 import { type ClusterRun, secureRun } from "./security.ts";
 
 const SIZES = { ci: { kills: 3, writers: 16 }, full: { kills: 50, writers: 64 } } as const;
@@ -74,14 +75,14 @@ async function killLeaders(
   const client = new Client({ endpoints, timeoutMs: CALL_MS });
   const ledger: Ledger = { acknowledged: new Map(), count: 0, isOver: false };
   try {
-    await until("a leader", async () => (await leaderOf(cluster.members)) !== null);
+    await waitFor("a leader", async () => (await leaderOf(cluster.members)) !== null);
     const work = Array.from({ length: writers }, (_, at) => write(client, `k${at}`, ledger));
     for (let round = 0; round < kills; round += 1) {
       const wanted = ledger.count + WRITES_BETWEEN;
-      await until("writes", () => Promise.resolve(ledger.count >= wanted));
-      const leader = await until("a leader", () => leaderOf(cluster.members));
+      await waitFor("writes", () => Promise.resolve(ledger.count >= wanted));
+      const leader = await waitFor("a leader", () => leaderOf(cluster.members));
       await cluster.end(leader, "SIGKILL");
-      await until("another leader", () => leaderOf(cluster.members));
+      await waitFor("another leader", () => leaderOf(cluster.members));
       cluster.launch(leader);
     }
     ledger.isOver = true;

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { Client } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { withTempDir } from "../../integration/program.ts";
+import { waitFor } from "../../until.ts";
 import { needOracle } from "../oracles/oracles.ts";
 import { ProcessCluster } from "./processes.ts";
-import { until } from "./raft-snapshots.ts";
 
 /** A short log forces a Raft snapshot for the member that joins. */
 const FLAGS = [
@@ -56,17 +56,17 @@ for (const makers of [
 async function joinAndLead(cluster: ProcessCluster, first: Client, second: Client): Promise<void> {
   const [founder, newcomer] = cluster.members;
   const value = randomBytes(40_000);
-  await until("first write", () => first.kv.put("k", value));
+  await waitFor("first write", () => first.kv.put("k", value));
   await first.cluster.memberAdd([newcomer!.peerUrl], { isLearner: true });
   for (let i = 0; i < 120; i++) await first.kv.put(`k${i}`, value);
   cluster.join(newcomer!, [founder!]);
-  const { header } = await until("newcomer", () => second.maintenance.status());
-  await until("promotion", () => first.cluster.memberPromote(header.memberId));
+  const { header } = await waitFor("newcomer", () => second.maintenance.status());
+  await waitFor("promotion", () => first.cluster.memberPromote(header.memberId));
   for (const [leader, follower] of [
     [first, second],
     [second, first],
   ] as const) {
-    await until("leader", async () => {
+    await waitFor("leader", async () => {
       const status = await leader.maintenance.status();
       return (
         status.leader === status.header.memberId ||
@@ -74,7 +74,7 @@ async function joinAndLead(cluster: ProcessCluster, first: Client, second: Clien
       );
     });
     // A follower forwards lease renewals to the leader's peer URL.
-    const { id } = await until("lease", () => follower.lease.grant(600));
+    const { id } = await waitFor("lease", () => follower.lease.grant(600));
     assert.equal((await follower.lease.keepAliveOnce(id)).ttl, 600);
     const { kvs } = await follower.kv.range("k", { prefix: true });
     assert.equal(kvs.filter((kv) => value.equals(kv.value)).length, 121);

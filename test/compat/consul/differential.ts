@@ -10,8 +10,8 @@ import {
   randomWrite,
   READS,
 } from "../../integration/consul/random-requests.ts";
+import { until } from "../../until.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
-import { until } from "../v2/servers.ts";
 import { runSamples } from "./samples.ts";
 import { startConsul, startOracle } from "./servers.ts";
 

@@ -8,7 +8,7 @@ import type { Prng } from "../../../src/base/prng.ts";
 import { Relay } from "../../integration/federation/relay.ts";
 import { cleanEnv, ROOT } from "../../integration/program.ts";
 import { freePort, ServerProcess } from "../../integration/server-process.ts";
-import { until } from "../v2/servers.ts";
+import { until } from "../../until.ts";
 import { type ConsulServer, resolves, startConsul } from "./servers.ts";
 
 const HEARTBEAT_MS = 1000;

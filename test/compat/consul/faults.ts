@@ -9,9 +9,9 @@ import { Client } from "../../../src/client/index.ts";
 import type { ConsulHttp } from "../../integration/consul/http.ts";
 import { cleanEnv, Program, ROOT, withTempDir } from "../../integration/program.ts";
 import { freePorts, ServerProcess } from "../../integration/server-process.ts";
+import { until } from "../../until.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
 import { leaderOf } from "../cluster/raft-snapshots.ts";
-import { until } from "../v2/servers.ts";
 import { discovery } from "./discovery.ts";
 import { resolves, startConsul } from "./servers.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import net from "node:net";
 import { PROBE_REPLIES } from "../../../src/programs/consul/testing/replies.ts";
-import { until } from "../v2/servers.ts";
+import { until } from "../../until.ts";
 import type { ConsulServer } from "./servers.ts";
 
 async function probes({ http }: ConsulServer): Promise<void> {

@@ -8,8 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ConsulHttp } from "../../integration/consul/http.ts";
 import { cleanEnv, Program, ROOT, spawnServer } from "../../integration/program.ts";
 import { freePorts } from "../../integration/server-process.ts";
+import { until } from "../../until.ts";
 import { install, PACKAGES } from "../programs/install.ts";
-import { until } from "../v2/servers.ts";
 
 /** A process that serves Consul's API. Disposal kills it. */
 export interface ConsulServer extends Disposable {

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { waitFor } from "../../until.ts";
 import { type Process, ProcessCluster } from "../cluster/processes.ts";
-import { agree, ask, CALL_MS, until } from "../cluster/raft-snapshots.ts";
+import { agree, ask, CALL_MS } from "../cluster/raft-snapshots.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
 const skip = oraclePath("etcd", "3.7") === undefined && "etcd 3.7 is missing: npm run oracles";
@@ -20,7 +21,7 @@ test(
     const [service, skein, etcd, late] = cluster.members as [Process, Process, Process, Process];
     etcd.maker = "etcd";
     await ask(service, CALL_MS, async ({ kv, auth }) => {
-      await until("the size key", () => kv.put("/_etcd/registry/my-token/_config/size", "2"));
+      await waitFor("the size key", () => kv.put("/_etcd/registry/my-token/_config/size", "2"));
       await auth.userAdd("root", "pw");
       await auth.userGrantRole("root", "root");
       await auth.enable();
@@ -32,22 +33,24 @@ test(
       "--discovery-password=pw",
     ];
     cluster.launch(skein, [...discovery, "--log-level=info"]);
-    await until("a waiting member", () => Promise.resolve(skein.log.includes("waiting for peers")));
+    await waitFor("a waiting member", () =>
+      Promise.resolve(skein.log.includes("waiting for peers")),
+    );
     cluster.launch(etcd, discovery);
-    const { header } = await until("a put", () =>
+    const { header } = await waitFor("a put", () =>
       ask(skein, CALL_MS, ({ kv }) => kv.put("k", "v")),
     );
     await agree([skein, etcd], header.revision);
 
     cluster.launch(late, discovery);
-    await until("a refusal", () =>
+    await waitFor("a refusal", () =>
       Promise.resolve(late.log.includes("discovery: cluster is full")),
     );
 
     await cluster.end(service, "SIGKILL");
     await cluster.end(skein, "SIGKILL");
     cluster.launch(skein, discovery);
-    const found = await until("a restart", () => ask(skein, CALL_MS, ({ kv }) => kv.get("k")));
+    const found = await waitFor("a restart", () => ask(skein, CALL_MS, ({ kv }) => kv.get("k")));
     assert.ok(found.modRevision >= header.revision);
   },
 );

@@ -9,8 +9,8 @@ import { pipeline } from "node:stream";
 import { type EmbeddedMember, startMember } from "../../../src/embed/embedded-member.ts";
 import type { FlagValue } from "../../../src/embed/options.ts";
 import { freePorts } from "../../integration/server-process.ts";
+import { waitFor } from "../../until.ts";
 import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
-import { until } from "../cluster/raft-snapshots.ts";
 
 /** `$0` is the host's port. */
 const SHELL_SCRIPT = 'exec 3<>"/dev/tcp/127.0.0.1/$0"; echo "$@" >&3; read -u 3';
@@ -45,7 +45,7 @@ async function runCluster(shell: Socket, shape: ClusterShape, memberIndex: numbe
   const members = await startMembers(shape.members, { ...flags, shards: shape.shards });
   const called = members[memberIndex]!;
   const admin = called.client();
-  await until("a leader in each group", async () =>
+  await waitFor("a leader in each group", async () =>
     (await admin.shards.status()).shards.every(({ leader }) => leader !== 0n),
   );
   await assertShape(admin, shape);

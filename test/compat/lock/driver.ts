@@ -1,4 +1,5 @@
 import { connect, type ClientHttp2Session } from "node:http2";
+import { until } from "../../until.ts";
 import { message, parse, type Value } from "../errors/proto-writer.ts";
 import { watcherCounts } from "../watcher-counts.ts";
 import { LiveCall, show } from "./live-call.ts";
@@ -48,7 +49,7 @@ const ELECTION = "/v3electionpb.Election";
 const LEASE = "/etcdserverpb.Lease";
 const KV = "/etcdserverpb.KV";
 /** A server that does not reach the expected state within this time is stuck. */
-const STUCK_MS = 30_000;
+const POLLING = { timeoutMs: 30_000, intervalMs: 1 };
 
 /** One server, with the calls that are open on it and what they received. */
 export class LockDriver {
@@ -73,7 +74,7 @@ export class LockDriver {
    * that as text.
    */
   async say(step: Step): Promise<string> {
-    if (step.do === "compact") await until(() => this.#hasAllWatchers());
+    if (step.do === "compact") await until(() => this.#hasAllWatchers(), POLLING);
     const call = this.#begin(step);
     const said = call === null ? "" : await this.#end(call);
     const settled = await this.#settle();
@@ -163,7 +164,7 @@ export class LockDriver {
   }
 
   async #end(call: LiveCall): Promise<string> {
-    await until(() => call.isOver);
+    await until(() => call.isOver, POLLING);
     const isLock = call.path.startsWith(LOCK);
     return [...call.messages.map((each) => show(each, isLock)), call.status].join("; ");
   }
@@ -189,7 +190,7 @@ export class LockDriver {
       }
       return isNew && [...this.#observers].every(([name, call]) => this.#knowsLeader(name, call));
     };
-    await until(isStill);
+    await until(isStill, POLLING);
     return settled.sort();
   }
 
@@ -223,7 +224,7 @@ export class LockDriver {
   async #look(): Promise<void> {
     const all = Uint8Array.of(0);
     const call = this.#call(`${KV}/Range`, [1, all], [2, all]);
-    await until(() => call.isOver);
+    await until(() => call.isOver, POLLING);
     this.#seen = call.messages[0]!;
     const fields = parse(this.#seen);
     this.#revision = parse(fields.get(1)![0] as Uint8Array).get(3)![0] as bigint;
@@ -253,13 +254,4 @@ function seenBy({ messages }: LiveCall): string {
 
 function idOf({ name, lease }: { readonly name: string; readonly lease: bigint }): string {
   return `${name} for ${lease}`;
-}
-
-/** Waits for a condition. @throws Error when it does not become true. */
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  const deadlineMs = performance.now() + STUCK_MS;
-  while (!(await condition())) {
-    if (performance.now() > deadlineMs) throw new Error("stuck");
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
 }

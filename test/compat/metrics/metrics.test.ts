@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { setTimeout } from "node:timers/promises";
+import { eventually } from "../../until.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { message } from "../errors/proto-writer.ts";
 import { frame, RawClient } from "../errors/raw-client.ts";
@@ -83,21 +83,7 @@ const RAISED = [
 ];
 
 /** Some values follow a reply: by a tick, or a commit. They are asked for again, for this long. */
-const SETTLE_MS = 30_000;
-const POLL_MS = 50;
-
-/** Runs `check` until it passes; throws what it threw last. */
-async function eventually(check: () => Promise<void>): Promise<void> {
-  const deadlineMs = performance.now() + SETTLE_MS;
-  while (performance.now() < deadlineMs) {
-    try {
-      return await check();
-    } catch {
-      await setTimeout(POLL_MS);
-    }
-  }
-  await check();
-}
+const SETTLING = { timeoutMs: 30_000, intervalMs: 50 };
 
 async function send(endpoint: string, calls: readonly Call[]): Promise<void> {
   const client = new RawClient(endpoint);
@@ -160,7 +146,7 @@ test("each metric of etcd is exported and counts alike, or is listed as left out
     const after = await both();
     assert.equal(rises(before[0], after[0])["etcd_mvcc_put_total"], 11);
     assert.deepEqual(rises(before[1], after[1]), rises(before[0], after[0]));
-  });
+  }, SETTLING);
 
   await Promise.all([send(etcd, MAINTENANCE), send(skein, MAINTENANCE)]);
   await eventually(async () => {
@@ -169,6 +155,6 @@ test("each metric of etcd is exported and counts alike, or is listed as left out
     assert.equal(ours.samples.get(removed), theirs.samples.get(removed));
     const still = RAISED.filter((series) => !((ours.samples.get(series) ?? 0) > 0));
     assert.deepEqual(still, []);
-  });
+  }, SETTLING);
   assert.deepEqual(differences(...(await both())), []);
 });

@@ -11,8 +11,9 @@ import { promisify } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
+import { waitFor } from "../../until.ts";
 import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";
-import { agree, ask, CALL_MS, until } from "../cluster/raft-snapshots.ts";
+import { agree, ask, CALL_MS } from "../cluster/raft-snapshots.ts";
 import { Traffic } from "./traffic.ts";
 
 const SKEINCTL = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
@@ -92,7 +93,7 @@ async function migrate(
     for (const member of members) await replace(cluster, member, to, traffic);
     await agree(members, await traffic.verify());
     await assert.rejects(client.kv.put("other", "v"), { code: "PermissionDenied" });
-    await until("end of the downgrade", () =>
+    await waitFor("end of the downgrade", () =>
       ask(
         members[0]!,
         CALL_MS,
@@ -129,7 +130,7 @@ async function awaitVersion(members: readonly Process[], maker: Maker): Promise<
   const hasVersion = async ({ maintenance }: Client): Promise<boolean> =>
     (await maintenance.status()).storageVersion === version;
   for (const member of members) {
-    await until(`storage version ${version} on ${member.id}`, () =>
+    await waitFor(`storage version ${version} on ${member.id}`, () =>
       ask(member, CALL_MS, hasVersion),
     );
   }
@@ -145,12 +146,12 @@ async function replace(
   member.maker = maker;
   cluster.launch(member);
   const read = (): Promise<number> =>
-    until(`read on ${member.id}`, () =>
+    waitFor(`read on ${member.id}`, () =>
       ask(member, CALL_MS, async ({ kv }) => (await kv.range("app/")).header.revision),
     );
   await read();
   const goal = traffic.acknowledged.size + PUTS_PER_STEP;
-  await until("progress", () => Promise.resolve(traffic.acknowledged.size >= goal));
+  await waitFor("progress", () => Promise.resolve(traffic.acknowledged.size >= goal));
   await agree(cluster.members, await read());
   console.log(`${member.id} runs ${maker}`);
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../../src/base/prng.ts";
 import { type Client, EtcdError, type KeyValue } from "../../../src/client/index.ts";
 import { findViolation, type Operation } from "../../../src/sim/checker/register.ts";
-import { until } from "../cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { sometimesLarge } from "../../value-sizes.ts";
 
 const KEY = "app/register";
@@ -55,15 +55,15 @@ export class Traffic {
     await this.stop();
     assert.deepEqual(this.#failures, []);
     assert.equal(findViolation(this.#operations, 0), null, "the history is not linearizable");
-    const last = await until("the last value", () => this.#client.kv.get(KEY));
-    await until("the last event", () =>
+    const last = await waitFor("the last value", () => this.#client.kv.get(KEY));
+    await waitFor("the last event", () =>
       Promise.resolve((this.#events.at(-1)?.version ?? 0) >= last.version),
     );
     // Each put raises the key's version by one, so a lost or repeated event breaks the sequence.
     for (const [at, { version }] of this.#events.entries()) assert.equal(version, at + 1);
     const watched = new Map(this.#events.map((kv) => [kv.modRevision, this.#numberOf(kv)]));
     for (const [revision, value] of this.acknowledged) assert.equal(watched.get(revision), value);
-    const leased = await until("the leased key", () => this.#client.kv.get(LEASED_KEY));
+    const leased = await waitFor("the leased key", () => this.#client.kv.get(LEASED_KEY));
     await this.#client.lease.revoke(leased.lease);
     assert.equal(await this.#client.kv.get(LEASED_KEY), null);
     return last.modRevision;
@@ -102,8 +102,8 @@ export class Traffic {
 
   async #keepLease(): Promise<void> {
     const { kv, lease } = this.#client;
-    const { id } = await until("a lease", () => lease.grant(LEASE_SECONDS));
-    await until("a leased put", () => kv.put(LEASED_KEY, "v", { lease: id }));
+    const { id } = await waitFor("a lease", () => lease.grant(LEASE_SECONDS));
+    await waitFor("a leased put", () => kv.put(LEASED_KEY, "v", { lease: id }));
     while (!this.#isStopped) {
       await lease.keepAliveOnce(id).catch(unknownOutcome);
       await sleep(PAUSE_MS);

@@ -1,7 +1,7 @@
 /** Histories of membership changes, whose directories Skein must read as their own etcd does. */
 import assert from "node:assert/strict";
 import type { Prng } from "../../../src/base/prng.ts";
-import { until } from "../cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import type { OldCluster } from "./old-cluster.ts";
 
 const MEMBERS_MAX = 3;
@@ -67,7 +67,7 @@ async function passThroughLast35(old: OldCluster): Promise<void> {
   await old.start("etcd-3.5");
   for (const { endpoint } of old.members) {
     const version = async () => (await fetch(`http://${endpoint}/version`)).text();
-    await until("version 3.5", async () => (await version()).includes('"3.5.0"'));
+    await waitFor("version 3.5", async () => (await version()).includes('"3.5.0"'));
   }
   await old.stop();
 }
@@ -91,7 +91,7 @@ export async function moveAfter(
     // changes after that index again, and meanwhile records later members as removed. etcd 3.6
     // would believe that.
     await old.start(old.maker);
-    await until("put", () => old.call(({ kv }) => kv.put("not compared", "")));
+    await waitFor("put", () => old.call(({ kv }) => kv.put("not compared", "")));
     await compare(old.maker);
     await old.stop();
     await passThroughLast35(old);
@@ -133,7 +133,7 @@ export async function startRestored(old: OldCluster): Promise<void> {
       found.members.map(({ name }) => name),
       ["m0"],
     );
-    await until("version 3.7", () =>
+    await waitFor("version 3.7", () =>
       old.call(async ({ maintenance }) => (await maintenance.status()).storageVersion === "3.7.0"),
     );
   }

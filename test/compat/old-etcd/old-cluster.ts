@@ -5,8 +5,9 @@ import { cpSync, globSync, readFileSync, renameSync, rmSync } from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import type { Client } from "../../../src/client/index.ts";
+import { waitFor } from "../../until.ts";
 import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";
-import { ask, CALL_MS, leaderOf, until } from "../cluster/raft-snapshots.ts";
+import { ask, CALL_MS, leaderOf } from "../cluster/raft-snapshots.ts";
 import { DEBIAN_VERSION, oraclePath } from "../oracles/oracles.ts";
 
 const SKEINCTL = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
@@ -46,7 +47,7 @@ export class OldCluster {
     try {
       cluster.#nameMembers();
       await cluster.start(maker);
-      await until("cluster version", async () => {
+      await waitFor("cluster version", async () => {
         const response = await fetch(`http://${cluster.members[0].endpoint}/version`);
         return /"etcdcluster":"3\.[45]/u.test(await response.text());
       });
@@ -96,7 +97,7 @@ export class OldCluster {
   async failure(member: Process): Promise<string> {
     const child = member.child!;
     const hasEnded = () => Promise.resolve(child.exitCode !== null && child.stderr!.closed);
-    await until(`exit of ${member.id}`, hasEnded);
+    await waitFor(`exit of ${member.id}`, hasEnded);
     assert.notEqual(child.exitCode, 0);
     member.child = null;
     return member.log;
@@ -104,7 +105,7 @@ export class OldCluster {
 
   /** The members and keys as `member` has them, after a linearizable read. */
   view(member = this.members[0]) {
-    return until(`read on ${member.id}`, () => {
+    return waitFor(`read on ${member.id}`, () => {
       assert.equal(member.child!.exitCode, null, `${member.id} has exited: ${member.log}`);
       return ask(member, CALL_MS, async ({ kv, cluster }) => {
         const { kvs } = await kv.range("k", { prefix: true });
@@ -126,7 +127,7 @@ export class OldCluster {
   async put(count = 1): Promise<void> {
     for (let at = 0; at < count; at += 1) {
       const key = `k${this.nextSerial()}`;
-      await until("put", () => this.call(({ kv }) => kv.put(key, "v")));
+      await waitFor("put", () => this.call(({ kv }) => kv.put(key, "v")));
     }
   }
 
@@ -136,7 +137,7 @@ export class OldCluster {
 
   async lead(member: Process): Promise<void> {
     const id = await this.idOf(member);
-    await until(`leadership of ${member.id}`, async () => {
+    await waitFor(`leadership of ${member.id}`, async () => {
       const leader = await leaderOf(this.members);
       if (leader === member || leader === null) return leader;
       await this.call(({ maintenance }) => maintenance.moveLeader(id), leader);
@@ -147,7 +148,7 @@ export class OldCluster {
   /** Adds a learner that runs `maker`, and promotes it. */
   async grow(maker = this.maker): Promise<void> {
     const { newcomer, id } = await this.addLearner(maker);
-    await until("promotion", () => this.call(({ cluster }) => cluster.memberPromote(id)));
+    await waitFor("promotion", () => this.call(({ cluster }) => cluster.memberPromote(id)));
     this.members.push(newcomer);
     await this.view(newcomer);
   }

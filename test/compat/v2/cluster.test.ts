@@ -8,9 +8,10 @@ import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
 import { encodeNode, keyOf } from "../../../src/programs/v2/layout.ts";
+import { until } from "../../until.ts";
 import { runHere } from "../ctl/in-process.ts";
 import { skeinProgram } from "../ctl/servers.ts";
-import { begin, send, startProxy, startV2Member, until, type V2Answer } from "./servers.ts";
+import { begin, send, startProxy, startV2Member, type V2Answer } from "./servers.ts";
 
 const LIMIT = { timeout: 600_000 };
 const KEYS = "/skein/v2/keys";

@@ -7,10 +7,11 @@ import path from "node:path";
 import { test, type TestContext } from "node:test";
 import { issueCertificate } from "../../../src/platform/node/tls/generate.ts";
 import { cleanEnv, Program, ROOT, withTempDir } from "../../integration/program.ts";
+import { until } from "../../until.ts";
 import { runHere } from "../ctl/in-process.ts";
 import { skeinProgram, startServer } from "../ctl/servers.ts";
 import { DEBIAN_VERSION, needOracle } from "../oracles/oracles.ts";
-import { begin, send, startProxy, startV2Member, until } from "./servers.ts";
+import { begin, send, startProxy, startV2Member } from "./servers.ts";
 
 const ENV = { ETCDCTL_API: "2" };
 const PATIENT = ["--timeout=60s", "--total-timeout=60s"];

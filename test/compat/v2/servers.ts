@@ -3,6 +3,7 @@
 import type { TestContext } from "node:test";
 import { type Program, spawnServer } from "../../integration/program.ts";
 import { freePort } from "../../integration/server-process.ts";
+import { until } from "../../until.ts";
 import { type ServerProgram, startServer } from "../ctl/servers.ts";
 
 /** A node in a response. */
@@ -52,15 +53,6 @@ export async function startProxy(
   t.after(() => program.kill("SIGKILL"));
   await program.saw(/serving the v2 API/);
   return { url: `http://${address}`, program };
-}
-
-/** Polls until `condition` holds. @throws Error after a minute. */
-export async function until(condition: () => Promise<boolean>): Promise<void> {
-  const deadline = AbortSignal.timeout(60_000);
-  while (!(await condition())) {
-    deadline.throwIfAborted();
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
 }
 
 /**

@@ -2,10 +2,10 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Client, ops } from "../../../src/client/index.ts";
 import { cleanEnv, Program, ROOT } from "../../integration/program.ts";
 import { freePorts } from "../../integration/server-process.ts";
+import { until } from "../../until.ts";
 import { type Maker, ProcessCluster } from "../cluster/processes.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
@@ -20,17 +20,9 @@ const POLL_MS = 200;
 const TICK_MS = 10;
 
 /** Polls until `probe` resolves with true. It may throw meanwhile. */
-export async function eventually(what: string, probe: () => unknown): Promise<void> {
-  let cause: unknown;
-  for (const endMs = performance.now() + TIMEOUT_MS; performance.now() < endMs;) {
-    try {
-      if ((await probe()) === true) return;
-    } catch (error) {
-      cause = error;
-    }
-    await sleep(POLL_MS);
-  }
-  throw new Error(`timed out waiting for ${what}`, { cause });
+export function eventually(what: string, probe: () => unknown): Promise<void> {
+  const polling = { what, timeoutMs: TIMEOUT_MS, intervalMs: POLL_MS, retryOn: () => true };
+  return until(async () => (await probe()) === true, polling);
 }
 
 /** A free address on the loopback interface. */

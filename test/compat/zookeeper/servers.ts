@@ -7,8 +7,8 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { cleanEnv, Program, ROOT } from "../../integration/program.ts";
 import { freePort } from "../../integration/server-process.ts";
+import { until } from "../../until.ts";
 import { skeinProgram } from "../ctl/servers.ts";
-import { until } from "../v2/servers.ts";
 import { classPathOf, QUICK_START, QUIET, ZOOKEEPER } from "./java.ts";
 import { digestOf } from "./random-requests.ts";
 

@@ -8,6 +8,7 @@ import { chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../until.ts";
 import { execute } from "./cache.ts";
 import { CONTROLLERS, createCgroups, removeCgroups } from "./cgroups.ts";
 
@@ -166,18 +167,11 @@ export class Box {
 
   /**
    * Runs a script again until it succeeds, and returns its standard output.
-   * @throws Error of the last run, after `timeoutMs`.
+   * @throws Error with the failure of the last run, after `timeoutMs`.
    */
-  async until(script: string, timeoutMs = COMMAND_MS_MAX): Promise<string> {
-    const deadline = Date.now() + timeoutMs;
-    for (;;) {
-      try {
-        return await this.run(script, { timeoutMs });
-      } catch (error) {
-        if (Date.now() > deadline) throw error;
-      }
-      await sleep(POLL_MS);
-    }
+  until(script: string, timeoutMs = COMMAND_MS_MAX): Promise<string> {
+    const polling = { what: script, timeoutMs, intervalMs: POLL_MS };
+    return eventually(() => this.run(script, { timeoutMs }), polling);
   }
 
   /** Writes a file in the box, and creates its folder. */

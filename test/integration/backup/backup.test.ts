@@ -10,8 +10,8 @@ import { testCluster, testMember } from "../../../src/embed/testing.ts";
 import { type Backup, changesFiles } from "../../../src/programs/backup/catalog.ts";
 import { FILE_BYTES } from "../../../src/programs/backup/repository.ts";
 import { ProcessCluster } from "../../compat/cluster/processes.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { needOracle } from "../../compat/oracles/oracles.ts";
+import { waitFor } from "../../until.ts";
 import { stateOf } from "./checks.ts";
 import { HOUR_MS, Rig, write } from "./rig.ts";
 
@@ -98,7 +98,7 @@ test("a restored cluster takes writes, whatever alarms its backup has", async (t
   await rig.start(endpoints);
   await raise("CORRUPT");
   const { raftIndex } = await client.maintenance.status();
-  await until("the alarm's entry", async () => (await rig.reached(1)).end.index >= raftIndex);
+  await waitFor("the alarm's entry", async () => (await rig.reached(1)).end.index >= raftIndex);
   await rig.stop();
   await rig.restored([], async ({ kv }, { err }) => {
     await kv.put("a", "1");
@@ -111,7 +111,7 @@ test("--to-time leaves out later changes, and warns if it may lack earlier ones"
   const { client, endpoints } = await testMember(t);
   await rig.start(endpoints);
   const { end } = await rig.put(client, "a", "good");
-  await until("a later time", async () => Date.now() > end.timeMs + 1);
+  await waitFor("a later time", async () => Date.now() > end.timeMs + 1);
   await rig.put(client, "a", "bad");
   await rig.stop();
   const at = (timeMs: number) =>
@@ -168,7 +168,7 @@ test("a lost catalog is rebuilt, with the changes that no copy lists", async (t)
   const { id } = await rig.put(client, "a");
   rmSync(path("catalog"));
   await client.kv.put("while it runs", "");
-  await until("the catalog", async () => readdirSync(rig.location).includes("catalog"));
+  await waitFor("the catalog", async () => readdirSync(rig.location).includes("catalog"));
   await rig.put(client, "b");
   await rig.stop();
 
@@ -222,14 +222,14 @@ test("an outage of the target is reported, and loses nothing", async (t) => {
   const { client, endpoints } = await testMember(t);
   const { service } = await rig.start(endpoints);
   const before = await rig.put(client, "before");
-  await until("metric", async () => rig.metric("revision") === before.end.revision);
+  await waitFor("metric", async () => rig.metric("revision") === before.end.revision);
   assert.equal(service.monitor.problem(Date.now()), null);
   renameSync(rig.location, `${rig.location}.away`);
   // More than the recorder holds, so that it has to stop reading.
   const value = "x".repeat(1_000_000);
   const count = Math.ceil((2.2 * FILE_BYTES) / value.length);
   for (let at = 0; at < count; at += 1) await client.kv.put("large", `${at}${value}`);
-  await until("failure", async () => rig.metric('failures_total{operation="store"}') > 0);
+  await waitFor("failure", async () => rig.metric('failures_total{operation="store"}') > 0);
   assert.equal(rig.metric("revision"), before.end.revision);
   assert.match(service.monitor.problem(Date.now() + HOUR_MS)!, /last backup is \d+ s old.*target/);
   renameSync(`${rig.location}.away`, rig.location);
@@ -256,7 +256,7 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
   const rig = new Rig(t);
   const { client, endpoints } = await testMember(t);
   await rig.start(endpoints, { snapshotIntervalMs: 100 });
-  await until("three backups", async () => {
+  await waitFor("three backups", async () => {
     await client.kv.put("a", "old");
     return (await rig.backups()).length > 2;
   });
@@ -277,7 +277,7 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
 
   for (const name of ["foreign", "20010101T000000Z-00000000"]) mkdirSync(`${rig.location}/${name}`);
   await rig.start(other.endpoints, { snapshotIntervalMs: 100, retentionMs: 1 });
-  await until(
+  await waitFor(
     "deletion",
     async () => rig.log.includes(`"${first.id}",`) && /deleted/.test(rig.log),
   );
@@ -292,7 +292,7 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
 
   rmSync(`${rig.location}/${last}`, { recursive: true });
   await rig.start(other.endpoints, { snapshotIntervalMs: 100, retentionMs: 1 });
-  await until("its removal", async () => (await rig.backups())[0]!.id !== last);
+  await waitFor("its removal", async () => (await rig.backups())[0]!.id !== last);
 });
 
 test("of several histories none is restored by mistake, and the bump passes all", async (t) => {
@@ -300,7 +300,7 @@ test("of several histories none is restored by mistake, and the bump passes all"
   const record = async (member: { client: Client; endpoints: readonly string[] }, key: string) => {
     const known = (await rig.backups()).length;
     await rig.start(member.endpoints);
-    await until("a new backup", async () => (await rig.backups()).length > known);
+    await waitFor("a new backup", async () => (await rig.backups()).length > known);
     const backup = await rig.put(member.client, key);
     await rig.stop();
     return backup;
@@ -330,7 +330,7 @@ test("the stream moves to another member when its own is cut off", async (t) => 
   const rig = new Rig(t);
   const cluster = await testCluster(t);
   await rig.start(cluster.endpoints, { statusKey: "status" });
-  const status = await until("status", () => cluster.client.kv.getText("status"));
+  const status = await waitFor("status", () => cluster.client.kv.getText("status"));
   assert.equal((JSON.parse(status) as { target: string }).target, rig.location);
   cluster.members[0]!.isolate();
   using client = new Client({ endpoints: (await cluster.leader()).endpoint });
@@ -375,7 +375,7 @@ test("against etcd it follows a watch, says what that lacks, and writes nothing"
   t.after(() => cluster.stop());
   const endpoints = [cluster.members[0]!.endpoint];
   using client = new Client({ endpoints });
-  await until("put", () => client.kv.put("a", "1"));
+  await waitFor("put", () => client.kv.put("a", "1"));
   await rig.start(endpoints, { snapshotIntervalMs: 200, statusKey: "status" });
   await rig.put(client, "a", "2");
   await rig.stop();

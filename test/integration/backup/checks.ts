@@ -10,7 +10,7 @@ import { startMember } from "../../../src/embed/embedded-member.ts";
 import type { MemberOptions } from "../../../src/embed/options.ts";
 import { type Backup, changesFiles, snapshotFiles } from "../../../src/programs/backup/catalog.ts";
 import { openRepository, type Repository } from "../../../src/programs/backup/repository.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 
 const KEYS = 200;
 const LEASES = 8;
@@ -49,7 +49,7 @@ export class Place {
 
   /** Waits until the newest backup has `revision`, and meets `also`. */
   reached(revision: number, also: (backup: Backup) => boolean = () => true): Promise<Backup> {
-    return until(`backup of revision ${revision}`, async () => {
+    return waitFor(`backup of revision ${revision}`, async () => {
       const newest = (await this.backups()).at(-1);
       return newest !== undefined && newest.end.revision >= revision && also(newest) && newest;
     });

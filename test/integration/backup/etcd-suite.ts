@@ -11,9 +11,10 @@ import { Prng } from "../../../src/base/prng.ts";
 import { Client, EtcdError, ops } from "../../../src/client/index.ts";
 import { type Backup, hasGap } from "../../../src/programs/backup/catalog.ts";
 import { type Maker, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { CALL_MS, until } from "../../compat/cluster/raft-snapshots.ts";
+import { CALL_MS } from "../../compat/cluster/raft-snapshots.ts";
 import { startServer } from "../../compat/ctl/servers.ts";
 import { oraclePath } from "../../compat/oracles/oracles.ts";
+import { waitFor } from "../../until.ts";
 import { type Program, spawnServer, withTempDir } from "../program.ts";
 import { Place, type State, stateOf } from "./checks.ts";
 import { write } from "./rig.ts";
@@ -69,7 +70,7 @@ class Trial {
   }
 
   async put(key: string, value = ""): Promise<number> {
-    return (await until("put", () => this.client.kv.put(key, value))).header.revision;
+    return (await waitFor("put", () => this.client.kv.put(key, value))).header.revision;
   }
 
   async compact(revision: number): Promise<void> {
@@ -84,7 +85,7 @@ class Trial {
     await Promise.all(cluster.members.map((member) => cluster.end(member, "SIGKILL")));
     for (const member of cluster.members) await change(member);
     for (const member of cluster.members) cluster.launch(member);
-    await until("read", () => this.client.kv.range("a"));
+    await waitFor("read", () => this.client.kv.range("a"));
   }
 
   /** Waits until the backup has everything, with exactly `newGaps` more gaps. Notes a state. */
@@ -92,7 +93,7 @@ class Trial {
     this.#gaps += newGaps;
     this.startBackup();
     const revision = await this.put("settled");
-    const backups = await until("backup with all changes and gaps", async () => {
+    const backups = await waitFor("backup with all changes and gaps", async () => {
       const all = await this.place.backups();
       const hasGaps = all.filter(({ followsGap }) => followsGap).length >= this.#gaps;
       return hasGaps && (all.at(-1)?.end.revision ?? 0) >= revision && all;
@@ -101,7 +102,7 @@ class Trial {
     const newest = backups.at(-1)!;
     const first = Math.max(newest.start.revision, this.#compacted, revision - 2 * WRITES);
     const sampled = first + this.prng.below(newest.end.revision - first + 1);
-    const state = await until("read", () => stateOf(this.client, sampled));
+    const state = await waitFor("read", () => stateOf(this.client, sampled));
     this.#samples.push({ id: newest.id, state });
     return newest;
   }
@@ -111,7 +112,7 @@ class Trial {
     await this.killBackup();
     const { length } = await this.place.backups();
     this.startBackup("--snapshot-interval=1s");
-    const [previous, next] = await until("snapshot that overlaps", async () => {
+    const [previous, next] = await waitFor("snapshot that overlaps", async () => {
       await this.write();
       const pair = (await this.place.backups()).slice(length - 1);
       return pair.length > 1 && !hasGap(pair[0]!, pair[1]!) && pair;
@@ -133,7 +134,7 @@ class Trial {
       const etcd = await startServer(program, QUICK, dataDir);
       try {
         using client = new Client({ endpoints: etcd.endpoint, timeoutMs: CALL_MS });
-        assert.deepEqual(await until("read", () => stateOf(client)), state);
+        assert.deepEqual(await waitFor("read", () => stateOf(client)), state);
         await assertLeasesHoldTheirKeys(client, /TTL of 60 s/.test(err));
       } finally {
         await etcd.kill();
@@ -201,13 +202,13 @@ const EVENTS: Record<string, (trial: Trial) => Promise<number>> = {
   async "compact at a deletion that the backup lacks"(trial) {
     await trial.killBackup();
     const success = [ops.put("kept", ""), ops.delete("settled")];
-    const { header } = await until("txn", () => trial.client.kv.runTxn({ success }));
+    const { header } = await waitFor("txn", () => trial.client.kv.runTxn({ success }));
     await trial.compact(header.revision);
     return 1;
   },
   async "write a revision in fragments"(trial) {
     for (let at = 0; at < 12; at += 1) await trial.put(`long/${at}`.padEnd(LONG_KEY_BYTES, "x"));
-    await until("delete", () => trial.client.kv.delete("long/", { prefix: true }));
+    await waitFor("delete", () => trial.client.kv.delete("long/", { prefix: true }));
     await trial.write();
     return 0;
   },

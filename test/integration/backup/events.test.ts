@@ -7,7 +7,7 @@ import { EtcdError, ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { type Encoded, WatchEncoder } from "../../../src/programs/backup/watch/encoder.ts";
 import { TargetError } from "../../../src/programs/backup/target.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { stateOf } from "./checks.ts";
 import { Operator } from "./operator.ts";
 import { Rig } from "./rig.ts";
@@ -35,7 +35,7 @@ test("dead and frozen endpoints are skipped; without any the backup is unhealthy
   site.link.freeze();
   await rig.put(site.client, "b");
   site.relays[0].freeze();
-  await until("bad health", async () => service.monitor.problem(Date.now()) !== null);
+  await waitFor("bad health", async () => service.monitor.problem(Date.now()) !== null);
   service.monitor.logHealth();
   assert.match(rig.log, /the backup is not up to date/);
   assert.equal(rig.metric("healthy"), 0);
@@ -53,12 +53,12 @@ test("a cut-off standby claims nothing, and its promotion skips revisions", asyn
   for (const { link } of [primary, standby]) link.route(null);
   await primary.client.kv.put("missing", "");
   const missingMs = Date.now();
-  await until("bad health", async () => service.monitor.problem(Date.now()) !== null);
+  await waitFor("bad health", async () => service.monitor.problem(Date.now()) !== null);
   await rig.stop();
   assert.ok((await rig.backups()).at(-1)!.end.completeMs <= missingMs);
 
   await standby.client.federation.promote({ force: true });
-  const promoted = await until("read", () => stateOf(standby.client));
+  const promoted = await waitFor("read", () => stateOf(standby.client));
   await rig.start(standby.endpoints);
   await rig.reached(promoted.revision);
   await rig.stop();
@@ -98,7 +98,7 @@ for (const when of ["at the start", "later"]) {
     const rig = new Rig(t);
     const { client, endpoints } = await testMember(t);
     await rig.start(endpoints, { snapshotIntervalMs: 50 });
-    await until("two backups", async () => (await rig.backups()).length > 1);
+    await waitFor("two backups", async () => (await rig.backups()).length > 1);
     await rig.stop();
     const oldest = (await rig.backups())[0]!.id;
     const repository = await rig.repository();

@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from "node:util";
 import { Prng } from "../../../src/base/prng.ts";
 import type { BackupService } from "../../../src/programs/backup/backup-service.ts";
 import { snapshotFiles } from "../../../src/programs/backup/catalog.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { type State, stateOf } from "./checks.ts";
 import { HOUR_MS, Rig, type Scope, write } from "./rig.ts";
 import { Site } from "./site.ts";
@@ -146,7 +146,7 @@ export class Operator {
     this.#ended.push(this.#state);
     await begin();
     await next.client.federation.promote({ force: true });
-    const { header } = await until("put", () => next.client.kv.put("promoted", ""));
+    const { header } = await waitFor("put", () => next.client.kv.put("promoted", ""));
     for (const each of [site, next]) each.connect(each.link);
     await site.serving(header.revision);
     this.#primary = next;
@@ -163,7 +163,7 @@ export class Operator {
   async unmount(): Promise<void> {
     const { location } = this.rig;
     renameSync(location, `${location}.away`);
-    await until("bad health", async () => this.#service.monitor.problem(Date.now()) !== null);
+    await waitFor("bad health", async () => this.#service.monitor.problem(Date.now()) !== null);
     renameSync(`${location}.away`, location);
   }
 
@@ -204,7 +204,7 @@ export class Operator {
     const count = (): number => this.rig.log.split("stored a snapshot").length;
     const before = count();
     await this.#startBackup(50);
-    await until("snapshots", async () => count() >= before + 2);
+    await waitFor("snapshots", async () => count() >= before + 2);
     await this.rig.stop();
     await this.#startBackup(HOUR_MS);
   }

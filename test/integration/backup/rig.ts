@@ -13,7 +13,7 @@ import {
 } from "../../../src/programs/backup/backup-service.ts";
 import type { Backup } from "../../../src/programs/backup/catalog.ts";
 import { Members } from "../../../src/programs/backup/members.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Place, randomWrite } from "./checks.ts";
 
 /** A test, or anything else that runs steps at its end. */
@@ -84,7 +84,7 @@ export class Rig extends Place {
 
   /** Puts a key, and waits until the target has it. */
   async put({ kv }: Client, key: string, value = "v"): Promise<Backup> {
-    return this.reached((await until("put", () => kv.put(key, value))).header.revision);
+    return this.reached((await waitFor("put", () => kv.put(key, value))).header.revision);
   }
 
   metric(name: string): number {

@@ -1,8 +1,8 @@
 /** SeaweedFS as an S3 server on loopback. It checks signatures. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { AwsClient } from "aws4fetch";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { install } from "../../compat/programs/install.ts";
+import { waitFor } from "../../until.ts";
 import { cleanEnv, Program } from "../program.ts";
 import { freePorts } from "../server-process.ts";
 
@@ -52,8 +52,8 @@ export class S3Server {
     ];
     const server = new S3Server(new Program(command, cleanEnv(), dir), `${ip}:${ports[0]}`);
     try {
-      await until("bucket", () => server.request("PUT", "").catch(() => false));
-      await until("first object", () => server.request("PUT", "/ready", "x").catch(() => false));
+      await waitFor("bucket", () => server.request("PUT", "").catch(() => false));
+      await waitFor("first object", () => server.request("PUT", "/ready", "x").catch(() => false));
     } catch (error) {
       await server.stop();
       throw new Error(server.#program.stderr.slice(-3000), { cause: error });

@@ -1,7 +1,7 @@
 import type { Client } from "../../../src/client/index.ts";
 import { type EmbeddedMember, startMember } from "../../../src/embed/embedded-member.ts";
 import type { FlagValue } from "../../../src/embed/options.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Relay } from "../federation/relay.ts";
 
 /** A cluster of one member in this process. Relays give it addresses that outlast a restart. */
@@ -57,7 +57,7 @@ export class Site {
   /** Waits until the cluster serves linearizable reads, at `revision` or later. */
   async serving(revision = 0): Promise<void> {
     const read = () => this.client.kv.range("a", { timeoutMs: 1000 });
-    await until(`read at ${this.#name}`, async () => (await read()).header.revision >= revision);
+    await waitFor(`read at ${this.#name}`, async () => (await read()).header.revision >= revision);
   }
 
   connect(...relays: readonly Relay[]): void {

@@ -8,7 +8,8 @@ import { Prng } from "../../../src/base/prng.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { hasGap } from "../../../src/programs/backup/catalog.ts";
 import { ProcessCluster } from "../../compat/cluster/processes.ts";
-import { agree, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";
+import { agree, CALL_MS, leaderOf } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { type Program, spawnServer, withTempDir } from "../program.ts";
 import { freePort, ServerProcess } from "../server-process.ts";
 import { Place, randomWrite, type State, stateOf } from "./checks.ts";
@@ -74,12 +75,12 @@ async function startCluster({ cleanup }: Context, ...flags: string[]) {
   cleanup.defer(() => cluster.stop());
   const endpoints = cluster.members.map(({ endpoint }) => endpoint).join();
   const client = cleanup.use(new Client({ endpoints, timeoutMs: CALL_MS }));
-  await until("first write", () => client.kv.put("first", ""));
+  await waitFor("first write", () => client.kv.put("first", ""));
   return { cluster, endpoints, client };
 }
 
 async function revisionOf(client: Client): Promise<number> {
-  return (await until("read", () => client.kv.range("first"))).header.revision;
+  return (await waitFor("read", () => client.kv.range("first"))).header.revision;
 }
 
 /** Random writes until the result is called. */
@@ -111,18 +112,18 @@ async function faults(context: Context): Promise<string> {
   const states: State[] = [];
   /** Waits for more writes, reads the source at random ones of their revisions, and compacts. */
   const phase = async (): Promise<void> => {
-    await until("writes", async () => (await revisionOf(client)) > compacted + PHASE_REVISIONS);
+    await waitFor("writes", async () => (await revisionOf(client)) > compacted + PHASE_REVISIONS);
     const newest = await revisionOf(client);
     for (let at = 0; at < STATES_PER_PHASE; at += 1) {
       const revision = compacted + 1 + (prng.uint32() % (newest - compacted));
-      states.push(await until("read", () => stateOf(client, revision)));
+      states.push(await waitFor("read", () => stateOf(client, revision)));
     }
     await client.kv.compact(newest).catch((error) => assert.ok(error instanceof EtcdError));
     compacted = newest;
     console.log(`    revision ${newest}`);
   };
   for (let round = 0; states.length < RESTORES; round += 1) {
-    const leader = await until("leader", () => leaderOf(cluster.members));
+    const leader = await waitFor("leader", () => leaderOf(cluster.members));
     await cluster.end(leader, "SIGKILL");
     if (round % 2 === 0) await end(backup, "SIGKILL");
     else s3?.signal("SIGSTOP");
@@ -135,7 +136,7 @@ async function faults(context: Context): Promise<string> {
     await place.reached(compacted);
   }
   await stopLoad();
-  const last = await until("read", () => stateOf(client));
+  const last = await waitFor("read", () => stateOf(client));
   await place.reached(last.revision);
   await end(backup, "SIGTERM");
   backup = startBackup(context, endpoints, "--flush-interval=100ms");
@@ -170,7 +171,7 @@ async function purgedLog(context: Context): Promise<string> {
   const { end: point, clusterId } = await place.reached(1);
   await end(first, "SIGKILL");
   const position = { ...point, clusterId: BigInt(`0x${clusterId}`) };
-  await until("purge", async () => {
+  await waitFor("purge", async () => {
     for (let at = 0; at < 100; at += 1) await client.kv.put("a", randomBytes(500).toString("hex"));
     const stream = client.changes.stream(position);
     const outcome = await stream.next().catch((error: EtcdError) => error.code);

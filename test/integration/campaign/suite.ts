@@ -5,7 +5,8 @@
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import type { Client } from "../../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";
+import { agree, ask, CALL_MS, leaderOf } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Load } from "./load.ts";
 
 interface Size {
@@ -141,9 +142,9 @@ class Campaign {
   }
 
   async #killLeader(): Promise<void> {
-    const leader = await until("leader", () => leaderOf(this.#members));
+    const leader = await waitFor("leader", () => leaderOf(this.#members));
     await this.#cluster.end(leader, "SIGKILL");
-    await until("another leader", () => leaderOf(this.#members));
+    await waitFor("another leader", () => leaderOf(this.#members));
     this.#cluster.launch(leader);
     await this.#whole();
   }
@@ -175,7 +176,7 @@ class Campaign {
   async #whole(): Promise<void> {
     const read = ({ kv }: Client): Promise<unknown> => kv.range("x");
     const served = this.#members.map((member) =>
-      until(`answer of ${member.name}`, () => ask(member, LOOK_MS, read)),
+      waitFor(`answer of ${member.name}`, () => ask(member, LOOK_MS, read)),
     );
     await Promise.all(served);
   }
@@ -186,7 +187,7 @@ class Campaign {
  * the majority, or while a learner lags behind.
  */
 function change<T>(what: string, member: Process, how: (client: Client) => Promise<T>): Promise<T> {
-  return until(what, () => ask(member, CALL_MS, how)) as Promise<T>;
+  return waitFor(what, () => ask(member, CALL_MS, how)) as Promise<T>;
 }
 
 function judge(killed: readonly Notice[], restarted: readonly Notice[]): void {

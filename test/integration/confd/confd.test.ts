@@ -5,11 +5,10 @@ import http from "node:http";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test, type TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
+import { eventually } from "../../until.ts";
 import { cleanEnv, Program, spawnServer } from "../program.ts";
 
-const WAIT_MS = 60_000;
 const HAS_NGINX = spawnSync("nginx", ["-v"]).status === 0;
 
 /** A confd directory with one resource. `DIR` stands for its path. */
@@ -35,13 +34,9 @@ function confdir(t: TestContext, template: string, settings: string) {
   return { dir, write, read, own, confd };
 }
 
-async function until(get: () => unknown, wanted: unknown): Promise<void> {
-  const deadline = AbortSignal.timeout(WAIT_MS);
-  while (!deadline.aborted) {
-    if ((await get()) === wanted) return;
-    await sleep(20);
-  }
-  assert.equal(await get(), wanted);
+function untilEqual(get: () => unknown, wanted: unknown): Promise<void> {
+  const retryOn = (error: unknown): boolean => error instanceof assert.AssertionError;
+  return eventually(async () => assert.equal(await get(), wanted), { retryOn });
 }
 
 async function listenerUrl(program: Program): Promise<string> {
@@ -83,21 +78,21 @@ test("--watch survives the loss of each member, and a signal lets a reload finis
   const { dir, write, read, confd } = confdir(t, '{{getv "/a" "none"}}', settings);
   const nodes = cluster.endpoints.flatMap((endpoint) => ["-node", endpoint]);
   const program = confd("-watch", ...nodes, "--metrics-addr", "127.0.0.1:0");
-  await until(() => read("live"), "none");
+  await untilEqual(() => read("live"), "none");
   for (const member of cluster.members) {
     await member.stop();
-    await until(() => cluster.client.kv.put("/a", member.name).then(Boolean, String), true);
-    await until(() => read("live"), member.name);
+    await untilEqual(() => cluster.client.kv.put("/a", member.name).then(Boolean, String), true);
+    await untilEqual(() => read("live"), member.name);
     await member.start();
   }
   const url = await listenerUrl(program);
   const metrics = async (): Promise<string> => (await fetch(`${url}/metrics`)).text();
-  await until(async () => /passes_total\{.*result="updated"\} 4/.test(await metrics()), true);
-  await until(async () => (await fetch(`${url}/health`)).status, 200);
+  await untilEqual(async () => /passes_total\{.*result="updated"\} 4/.test(await metrics()), true);
+  await untilEqual(async () => (await fetch(`${url}/health`)).status, 200);
   write("hold", "");
   fs.rmSync(`${dir}/began`);
   await cluster.client.kv.put("/a", "last");
-  await until(() => fs.existsSync(`${dir}/began`), true);
+  await untilEqual(() => fs.existsSync(`${dir}/began`), true);
   program.child.kill("SIGTERM");
   await program.saw(/shutting down/);
   assert.equal((await fetch(`${url}/metrics`)).status, 200);
@@ -119,17 +114,20 @@ test("nginx follows its upstreams", { skip: !HAS_NGINX && "needs nginx" }, async
   const { dir, read, own, confd } = confdir(t, template, settings);
   const program = confd("-watch", "-node", endpoints[0]!, "--metrics-addr", "127.0.0.1:0");
   const url = await listenerUrl(program);
-  await until(async () => (await (await fetch(`${url}/metrics`)).text()).includes("updated"), true);
+  await untilEqual(
+    async () => (await (await fetch(`${url}/metrics`)).text()).includes("updated"),
+    true,
+  );
   own(new Program(["nginx", "-e", "stderr", "-c", `${dir}/out`], cleanEnv(), dir));
   const status = (): Promise<unknown> =>
     new Promise((resolve) => {
       const options = { socketPath: `${dir}/socket`, path: "/version", agent: false };
       http.get(options, (response) => resolve(response.resume().statusCode)).on("error", resolve);
     });
-  await until(status, 502);
+  await untilEqual(status, 502);
   // The member's own HTTP port is the upstream.
   await client.kv.put("/up/1", new URL(endpoints[0]!).host);
-  await until(status, 200);
+  await untilEqual(status, 200);
   const good = read("out");
   await client.kv.put("/up/2", "127.0.0.1:1 nonsense");
   await program.saw(/check_cmd failed.*invalid parameter/);
@@ -137,8 +135,8 @@ test("nginx follows its upstreams", { skip: !HAS_NGINX && "needs nginx" }, async
   assert.equal(await status(), 200);
   assert.equal((await fetch(`${url}/health`)).status, 503);
   await client.kv.delete("/up/", { prefix: true });
-  await until(status, 502);
-  await until(() => fs.readdirSync(dir).some((name) => name.startsWith(".out")), false);
+  await untilEqual(status, 502);
+  await untilEqual(() => fs.readdirSync(dir).some((name) => name.startsWith(".out")), false);
 });
 
 test("--backend metad renders /self, past a node that is down", async (t) => {
@@ -148,12 +146,12 @@ test("--backend metad renders /self, past a node that is down", async (t) => {
   const metad = own(spawnServer(["metad", "--endpoints", endpoints[0]!, ...listeners]));
   const address = new URL(await listenerUrl(metad)).host;
   confd("-watch", "-backend", "metad", "-node", "127.0.0.1:1", "-node", address);
-  await until(() => read("out"), "-");
+  await untilEqual(() => read("out"), "-");
   const mapping = { socketPath: `${dir}/manage`, method: "PUT", path: "/v1/mapping", agent: false };
   http.request(mapping, (reply) => reply.resume()).end('{"127.0.0.1":{"n":"/nodes/1"}}');
   for (const ip of ["10.0.0.1", "10.0.0.2"]) {
     await client.kv.put("/nodes/1/ip", ip);
-    await until(() => read("out"), ip);
+    await untilEqual(() => read("out"), ip);
   }
 });
 
@@ -173,10 +171,10 @@ test("--backend etcd reads v2 keys, with --watch and with --interval", async (t)
     directory.confd(...mode, "-backend", "etcd", "-node", url);
     return directory;
   });
-  for (const { read } of directories) await until(() => read("out"), "[]");
+  for (const { read } of directories) await untilEqual(() => read("out"), "[]");
   for (const name of ["c", "a", "b", "_h"]) {
     const body = new URLSearchParams({ value: name });
     await fetch(`${url}/v2/keys/${name}/x`, { method: "PUT", body });
   }
-  for (const { read } of directories) await until(() => read("out"), "[_h a b]");
+  for (const { read } of directories) await untilEqual(() => read("out"), "[_h a b]");
 });

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { ops } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { withTempDir } from "../program.ts";
 import { type Rig, startAgent } from "./rig.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { EtcdError, GrpcCode, withContext } from "../../../src/client/errors.ts";
 import { testMember } from "../../../src/embed/testing.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { type Rig, startAgent } from "./rig.ts";
 
 /** The agent `a` is the janitor. */

@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { Client } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { ROUTES } from "../../../src/programs/consul/http/api.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { startAgent } from "./rig.ts";
 
 const ROLES = {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { testMember } from "../../../src/embed/testing.ts";
 import { runSamples } from "../../compat/consul/samples.ts";
 import { startConsul } from "../../compat/consul/servers.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { withTempDir } from "../program.ts";
 import { startAgent } from "./rig.ts";
 

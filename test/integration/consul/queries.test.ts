@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
 import { testMember } from "../../../src/embed/testing.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { RandomClient, randomWrite, READS } from "./random-requests.ts";
 import { type Rig, startAgent } from "./rig.ts";
 

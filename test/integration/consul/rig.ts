@@ -11,7 +11,7 @@ import { createNodeLogger } from "../../../src/platform/node/logger.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
 import { type ProcessPlatform, withResources } from "../../../src/platform/sched/resources.ts";
 import { ConsulAgent } from "../../../src/programs/consul/consul.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { ConsulHttp } from "./http.ts";
 
 const logger = createNodeLogger({ outputs: ["stderr"], level: "error", format: "console" });

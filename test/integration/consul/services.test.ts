@@ -8,7 +8,7 @@ import * as dns from "dns-packet";
 import { Prng } from "../../../src/base/prng.ts";
 import { Registry } from "../../../src/client/index.ts";
 import { testMember } from "../../../src/embed/testing.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { startAgent } from "./rig.ts";
 
 test("a TTL check expires, and an instance that stays critical is removed", async (t) => {

@@ -1,7 +1,6 @@
 /** A real cluster, and an operator who runs the doctor and pastes its commands into a shell. */
 import assert from "node:assert/strict";
 import path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { EXIT_CODES, type Report } from "../../../src/cli/ctl/doctor/report.ts";
 import { Client } from "../../../src/client/index.ts";
 import type { Finding } from "../../../src/doctor/texts.ts";
@@ -11,6 +10,7 @@ import {
   ProcessCluster,
   type StartOptions,
 } from "../../compat/cluster/processes.ts";
+import { eventually as repeat } from "../../until.ts";
 import { cleanEnv, Program, ROOT } from "../program.ts";
 
 /** etcd probes its peers only every 30 s. */
@@ -24,16 +24,9 @@ export const HOURS_LATER = {
   NODE_OPTIONS: "--import=data:text/javascript,{let{now}=Date;Date.now=()=>now()+3*36e5}",
 };
 
-/** Repeats `attempt` until it succeeds. */
-export async function eventually<T>(attempt: () => Promise<T>): Promise<T> {
-  const endMs = performance.now() + WAIT_MS;
-  for (let pauseMs = 200; ; await sleep((pauseMs *= 1.5))) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (performance.now() > endMs) throw error;
-    }
-  }
+/** Repeats `attempt` until it does not throw, with a pace and a limit for runs of the doctor. */
+export function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
+  return repeat(attempt, { timeoutMs: WAIT_MS, intervalMs: 1000 });
 }
 
 /** Runs a line in a shell, and types the password if it is asked for. */

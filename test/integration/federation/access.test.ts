@@ -7,7 +7,7 @@ import { startMember } from "../../../src/embed/embedded-member.ts";
 import type { FlagValue } from "../../../src/embed/options.ts";
 import * as fed from "../../../src/proto/gen/federationpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Relay } from "./relay.ts";
 
 const NOTHING = new Uint8Array(0);
@@ -86,7 +86,7 @@ after(async () => {
 
 test("a standby without data, and so without users, lets nobody in", async () => {
   const { url, nobody } = west;
-  await until("enrolment", async () => (await statusOf(nobody)).name === "west");
+  await waitFor("enrolment", async () => (await statusOf(nobody)).name === "west");
   for (const path of ["kv/put", "kv/range", "auth/user/list", "cluster/member/add"]) {
     assert.match(await post(url, path, { key: btoa("a") }), /has no data yet/u, path);
   }
@@ -102,7 +102,7 @@ test("a standby without data, and so without users, lets nobody in", async () =>
   const malformed = pb.encodePeerMessageToBytes({ payload: Uint8Array.of(0xff) });
   await assert.rejects(nobody.call("/skeinpb.Federation/Peer", malformed));
   relay.route(new URL(east.url).host);
-  await until("the seed", async () => (await statusOf(west.root)).serving);
+  await waitFor("the seed", async () => (await statusOf(west.root)).serving);
   await assert.rejects(nobody.kv.get("a"), /user name is empty/u);
 });
 
@@ -133,7 +133,7 @@ test("a write at a standby has its user's permissions and denials, and is audite
   await assert.rejects(west.nobody.kv.put("app/kept", "2"), /user name is empty/u);
   for (const key of ["private", "app/kept"])
     assert.equal((await east.root.kv.get(key))?.version, 1);
-  await until("the audit record", async () => {
+  await waitFor("the audit record", async () => {
     const lines = readFileSync(`${dir}/west.audit`, "utf8").split("\n");
     return lines.some(
       (line) => /"app"/u.test(line) && /Put/u.test(line) && /app\/kept/u.test(line),
@@ -143,7 +143,7 @@ test("a write at a standby has its user's permissions and denials, and is audite
   const forwarded = [{ user, method: "etcdserverpb.KV/Put", request: { key: "app/kept" } }];
   const record = `"outcome":"success","code":"OK","request":${JSON.stringify({ forwarded })}`;
   const atPrimary = (): string => readFileSync(`${dir}/east.audit`, "utf8");
-  await until("the primary's audit record", async () => atPrimary().includes(record));
+  await waitFor("the primary's audit record", async () => atPrimary().includes(record));
   assert.match(atPrimary(), /"request":\{"join":"west"\}/u);
   assert.doesNotMatch(atPrimary(), /Peer","outcome":"success","code":"OK"\}/u, "greetings");
 });

@@ -6,7 +6,8 @@ import { Client } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { type Credentials, type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { agree, ask, CALL_MS, until } from "../../compat/cluster/raft-snapshots.ts";
+import { agree, ask, CALL_MS } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Relay } from "./relay.ts";
 
 const ROOT = { username: "root", password: "root-password" } as const;
@@ -73,7 +74,7 @@ export class Site {
   /** Makes this standby the primary. The primary refuses that while the standby is behind. */
   async switchOver(): Promise<void> {
     const { epoch } = await this.status();
-    await until(`switch-over to ${this.name}`, async () => {
+    await waitFor(`switch-over to ${this.name}`, async () => {
       const status = await this.status();
       return status.epoch > epoch || callFederation(this.client, "Switchover");
     });
@@ -83,7 +84,7 @@ export class Site {
   /** Waits until every member serves in this role and epoch. */
   async serves(role: "PRIMARY" | "STANDBY", epoch: number): Promise<void> {
     for (const member of this.cluster.members) {
-      await until(`${this.name} as ${role} of epoch ${epoch}`, async () => {
+      await waitFor(`${this.name} as ${role} of epoch ${epoch}`, async () => {
         const status = await ask(member, CALL_MS, (client) => callFederation(client, "Status"));
         const hasRole = status.role === pb.FederationRole[role] && status.epoch === epoch;
         return hasRole && status.serving && !status.seeding;
@@ -145,12 +146,12 @@ export class Sites {
     const endpoints = this.#urls(witness.endpoints);
     await east.configure({ case: "witness", value: { endpoints, ttlSeconds: 0 } });
     await east.serves("PRIMARY", 1);
-    await until("the witness at the standby", async () => !!(await this.west.status()).witness);
+    await waitFor("the witness at the standby", async () => !!(await this.west.status()).witness);
   }
 
   /** Waits until the members of both clusters have the newest revision, and compares hashes. */
   async agree(): Promise<void> {
-    const { header } = await until("a read", () => this.east.client.kv.range("any"));
+    const { header } = await waitFor("a read", () => this.east.client.kv.range("any"));
     await agree(this.members, header.revision);
   }
 
@@ -217,7 +218,7 @@ export class Sites {
   }
 
   async #prepare({ name, client }: Site): Promise<void> {
-    await until(`start of ${name}`, () => client.kv.range("any"));
+    await waitFor(`start of ${name}`, () => client.kv.range("any"));
     if (this.credentials.auth === undefined) return;
     await client.auth.userAdd(ROOT.username, ROOT.password);
     await client.auth.userGrantRole(ROOT.username, "root");

@@ -5,7 +5,8 @@ import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, Mutex } from "../../../src/client/index.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
-import { ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";
+import { ask, CALL_MS, leaderOf } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Load } from "../campaign/load.ts";
 import { databaseOf } from "../repair/files.ts";
 import { kubernetes } from "./kubernetes.ts";
@@ -19,7 +20,7 @@ const SECRET = "secret-0123456789";
 async function synchronous(sites: Sites, seed: number): Promise<string> {
   const { east, west, credentials } = sites;
   await east.configure({ case: "mode", value: { standby: "west", dropAfterMs: 0 } });
-  await until("synchronous mode", async () => {
+  await waitFor("synchronous mode", async () => {
     return (await west.status()).synchronousState === pb.SynchronousState.ACTIVE;
   });
   const endpoints = [...east.endpoints, ...west.endpoints];
@@ -30,7 +31,7 @@ async function synchronous(sites: Sites, seed: number): Promise<string> {
   const watched = watchRevisions(client, lock.revision + 1);
   const load = new Load(endpoints, seed, credentials);
   cleanup.defer(() => load.close());
-  await until("load", async () => load.ledger.acknowledged > 200);
+  await waitFor("load", async () => load.ledger.acknowledged > 200);
 
   const failOverMs = await load.probe.during(async () => {
     await east.kill();
@@ -59,7 +60,7 @@ async function asynchronous(sites: Sites, seed: number): Promise<string> {
   using cleanup = new DisposableStack();
   const load = new Load([...east.endpoints, ...west.endpoints], seed, credentials);
   cleanup.defer(() => load.close());
-  await until("load", async () => load.ledger.acknowledged > 200);
+  await waitFor("load", async () => load.ledger.acknowledged > 200);
   await west.client.kv.put("kept", SECRET);
   east.link(false);
   const lost = (await east.client.kv.put("lost", SECRET)).header.revision;
@@ -95,18 +96,18 @@ async function repair(sites: Sites, seed: number): Promise<string> {
   using cleanup = new DisposableStack();
   const load = new Load(west.endpoints, seed, credentials);
   cleanup.defer(() => load.close());
-  await until("load", async () => load.ledger.acknowledged > 200);
+  await waitFor("load", async () => load.ledger.acknowledged > 200);
   for (const pathOf of [databaseOf, (dataDir: string) => dataDir]) {
-    const member = await until("leader", () => leaderOf(west.cluster.members));
+    const member = await waitFor("leader", () => leaderOf(west.cluster.members));
     await west.cluster.end(member, "SIGKILL");
     rmSync(pathOf(member.dataDir), { recursive: true });
     west.cluster.launch(member, ["--rejoin"]);
     await west.serves("STANDBY", 1);
-    await until("a voter", async () => {
+    await waitFor("a voter", async () => {
       return !(await ask(member, CALL_MS, ({ maintenance }) => maintenance.status())).isLearner;
     });
     await sites.agree();
-    await until("confirmation", async () => {
+    await waitFor("confirmation", async () => {
       return !readdirSync(`${member.dataDir}/member`).includes("copied");
     });
   }
@@ -129,7 +130,7 @@ function watchRevisions(client: Client, first: number) {
   watch().catch((error: unknown) => (failure = error));
   return {
     async expect(last: number): Promise<void> {
-      await until("all events", async () => failure !== null || seen.includes(last));
+      await waitFor("all events", async () => failure !== null || seen.includes(last));
       assert.ifError(failure);
       const all = Array.from({ length: last - first + 1 }, (_, at) => first + at);
       assert.deepEqual(seen, all);

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Process, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
 import { Tally } from "../../sim/seeds/tally.ts";
+import { waitFor } from "../../until.ts";
 import { History } from "./history.ts";
 import { WrongAnswer } from "./values.ts";
 
@@ -65,7 +65,7 @@ export class World {
       if (this.failure !== null) throw new Error("the run has failed");
       return look();
     };
-    return until(what, lookUnlessFailed, PATIENCE_MS);
+    return waitFor(what, lookUnlessFailed, PATIENCE_MS);
   }
 
   /** Lets the clients run at full speed for `count` more revisions. */

@@ -4,7 +4,7 @@ import http from "node:http";
 import { text } from "node:stream/consumers";
 import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
 import { Client } from "../../../src/client/index.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { listeningPorts } from "../abuse/programs.ts";
 import { startTool, type Tool } from "../abuse/tools.ts";
 import { spawnServer, withTempDir } from "../program.ts";

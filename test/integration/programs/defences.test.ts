@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { isClientStreaming, METHODS } from "../../../src/rpc/methods.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { Wire } from "../../compat/differential/wire.ts";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { costlyRequest, field } from "../abuse/requests.ts";
 import type { Tool } from "../abuse/tools.ts";
 import { grpcMessage } from "../fairness/raw-peer.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { until } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { Program } from "../program.ts";
 
 const UNSHARE_FLAGS = ["--map-root-user", "--pid", "--mount-proc", "--kill-child"];

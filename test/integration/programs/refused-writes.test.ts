@@ -6,7 +6,8 @@ import path from "node:path";
 import { test, type TestContext } from "node:test";
 import { Client } from "../../../src/client/index.ts";
 import { ProcessCluster } from "../../compat/cluster/processes.ts";
-import { send, startProxy, until } from "../../compat/v2/servers.ts";
+import { send, startProxy } from "../../compat/v2/servers.ts";
+import { until } from "../../until.ts";
 import { startAgent } from "../consul/rig.ts";
 import { spawnServer } from "../program.ts";
 

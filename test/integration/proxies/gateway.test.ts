@@ -11,10 +11,11 @@ import { createNodeLogger } from "../../../src/platform/node/logger.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
 import { NodeResolver } from "../../../src/platform/node/resolver.ts";
 import { TcpProxy } from "../../../src/programs/tcp-proxy/tcp-proxy.ts";
+import { until } from "../../until.ts";
 import { DnsServer } from "../dns-server.ts";
 import { spawnServer } from "../program.ts";
 import { freePorts } from "../server-process.ts";
-import { startProxy, until } from "./start-proxy.ts";
+import { startProxy } from "./start-proxy.ts";
 import { withResources } from "../../../src/platform/sched/resources.ts";
 
 /** A server that sends `name`, and then echoes. */
@@ -61,14 +62,15 @@ test("connections go round robin over the endpoints that are up", async (t) => {
   const first = await backend(t, "a", a);
   assert.equal(await served(port, 4), "aaaa");
   await backend(t, "b", b);
-  await until("the probe", async () => (await served(port, 4)) === "aabb");
+  await until(async () => (await served(port, 4)) === "aabb", { what: "the probe" });
   first.close();
   assert.equal(await served(port, 4), "bbbb");
   assert.equal((await get("/health")).status, 200);
   const payload = randomBytes(20_000_000);
   assert.ok((await exchange(port, payload)).subarray(1).equals(payload));
-  await until("all connections closed", async () =>
-    /^skein_gateway_open_connections 0$/m.test(await (await get("/metrics")).text()),
+  await until(
+    async () => /^skein_gateway_open_connections 0$/m.test(await (await get("/metrics")).text()),
+    { what: "all connections closed" },
   );
   gateway.program.kill("SIGTERM");
   assert.equal((await gateway.program.exited).signal, "SIGTERM");

@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Client } from "../../../src/client/index.ts";
 import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { until } from "../../until.ts";
 import { freePort } from "../server-process.ts";
 import { clientOf, proxied, proxyMetric, RawWatch, watchersAt } from "./rig.ts";
-import { type RunningProxy, startProxy, until } from "./start-proxy.ts";
+import { type RunningProxy, startProxy } from "./start-proxy.ts";
 
 const SECRET = { key: "secret", prefix: true } as const;
 const read = (client: Client): Promise<string | null> =>
@@ -31,10 +32,13 @@ async function login(t: TestContext, endpoint: string, name: string): Promise<[C
 
 async function readUntilHit(proxy: RunningProxy, client: Client): Promise<void> {
   const hits = await proxyMetric(proxy, "cache_hits");
-  await until("a cache hit", async () => {
-    await read(client);
-    return (await proxyMetric(proxy, "cache_hits")) > hits;
-  });
+  await until(
+    async () => {
+      await read(client);
+      return (await proxyMetric(proxy, "cache_hits")) > hits;
+    },
+    { what: "a cache hit" },
+  );
 }
 
 test("what one user may have, another gets from neither cache, watch nor renewal", async (t) => {
@@ -76,9 +80,11 @@ test("what one user may have, another gets from neither cache, watch nor renewal
       [aliceToken, carolToken, bobToken].map((token) => RawWatch.open(t, proxy.endpoint, token)),
     );
     for (const watch of watches) await watch.create("secret");
-    await until("one watcher", async () => (await watchersAt(server)) === 1);
+    await until(async () => (await watchersAt(server)) === 1, { what: "one watcher" });
     await root.kv.put("secret", "2", { lease: lease.id });
-    await until("events", () => watches[0]!.values().length + watches[1]!.values().length === 2);
+    await until(() => watches[0]!.values().length + watches[1]!.values().length === 2, {
+      what: "events",
+    });
     // This answer comes after anything that Bob was sent.
     assert.match((await watches[2]!.create("secret")).cancelReason, /permission denied/);
     assert.deepEqual(watches[2]!.values(), []);
@@ -106,13 +112,16 @@ test("an expired token gets no cache hit, nor the rights of the proxy's user", a
   const root = await secure(t, direct, proxy.endpoint);
   const [alice, token] = await login(t, proxy.endpoint, "alice");
   const aliceDirect = clientOf(t, server.endpoint, { token });
-  await until("expiry", async () => {
-    await read(alice).catch(() => {});
-    return read(aliceDirect).then(
-      () => false,
-      () => true,
-    );
-  });
+  await until(
+    async () => {
+      await read(alice).catch(() => {});
+      return read(aliceDirect).then(
+        () => false,
+        () => true,
+      );
+    },
+    { what: "expiry" },
+  );
   await readUntilHit(proxy, root);
   await assert.rejects(read(alice), { code: "InvalidAuthToken" });
   assert.equal((await root.cluster.memberList()).members.length, 1);
@@ -132,7 +141,7 @@ test("--cache-max-staleness: an old check unlocks no new data and no other user"
   await root.auth.roleRevokePermission("alice", SECRET);
   assert.equal(await read(alice), "old");
   await root.kv.put("secret", "new");
-  await until("the invalidation", async () => (await read(carol)) === "new");
+  await until(async () => (await read(carol)) === "new", { what: "the invalidation" });
   await readUntilHit(proxy, carol);
   await assert.rejects(read(alice), { code: "PermissionDenied" });
   const [rootVia] = await login(t, proxy.endpoint, "root");
@@ -163,7 +172,7 @@ test("a resumed watch is checked again, and learns of a compaction behind it", a
   const { revision } = (await root.kv.put("secret", "2")).header;
   await root.kv.compact(revision);
   gateway = await startProxy("gateway", link);
-  await until("both outcomes", () => alice.status !== null && carol.responses.length > 1);
+  await until(() => alice.status !== null && carol.responses.length > 1, { what: "both outcomes" });
   assert.match(alice.status!, /^14 .*could not resume.*permission denied/);
   assert.equal(alice.responses.length, 1);
   assert.equal(carol.responses[1]!.compactRevision, revision);

@@ -3,17 +3,18 @@ import { test } from "node:test";
 import { compare, ops } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { until } from "../../until.ts";
 import { spawnServer, withTempDir } from "../program.ts";
 import { freePort, freePorts } from "../server-process.ts";
 import { clientOf, proxied, proxyMetric, RawWatch, watchersAt } from "./rig.ts";
-import { startProxy, until } from "./start-proxy.ts";
+import { startProxy } from "./start-proxy.ts";
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, at) => `${at}`);
 
 test("merged watches", async (t) => {
   const { server, proxy, direct, via } = await proxied(t);
   const hasWatchers = (count: number): Promise<void> =>
-    until(`${count} watchers`, async () => (await watchersAt(server)) === count);
+    until(async () => (await watchersAt(server)) === count, { what: `${count} watchers` });
 
   await t.test("thousands of watchers of one key are one watcher at the member", async (sub) => {
     const opening = Array.from({ length: 50 }, () => RawWatch.open(sub, proxy.endpoint));
@@ -23,7 +24,7 @@ test("merged watches", async (t) => {
     await hasWatchers(1);
     assert.equal(await proxyMetric(proxy, "watchers_coalescing"), 2999);
     await direct.kv.put("popular", "x");
-    await until("all events", () => watches.every((watch) => watch.values().length === 60));
+    await until(() => watches.every((watch) => watch.values().length === 60));
     for (const watch of watches) watch.close();
     await hasWatchers(0);
   });
@@ -44,7 +45,7 @@ test("merged watches", async (t) => {
     await writing;
     await direct.kv.put("busy", "end");
     for (const [id, start] of starts.entries()) {
-      await until("the last event", () => watch.values(BigInt(id)).at(-1) === "end");
+      await until(() => watch.values(BigInt(id)).at(-1) === "end", { what: "the last event" });
       assert.deepEqual(watch.values(BigInt(id)), [...all.slice(start), "end"]);
     }
     await hasWatchers(1);
@@ -55,10 +56,10 @@ test("merged watches", async (t) => {
     const { header } = await fast.create("large");
     const slow = via.watch("large", { startRevision: header!.revision + 1 });
     const firstBatch = slow.next();
-    await until("the merge", async () => (await proxyMetric(proxy, "watchers_coalescing")) === 1);
+    await until(async () => (await proxyMetric(proxy, "watchers_coalescing")) === 1);
     const values = numbers(30);
     for (const value of values) await direct.kv.put("large", value.padEnd(1_000_000));
-    await until("all events", () => fast.values().length === values.length);
+    await until(() => fast.values().length === values.length, { what: "all events" });
     assert.equal(await proxyMetric(proxy, "watchers_coalescing"), 0);
     const seen = (await firstBatch).value!.events.map(({ kv }) => kv.text().trim());
     for await (const { events } of slow) {
@@ -75,7 +76,7 @@ test("merged watches", async (t) => {
     const fresh = await RawWatch.open(sub, proxy.endpoint);
     await fresh.create("backlog");
     await direct.kv.put("backlog", "new");
-    await until("a response", () => fresh.responses.length > 1);
+    await until(() => fresh.responses.length > 1, { what: "a response" });
     assert.deepEqual(fresh.values(), ["new"]);
   });
 });
@@ -90,12 +91,15 @@ test("the cache, and shutdown", async (t) => {
       assert.equal((await read()).kvs[0]!.text(), value);
     }
     const hits = await proxyMetric(proxy, "cache_hits");
-    await until("a hit after another key was written", async () => {
-      const { revision } = (await direct.kv.put("other", "")).header;
-      await direct.kv.compact(revision);
-      assert.equal((await read()).header.revision, revision);
-      return (await proxyMetric(proxy, "cache_hits")) > hits;
-    });
+    await until(
+      async () => {
+        const { revision } = (await direct.kv.put("other", "")).header;
+        await direct.kv.compact(revision);
+        assert.equal((await read()).header.revision, revision);
+        return (await proxyMetric(proxy, "cache_hits")) > hits;
+      },
+      { what: "a hit after another key was written" },
+    );
   });
 
   await t.test("SIGTERM ends watches with Unavailable", async (sub) => {
@@ -103,7 +107,7 @@ test("the cache, and shutdown", async (t) => {
     await watch.create("k");
     proxy.program.kill("SIGTERM");
     assert.equal((await proxy.program.exited).signal, "SIGTERM");
-    await until("the status", () => watch.status !== null);
+    await until(() => watch.status !== null, { what: "the status" });
     assert.equal(watch.status, "14 etcdserver: server stopped");
   });
 });
@@ -132,14 +136,14 @@ test("a namespace applies to requests and responses, and proxies list each other
   t.after(() => other.kill());
   const listed = async (): Promise<string> =>
     (await via.cluster.memberList()).members.flatMap(({ clientURLs }) => clientURLs).join();
-  await until("both proxies", async () => (await listed()) === "a:1,b:2");
+  await until(async () => (await listed()) === "a:1,b:2", { what: "both proxies" });
   other.program.kill("SIGTERM");
   await other.program.exited;
   assert.equal(await listed(), "a:1");
 
   const get = (path: string): Promise<Response> => fetch(`http://${proxy.endpoint}${path}`);
   assert.match(await (await get("/metrics")).text(), /^etcd_server_has_leader 1$/m);
-  await until("health", async () => (await get("/health")).ok);
+  await until(async () => (await get("/health")).ok, { what: "health" });
   await server.kill();
   assert.equal((await get("/health")).status, 503);
 });
@@ -167,20 +171,25 @@ test("a watch outlives its member, with endpoints from the member list", async (
   const via = clientOf(t, proxy.endpoint);
   await via.kv.put("k", "before");
   let counts: number[] = [];
-  await until("one watcher", async () => {
-    counts = await Promise.all(members.map(watchersAt));
-    return counts.toSorted((a, b) => a - b).join() === "0,0,1" && watch.values().length === 2;
-  });
+  await until(
+    async () => {
+      counts = await Promise.all(members.map(watchersAt));
+      return counts.toSorted((a, b) => a - b).join() === "0,0,1" && watch.values().length === 2;
+    },
+    { what: "one watcher" },
+  );
   await members[counts.indexOf(1)]!.kill();
   // A write whose outcome is unknown may be repeated: the transaction makes it happen once.
   const put = { compare: [compare.version("k", "=", 1)], success: [ops.put("k", "after")] };
-  await until("a write", () =>
-    via.kv.runTxn(put).then(
-      () => true,
-      () => false,
-    ),
+  await until(
+    () =>
+      via.kv.runTxn(put).then(
+        () => true,
+        () => false,
+      ),
+    { what: "a write" },
   );
-  await until("the events", () => watch.values().length >= 4);
+  await until(() => watch.values().length >= 4, { what: "the events" });
   for (const id of [0n, 1n]) assert.deepEqual(watch.values(id), ["before", "after"]);
   assert.equal(await via.kv.getText("k", { serializable: true }), "after");
   assert.equal(watch.status, null);
@@ -211,5 +220,5 @@ test("mutual TLS on both sides; a certificate with a common name is refused", (t
     await via.auth.enable();
     await assert.rejects(via.kv.get("k"), { code: "UserEmpty" });
     const stranger = clientOf(t, proxy.endpoint, { tls: { caFile } });
-    await until("the refusal", () => /certificate/.test(stranger.connectionErrors()));
+    await until(() => /certificate/.test(stranger.connectionErrors()), { what: "the refusal" });
   }));

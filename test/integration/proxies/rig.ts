@@ -3,7 +3,8 @@ import { Client, type ClientOptions } from "../../../src/client/index.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { type RunningServer, skeinProgram, startServer } from "../../compat/ctl/servers.ts";
 import { type OpenCall, Wire } from "../../compat/differential/wire.ts";
-import { metric, type RunningProxy, startProxy, until } from "./start-proxy.ts";
+import { until } from "../../until.ts";
+import { metric, type RunningProxy, startProxy } from "./start-proxy.ts";
 
 /** A client that is closed with the test. */
 export function clientOf(t: TestContext, endpoint: string, options: ClientOptions = {}): Client {
@@ -68,7 +69,7 @@ export class RawWatch {
     const value = { ...pb.createWatchCreateRequest(), key: Buffer.from(key), startRevision };
     const bytes = pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } });
     for (let i = 0; i < count; i++) this.#call.send(bytes);
-    await until("created watchers", () => answers().length === expected);
+    await until(() => answers().length === expected, { what: "created watchers" });
     return answers().at(-1)!;
   }
 

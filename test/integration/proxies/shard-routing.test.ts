@@ -5,14 +5,14 @@ import type { Client } from "../../../src/client/index.ts";
 import { testCluster } from "../../../src/embed/testing.ts";
 import { decodeShardRoutes } from "../../../src/proto/gen/skeinpb.ts";
 import { shardOf } from "../../../src/proto/shard-hash.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { clientOf } from "./rig.ts";
 import { startProxy } from "./start-proxy.ts";
 
 test("the client and the proxy send puts to the leaders, one of which does not vote", async (t) => {
   const flags = { shards: 6, "shard-replicas": 1, "bcrypt-cost": 4 };
   const { client, endpoints } = await testCluster(t, { size: 6, flags });
-  await until("a learner", async () => {
+  await waitFor("a learner", async () => {
     return (await client.cluster.memberList()).members.some(({ isLearner }) => isLearner);
   });
   await client.auth.userAdd("root", "pw");
@@ -27,7 +27,7 @@ test("the client and the proxy send puts to the leaders, one of which does not v
       return header.memberId === shards[shardOf(utf8(`${namespace}k${at}`), [], 6)]!.leader;
     });
   };
-  await until("routed puts", () => routesAll(direct, ""));
+  await waitFor("routed puts", () => routesAll(direct, ""));
 
   const proxy = await startProxy("grpc-proxy", [
     `--endpoints=${endpoints[0]}`,
@@ -38,7 +38,7 @@ test("the client and the proxy send puts to the leaders, one of which does not v
   t.after(() => proxy.kill());
   await proxy.program.saw(/updated the endpoints/u);
   const via = clientOf(t, proxy.endpoint, { auth });
-  await until("routed puts through the proxy", () => routesAll(via, "shop/"));
+  await waitFor("routed puts through the proxy", () => routesAll(via, "shop/"));
   const reply = await via.call("/skeinpb.Shards/Routes", new Uint8Array(0));
   const { groups, members } = decodeShardRoutes(reply, 0, reply.length);
   assert.deepEqual(groups, []);

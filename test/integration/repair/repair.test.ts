@@ -9,7 +9,7 @@ import { localClient } from "../../../src/member/local-client.ts";
 import type { Member, StartTuning } from "../../../src/member/member.ts";
 import { nodePlatform } from "../../../src/platform/node/platform.ts";
 import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { freePorts } from "../server-process.ts";
 import { flipText, hasText } from "./files.ts";
 
@@ -46,8 +46,8 @@ async function threeMembers(t: TestContext) {
   const members = await Promise.all([0, 1, 2].map((at) => start(at)));
   const client = localClient(members[0]!);
   t.after(() => client.close());
-  await until("write", () => client.kv.put("marked", VALUE));
-  await until("commit", async () => hasText(`${dir}/m0`, VALUE));
+  await waitFor("write", () => client.kv.put("marked", VALUE));
+  await waitFor("commit", async () => hasText(`${dir}/m0`, VALUE));
   return { dataDir: `${dir}/m0`, members, client, start, said };
 }
 
@@ -56,11 +56,11 @@ test("a running member repairs a flipped page, and keeps its id, port and metric
   const [member] = members as [Member];
   const { memberId } = member.status();
   flipText(dataDir, VALUE);
-  await until("repair", async () => said.some((line) => line.startsWith("repaired this member")));
+  await waitFor("repair", async () => said.some((line) => line.startsWith("repaired this member")));
   const remote = new Client({ endpoints: member.clientUrls });
   t.after(() => remote.close());
   for (const each of [client, remote]) {
-    const found = await until("read", async () => (await each.kv.get("marked")) ?? null);
+    const found = await waitFor("read", async () => (await each.kv.get("marked")) ?? null);
     assert.equal(new TextDecoder().decode(found.value), VALUE);
   }
   assert.equal(member.status().memberId, memberId);
@@ -75,12 +75,12 @@ test("a running member repairs a flipped page, and keeps its id, port and metric
 test("a member without its log rejoins under a new id, after an aborted attempt", async (t) => {
   const { dataDir, members, start, said } = await threeMembers(t);
   const { memberId } = members[0]!.status();
-  await until("history", async () => existsSync(`${dataDir}/member/history`));
+  await waitFor("history", async () => existsSync(`${dataDir}/member/history`));
   await Promise.all(members.map((member) => member.close()));
   rmSync(`${dataDir}/member/wal`, { recursive: true });
   const abort = new AbortController();
   const aborted = start(0, { signal: abort.signal });
-  await until("attempt", async () =>
+  await waitFor("attempt", async () =>
     said.some((line) => line.startsWith("this member is damaged")),
   );
   abort.abort(new Error("enough"));
@@ -92,7 +92,7 @@ test("a member without its log rejoins under a new id, after an aborted attempt"
   t.after(() => client.close());
   assert.notEqual(member.status().memberId, memberId);
   // A learner refuses linearizable reads.
-  const found = await until("promotion", async () => (await client.kv.get("marked")) ?? null);
+  const found = await waitFor("promotion", async () => (await client.kv.get("marked")) ?? null);
   assert.equal(new TextDecoder().decode(found.value), VALUE);
   assert.equal((await client.cluster.memberList()).members.length, 3);
 });

@@ -4,7 +4,8 @@ import { existsSync, renameSync, rmSync, statSync } from "node:fs";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Maker, type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";
+import { agree, ask, CALL_MS, leaderOf } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Load } from "../campaign/load.ts";
 import { databaseOf, diverge, flipText, hasText } from "./files.ts";
 
@@ -33,7 +34,7 @@ class Rig {
 
   /** Writes the marked value and `megabytes` of others, and starts the load. */
   async prepare(seed: number, megabytes: number): Promise<void> {
-    await until("first write", () => this.client.kv.put(MARKED.key, MARKED.value));
+    await waitFor("first write", () => this.client.kv.put(MARKED.key, MARKED.value));
     // Later values keep the load's writes away from the marked page.
     for (let i = 0; i < 8; i += 1) await this.client.kv.put(`pad/${i}`, "x".repeat(2000));
     const value = Buffer.alloc(FILL_VALUE_BYTES, "v");
@@ -41,12 +42,12 @@ class Rig {
     let next = 0;
     const fill = async (): Promise<void> => {
       while (statSync(database).size < megabytes * 2 ** 20) {
-        await until("write", () => this.client.kv.put(`fill/${next++}`, value));
+        await waitFor("write", () => this.client.kv.put(`fill/${next++}`, value));
       }
     };
     await Promise.all(Array.from({ length: FILL_WRITERS }, fill));
     this.#firstRevision = (await this.whole()) + 1;
-    await until("commit of the marked value", async () =>
+    await waitFor("commit of the marked value", async () =>
       this.cluster.members.every(({ dataDir }) => megabytes > 0 || hasText(dataDir, MARKED.value)),
     );
     this.#load = new Load(this.#endpoints, seed);
@@ -60,8 +61,8 @@ class Rig {
 
   /** Waits until every member is a voter with the newest revision, and returns that. */
   async whole(): Promise<number> {
-    const { header } = await until("read", () => this.client.kv.range(MARKED.key));
-    await until("three voters", async () => {
+    const { header } = await waitFor("read", () => this.client.kv.range(MARKED.key));
+    await waitFor("three voters", async () => {
       const { members } = await this.client.cluster.memberList();
       return members.filter(({ isLearner, name }) => !isLearner && name !== "").length === 3;
     });
@@ -70,7 +71,7 @@ class Rig {
   }
 
   async member(role: "leader" | "follower"): Promise<Process> {
-    const leader = await until("leader", () => leaderOf(this.cluster.members));
+    const leader = await waitFor("leader", () => leaderOf(this.cluster.members));
     return role === "leader" ? leader : this.cluster.members.find((each) => each !== leader)!;
   }
 
@@ -88,7 +89,7 @@ class Rig {
       member.log = "";
       await damage();
       const { child } = member;
-      await until(`repair of ${member.name}`, async () => member.log.includes(REPAIRED));
+      await waitFor(`repair of ${member.name}`, async () => member.log.includes(REPAIRED));
       await this.whole();
       assert.equal(await markedAt(member), MARKED.value);
       assert.ok(child!.exitCode === null, "the process has stayed");
@@ -134,7 +135,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
       // A restart empties the page cache.
       await rig.cluster.end(member, "SIGTERM");
       rig.cluster.launch(member);
-      await until("start", () => idOf(member));
+      await waitFor("start", () => idOf(member));
       const note = await rig.repaired(member, async () => {
         flipText(member.dataDir, MARKED.value);
         // The read fails, or the client repeats it after the repair.
@@ -165,7 +166,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     run: async (rig) => {
       const [one, other] = rig.cluster.members as [Process, Process];
       await rig.repaired(one, () => rig.offline(one, () => diverge(one.dataDir, MARKED.value)));
-      await until("confirmation", async () => !existsSync(`${one.dataDir}/member/copied`));
+      await waitFor("confirmation", async () => !existsSync(`${one.dataDir}/member/copied`));
       return rig.repaired(other, () => rig.offline(other, () => rmSync(databaseOf(other.dataDir))));
     },
   },
@@ -195,13 +196,13 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
         renameSync(member.dataDir, `${member.dataDir}.right`);
         cluster.launch(member);
       }
-      await until("write", () => ask(wiped[0], CALL_MS, ({ kv }) => kv.put("other", "history")));
+      await waitFor("write", () => ask(wiped[0], CALL_MS, ({ kv }) => kv.put("other", "history")));
       cluster.launch(kept);
-      await until("alarm", async () => {
+      await waitFor("alarm", async () => {
         const { alarms } = await ask(wiped[0], CALL_MS, (client) => client.maintenance.alarmList());
         return alarms.length > 0;
       });
-      assert.equal(await until("read", () => markedAt(kept)), MARKED.value);
+      assert.equal(await waitFor("read", () => markedAt(kept)), MARKED.value);
       for (const member of wiped) await cluster.end(member, "SIGKILL");
       for (const member of wiped) {
         rmSync(member.dataDir, { recursive: true });
@@ -217,14 +218,14 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     run: async (rig) => {
       const member = rig.cluster.members[0]!;
       await rig.offline(member, () => diverge(member.dataDir, MARKED.value), OFTEN);
-      const [alarm] = await until("alarm", async () => {
+      const [alarm] = await waitFor("alarm", async () => {
         const { alarms } = await rig.client.maintenance.alarmList();
         return alarms.length > 0 && alarms;
       });
       assert.equal(alarm!.memberID, await idOf(member));
       assert.ok(!member.log.includes(REPAIRED));
       await rig.offline(member, () => {}, [...OFTEN, "--self-repair"]);
-      await until("repair", async () => member.log.includes(REPAIRED));
+      await waitFor("repair", async () => member.log.includes(REPAIRED));
       await rig.client.maintenance.alarmDisarm(alarm!);
       await rig.whole();
       return "repaired with --self-repair";
@@ -242,8 +243,8 @@ function timedRepair(): Scenario {
     const note = await rig.repaired(member, async () => {
       await rig.offline(member, () => rmSync(databaseOf(member.dataDir)));
       const read = (): Promise<unknown> => ask(member, 1000, (client) => client.kv.get(MARKED.key));
-      await until("repair", async () => member.log.includes(REPAIRED));
-      await until("linearizable read", read);
+      await waitFor("repair", async () => member.log.includes(REPAIRED));
+      await waitFor("linearizable read", read);
       seconds = ((performance.now() - beganMs) / 1000).toFixed(1);
     });
     return `${(bytes / 2 ** 20).toFixed(0)} MiB in ${seconds} s, ${note}`;

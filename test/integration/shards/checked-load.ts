@@ -4,7 +4,7 @@ import { crc32 } from "node:zlib";
 import { Prng } from "../../../src/base/prng.ts";
 import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import { Client, type KeyValue, ops } from "../../../src/client/index.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { PAIRED_BYTES_MAX, sometimesLarge } from "../../value-sizes.ts";
 
 const WRITERS = 8;
@@ -51,7 +51,7 @@ export class CheckedLoad {
   /** Waits for some more acknowledged writes, if the load has started. */
   async progress(): Promise<void> {
     const wanted = this.#writers.length === 0 ? 0 : this.#acknowledged.size + WRITES_PER_PHASE;
-    await until("more writes", async () => this.#acknowledged.size >= wanted);
+    await waitFor("more writes", async () => this.#acknowledged.size >= wanted);
   }
 
   /** Stops writing. The events must be exactly the stored keys, and include all acknowledged. */
@@ -60,7 +60,8 @@ export class CheckedLoad {
     await Promise.all(this.#writers);
     const { kv } = this.#clients[0]!;
     const end = `${PREFIX}end`;
-    const { revision } = (await until("last write", () => kv.put(end, this.#valueOf(end)))).header;
+    const { revision } = (await waitFor("last write", () => kv.put(end, this.#valueOf(end))))
+      .header;
     const stored = new Map<string, number>();
     for (let from = PREFIX, more = true; more;) {
       const page = await kv.range(from, { rangeEnd: "load0", revision, limit: PAGE_KEYS });
@@ -71,7 +72,7 @@ export class CheckedLoad {
     }
     for (const [key, at] of this.#acknowledged) assert.equal(stored.get(key), at, `${key} is lost`);
     const isOver = (): boolean => (this.#events.at(-1)?.revision ?? 0) >= revision;
-    await until("last event", async () => isOver() || this.#watchFailure !== null);
+    await waitFor("last event", async () => isOver() || this.#watchFailure !== null);
     assert.ifError(this.#watchFailure);
     const events = this.#events.filter((event) => event.revision <= revision);
     assert.equal(events.length, stored.size, "as many events as keys");

@@ -7,7 +7,7 @@ import { appendFile } from "node:fs/promises";
 import type { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Maker, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { withTempDir } from "../program.ts";
 import { ctl } from "./ctl.ts";
 
@@ -32,7 +32,7 @@ const READS = [
 ];
 
 async function writeHistory({ kv, lease, auth }: Client, prng: Prng): Promise<void> {
-  const { id } = await until("a first write", () => lease.grant(3600));
+  const { id } = await waitFor("a first write", () => lease.grant(3600));
   for (let at = 0; at < 3 * COMPACTED; at++) {
     const value = `${at}`.repeat(prng.chance(0.2) ? 3000 : 1);
     await kv.put(`k/${at % 13}`, value, prng.chance(0.2) ? { lease: id } : {});

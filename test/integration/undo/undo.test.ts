@@ -6,7 +6,7 @@ import { test, type TestContext } from "node:test";
 import { parseAllDocuments } from "yaml";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import { json, pod, secret, TERMINATING } from "../../../src/kubernetes/testing/objects.ts";
-import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { waitFor } from "../../until.ts";
 import { Rig } from "../backup/rig.ts";
 import { ctl, type User } from "./ctl.ts";
 
@@ -147,7 +147,7 @@ test("undo and restore warn of a time in a gap of the backup, however short", as
   await rig.stop();
   await client.kv.put("u/1", "v");
   const timeMs = Date.now();
-  await until("a later time", async () => Date.now() > timeMs + 1);
+  await waitFor("a later time", async () => Date.now() > timeMs + 1);
   const time = `--to-time=${new Date(timeMs).toISOString()}`;
   const warns = async (): Promise<void> => {
     await expect(`undo u/1 ${time} --from ${rig.location} --dry-run`, 0, /undone too/);
@@ -173,7 +173,7 @@ test("a backup of any cluster of a federation serves for an undo at any other", 
   });
   t.after(() => west.close());
   const { federation, kv } = west.client();
-  await until("the seed", async () => (await federation.status()).serving);
+  await waitFor("the seed", async () => (await federation.status()).serving);
   await rigs[1]!.start(west.clientUrls);
   const undoes = async (endpoint: string, { location }: Rig, line = UNDO): Promise<void> => {
     await kv.delete("p/", { prefix: true });
@@ -182,7 +182,7 @@ test("a backup of any cluster of a federation serves for an undo at any other", 
     assert.doesNotMatch(text, /Warning/);
   };
   await undoes(east.endpoints[0]!, rigs[1]!);
-  await until("the switch-over", () => federation.switchover("west"));
+  await waitFor("the switch-over", () => federation.switchover("west"));
   const { revision } = (await kv.put("later", "v")).header;
   for (const rig of rigs) {
     await rig.reached(revision);

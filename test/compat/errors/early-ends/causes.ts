@@ -9,7 +9,7 @@ import type { Dispatcher } from "../../../../src/rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../../../../src/rpc/errors.ts";
 import { RangeSource } from "../../../../src/service/range/range-source.ts";
 import { VIEW_IDLE_MAX_MS } from "../../../../src/state/mvcc/store/store.ts";
-import { until } from "../../cluster/raft-snapshots.ts";
+import { waitFor } from "../../../until.ts";
 import type { Reply } from "./readers.ts";
 
 /** The members' Raft logs keep about this many entries. */
@@ -79,7 +79,7 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
       // More than the messages that a leader has in flight.
       for (let at = 0; at < 600; at += 1) await leader.kv.put("later", "");
       cluster.heal();
-      await until("a new replica", async () => ![service, null].includes(dispatcher.service));
+      await waitFor("a new replica", async () => ![service, null].includes(dispatcher.service));
     },
     // The member has been cut off, so it may report the lost leader before it finds it again.
     errors: { ...INTERRUPTED, watch: NO_LEADER },
@@ -127,7 +127,7 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
       member.isolate();
       const needLeader = (): number =>
         calls.select(({ id }) => calls.metadata(id, "hasleader") === "true").length;
-      await until("the end of the watches", async () => needLeader() === 0);
+      await waitFor("the end of the watches", async () => needLeader() === 0);
       cluster.heal();
     },
     errors: { watch: NO_LEADER },
@@ -138,7 +138,7 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
       await auth.userAdd("root", "secret");
       await auth.userGrantRole("root", "root");
       await auth.enable();
-      await until("authentication", async () => dispatcher.service!.isAuthEnabled === true);
+      await waitFor("authentication", async () => dispatcher.service!.isAuthEnabled === true);
     },
     errors: {},
   },
@@ -154,7 +154,7 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
       const { closed } = member.running!;
       const { memberId } = member.running!.status();
       redirect();
-      await until("the removal", () => leader.cluster.memberRemove(memberId));
+      await waitFor("the removal", () => leader.cluster.memberRemove(memberId));
       await closed;
     },
     errors: DISCONNECTED,
