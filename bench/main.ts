@@ -18,6 +18,8 @@ import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
 import { LARGE_USAGE, runLarge } from "./large/compare.ts";
 import { ONE_MEMBER } from "./large/one-member.ts";
 import { REPLACEMENT } from "./large/replacement.ts";
+import { runOutage } from "./outage/compare.ts";
+import { OUTAGE_USAGE } from "./outage/options.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -54,6 +56,8 @@ npm run bench -- summary: measures nothing; writes the summary and the chart fro
 ${KUBERNETES_USAGE}
 
 ${EVERYDAY_USAGE}
+
+${OUTAGE_USAGE}
 
 ${CORES_USAGE}
 
@@ -184,6 +188,7 @@ async function main(argv: readonly string[]): Promise<number> {
     return 0;
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
+  if (argv[0] === "outage") return runOutage(argv.slice(1));
   if (argv[0] === "cores") return runCores(argv);
   if (argv[0] === "sizes") return runSizes(argv);
   if (argv[0] === "everyday") return runEveryday(argv);

@@ -117,6 +117,8 @@ export interface StartOptions {
    * process may use.
    */
   readonly core?: number;
+  /** A command that is given the server's command as its arguments, and replaces itself with it. */
+  readonly wrapper?: readonly string[];
   readonly tls?: TlsSettings | undefined;
 }
 
@@ -216,7 +218,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   flags.push("--quota-backend-bytes", String(8 * 1024 ** 3), ...(options.flags ?? []));
   const log = openSync(path.join(dir, LOG_FILE), "w");
   const place = options.core === undefined ? [] : ["taskset", "-c", String(options.core)];
-  const [file, ...args] = [...place, ...command, ...flags];
+  const [file, ...args] = [...place, ...(options.wrapper ?? []), ...command, ...flags];
   const child = spawn(file!, args, {
     stdio: ["ignore", log, log],
     env: { ...process.env, ...options.env },

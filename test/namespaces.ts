@@ -17,15 +17,15 @@ export function whyNoNamespaces(): string | undefined {
   return status === 0 ? undefined : "needs unshare, ip and permission to create namespaces";
 }
 
-/** Returns whether `command` succeeded. Its output goes to ours. */
+/** Returns whether `command` succeeded. Its output goes to ours. `timeout` is in ms. */
 export async function runInNamespaces(
   command: readonly string[],
-  options: { readonly cwd: string; readonly env: NodeJS.ProcessEnv },
+  options: { readonly cwd: string; readonly env: NodeJS.ProcessEnv; readonly timeout?: number },
 ): Promise<boolean> {
   const child = spawn("unshare", [...UNSHARE, ...WITH_LOOPBACK, ...command], {
     ...options,
     stdio: ["ignore", "inherit", "inherit"],
-    timeout: HANG_MS,
+    timeout: options.timeout ?? HANG_MS,
     killSignal: "SIGKILL",
   });
   const [code] = await once(child, "exit");

@@ -1,0 +1,132 @@
+/** The faults of the outage benchmark. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type HostedMember, leaderOf } from "./cluster.ts";
+import { cutOff, reconnect, resetPeerConnections } from "./network.ts";
+
+/** A fault outlasts the 7 s after which a server gives a request up. */
+export const FAULT_MS = 12_000;
+/** A fault that takes only a moment is repeated this often. */
+const REPEATS = 6;
+/** A cloud volume has spells of this latency. */
+const SLOW_SYNC_MS = 400;
+/** A stuttering process runs for `RUN_MS` of each `PERIOD_MS`, which causes no election. */
+const RUN_MS = 50;
+const PERIOD_MS = 500;
+
+/** The members' roles when a fault begins. */
+export interface Roles {
+  readonly members: readonly HostedMember[];
+  readonly leader: HostedMember;
+  readonly followers: readonly HostedMember[];
+}
+
+/** Waits for a leader, and returns the roles. */
+export async function rolesOf(members: readonly HostedMember[]): Promise<Roles> {
+  const leader = await leaderOf(members);
+  return { members, leader, followers: members.filter((member) => member !== leader) };
+}
+
+/** For each placement of clients, the endpoints of each client. */
+export const PLACEMENTS = {
+  healthy: ({ followers }: Roles) => followers.map(({ address }) => [address]),
+  all: ({ members }: Roles) => members.map(({ address }) => [address]),
+  balanced: ({ members }: Roles) => [members.map(({ address }) => address)],
+};
+
+/** One row of the benchmark. */
+export interface Fault {
+  /** The name for `--faults`. */
+  readonly name: string;
+  readonly title: string;
+  readonly clients: keyof typeof PLACEMENTS;
+  readonly slowsDisk?: boolean;
+  /** Causes the fault. A fault that needs repeated action returns after about `FAULT_MS`. */
+  inject(roles: Roles): Promise<void> | void;
+  /** Ends a lasting fault. */
+  heal?(roles: Roles): Promise<void> | void;
+}
+
+/** Runs `action` at even intervals within `FAULT_MS`, or later if an earlier run is slow. */
+async function spread(times: number, action: (at: number) => Promise<void>): Promise<void> {
+  for (let at = 0; at < times; at += 1) await Promise.all([action(at), sleep(FAULT_MS / times)]);
+}
+
+/** The faults after which the followers must elect another leader. */
+export const LEADER_LOSSES: readonly Fault[] = [
+  {
+    name: "kill",
+    title: "The leader is killed",
+    clients: "healthy",
+    inject: ({ leader }) => leader.signal("SIGKILL"),
+    heal: ({ leader }) => leader.restart(),
+  },
+  {
+    name: "freeze",
+    title: "The leader freezes",
+    clients: "healthy",
+    inject: ({ leader }) => leader.signal("SIGSTOP"),
+    heal: ({ leader }) => leader.signal("SIGCONT"),
+  },
+  {
+    name: "cut",
+    title: "The leader is cut off",
+    clients: "healthy",
+    inject: ({ leader }) => cutOff(leader.host),
+    heal: ({ leader }) => reconnect(leader.host),
+  },
+];
+
+/** All faults, in the order of the table. */
+export const FAULTS: readonly Fault[] = [
+  ...LEADER_LOSSES,
+  {
+    name: "reset",
+    title: `The leader's peer connections are reset ${REPEATS} times`,
+    clients: "all",
+    inject: ({ members }) =>
+      spread(REPEATS, async () => resetPeerConnections((await leaderOf(members)).host)),
+  },
+  {
+    name: "stutter",
+    title: `The leader runs for ${RUN_MS} ms of every ${PERIOD_MS}`,
+    clients: "healthy",
+    inject: ({ leader }) =>
+      spread(FAULT_MS / PERIOD_MS, async () => {
+        leader.signal("SIGSTOP");
+        await sleep(PERIOD_MS - RUN_MS);
+        leader.signal("SIGCONT");
+      }),
+  },
+  {
+    name: "transfer",
+    title: `The leader hands over ${REPEATS} times`,
+    clients: "all",
+    inject: ({ members }) =>
+      spread(REPEATS, async () => {
+        const leader = await leaderOf(members);
+        await leader.moveLeader(members[(members.indexOf(leader) + 1) % members.length]!);
+      }),
+  },
+  {
+    name: "restart",
+    title: "Each member is restarted in turn",
+    clients: "balanced",
+    inject: ({ members }) => spread(members.length, (at) => members[at]!.restart()),
+  },
+  {
+    name: "leader-disk",
+    title: `The leader's syncs take ${SLOW_SYNC_MS} ms`,
+    clients: "healthy",
+    slowsDisk: true,
+    inject: ({ leader }) => leader.delaySyncs(SLOW_SYNC_MS),
+    heal: ({ leader }) => leader.delaySyncs(0),
+  },
+  {
+    name: "follower-disk",
+    title: `A follower's syncs take ${SLOW_SYNC_MS} ms`,
+    clients: "balanced",
+    slowsDisk: true,
+    inject: ({ followers }) => followers[0]!.delaySyncs(SLOW_SYNC_MS),
+    heal: ({ followers }) => followers[0]!.delaySyncs(0),
+  },
+];

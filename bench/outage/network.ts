@@ -1,0 +1,74 @@
+/**
+ * Gives each member a network namespace with two links: one to the clients and one to its peers.
+ * No proxy is in between, so a dead member refuses connections, and a cut link stays silent.
+ */
+import { execFileSync } from "node:child_process";
+
+/** The numbers of the three hosts. */
+export const HOSTS = [1, 2, 3];
+
+function run(command: string): string {
+  const [file, ...args] = command.split(" ");
+  return execFileSync(file!, args, { encoding: "utf8" });
+}
+
+/** The IP address at which clients reach `host`. */
+export function clientIpOf(host: number): string {
+  return `10.0.0.${host}`;
+}
+
+/** The IP address at which the other members reach `host`. */
+export function peerIpOf(host: number): string {
+  return `10.1.0.${host}`;
+}
+
+function peerMacOf(host: number): string {
+  return `02:00:00:00:01:0${host}`;
+}
+
+/** The start of a command that runs a program on `host`. The program keeps the process id. */
+export function onHost(host: number): string[] {
+  return ["nsenter", `--net=/run/netns/host${host}`];
+}
+
+/** Creates the hosts. The calling process must have network and mount namespaces of its own. */
+export function createNetwork(): void {
+  run("mount -t tmpfs tmpfs /run");
+  for (const bridge of ["clients", "peers"]) run(`ip link add name ${bridge} up type bridge`);
+  run(`ip address add ${clientIpOf(254)}/24 dev clients`);
+  for (const host of HOSTS) {
+    const ip = `${onHost(host).join(" ")} ip`;
+    run(`ip netns add host${host}`);
+    run(`${ip} link set dev lo up`);
+    const addresses = { clients: clientIpOf(host), peers: peerIpOf(host) };
+    for (const [bridge, address] of Object.entries(addresses)) {
+      run(`ip link add name ${bridge}${host} type veth peer name ${bridge} netns host${host}`);
+      run(`ip link set dev ${bridge}${host} master ${bridge} up`);
+      run(`${ip} address add ${address}/24 dev ${bridge}`);
+      run(`${ip} link set dev ${bridge} up`);
+    }
+    run(`${ip} link set dev peers address ${peerMacOf(host)}`);
+    // Without permanent entries, unanswered ARP requests would report a cut as "no route to host".
+    for (const other of HOSTS.filter((each) => each !== host)) {
+      run(`${ip} neighbour add ${peerIpOf(other)} lladdr ${peerMacOf(other)} dev peers`);
+    }
+  }
+}
+
+/** Drops all packets between `host` and its peers. */
+export function cutOff(host: number): void {
+  run(`ip link set dev peers${host} nomaster`);
+}
+
+/** Ends the effect of `cutOff`. */
+export function reconnect(host: number): void {
+  run(`ip link set dev peers${host} master peers`);
+}
+
+/** Resets all TCP connections between `host` and its peers. */
+export function resetPeerConnections(host: number): void {
+  const filter = `state established src ${peerIpOf(host)}`;
+  const closed = run(`${onHost(host).join(" ")} ss --kill --tcp --numeric --no-header ${filter}`);
+  if (closed === "")
+    throw new Error("no connection was reset: use a kernel with INET_DIAG_DESTROY");
+}

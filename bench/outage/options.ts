@@ -1,0 +1,76 @@
+import { parseArgs } from "node:util";
+import { SERVER_NAMES } from "../servers.ts";
+import { FAULTS, LEADER_LOSSES } from "./faults.ts";
+
+/** With this many busy loops on its core, a thread gets about 5 % of the core. */
+const BUSY_LOOPS = 20;
+
+export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of three fails; needs Go
+  --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")}
+  --failovers N      instead, kills, freezes or cuts off the leader of one cluster N times;
+                     fails on any error, lost session or wrong write at the other members
+  --starve MINUTES   instead, all members share a core with --loops N busy loops (${BUSY_LOOPS});
+                     counts the changes of leader, and fails on a hand-over
+  --source DIR       runs the Skein of another checkout
+  --keep             keeps the members' logs and data
+  --servers A,B --dir D --record as above`;
+
+function choose<T>(
+  flag: string,
+  list: string,
+  all: readonly T[],
+  nameOf: (each: T) => string,
+): T[] {
+  return list.split(",").map((name) => {
+    const found = all.find((each) => nameOf(each) === name);
+    if (found === undefined) throw new Error(`${flag} ${name}: use ${all.map(nameOf).join(", ")}`);
+    return found;
+  });
+}
+
+function positive(flag: string, text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  if (!(Number(text) > 0)) throw new Error(`${flag} ${text}: use a number above 0`);
+  return Number(text);
+}
+
+/** Reads the options of `OUTAGE_USAGE`. @throws Error if one is wrong. */
+export function parseOutageOptions(argv: readonly string[]) {
+  const { values } = parseArgs({
+    args: [...argv],
+    options: {
+      faults: { type: "string" },
+      servers: { type: "string" },
+      failovers: { type: "string" },
+      starve: { type: "string" },
+      loops: { type: "string" },
+      source: { type: "string" },
+      dir: { type: "string" },
+      keep: { type: "boolean", default: false },
+      record: { type: "boolean", default: false },
+    },
+  });
+  const isTable = values.failovers === undefined && values.starve === undefined;
+  if (values.record && (!isTable || values.source !== undefined)) {
+    throw new Error("--record is only for the table of this checkout: leave it out");
+  }
+  const faults = isTable ? FAULTS : LEADER_LOSSES;
+  const servers = values.servers ?? (isTable ? "skein,etcd-3.7" : "skein");
+  return {
+    ...values,
+    faults:
+      values.faults === undefined
+        ? faults
+        : choose("--faults", values.faults, faults, ({ name }) => name),
+    // etcd 3.4 lacks /readyz.
+    servers: choose(
+      "--servers",
+      servers,
+      SERVER_NAMES.filter((name) => name !== "etcd-3.4"),
+      String,
+    ),
+    failovers: positive("--failovers", values.failovers),
+    starve: positive("--starve", values.starve),
+    loops: positive("--loops", values.loops) ?? BUSY_LOOPS,
+  };
+}

@@ -1,0 +1,44 @@
+import { writeFileSync } from "node:fs";
+import path from "node:path";
+import { commitLine, machineLine } from "../proc.ts";
+import { markdownTable, writeSection } from "../report.ts";
+import { outageChart } from "./chart.ts";
+import { FAULT_MS, FAULTS } from "./faults.ts";
+import { duration, HEADINGS, type Outcome, tableRow } from "./figures.ts";
+import { PUTS_PER_SECOND, SESSION_TTL_SECONDS } from "./load.ts";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+/** The faults of the short chart: a dead, a silent and a slow leader. */
+const HEADLINE = FAULTS.filter(({ name }) => ["kill", "freeze", "stutter"].includes(name));
+
+/** Writes the chart of `outcomes` to `file`, whose path starts at the root of the clone. */
+export function writeChart(file: string, outcomes: readonly Outcome[]): void {
+  writeFileSync(path.join(ROOT, file), outageChart(outcomes));
+  console.log(`written: ${file}`);
+}
+
+/** Writes the section of bench/RESULTS.md, its chart, and a short chart for the README. */
+export function recordOutage(outcomes: readonly Outcome[], command: string, dir: string): void {
+  const date = new Date().toISOString().slice(0, 10);
+  const body = `\`${command}\`, ${date}, commit ${commitLine(ROOT)}, one run.
+Machine: ${machineLine(dir)}.
+
+${markdownTable(HEADINGS, outcomes.map(tableRow))}
+
+Each fault lasts ${duration(FAULT_MS)}, on a fresh cluster of three members with default time-outs.
+Each client is etcd's Go client. It sends ${PUTS_PER_SECOND} puts and as many linearizable gets
+a second, whether or not earlier ones have ended.
+It also watches its puts, and keeps a session with a TTL of ${SESSION_TTL_SECONDS} s.
+The times of answers and events count from the moment at which the request was due.
+A put that fails and is never applied has no event.
+
+With *healthy*, each of the two followers has one client. With *all*, each member has one.
+A *balanced* client uses all three members.
+
+![The latency of each request during each fault](outage/all-faults.svg)`;
+  writeSection("One member of three fails", body);
+  console.log("written: bench/RESULTS.md");
+  writeChart("bench/outage/all-faults.svg", outcomes);
+  const headline = outcomes.filter(({ fault }) => HEADLINE.some(({ title }) => title === fault));
+  if (headline.length > 0) writeChart("docs/outage.svg", headline);
+}
